@@ -368,12 +368,16 @@ impl Daemon {
                 "the program was removed from an interface; the next start attaches it again\n",
             );
         }
-        if self.enforcement.policy().is_none() {
+        let Some(active) = self.enforcement.policy() else {
             return Err("no policy is active\n");
-        }
-        match self.enforcement.has_grants(weir_loader::now()) {
-            Some(false) => Err("the host is on its floors: it has no grants from a leader\n"),
-            Some(true) | None => Ok(()),
+        };
+        // After a boot the kernel has no grant at all.
+        let needs_grants = self.coordination.fleet().is_some()
+            && active.policy.limits.iter().any(|limit| limit.is_leased());
+        let has_grants = self.enforcement.has_grants(weir_loader::now());
+        match has_grants.unwrap_or(!needs_grants) {
+            true => Ok(()),
+            false => Err("the host is on its floors: it has no grants from a leader\n"),
         }
     }
 
