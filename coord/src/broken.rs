@@ -9,6 +9,9 @@ use weir_coord_core::rules::Rules;
 /// Name of the rule that leases end. The kernel keeps that rule, not the core.
 #[cfg(feature = "broken-rules")]
 const ENDLESS_LEASE: &str = "EndlessLease";
+/// Name of the rule that the beat of a lock is a transaction.
+#[cfg(feature = "broken-rules")]
+const BEAT_BY_READS: &str = "BeatByReads";
 
 /// Returns the rules that this daemon keeps.
 ///
@@ -28,8 +31,15 @@ pub const fn leases_are_endless() -> bool {
     false
 }
 
+/// Returns true if the holder of a lock only reads its znode.
+#[cfg(not(feature = "broken-rules"))]
+#[must_use]
+pub const fn locks_beat_by_reads() -> bool {
+    false
+}
+
 #[cfg(feature = "broken-rules")]
-pub use switch::{leases_are_endless, rules};
+pub use switch::{leases_are_endless, locks_beat_by_reads, rules};
 
 #[cfg(feature = "broken-rules")]
 mod switch {
@@ -37,7 +47,7 @@ mod switch {
 
     use weir_coord_core::rules::Mutation;
 
-    use super::{ENDLESS_LEASE, Rules};
+    use super::{BEAT_BY_READS, ENDLESS_LEASE, Rules};
 
     fn named() -> &'static str {
         static NAME: OnceLock<String> = OnceLock::new();
@@ -52,7 +62,7 @@ mod switch {
     #[must_use]
     pub fn rules() -> Rules {
         let name = named();
-        if name.is_empty() || name == ENDLESS_LEASE {
+        if matches!(name, "" | ENDLESS_LEASE | BEAT_BY_READS) {
             return Rules::ALL;
         }
         let is_named = |mutation: &Mutation| format!("{mutation:?}") == name;
@@ -66,5 +76,11 @@ mod switch {
     #[must_use]
     pub fn leases_are_endless() -> bool {
         named() == ENDLESS_LEASE
+    }
+
+    /// Returns true if the holder of a lock only reads its znode.
+    #[must_use]
+    pub fn locks_beat_by_reads() -> bool {
+        named() == BEAT_BY_READS
     }
 }

@@ -16,6 +16,9 @@ pub(crate) const MAX_INTERVAL: Duration = Duration::from_secs(3_600);
 const MIN_CONFIRMATION_TIME: Duration = Duration::from_secs(1);
 const MAX_CONFIRMATION_TIME: Duration = Duration::from_secs(86_400);
 
+/// The shortest time for which a host keeps a lock. It leaves the command a second to end.
+const MIN_KEEPING_TIME: Duration = Duration::from_secs(5);
+
 /// Rate limits for a fleet of edge hosts, enforced in XDP and coordinated through ZooKeeper.
 #[derive(Parser, Debug)]
 #[command(
@@ -113,9 +116,10 @@ pub(crate) enum Command {
     /// Run a command while no other host of the fleet runs one with the same lock.
     #[command(
         after_help = "Examples:\n  weir lock backup -- /usr/local/bin/backup\n  \
-                      0 * * * * weir lock report --once $(date +\\%F-\\%H) -- report   in the crontab of every host\n\n\
-                      With --once a command that fails runs again on another host. The newest 1,000 keys of a lock \
-                      are kept.\n\n\
+                      0 * * * * weir lock report --once $(date +\\%F-\\%H) -- report   in the crontab of every host\n  \
+                      weir lock reboot --keep --slots 2 --drain -- systemctl reboot\n\n\
+                      With --once a command that fails runs again on another host: at least once, not at most \
+                      once. The newest 1,000 keys of a lock are kept.\n\n\
                       The command has ended before anybody else can hold the lock, also if ZooKeeper or the daemon \
                       fails. A host that freezes as a whole wakes up with the command running: compare \
                       $WEIR_LOCK_FENCE, which grows with each holder, where data is written.\n\n\
@@ -126,8 +130,10 @@ pub(crate) enum Command {
     /// List the locks that somebody holds.
     #[command(after_help = "Example: weir locks backup")]
     Locks(LocksArguments),
-    /// Ask the holder of a lock to stop its command.
-    #[command(after_help = "Example: weir unlock backup")]
+    /// Ask the holder of a lock to stop its command, or free a slot that a host keeps.
+    #[command(after_help = "Examples:\n  weir unlock backup\n  \
+                      weir unlock reboot edge-3          for a host that does not come back\n  \
+                      weir unlock reboot --after-boot    in a unit of every host")]
     Unlock(UnlockArguments),
     /// Show the state of the fleet. Exits with 1 while a limit's guarantee is broken.
     #[command(after_help = "Example: weir --address http://edge-1:7946 status")]
@@ -234,7 +240,8 @@ pub(crate) struct Remove {
 /// `weir lock`.
 #[derive(Args, Debug)]
 pub(crate) struct LockArguments {
-    /// The lock's name: 1 to 100 letters, digits, `.`, `_` and `-`.
+    /// The lock's name: 1 to 100 letters, digits, `.`, `_` and `-`. Or a path in ZooKeeper, below one of
+    /// `[locks] paths` in the node file.
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
     /// Give up if the lock is not free within this time. Default: wait as long as necessary.
@@ -246,6 +253,19 @@ pub(crate) struct LockArguments {
     /// Exit code if the lock was not free.
     #[arg(long, default_value = "75", value_name = "CODE")]
     pub(crate) if_busy: u8,
+    /// Number of holders at once [default: the number that the lock had last, or 1].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) slots: Option<u32>,
+    /// Move this host's share of the budgets to other hosts while it holds the lock. Needs the operators'
+    /// socket.
+    #[arg(long)]
+    pub(crate) drain: bool,
+    /// Let the host keep the lock after the command, also over a reboot, until `weir unlock`.
+    #[arg(long)]
+    pub(crate) keep: bool,
+    /// Free a kept lock after this time, at least 5s [default: never].
+    #[arg(long, value_parser = at_most, value_name = "DURATION", requires = "keep")]
+    pub(crate) at_most: Option<Duration>,
     /// Run nothing if a command with this key has succeeded under this lock, on any host.
     #[arg(long, value_name = "KEY")]
     pub(crate) once: Option<String>,
@@ -281,6 +301,12 @@ pub(crate) struct UnlockArguments {
     /// The lock's name.
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
+    /// The holder, as `weir locks` shows it. Default: this host, or else the only holder.
+    #[arg(value_name = "HOST")]
+    pub(crate) holder: Option<String>,
+    /// Wait until this node is ready, then free the slot that this host keeps. Succeeds if it keeps none.
+    #[arg(long, conflicts_with_all = ["holder", "force"])]
+    pub(crate) after_boot: bool,
     /// Take the lock away at once, although its command may still run.
     #[arg(long)]
     pub(crate) force: bool,
@@ -457,6 +483,15 @@ fn file_name(text: &str) -> Result<String, String> {
 
 fn timeout(text: &str) -> Result<Duration, String> {
     quantity::duration(text).map_err(|complaint| complaint.to_string())
+}
+
+fn at_most(text: &str) -> Result<Duration, String> {
+    let time = timeout(text)?;
+    if time >= MIN_KEEPING_TIME {
+        Ok(time)
+    } else {
+        Err(format!("expected at least {MIN_KEEPING_TIME:?}"))
+    }
 }
 
 fn confirmation(text: &str) -> Result<Duration, String> {

@@ -1,6 +1,6 @@
 //! Formatted numbers: three digits and a prefix.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Below this number, [`short`] prints 0. It is less than one packet a month in packets/s.
 const LEAST: f64 = 1e-7;
@@ -53,6 +53,17 @@ pub(crate) fn span(milliseconds: u64) -> String {
         7_200..172_800 => format!("{} h", seconds / 3_600),
         _ => format!("{} days", seconds / 86_400),
     }
+}
+
+/// Formats the age of a time in milliseconds since 1970: `3 min ago`.
+pub(crate) fn ago(at_ms: i64) -> String {
+    let at = SystemTime::UNIX_EPOCH + Duration::from_millis(u64::try_from(at_ms).unwrap_or(0));
+    format!("{} ago", span(millis(at.elapsed().unwrap_or_default())))
+}
+
+/// Returns a duration in whole milliseconds.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

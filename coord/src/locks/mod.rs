@@ -1,16 +1,35 @@
-//! Locks for users: whoever holds one knows until when nobody else can hold it.
+//! Locks for users. A holder can tell until when nobody else can hold its lock.
 //!
-//! The znodes are those of Curator's `InterProcessMutex`, so its clients and kazoo's respect the same
-//! locks. A holder asks ZooKeeper every second, with a transaction that needs a majority of the servers,
-//! whether its znode exists. From the time of the *question* on, the server keeps the session for at least
-//! three quarters of its timeout: followers report sessions to the leader only every half tick, and a
-//! timeout has at least two ticks.
+//! The znodes are those of Curator's `InterProcessMutex`, or of its `InterProcessSemaphoreV2` if the lock has
+//! several slots, so Java and Python services respect the same locks.
+//!
+//! ```no_run
+//! # use std::time::Duration;
+//! # async fn back_up(locks: weir_coord::locks::Locks) -> anyhow::Result<()> {
+//! let held = locks.lock("backup").wait(Duration::from_secs(30)).await?;
+//! let fence = held.fence();
+//! held.run(async { println!("writing with fence {fence}") }).await?;
+//! held.release().await;
+//! # Ok(()) }
+//! ```
 
+mod acquire;
 mod beat;
+mod client;
+mod expiry;
+mod failure;
+mod held;
+mod kept;
 mod lock;
+mod name;
 mod once;
 mod places;
 mod session;
+mod slots;
 
-pub use lock::{Held, KEY_BYTES_MAX, LOCK_NAME_MAX, LOCK_SESSION_TIMEOUT, LockFailure, Locks};
-pub use places::Place;
+pub use client::{LOCK_SESSION_TIMEOUT, Locks, Take};
+pub use expiry::expire_kept_locks;
+pub use failure::{KEY_BYTES_MAX, LOCK_NAME_MAX, LockFailure, Lost, SLOTS_MAX};
+pub use held::{Held, Keep};
+pub use name::is_znode_path;
+pub use places::{KeptPlace, LockState, Place};

@@ -1,10 +1,12 @@
 //! Jobs that run once for the whole fleet: a znode for each key records that its job is done.
 
-use std::fmt::Write as _;
-
 use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
-use super::lock::{Held, KEY_BYTES_MAX, LockFailure};
+use super::{
+    failure::{KEY_BYTES_MAX, LockFailure},
+    held::Held,
+    name::escaped,
+};
 use crate::zookeeper::{leader_term::ANY_VERSION, read_all};
 
 /// Number of keys that are kept for each lock, newest first.
@@ -19,8 +21,8 @@ impl Held {
     pub async fn is_done(&self, key: &str) -> Result<bool, LockFailure> {
         let path = self.path_of(key)?;
         // The server of this session may lag behind the one that recorded the key.
-        self.client.sync(&path).await?;
-        Ok(self.client.check_stat(&path).await?.is_some())
+        self.lock.client.sync(&path).await?;
+        Ok(self.lock.client.check_stat(&path).await?.is_some())
     }
 
     /// Records that the job of this key is done, if the lock is still held.
@@ -30,12 +32,11 @@ impl Held {
     /// [`LockFailure`]; [`LockFailure::NotHeld`] if the lock was lost.
     pub async fn record_done(&self, key: &str) -> Result<(), LockFailure> {
         let path = self.path_of(key)?;
-        let directory = CreateMode::Persistent.with_acls(self.acls);
-        // The fleet's root exists, since the lock does.
-        self.client.mkdir(&self.done, &directory).await?;
-        let mut writer = self.client.new_multi_writer();
-        writer.add_check_version(&self.place, ANY_VERSION)?;
-        writer.add_create(&path, b"", &directory)?;
+        let options = CreateMode::Persistent.with_acls(self.lock.acls);
+        self.lock.make_directory(&self.lock.name.done()).await?;
+        let mut writer = self.lock.client.new_multi_writer();
+        writer.add_check_version(self.place(), ANY_VERSION)?;
+        writer.add_create(&path, b"", &options)?;
         match writer.commit().await {
             Ok(_)
             | Err(MultiWriteError::OperationFailed {
@@ -52,13 +53,14 @@ impl Held {
     }
 
     async fn forget_oldest(&self) -> Result<(), Error> {
-        let names = self.client.list_children(&self.done).await?;
+        let directory = self.lock.name.done();
+        let names = self.lock.client.list_children(&directory).await?;
         if names.len() <= KEYS_MAX {
             return Ok(());
         }
-        let paths = names.iter().map(|name| format!("{}/{name}", self.done));
+        let paths = names.iter().map(|name| format!("{directory}/{name}"));
         let mut paths: Vec<String> = paths.collect();
-        let found = read_all(&self.client, &paths).await?;
+        let found = read_all(&self.lock.client, &paths).await?;
         // Only a holder removes keys, so all of them are found, in this order.
         let mut ages: Vec<_> = found
             .iter()
@@ -67,7 +69,7 @@ impl Held {
             .collect();
         ages.sort();
         for (_, path) in ages.iter().take(ages.len() - KEYS_MAX) {
-            self.client.delete(path, None).await?;
+            self.lock.client.delete(path, None).await?;
         }
         Ok(())
     }
@@ -76,19 +78,6 @@ impl Held {
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Err(LockFailure::Key(key.to_owned()));
         }
-        Ok(format!("{}/{}", self.done, escaped(key)))
+        Ok(format!("{}/{}", self.lock.name.done(), escaped(key)))
     }
-}
-
-/// Returns the key as the name of a znode.
-fn escaped(key: &str) -> String {
-    let mut name = String::new();
-    for byte in key.bytes() {
-        match byte {
-            b'-' | b'_' | b':' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => name.push(byte.into()),
-            // `.` and `..` are no names.
-            byte => write!(name, "%{byte:02X}").expect("a string has room"),
-        }
-    }
-    name
 }

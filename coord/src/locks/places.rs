@@ -1,116 +1,131 @@
-//! The places in the queues of locks, as operators see them.
+//! The places of a lock, as operators see them.
 
 use std::time::Duration;
 
-use zookeeper_client::{Client, Error};
+use weir_model::NodeId;
+use zookeeper_client::Error;
 
 use super::{
-    beat::REVOKED,
-    lock::{LockFailure, Locks},
+    kept::{Countdown, keeper_of},
+    lock::{Lock, REVOKED, children, holder_and_fence},
 };
-use crate::zookeeper::queue::Recipe;
+use crate::zookeeper::{
+    live_path,
+    queue::{Recipe, fencing, retried},
+};
 
 /// The longest text about a holder that is shown, in characters.
 const HOLDER_CHARS_MAX: usize = 100;
 
-/// A place in the queue of a lock. The first one holds it.
+/// A lock that somebody holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockState {
+    /// Its name or path.
+    pub name: String,
+    /// Its number of slots.
+    pub slots: u32,
+    /// The holders first, then those who wait, in order.
+    pub places: Vec<Place>,
+}
+
+/// A holder of a lock, or somebody who waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
+    /// The path of its znode.
+    pub path: String,
     /// The holder's text: a node's name, or the address of a Curator client.
     pub holder: String,
+    /// True if it holds a slot.
+    pub holds: bool,
     /// The time of its arrival by the clock of ZooKeeper's leader, in milliseconds since 1970.
     pub since_ms: i64,
     /// The fencing number.
     pub fence: u64,
+    /// Set if a host keeps the slot.
+    pub kept: Option<KeptPlace>,
 }
 
-impl Locks {
-    /// Returns the locks that somebody holds, by name, with all places; only the lock `name` if it is given.
-    ///
-    /// # Errors
-    ///
-    /// [`LockFailure`].
-    pub async fn places(
-        &self,
-        name: Option<&str>,
-        answer_within: Duration,
-    ) -> Result<Vec<(String, Vec<Place>)>, LockFailure> {
-        let path = name.map(|name| self.path(name)).transpose()?;
-        let client = self.client(answer_within).await?;
-        let mut names = match (name, path) {
-            (Some(name), Some(_)) => vec![name.to_owned()],
-            _ => children(&client, &self.root).await?,
+/// The state of a slot that a host keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeptPlace {
+    /// The host's identity.
+    pub keeper: NodeId,
+    /// True if the host is a member whose daemon does not run.
+    pub is_gone: bool,
+    /// The longest time until the slot is free again; `None` is never.
+    pub left: Option<Duration>,
+}
+
+impl Lock {
+    /// Reads the places of the mutex and of the semaphore.
+    pub(super) async fn state(&self) -> Result<LockState, Error> {
+        let (stored, version) = self.stored_slots().await?;
+        let queue = self.queue(self.name.path.clone(), Recipe::Curator).await?;
+        let leases = self.queue(self.name.leases(), Recipe::Lease).await?;
+        let turns = self.name.queue_for_leases();
+        let turns = self.queue(turns, Recipe::Curator).await?;
+        // The first in the queue for leases has one already. Without a stored number, all others hold.
+        let has_lease = usize::from(!turns.is_empty() && !leases.is_empty());
+        let leased = match version {
+            Some(_) if stored > 1 => stored as usize,
+            _ => leases.len() - has_lease,
         };
-        names.sort();
-        let mut locks = Vec::new();
-        for name in names {
-            let directory = format!("{}/{name}", self.root);
-            let mut places = Vec::new();
-            for child in Recipe::Curator.in_order(children(&client, &directory).await?) {
-                match client.get_data(&format!("{directory}/{child}")).await {
-                    Ok((data, stat)) => places.push(Place {
-                        holder: readable(&data),
-                        since_ms: stat.ctime,
-                        fence: u64::try_from(stat.czxid).unwrap_or(0),
-                    }),
-                    Err(Error::NoNode) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            if !places.is_empty() {
-                locks.push((name, places));
+        let mut places = Vec::new();
+        for (paths, holders) in [(&queue[..], 1), (&leases, leased), (&turns[has_lease..], 0)] {
+            for (index, path) in paths.iter().enumerate() {
+                places.extend(self.place(path, index < holders).await?);
             }
         }
-        Ok(locks)
+        places.sort_by_key(|place| !place.holds);
+        Ok(LockState {
+            name: self.name.name.clone(),
+            slots: stored,
+            places,
+        })
     }
 
-    /// Asks the holder of a lock to let go. With `force` the lock is taken away although the holder may still
-    /// work. Returns the holder.
-    ///
-    /// # Errors
-    ///
-    /// [`LockFailure`]; [`LockFailure::NotHeld`] if nobody holds the lock.
-    pub async fn revoke(
-        &self,
-        name: &str,
-        force: bool,
-        answer_within: Duration,
-    ) -> Result<String, LockFailure> {
-        let directory = self.path(name)?;
-        let client = self.client(answer_within).await?;
-        let places = Recipe::Curator.in_order(children(&client, &directory).await?);
-        let first = places.first().ok_or(LockFailure::NotHeld)?;
-        let path = format!("{directory}/{first}");
-        let done = async {
-            let (data, _) = client.get_data(&path).await?;
-            if force {
-                client.delete(&path, None).await?;
-            } else {
-                client.set_data(&path, REVOKED, None).await?;
-            }
-            Ok(readable(&data))
+    async fn queue(&self, directory: String, recipe: Recipe) -> Result<Vec<String>, Error> {
+        let names = recipe.in_order(children(&self.client, &directory).await?);
+        let paths = names.iter().map(|name| format!("{directory}/{name}"));
+        Ok(paths.collect())
+    }
+
+    /// Reads a place; `None` if it is gone.
+    async fn place(&self, path: &str, holds: bool) -> Result<Option<Place>, Error> {
+        let Some(stat) = retried(|| self.client.check_stat(path)).await? else {
+            return Ok(None);
         };
-        match done.await {
-            Err(Error::NoNode) => Err(LockFailure::NotHeld),
-            done => Ok(done?),
-        }
+        let (holder, fence) = match retried(|| self.client.get_data(path)).await {
+            Ok((data, _)) if data == REVOKED => ("unknown, asked to let go".to_owned(), None),
+            Ok((data, _)) => holder_and_fence(&data),
+            Err(Error::NoAuth) => ("unknown, not readable".to_owned(), None),
+            Err(Error::NoNode) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let kept = match keeper_of(path).filter(|_| stat.ephemeral_owner == 0) {
+            Some(keeper) => Some(self.kept_place(keeper).await?),
+            None => None,
+        };
+        // The text may be another client's, so it must not control a terminal.
+        let shown = holder.chars().filter(|letter| !letter.is_control());
+        Ok(Some(Place {
+            path: path.to_owned(),
+            holder: shown.take(HOLDER_CHARS_MAX).collect(),
+            holds,
+            since_ms: stat.ctime,
+            fence: fence.unwrap_or_else(|| fencing(&stat)),
+            kept,
+        }))
     }
-}
 
-/// Returns the children of a directory; none if it is missing.
-async fn children(client: &Client, directory: &str) -> Result<Vec<String>, Error> {
-    match client.list_children(directory).await {
-        Err(Error::NoNode) => Ok(Vec::new()),
-        found => found,
+    async fn kept_place(&self, keeper: NodeId) -> Result<KeptPlace, Error> {
+        let record = self.record(keeper).await?;
+        let live = format!("{}{}", self.name.fleet, live_path(keeper));
+        let is_live = retried(|| self.client.check_stat(&live)).await?.is_some();
+        Ok(KeptPlace {
+            keeper,
+            is_gone: !is_live && record.as_ref().is_some_and(|record| record.is_member),
+            left: record.and_then(|record| record.countdown.map(Countdown::left)),
+        })
     }
-}
-
-/// Returns another client's text without characters that could change a terminal.
-fn readable(data: &[u8]) -> String {
-    if data == REVOKED {
-        return String::from("unknown, asked to let go");
-    }
-    let text = String::from_utf8_lossy(data);
-    let shown = text.chars().filter(|letter| !letter.is_control());
-    shown.take(HOLDER_CHARS_MAX).collect()
 }

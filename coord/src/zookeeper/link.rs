@@ -12,13 +12,31 @@ use zookeeper_client::{Client, Error, MultiWriteResult, MultiWriter, Stat};
 use super::{outcome::Failure, outcome::is_definite_no, path};
 
 /// The pause before a failed read is repeated.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The current session, if there is one, and the state of its connection.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Link {
     pub(super) client: Option<Client>,
     pub(super) is_up: bool,
+}
+
+/// The node's session, for tasks outside the shell.
+#[derive(Debug)]
+pub(crate) struct SharedSession(pub(super) watch::Receiver<Link>);
+
+impl SharedSession {
+    /// Waits for a connected session. Returns `None` once the shell has ended.
+    pub(crate) async fn client(&mut self) -> Option<Client> {
+        let link = self.0.wait_for(|link| link.is_up).await.ok()?;
+        link.client.clone()
+    }
+
+    /// Waits until the latest client has to be dropped: the session does not close before that.
+    pub(crate) async fn changed(&mut self) {
+        // An error means that the shell has ended, which the next call of `client` reports.
+        let _ = self.0.changed().await;
+    }
 }
 
 /// Access to the [`Link`] with a time limit for one operation.

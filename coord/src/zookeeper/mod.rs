@@ -67,8 +67,9 @@ pub use settings::{
     Credentials, FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Scheme, Settings, SettingsError,
 };
 
-pub(crate) use link::read_all;
-pub(crate) use outcome::explain;
+pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
+pub(crate) use outcome::{explain, is_definite_no};
+pub(crate) use path::{live as live_path, member as member_path};
 pub(crate) use plain::PlainConnection;
 
 use document_cache::DocumentCache;
@@ -391,6 +392,11 @@ impl ZooKeeperHandle {
     /// [`LockError`]. No znode remains then, nor if the future is dropped.
     pub async fn lock(&self, name: LockName, patience: Duration) -> Result<Guard, LockError> {
         lock::acquire(&self.link, self.acls, name, self.node, patience).await
+    }
+
+    /// Returns access to the session for other tasks. It does not keep the shell running.
+    pub(crate) fn session(&self) -> SharedSession {
+        SharedSession(self.link.clone())
     }
 
     async fn ask<T>(

@@ -46,7 +46,7 @@ impl FailureLog {
 }
 
 /// Returns true if the server refused the request, which therefore will never be applied.
-pub(super) fn is_definite_no(error: &Error) -> bool {
+pub(crate) fn is_definite_no(error: &Error) -> bool {
     matches!(
         error,
         Error::NoNode

@@ -23,12 +23,12 @@ pub(super) const DOCUMENT: &str = "v_";
 const SEQUENCE: &str = "-n-";
 
 /// `live/<uuid>`.
-pub(super) fn live(node: NodeId) -> String {
+pub(crate) fn live(node: NodeId) -> String {
     format!("{LIVE}/{node}")
 }
 
 /// `roster/<uuid>`.
-pub(super) fn member(node: NodeId) -> String {
+pub(crate) fn member(node: NodeId) -> String {
     format!("{ROSTER}/{node}")
 }
 

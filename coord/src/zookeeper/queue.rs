@@ -4,7 +4,10 @@
 //! the znode again if the answer to the creation is lost. It watches only its predecessor. A
 //! dropped contender deletes its znode in the background.
 
-use tokio::{runtime::Handle, time::sleep};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep, timeout_at},
+};
 use uuid::Uuid;
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
@@ -17,6 +20,8 @@ pub(crate) enum Recipe {
     Internal,
     /// The locks of Curator, which other recipes respect.
     Curator,
+    /// The leases of Curator's semaphore.
+    Lease,
 }
 
 impl Recipe {
@@ -24,6 +29,7 @@ impl Recipe {
         match self {
             Self::Internal => path::queue_entry_prefix(owner),
             Self::Curator => format!("_c_{owner}-lock-"),
+            Self::Lease => format!("_c_{owner}-lease-"),
         }
     }
 
@@ -32,6 +38,7 @@ impl Recipe {
         match self {
             Self::Internal => path::in_order(children),
             Self::Curator => path::in_order_after(children, &["-lock-", "__lock__"]),
+            Self::Lease => path::in_order_after(children, &["-lease-"]),
         }
     }
 }
@@ -54,26 +61,55 @@ impl Contender {
         Self { entry: Some(entry) }
     }
 
+    /// Continues the position of the znode `name`, which belongs to this session already.
+    pub(crate) fn adopt(client: Client, directory: String, recipe: Recipe, name: &str) -> Self {
+        let entry = QueueEntry {
+            client,
+            directory,
+            recipe,
+            owner: name.to_owned(),
+        };
+        Self { entry: Some(entry) }
+    }
+
     /// Waits until the position is the first. Returns the path of its znode, and the fencing number.
     pub(crate) async fn take(
         &self,
         acls: &Acls<'static>,
         data: &[u8],
     ) -> Result<(String, u64), Error> {
-        let entry = self.entry.as_ref().ok_or(Error::ClientClosed)?;
-        entry.take(acls, data).await
+        let (path, fencing) = self.enter(acls, data).await?;
+        self.wait_until_first(&path, None).await?;
+        Ok((path, fencing))
     }
 
-    /// As [`Self::take`], without waiting. Returns `None` if the position is not the first.
-    pub(crate) async fn take_at_once(
+    /// Creates the znode. Returns its path, and the fencing number.
+    pub(crate) async fn enter(
         &self,
         acls: &Acls<'static>,
         data: &[u8],
-    ) -> Result<Option<(String, u64)>, Error> {
-        let entry = self.entry.as_ref().ok_or(Error::ClientClosed)?;
-        let (path, fencing) = entry.enter(acls, data).await?;
-        let predecessor = entry.predecessor(&path).await?;
-        Ok(predecessor.is_none().then_some((path, fencing)))
+    ) -> Result<(String, u64), Error> {
+        self.entry()?.enter(acls, data).await
+    }
+
+    /// Waits until the znode at `path` is the first. Returns false if it has a predecessor at `deadline`.
+    pub(crate) async fn wait_until_first(
+        &self,
+        path: &str,
+        deadline: Option<Instant>,
+    ) -> Result<bool, Error> {
+        let entry = self.entry()?;
+        while let Some(predecessor) = retried(|| entry.predecessor(path)).await? {
+            match before(deadline, entry.until_gone(&predecessor)).await {
+                Some(waited) => waited?,
+                None => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+
+    fn entry(&self) -> Result<&QueueEntry, Error> {
+        self.entry.as_ref().ok_or(Error::ClientClosed)
     }
 
     /// Leaves the queue, and waits for the result. If this future is cancelled, it continues in the
@@ -106,18 +142,6 @@ struct QueueEntry {
 }
 
 impl QueueEntry {
-    /// Waits until the position is the first.
-    async fn take(&self, acls: &Acls<'static>, data: &[u8]) -> Result<(String, u64), Error> {
-        let (path, fencing) = self.enter(acls, data).await?;
-        loop {
-            match self.predecessor(&path).await {
-                Ok(None) => return Ok((path, fencing)),
-                Ok(Some(predecessor)) => self.until_gone(&predecessor).await?,
-                Err(error) => pause(error).await?,
-            }
-        }
-    }
-
     /// Waits until the predecessor or the session changes.
     async fn until_gone(&self, predecessor: &str) -> Result<(), Error> {
         match self.client.check_and_watch_stat(predecessor).await {
@@ -139,12 +163,8 @@ impl QueueEntry {
                 Err(error) => pause(error).await?,
             }
             // The answer was lost, but the znode may exist.
-            loop {
-                match self.find().await {
-                    Ok(Some(found)) => return Ok(found),
-                    Ok(None) => break,
-                    Err(error) => pause(error).await?,
-                }
+            if let Some(found) = retried(|| self.find()).await? {
+                return Ok(found);
             }
         }
     }
@@ -186,12 +206,9 @@ impl QueueEntry {
     /// Deletes the znode. The session sends this after the creation, so it also covers a creation
     /// in flight. The znode disappears at the latest when the session ends.
     async fn withdraw(&self) {
-        while let Err(error) = self.delete().await {
-            if let Err(error) = pause(error).await {
-                let owner = &self.owner;
-                tracing::debug!(%error, owner, "could not release a lock; it ends with its session");
-                return;
-            }
+        if let Err(error) = retried(|| self.delete()).await {
+            let owner = &self.owner;
+            tracing::debug!(%error, owner, "could not release a lock; it ends with its session");
         }
     }
 
@@ -203,6 +220,31 @@ impl QueueEntry {
             }
         }
         Ok(())
+    }
+}
+
+/// Awaits `work`. Returns `None` if the deadline comes first, or has passed.
+pub(crate) async fn before<T>(
+    deadline: Option<Instant>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    match deadline {
+        Some(deadline) if deadline <= Instant::now() => None,
+        Some(deadline) => timeout_at(deadline, work).await.ok(),
+        None => Some(work.await),
+    }
+}
+
+/// Repeats an idempotent request until a server answers it, or the session ends.
+pub(crate) async fn retried<T, F>(mut request: impl FnMut() -> F) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    loop {
+        match request().await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => pause(error).await?,
+        }
     }
 }
 
@@ -219,6 +261,7 @@ async fn pause(error: Error) -> Result<(), Error> {
     Ok(())
 }
 
-fn fencing(stat: &zookeeper_client::Stat) -> u64 {
+/// Returns the fencing number of a znode: the transaction that created it.
+pub(crate) fn fencing(stat: &zookeeper_client::Stat) -> u64 {
     u64::try_from(stat.czxid).expect("a znode outside a multi has a transaction id")
 }

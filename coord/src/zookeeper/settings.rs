@@ -86,7 +86,6 @@ impl Settings {
     /// # Errors
     ///
     /// [`SettingsError`] names the malformed part.
-    /// [`SettingsError`] names what is malformed.
     pub fn new(servers: &str, fleet: &str) -> Result<Self, SettingsError> {
         let (servers, chroot) = servers.split_at(servers.find('/').unwrap_or(servers.len()));
         let servers = servers.split(',').map(|server| match server.trim() {
@@ -147,7 +146,7 @@ impl Settings {
     }
 
     /// Returns the path of the fleets' parent.
-    pub(super) fn parent(&self) -> String {
+    pub(crate) fn parent(&self) -> String {
         format!("{}{PARENT}", self.chroot)
     }
 

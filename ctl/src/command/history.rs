@@ -1,13 +1,13 @@
 //! `weir history`.
 
-use std::{process::ExitCode, time::SystemTime};
+use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
 use super::{ask, print_json};
 use crate::{
     cli::Cli,
-    number::span,
+    number::{ago, span},
     table::{Align, Cell, Table, Tone, output_has_colour},
     view::{Author, History, Version},
 };
@@ -36,13 +36,10 @@ fn table(versions: &[Version], has_colour: bool) -> Table {
         ("STATE", Align::Left),
     ];
     let mut table = Table::new(&columns, has_colour);
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let now_ms = now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
     for version in versions {
-        let stored_ms = u64::try_from(version.stored_at_ms).unwrap_or_default();
         table.row([
             version.version.to_string().into(),
-            format!("{} ago", span(now_ms.saturating_sub(stored_ms))).into(),
+            ago(version.stored_at_ms).into(),
             author(version),
             state(version),
         ]);

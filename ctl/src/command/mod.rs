@@ -44,7 +44,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Drain(arguments) => membership::drain(&cli, arguments),
         Command::Remove(arguments) => membership::remove(&cli, arguments),
         Command::Voters => voters::run(&cli),
-        Command::Lock(arguments) => lock::lock(&cli, arguments),
+        Command::Lock(arguments) => lock::run(&cli, arguments),
         Command::Locks(arguments) => lock::list(&cli, arguments),
         Command::Unlock(arguments) => lock::unlock(&cli, arguments),
         Command::Status => status::run(&cli),

@@ -4,7 +4,6 @@
 #![allow(dead_code)]
 
 pub(crate) mod feed;
-pub(crate) mod locks;
 
 use std::{
     path::PathBuf,
@@ -202,7 +201,10 @@ impl Admin for Service {
     ) -> Result<Response<v1::DrainReply>, Status> {
         self.answer(|replies| {
             replies.drained = Some(request.into_inner());
-            v1::DrainReply { node: node(3, "") }
+            v1::DrainReply {
+                node: node(3, ""),
+                was_drained: false,
+            }
         })
     }
 

@@ -7,6 +7,7 @@ mod address;
 #[cfg(test)]
 mod deploy_tests;
 mod http;
+mod locks;
 mod management;
 mod otlp;
 mod overrides;
@@ -32,6 +33,7 @@ use weir_tls::{NamedServerFiles, TlsFiles};
 use crate::privileges::Account;
 
 pub use http::HttpSettings;
+pub use locks::LocksSettings;
 pub use management::{ManagementEntry, default_management};
 pub use otlp::OtlpSettings;
 pub use overrides::Overrides;
@@ -77,6 +79,8 @@ pub struct NodeConfig {
     pub xdp: XdpSettings,
     /// `[http]`: metrics, health and the console; `None` if they are not served.
     pub http: Option<HttpSettings>,
+    /// `[locks]`.
+    pub locks: LocksSettings,
     /// `[otlp]`: the receiver of traces; `None` if none are sent.
     pub otlp: Option<OtlpSettings>,
 }

@@ -17,7 +17,8 @@ use super::{
     Account, Coordinator, DEFAULT_BPFFS, DEFAULT_LEASE, DEFAULT_SESSION_TIMEOUT, DEFAULT_SOCKET,
     DEFAULT_STATE_DIR, DEFAULT_TICK, FleetSettings, GrpcSettings, Host, MIN_TICKS_IN_LEASE,
     NodeConfig, NodeSettings, Overrides, Timing, XdpMode, XdpSettings, ZooKeeperAuth,
-    ZooKeeperSettings, address, http, id_of_machine, management, otlp, path::absolute_path, tls,
+    ZooKeeperSettings, address, http, id_of_machine, locks, management, otlp, path::absolute_path,
+    tls,
 };
 
 /// Maximum number of interfaces for one daemon.
@@ -64,6 +65,7 @@ pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> O
     let timing = timing(&mut root);
     let xdp = xdp(&mut root, overrides);
     let http = http::read(&mut root, overrides);
+    let locks = locks::read(&mut root, http != Some(None));
     let otlp = otlp::read(&mut root);
     let coordination = coordination_ports(coordinator.as_ref());
     let management = management::read(&mut root, &coordination);
@@ -79,6 +81,7 @@ pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> O
         timing: timing?,
         xdp: xdp?,
         http: http?,
+        locks: locks?,
         otlp: otlp?,
     })
 }
@@ -312,7 +315,7 @@ fn zookeeper(
 }
 
 fn embedded(root: &mut Table<'_>) -> Option<Coordinator> {
-    for key in ["zookeeper", "grpc"] {
+    for key in ["zookeeper", "grpc", "locks"] {
         if let Some(value) = root.optional(key) {
             value.key_error(
                 Diagnostic::new(format!(

@@ -178,6 +178,21 @@ fn an_embedded_coordinator_needs_only_an_interface() {
 }
 
 #[test]
+fn locks_need_absolute_paths_and_fleetlock_needs_http() {
+    let http = "[http]\nlisten = \"127.0.0.1:9600\"\n";
+    let text = format!("{LEAST}[locks]\npaths = [\" /app/locks/ \"]\nfleetlock = true\n");
+    let config = parse(&format!("{text}{http}"), &host(), &Overrides::default()).unwrap();
+    assert_eq!(config.locks.paths, ["/app/locks"]);
+    assert!(config.locks.fleetlock);
+    assert!(said(&text)[0].contains("`[http] listen` is missing"));
+    let wrong = said(&format!(
+        "{LEAST}[locks]\npaths = [\"app\", \"/\", \"/a//b\"]\n"
+    ));
+    let is_explained = |problem: &&String| problem.contains("write it like \"/app/locks\"");
+    assert_eq!(wrong.iter().filter(is_explained).count(), 3, "{wrong:?}");
+}
+
+#[test]
 fn a_fleet_can_use_a_chroot_path() {
     let text = LEAST.replace("2001:db8::1\"", "zk3/some/where\"");
     let config = parse(&text, &host(), &Overrides::default()).unwrap();

@@ -53,6 +53,7 @@ impl Daemon {
             let _ = reply_to.send(if wait_for_roster(members, is_done).await {
                 Reply::Complete(v1::DrainReply {
                     node: Some(to_node(&member)),
+                    was_drained: member.is_drained,
                 })
             } else {
                 Reply::Refused(Status::unavailable(

@@ -1,4 +1,4 @@
-//! The HTTP server: `GET /metrics`, `/healthz`, `/readyz`, and the console.
+//! The HTTP server: `GET /metrics`, `/healthz`, `/readyz`, the console, and FleetLock.
 
 pub(super) mod guard;
 pub(super) mod incoming;
@@ -21,6 +21,7 @@ use weir_coord::grpc::Security;
 use super::{
     admin::AdminService,
     console::{self, feed::UPDATE_PERIOD},
+    locks::{LocksService, fleetlock},
     request::{DaemonRequest, RequestSender, ask},
 };
 use incoming::{ConnectionEnd, Incoming};
@@ -29,7 +30,7 @@ use incoming::{ConnectionEnd, Incoming};
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Serves until the listener fails. If another node leads, the console's data comes from there, through a
-/// connection with the security of `fleet`.
+/// connection with the security of `fleet`. FleetLock is served if `locks` is given.
 ///
 /// # Errors
 ///
@@ -39,8 +40,9 @@ pub async fn serve(
     guard: AccessSettings,
     request_sender: RequestSender,
     fleet: Security,
+    locks: Option<LocksService>,
 ) -> std::io::Result<()> {
-    serve_each(listener, guard, request_sender, fleet, UPDATE_PERIOD).await
+    serve_each(listener, guard, request_sender, fleet, locks, UPDATE_PERIOD).await
 }
 
 /// As [`serve`], with another time between the console's updates, for tests.
@@ -54,10 +56,11 @@ pub async fn serve_each(
     guard: AccessSettings,
     request_sender: RequestSender,
     fleet: Security,
+    locks: Option<LocksService>,
     period: Duration,
 ) -> std::io::Result<()> {
     let incoming = Incoming::new(listener, guard.security.clone())?;
-    let router = router(guard, request_sender, fleet, period);
+    let router = router(guard, request_sender, fleet, locks, period);
     let service = router.into_make_service_with_connect_info::<ConnectionEnd>();
     axum::serve(incoming, service).await
 }
@@ -66,6 +69,7 @@ fn router(
     guard: AccessSettings,
     request_sender: RequestSender,
     fleet: Security,
+    locks: Option<LocksService>,
     period: Duration,
 ) -> Router {
     let guard = guard.begin();
@@ -82,6 +86,7 @@ fn router(
         .route("/readyz", get(readiness))
         .with_state(request_sender)
         .merge(console)
+        .merge(locks.map(fleetlock::routes).unwrap_or_default())
         .layer(middleware::from_fn_with_state(
             guard,
             guard::limit_request_rate,

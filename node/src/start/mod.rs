@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use weir_coord::{
     fleet::{Fleet, Host},
     grpc::Streams,
+    locks::expire_kept_locks,
     zookeeper,
 };
 use weir_coord_core::{record::LiveRecord, timing::Timing};
@@ -32,7 +33,10 @@ use crate::{
     config::{Coordinator, GrpcSettings, NodeConfig},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, Ticks},
     privileges::Unprivileged,
-    serve::{MAX_WAITING_REQUESTS, locks::LocksService},
+    serve::{
+        MAX_WAITING_REQUESTS,
+        locks::{LockHost, LocksService},
+    },
 };
 
 /// The kernel's id of this boot.
@@ -107,8 +111,27 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
 
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);
     serve_locally(sockets.local, request_sender.clone(), security.clone())?;
+    let locks = ensemble.clone().map(|zookeeper| {
+        let settings = LockHost {
+            zookeeper,
+            node: config.node.id,
+            name: config.node.name.clone(),
+            paths: config.locks.paths.clone(),
+        };
+        LocksService::new(settings, request_sender.clone())
+    });
     if let Some(listener) = sockets.http {
-        serve_http(listener, guard, request_sender.clone(), security.clone())?;
+        let fleetlock = locks.clone().filter(|_| config.locks.fleetlock);
+        serve_http(
+            listener,
+            guard,
+            request_sender.clone(),
+            security.clone(),
+            fleetlock,
+        )?;
+    }
+    if let Some((listener, locks)) = sockets.locks.zip(locks) {
+        serve_locks(listener, locks)?;
     }
     let fleet = (&config.coordinator, ensemble, sockets.fleet);
     let (node_info, coordination, events, inbound) = match fleet {
@@ -126,11 +149,8 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
             }
             let streams = Streams::default();
             let inbound = serve_fleet(listener, streams.clone(), request_sender, security.clone())?;
-            if let Some(listener) = sockets.locks {
-                let locks = LocksService::new(ensemble.clone(), config.node.name.clone());
-                serve_locks(listener, locks)?;
-            }
             let (zookeeper, events) = zookeeper::spawn(ensemble, live(config, grpc));
+            tokio::spawn(expire_kept_locks(&zookeeper, weir_loader::now));
             let host = Host {
                 node: config.node.id,
                 address: grpc.advertise.clone(),

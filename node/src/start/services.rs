@@ -85,10 +85,12 @@ pub(super) fn serve_http(
     guard: http::AccessSettings,
     request_sender: RequestSender,
     security: Security,
+    fleetlock: Option<LocksService>,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener).context("http.listen")?;
     tokio::spawn(async move {
-        if let Err(error) = http::serve(listener, guard, request_sender, security).await {
+        if let Err(error) = http::serve(listener, guard, request_sender, security, fleetlock).await
+        {
             error!(%error, "the HTTP service has failed");
         }
     });

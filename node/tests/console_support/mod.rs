@@ -76,6 +76,7 @@ pub(crate) async fn serve(feed: Feed, token: Option<&str>, period: Duration) -> 
         guard,
         request_sender,
         Security::Plain,
+        None,
         period,
     ));
     Served {

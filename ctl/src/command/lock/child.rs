@@ -40,13 +40,14 @@ pub(super) struct Child {
 }
 
 /// The signals that this process receives.
-struct Signals {
+pub(super) struct Signals {
     child: unix::Signal,
     forwarded: [(Signal, unix::Signal); 4],
 }
 
 impl Signals {
-    fn new() -> io::Result<Self> {
+    /// Catches the signals that would end this process.
+    pub(super) fn new() -> io::Result<Self> {
         let forwarded = |number: Signal| {
             let kind = SignalKind::from_raw(number as i32);
             Ok::<_, io::Error>((number, unix::signal(kind)?))
@@ -60,6 +61,15 @@ impl Signals {
                 forwarded(Signal::SIGQUIT)?,
             ],
         })
+    }
+
+    /// Waits for a signal that would end this process.
+    pub(super) async fn interruption(&mut self) -> Signal {
+        loop {
+            if let Some(signal) = self.next().await {
+                return signal;
+            }
+        }
     }
 
     /// Waits for a signal. Returns the one to pass on, or `None` if a process has ended.
@@ -76,17 +86,22 @@ impl Signals {
 }
 
 impl Child {
-    /// Starts the command, without a shell.
-    pub(super) fn start(lock: &str, fence: u64, words: &[OsString]) -> io::Result<Self> {
+    /// Starts the command, without a shell. Variables without a value are removed from its environment.
+    pub(super) fn start(
+        words: &[OsString],
+        variables: &[(&str, Option<String>)],
+        signals: Signals,
+    ) -> io::Result<Self> {
         let (program, arguments) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-        // Before the command can end.
-        let signals = Signals::new()?;
         prctl::set_child_subreaper(true)?;
         let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .env("WEIR_LOCK", lock)
-            .env("WEIR_LOCK_FENCE", fence.to_string());
+        command.args(arguments);
+        for (name, value) in variables {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
         // In a group of its own the command could not read from a terminal.
         let is_apart = fs::File::open("/dev/tty").is_err();
         if is_apart {

@@ -1,10 +1,8 @@
-//! `weir lock` with the daemon's service and a real ZooKeeper server.
-
-mod support;
+//! The command's run: exclusion, signals, exit codes, and restarts of the daemon.
 
 use std::{fs, process::Stdio};
 
-use support::locks::{Fleet, text, until};
+use crate::fleet::{Fleet, text, until};
 
 /// Returns the number that the command printed after the lock's name.
 fn fence(said: &str) -> u64 {
@@ -34,7 +32,7 @@ fn the_command_runs_on_one_host_at_a_time() {
     until("the daemon runs", || begun.exists());
     let busy = fleet.ran("two", &["lock", "backup", "--no-wait", "--", "true"]);
     assert_eq!(busy.status.code(), Some(75), "{}", text(&busy.stderr));
-    let limits = ["--wait", "100ms", "--if-busy", "0", "--", "false"];
+    let limits = ["--wait", "2s", "--if-busy", "0", "--", "false"];
     let quiet = fleet.ran("two", &[&["lock", "backup"], &limits[..]].concat());
     assert_eq!(quiet.status.code(), Some(0));
     let listed = text(&fleet.ran("two", &["locks"]).stdout);
@@ -82,24 +80,6 @@ fn a_lost_lock_stops_the_command() {
     fleet.zookeeper.resume().expect("it is paused");
 }
 
-#[test]
-fn a_job_runs_until_it_has_succeeded_once() {
-    let fleet = Fleet::start();
-    let ran = fleet.file("ran");
-    let run = |host: &str, key: &str, code: u8| {
-        let script = format!("echo {host} >> {}; exit {code}", ran.display());
-        let run = ["lock", "report", "--once", key, "--", "sh", "-c", &script];
-        fleet.ran(host, &run).status.code()
-    };
-    assert_eq!(run("one", "2026-01-01 07:00", 1), Some(1));
-    assert_eq!(run("two", "2026-01-01 07:00", 0), Some(0));
-    assert_eq!(run("one", "2026-01-01 07:00", 3), Some(0), "it is done");
-    assert_eq!(run("one", "2026-01-01 08:00", 0), Some(0));
-    let hosts = fs::read_to_string(&ran).expect("it ran");
-    assert_eq!(hosts, "one\ntwo\none\n");
-    assert_eq!(run("one", &"x".repeat(101), 0), Some(2));
-}
-
 /// ZooKeeper keeps the session of a daemon that ends.
 #[test]
 fn the_command_ends_before_the_lock_of_a_stopped_daemon_is_free() {
@@ -109,7 +89,7 @@ fn the_command_ends_before_the_lock_of_a_stopped_daemon_is_free() {
     let run = ["lock", "job", "--", "sh", "-c", &script];
     let mut holder = fleet.weir("one", &run).spawn().expect("the command runs");
     until("it runs", || begun.exists());
-    drop(fleet.first.take());
+    fleet.stop("one");
     let next = fleet.ran("two", &["lock", "job", "--", "true"]);
     assert_eq!(next.status.code(), Some(0), "{}", text(&next.stderr));
     let ended = holder.try_wait().expect("a status");
@@ -133,7 +113,121 @@ fn exit_codes_tell_why_a_command_did_not_run() {
     assert_eq!(long.status.code(), Some(2));
     let advice = text(&long.stderr);
     assert!(advice.contains("write `--kill-after 6s`"), "{advice}");
+    let outside = fleet.ran("one", &["lock", "/jobs/report", "--", "true"]);
+    assert_eq!(outside.status.code(), Some(2));
+    let advice = text(&outside.stderr);
+    assert!(
+        advice.contains("add `paths = [\"/jobs\"]` to `[locks]`"),
+        "{advice}"
+    );
+    assert_eq!(code(&["lock", "a", "--slots", "0", "--", "true"]), Some(2));
+    assert_eq!(
+        code(&["lock", "a", "--slots", "1001", "--", "true"]),
+        Some(2)
+    );
+    assert_eq!(
+        code(&["lock", "a", "--at-most", "1h", "--", "true"]),
+        Some(2)
+    );
+    assert_eq!(
+        code(&["lock", "a", "--keep", "--at-most", "1s", "--", "true"]),
+        Some(2)
+    );
+    assert_eq!(
+        code(&["lock", "a", "--drain", "--", "true"]),
+        Some(69),
+        "no operators' socket"
+    );
     assert_eq!(code(&["unlock", "a"]), Some(1));
     let absent = fleet.ran("three", &["lock", "a", "--", "true"]);
     assert_eq!(absent.status.code(), Some(69), "{}", text(&absent.stderr));
+}
+
+#[test]
+fn nothing_runs_without_zookeeper() {
+    let mut fleet = Fleet::start();
+    assert_eq!(fleet.code("one", &["lock", "job", "--", "true"]), Some(0));
+    fleet.zookeeper.kill();
+    let ran = fleet.file("ran").display().to_string();
+    // The first host has a session, the second has none.
+    for host in ["one", "two"] {
+        for limit in [
+            &["--wait", "1s"][..],
+            &["--timeout", "1s"],
+            &["--no-wait", "--timeout", "1s"],
+        ] {
+            let run = [&["lock", "job"], limit, &["--", "touch", &ran]].concat();
+            assert_eq!(fleet.code(host, &run), Some(69), "{host} {limit:?}");
+        }
+    }
+    assert!(!fleet.file("ran").exists());
+}
+
+/// One command holds the lock, and one waits, while their daemon restarts.
+#[test]
+fn commands_do_not_notice_a_restart_of_the_daemon() {
+    let mut fleet = Fleet::start();
+    let mut holder = fleet.holder("one", &["job", "--once", "today", "--kill-after", "100ms"]);
+    let waiting = ["lock", "job", "--once", "today", "--", "false"];
+    let mut waiting = fleet
+        .weir("one", &waiting)
+        .spawn()
+        .expect("the command runs");
+    until("the second command waits", || {
+        fleet.places("job").len() == 2
+    });
+    let before = fleet.places("job").remove(0);
+    let mut witness = fleet.holder("one", &["witness"]);
+
+    fleet.stop("one");
+    witness.kill();
+    fleet.boot("one");
+    until("the old session has ended", || {
+        fleet.places("witness").is_empty()
+    });
+    let after = fleet.places("job").remove(0);
+    assert_eq!(
+        (&after["holder"], &after["fence"]),
+        (&before["holder"], &before["fence"])
+    );
+    assert_eq!(holder.finish(), Some(0));
+    assert_eq!(
+        waiting.wait().expect("it ends").code(),
+        Some(0),
+        "the job is done"
+    );
+}
+
+#[test]
+fn slots_admit_several_commands_without_a_fence() {
+    let fleet = Fleet::start();
+    let mut first = fleet.holder("one", &["job", "--slots", "2"]);
+    let unfenced = [
+        "lock",
+        "job",
+        "--no-wait",
+        "--",
+        "sh",
+        "-c",
+        "test -z \"$WEIR_LOCK_FENCE\"",
+    ];
+    let run = fleet
+        .weir("two", &unfenced)
+        .env("WEIR_LOCK_FENCE", "7")
+        .status();
+    assert_eq!(run.expect("it runs").code(), Some(0));
+    let mut second = fleet.holder("two", &["job"]);
+    assert_eq!(fleet.code("one", &unfenced), Some(75));
+    let other = fleet.ran("one", &["lock", "job", "--slots", "3", "--", "true"]);
+    assert_eq!(other.status.code(), Some(2));
+    assert!(
+        text(&other.stderr).contains("`--slots 2`"),
+        "{}",
+        text(&other.stderr)
+    );
+
+    assert_eq!(fleet.code("one", &["unlock", "job", "three"]), Some(1));
+    assert_eq!(fleet.code("one", &["unlock", "job", "two"]), Some(0));
+    assert_eq!(second.wait(), Some(74));
+    assert_eq!(first.finish(), Some(0));
 }

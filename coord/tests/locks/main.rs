@@ -1,0 +1,9 @@
+//! Locks for users, with real servers.
+
+mod fixture;
+mod kept;
+mod known_bugs;
+mod mutex;
+mod slots;
+#[path = "../support/mod.rs"]
+mod support;

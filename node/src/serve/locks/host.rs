@@ -1,0 +1,82 @@
+//! This host's access to the fleet's locks.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tonic::Status;
+use weir_coord::{
+    locks::{LockFailure, Locks},
+    zookeeper::Settings,
+};
+use weir_model::NodeId;
+
+use crate::serve::RequestSender;
+
+/// The settings of a host that takes locks.
+#[derive(Debug)]
+pub struct LockHost {
+    /// The fleet's ZooKeeper.
+    pub zookeeper: Settings,
+    /// The node's identity.
+    pub node: NodeId,
+    /// The node's name.
+    pub name: String,
+    /// Directories in which other programs lock too.
+    pub paths: Vec<String>,
+}
+
+/// The service. Its ZooKeeper session begins with the first request: most hosts never use locks.
+#[derive(Clone, Debug)]
+pub struct LocksService {
+    pub(super) host: Arc<LockHost>,
+    pub(super) request_sender: RequestSender,
+    locks: Arc<OnceLock<Locks>>,
+}
+
+impl LocksService {
+    /// Creates the service. `request_sender` leads to the daemon, which says when the node is ready.
+    #[must_use]
+    pub fn new(host: LockHost, request_sender: RequestSender) -> Self {
+        Self {
+            host: Arc::new(host),
+            request_sender,
+            locks: Arc::default(),
+        }
+    }
+
+    pub(super) fn locks(&self) -> &Locks {
+        let host = &self.host;
+        self.locks.get_or_init(|| {
+            Locks::connect(
+                host.zookeeper.clone(),
+                &host.name,
+                &host.paths,
+                weir_loader::now,
+            )
+        })
+    }
+}
+
+pub(super) fn status(failure: LockFailure) -> Status {
+    let message = failure.to_string();
+    match failure {
+        LockFailure::Name(_)
+        | LockFailure::Outside { .. }
+        | LockFailure::Reserved(_)
+        | LockFailure::Key(_)
+        | LockFailure::SlotCount(_)
+        | LockFailure::OtherSlots(_)
+        | LockFailure::Semaphore => Status::invalid_argument(message),
+        LockFailure::Busy => Status::aborted(message),
+        LockFailure::NotHeld => Status::not_found(message),
+        LockFailure::Unreachable | LockFailure::Refused(_) | LockFailure::TooManyKept => {
+            Status::unavailable(message)
+        }
+    }
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
