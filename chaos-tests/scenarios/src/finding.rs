@@ -6,6 +6,8 @@ use serde::Serialize;
 pub(crate) const OVER_ADMISSION: f64 = 0.005;
 /// Unit of an excess.
 pub(crate) const IN_BUDGET: &str = "s of budget";
+/// Unit of the time for which two commands held one lock.
+pub(crate) const OF_OVERLAP: &str = "s of overlap";
 /// Upper end of a bar without one.
 pub(crate) const MORE: f64 = f64::INFINITY;
 

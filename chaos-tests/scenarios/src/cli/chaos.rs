@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::session::Session;
 use crate::{
-    finding::{IN_BUDGET, OVER_ADMISSION},
+    finding::{IN_BUDGET, OF_OVERLAP, OVER_ADMISSION},
     progress,
     scenario::{BROKEN, Options, Scenario, scenarios},
 };
@@ -166,10 +166,10 @@ impl Chaos {
                 ..self.options()
             };
             let report = scenario.run(&mut None, &self.report, &options)?;
-            // Include every budget: that of the flood and those of single sources.
+            // Include every budget: that of the flood, those of single sources, and the one holder of a lock.
             let findings = report.findings.iter();
             let over = findings
-                .filter(|found| found.unit == IN_BUDGET)
+                .filter(|found| matches!(found.unit, IN_BUDGET | OF_OVERLAP))
                 .filter_map(|found| found.measured)
                 .fold(0.0, f64::max);
             let is_caught = over > OVER_ADMISSION;
@@ -178,7 +178,7 @@ impl Chaos {
             } else {
                 "✗ not found"
             };
-            eprintln!("  {mark} by {name}: {over:.3} s above the budget");
+            eprintln!("  {mark} by {name}: an excess of {over:.3} s");
             rows.push(json!({
                 "rule": broken.rule,
                 "scenario": name,

@@ -38,6 +38,17 @@ impl Fleet {
     pub fn power_off(&mut self, host: usize) -> Result<()> {
         self.link(host, false)?;
         self.kill(host)?;
+        self.detach(host)
+    }
+
+    /// Stops the daemon as an init system does, then powers the host off.
+    pub(crate) fn shut_down(&mut self, host: usize) -> Result<()> {
+        self.daemons[host].stop()?;
+        self.link(host, false)?;
+        self.detach(host)
+    }
+
+    fn detach(&self, host: usize) -> Result<()> {
         let mut detach = self.plan.hosts[host].namespace.command(&self.program);
         detach
             .arg("--config")

@@ -172,9 +172,22 @@ impl Operator {
 
     /// Runs a `weir` command that changes the fleet, which may take longer.
     pub(crate) fn change(&self, host: usize, arguments: &[&str]) -> Result<serde_json::Value> {
-        let text = self.ask_within(CHANGED_WITHIN_SECONDS, host, |weir| weir.args(arguments))?;
+        let text = self.run(host, arguments)?;
         serde_json::from_str(&text)
             .with_context(|| format!("cannot parse the output of `weir`: {text}"))
+    }
+
+    /// As [`Self::change`], and returns the output as it is.
+    pub(crate) fn run(&self, host: usize, arguments: &[&str]) -> Result<String> {
+        self.ask_within(CHANGED_WITHIN_SECONDS, host, |weir| weir.args(arguments))
+    }
+
+    /// Returns `weir` for a host's daemon, without a time limit.
+    pub(crate) fn weir(&self, host: usize) -> Command {
+        let mut weir = Command::new(&self.weir);
+        let address = format!("unix:{}", self.sockets[host].display());
+        weir.args(["--address", &address, "--json"]);
+        weir
     }
 
     fn ask_within(
@@ -183,13 +196,12 @@ impl Operator {
         host: usize,
         arguments: impl FnOnce(&mut Command) -> &mut Command,
     ) -> Result<String> {
-        let mut weir = Command::new("timeout");
-        weir.arg(seconds)
-            .arg(&self.weir)
-            .arg("--address")
-            .arg(format!("unix:{}", self.sockets[host].display()))
-            .arg("--json");
-        command::run(arguments(&mut weir))
+        let (weir, mut limited) = (self.weir(host), Command::new("timeout"));
+        limited
+            .arg(seconds)
+            .arg(weir.get_program())
+            .args(weir.get_args());
+        command::run(arguments(&mut limited))
     }
 }
 

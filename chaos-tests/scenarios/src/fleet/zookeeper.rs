@@ -119,6 +119,21 @@ impl Ensemble {
         Ok(())
     }
 
+    /// Restarts all servers with another `syncLimit`: the ticks for which a server goes on without the others.
+    pub(crate) fn set_sync_limit(&mut self, ticks: u32) -> Result<()> {
+        for server in 0..self.len() {
+            self.kill(server)?;
+            let path = self.servers[server].home.join("zoo.cfg");
+            // The last line of a key counts.
+            fs::write(
+                &path,
+                format!("{}syncLimit={ticks}\n", fs::read_to_string(&path)?),
+            )?;
+        }
+        (0..self.len()).try_for_each(|server| self.start(server))?;
+        self.wait_until_serving()
+    }
+
     /// Kills a server with SIGKILL.
     pub(crate) fn kill(&mut self, server: usize) -> Result<()> {
         self.signal(server, Signal::SIGKILL)?;

@@ -10,7 +10,7 @@ pub(crate) struct BrokenRule {
 
 /// Rules whose absence shows on real kernels, networks and clocks within seconds. The simulator and the
 /// explorer cover all rules.
-pub(crate) const BROKEN: [BrokenRule; 6] = [
+pub(crate) const BROKEN: [BrokenRule; 7] = [
     BrokenRule {
         rule: "GrowBeforeShrink",
         story: "budget is given away before its holder has acknowledged giving it back",
@@ -40,5 +40,10 @@ pub(crate) const BROKEN: [BrokenRule; 6] = [
         rule: "HotPoolWhole",
         story: "all of a strict key's rate is divided, beside what each host gives it",
         scenario: "hot-keys",
+    },
+    BrokenRule {
+        rule: "BeatByReads",
+        story: "the holder of a lock only reads its znode",
+        scenario: "lock-cut-off",
     },
 ];

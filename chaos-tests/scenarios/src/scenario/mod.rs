@@ -6,6 +6,8 @@ mod declared;
 mod expect;
 mod hot;
 mod leaks;
+mod lock_holders;
+mod locks;
 mod operations;
 mod options;
 mod repeated;

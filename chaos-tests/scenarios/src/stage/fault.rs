@@ -48,6 +48,8 @@ pub(crate) enum Fault {
     LinkDown(TargetHost),
     /// Powers a host off. At the end it boots with an empty kernel.
     PoweredOff(TargetHost),
+    /// Shuts a host down under `weir lock reboot --keep --drain`. At the end it boots and unlocks.
+    Rebooted(TargetHost),
     /// Drops all packets from one end to the other, or in both directions.
     Cut {
         from: Party,
@@ -98,6 +100,7 @@ impl Fault {
             Self::Upgraded(who) => format!("upgrade: {}", who.label()),
             Self::LinkDown(who) => format!("link down: {}", who.label()),
             Self::PoweredOff(who) => format!("no power: {}", who.label()),
+            Self::Rebooted(who) => format!("reboot: {}", who.label()),
             Self::Cut { from, to, both } => {
                 let arrow = if *both { "–" } else { "→" };
                 format!("cut: {} {arrow} {}", from.label(), to.label())
@@ -129,7 +132,10 @@ impl Fault {
 
     /// Returns whether the fault disconnects its hosts, so that no packet reaches them or is counted.
     pub(crate) const fn is_link_down(&self) -> bool {
-        matches!(self, Self::LinkDown(_) | Self::PoweredOff(_))
+        matches!(
+            self,
+            Self::LinkDown(_) | Self::PoweredOff(_) | Self::Rebooted(_)
+        )
     }
 
     /// Returns whether the fault changes the fleet permanently.
@@ -161,6 +167,7 @@ impl Fault {
             }
             Self::Drained(_) | Self::Removed(_) | Self::Joined => Some(timing.wait_out() + moved),
             Self::Upgraded(_)
+            | Self::Rebooted(_)
             | Self::ServersKilled(_)
             | Self::ServersPaused(_)
             | Self::WallClock(..)

@@ -40,6 +40,7 @@ impl FaultInjector {
         | Fault::Upgraded(who)
         | Fault::LinkDown(who)
         | Fault::PoweredOff(who)
+        | Fault::Rebooted(who)
         | Fault::WallClock(who, _)
         | Fault::NoDescriptors(who)
         | Fault::Drained(who)
@@ -57,6 +58,19 @@ impl FaultInjector {
             Fault::Upgraded(_) => fleet.upgrade(host)?,
             Fault::LinkDown(_) => fleet.link(host, false)?,
             Fault::PoweredOff(_) => fleet.power_off(host)?,
+            Fault::Rebooted(_) => {
+                let lock = [
+                    "lock",
+                    "reboot",
+                    "--keep",
+                    "--drain",
+                    "--no-wait",
+                    "--",
+                    "true",
+                ];
+                fleet.operator.run(host, &lock)?;
+                fleet.shut_down(host)?;
+            }
             Fault::NoDescriptors(_) => fleet.limit_descriptors(host, true)?,
             Fault::WallClock(_, ahead) => wall_clock(fleet, host, *ahead)?,
             Fault::Drained(_) => drain(fleet, self, host, false)?,
@@ -142,6 +156,12 @@ impl FaultInjector {
                 Fault::Paused(_) => fleet.resume(host)?,
                 Fault::LinkDown(_) => fleet.link(host, true)?,
                 Fault::PoweredOff(_) => fleet.boot(host)?,
+                Fault::Rebooted(_) => {
+                    fleet.boot(host)?;
+                    fleet
+                        .operator
+                        .run(host, &["unlock", "reboot", "--after-boot"])?;
+                }
                 Fault::NoDescriptors(_) => fleet.limit_descriptors(host, false)?,
                 Fault::WallClock(..) => wall_clock(fleet, host, 0)?,
                 Fault::Drained(_) => drain(fleet, self, host, true)?,
@@ -253,6 +273,7 @@ const fn holds(fault: &Fault) -> bool {
             | Fault::Paused(_)
             | Fault::LinkDown(_)
             | Fault::PoweredOff(_)
+            | Fault::Rebooted(_)
             | Fault::NoDescriptors(_)
             | Fault::Removed(_)
             | Fault::Cut { .. }

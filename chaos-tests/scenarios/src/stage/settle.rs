@@ -127,7 +127,11 @@ impl SettleRules<'_> {
             // Any connection may be lost, including those of the leader.
             Fault::Rough { .. } | Fault::Slow { .. } => true,
             // A starting daemon reads the leader from ZooKeeper.
-            Fault::Killed(_) | Fault::PoweredOff(_) | Fault::Upgraded(_) | Fault::Joined => true,
+            Fault::Killed(_)
+            | Fault::PoweredOff(_)
+            | Fault::Rebooted(_)
+            | Fault::Upgraded(_)
+            | Fault::Joined => true,
             Fault::Paused(_) | Fault::LinkDown(_) | Fault::Cut { .. } => {
                 let leads = |bin| self.recording.leader_at(bin);
                 let leader = leads(episode.bins.start);
@@ -178,7 +182,7 @@ impl SettleRules<'_> {
     fn non_voting_hosts(&self, episode: &Episode) -> Vec<(usize, Range<Bin>)> {
         let Range { start, end } = episode.bins;
         let end = match episode.fault {
-            Fault::Killed(_) | Fault::PoweredOff(_) | Fault::Upgraded(_) => {
+            Fault::Killed(_) | Fault::PoweredOff(_) | Fault::Rebooted(_) | Fault::Upgraded(_) => {
                 end + bins(self.timing.wait_out())
             }
             Fault::Paused(_) | Fault::LinkDown(_) => end,

@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::{
     declared::Declared,
     expect::Expect,
-    operations, restored,
+    locks, operations, restored,
     runner::{Kind, Scenario},
     take_over,
     testbed::{Needs, RATE, even, ms},
@@ -38,7 +38,27 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
     scripts.into_iter().flatten().chain(&PROCEDURES)
 }
 
-const PROCEDURES: [Scenario; 4] = [
+const PROCEDURES: [Scenario; 6] = [
+    Scenario {
+        name: "lock-cut-off",
+        story: "The ZooKeeper server of a lock's holder is cut off, and still answers reads.",
+        is_short: true,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 3,
+            run: locks::cut_off,
+        },
+    },
+    Scenario {
+        name: "locks",
+        story: "Three hosts hand a lock over while servers and daemons are cut off, killed and paused.",
+        is_short: false,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 3,
+            run: locks::all_faults,
+        },
+    },
     Scenario {
         name: "take-over",
         story: "The leader is alternately killed and paused.",

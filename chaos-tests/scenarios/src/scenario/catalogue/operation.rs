@@ -83,6 +83,25 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             )
         },
     ),
+    // The second reboot comes W after the first, when the first host votes again.
+    long(
+        "locked-reboots",
+        "A follower, then the leader reboots with `weir lock --keep --drain` under flood.",
+        |_| {
+            let rebooted =
+                |script: Script, at, who| script.fault(ms(at), ms(2_000), Fault::Rebooted(who));
+            let script = rebooted(flood(18_000), 2_000, TargetHost::Follower(0));
+            let script = rebooted(script, 10_000, TargetHost::Leader);
+            Declared::on(
+                script,
+                vec![
+                    UTILISED,
+                    Expect::NeverUnder(0.9, 300),
+                    Expect::NobodyElseFalls,
+                ],
+            )
+        },
+    ),
     // Removes the leader from the fleet while it runs.
     long(
         "leader-removed",
