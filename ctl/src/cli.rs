@@ -123,8 +123,9 @@ pub(crate) enum Command {
                       The command has ended before anybody else can hold the lock, also if ZooKeeper or the daemon \
                       fails. A host that freezes as a whole wakes up with the command running: compare \
                       $WEIR_LOCK_FENCE, which grows with each holder, where data is written.\n\n\
-                      Exit codes: the command's; 128 + n after signal n; 69 without ZooKeeper or a daemon; 74 if \
-                      the lock was lost and the command stopped; 75, or --if-busy, if the lock was not free."
+                      Exit codes: the command's; 128 + n after signal n; 2 for wrong usage; 69 without ZooKeeper or a \
+                      daemon; 74 if the lock was lost and the command stopped; 75, or --if-busy, if the lock was not \
+                      free; 126 or 127 if the command cannot be run. Locks need the local socket as --address."
     )]
     Lock(LockArguments),
     /// List the locks that somebody holds.

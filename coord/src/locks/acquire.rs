@@ -35,7 +35,16 @@ impl Lock {
         if slots > 1 {
             return self.acquire_lease(slots as usize, deadline).await;
         }
-        let own = self.enter(self.name.path.clone(), Recipe::Curator).await?;
+        self.acquire_mutex(self.name.path.clone(), deadline).await
+    }
+
+    /// Waits until it is the first in the queue of a directory. Returns `None` if it is not at the deadline.
+    pub(super) async fn acquire_mutex(
+        &self,
+        directory: String,
+        deadline: Option<Instant>,
+    ) -> Result<Option<Acquired>, Error> {
+        let own = self.enter(directory, Recipe::Curator).await?;
         let is_first = own.contender.wait_until_first(&own.place, deadline).await?;
         Ok(is_first.then_some(own))
     }
@@ -85,7 +94,8 @@ impl Lock {
         Ok(())
     }
 
-    async fn enter(&self, directory: String, recipe: Recipe) -> Result<Acquired, Error> {
+    /// Creates a place at the end of the queue of a directory.
+    pub(super) async fn enter(&self, directory: String, recipe: Recipe) -> Result<Acquired, Error> {
         self.make_containers(&directory).await?;
         let contender = Contender::new(self.client.clone(), directory, recipe);
         let (place, fence) = contender.enter(&self.acls, self.holder.as_bytes()).await?;

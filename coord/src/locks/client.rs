@@ -81,7 +81,7 @@ impl Locks {
     }
 
     /// Takes over the [place](Held::place) that an earlier process held for the same work. Do not cancel it:
-    /// the place would stay until the session ends.
+    /// the place would stay until the session ends. A kept slot then has no end; the caller has its time.
     ///
     /// # Errors
     ///
@@ -170,6 +170,40 @@ impl Locks {
             Ok(record.map(|record| record.has_drained))
         })
         .await
+    }
+
+    /// Asks the command that uses the slot of `keeper` to stop. Returns false if none runs.
+    ///
+    /// # Errors
+    ///
+    /// [`LockFailure`].
+    pub async fn stop_kept_command(&self, name: &str, keeper: NodeId) -> Result<bool, LockFailure> {
+        let name = self.directories.resolve(name)?;
+        answered(async {
+            let lock = self.open(name).await;
+            let Some(place) = lock.kept_places(keeper).await?.pop() else {
+                return Ok(false);
+            };
+            if children(&lock.client, &lock.name.commands(keeper))
+                .await?
+                .is_empty()
+            {
+                return Ok(false);
+            }
+            let asked = retried(|| lock.client.set_data(&place, REVOKED, None)).await;
+            Ok(unless_gone(asked)?.is_some())
+        })
+        .await
+    }
+
+    /// Returns true if the job of this key is done, as [`Held::is_done`] does without the lock.
+    ///
+    /// # Errors
+    ///
+    /// [`LockFailure`].
+    pub async fn is_done(&self, name: &str, key: &str) -> Result<bool, LockFailure> {
+        let name = self.directories.resolve(name)?;
+        answered(async { self.open(name).await.is_done(key).await }).await
     }
 
     /// Frees the slot that `keeper` keeps. Returns false if it has none.
@@ -270,7 +304,8 @@ impl Take<'_> {
         self
     }
 
-    /// Returns the slot that this host [keeps](Held::keep), if it has one, instead of waiting behind it.
+    /// Returns the slot that this host [keeps](Held::keep), if it has one, instead of waiting behind it. It
+    /// may be about to expire, so no time is left until it is kept again. Requests of one keeper take turns.
     pub fn for_keeper(mut self, keeper: impl Into<Option<NodeId>>) -> Self {
         self.keeper = keeper.into();
         self
@@ -311,11 +346,38 @@ impl Take<'_> {
         lock: Lock,
         deadline: Option<Instant>,
     ) -> Result<Option<Held>, LockFailure> {
+        let Some(keeper) = self.keeper else {
+            return self.take_slot(lock, deadline).await;
+        };
+        let turn = lock
+            .acquire_mutex(lock.name.commands(keeper), deadline)
+            .await;
+        let Some(turn) = unless_gone(turn)? else {
+            return Ok(None);
+        };
+        let turn = turn.ok_or(LockFailure::Busy)?.contender;
+        match self.take_slot(lock, deadline).await {
+            Ok(Some(mut held)) => {
+                held.turn = Some(turn);
+                Ok(Some(held))
+            }
+            other => {
+                turn.withdraw().await;
+                other
+            }
+        }
+    }
+
+    async fn take_slot(
+        &self,
+        lock: Lock,
+        deadline: Option<Instant>,
+    ) -> Result<Option<Held>, LockFailure> {
         let slots = lock.agree_on_slots(self.slots).await?;
         if let Some(keeper) = self.keeper
             && let Some(place) = lock.kept_places(keeper).await?.pop()
         {
-            return unless_gone(Held::of_kept(lock, place, slots).await);
+            return unless_gone(Held::of_kept(lock, place, slots, Nanos::ZERO).await);
         }
         let Some(acquired) = unless_gone(lock.acquire(slots, deadline).await)? else {
             return Ok(None);

@@ -49,6 +49,11 @@ pub enum LockFailure {
          works once nobody holds the lock"
     )]
     OtherSlots(u32),
+    /// Several holders would run the same job.
+    #[error(
+        "the lock has {0} slots, but `--once` needs a lock with one: use another name, or `--slots 1`"
+    )]
+    OnceWithSlots(u32),
     /// Other clients use the path as a semaphore, whose number of slots Weir does not have.
     #[error("other clients hold this lock as a semaphore: give their number with `--slots`")]
     Semaphore,

@@ -16,7 +16,6 @@ use super::{
     name::{kept_directory, split},
 };
 use crate::zookeeper::{
-    leader_term::ANY_VERSION,
     member_path,
     queue::{Contender, Recipe, fencing, retried},
 };
@@ -43,6 +42,8 @@ pub struct Held {
     fence: u64,
     /// `None` if the host keeps the slot.
     contender: Option<Contender>,
+    /// The first place among the commands of the keeper.
+    pub(super) turn: Option<Contender>,
     beat: Beat,
 }
 
@@ -62,39 +63,52 @@ impl Held {
             slots,
             fence: acquired.fence,
             contender: Some(acquired.contender),
+            turn: None,
         })
     }
 
-    /// Returns a slot that the host keeps already. It may be about to expire, so no time is left until
-    /// [`Held::keep`] has renewed it.
-    pub(super) async fn of_kept(lock: Lock, place: String, slots: u32) -> Result<Self, Error> {
+    /// Returns a slot that the host keeps already. It counts as held until `end`.
+    pub(super) async fn of_kept(
+        lock: Lock,
+        place: String,
+        slots: u32,
+        end: Nanos,
+    ) -> Result<Self, Error> {
         let (data, stat) = retried(|| lock.client.get_data(&place)).await?;
         Ok(Self {
-            beat: Beat::start(&lock, &place, Lifetime::Until(Nanos::ZERO), false),
+            beat: Beat::start(&lock, &place, Lifetime::Until(end), false),
             lock,
             place,
             slots,
             fence: holder_and_fence(&data).1.unwrap_or_else(|| fencing(&stat)),
             contender: None,
+            turn: None,
         })
     }
 
     /// Moves a place of an earlier session to this one. One transaction deletes and creates it, so those who
-    /// wait never see the lock free.
+    /// wait never see the lock free. A kept place stays as it is.
     pub(super) async fn resume(lock: Lock, place: &str) -> Result<Self, Error> {
         let (directory, name) = split(place);
+        let keeper = keeper_of(name).ok_or(Error::NoNode)?;
         let recipe = match directory {
-            _ if keeper_of(name).is_none() => return Err(Error::NoNode),
             directory if directory == lock.name.path => Recipe::Curator,
             directory if directory == lock.name.leases() => Recipe::Lease,
             _ => return Err(Error::NoNode),
         };
         let (slots, _) = lock.stored_slots().await?;
+        let (_, stat) = retried(|| lock.client.get_data(place)).await?;
+        if stat.ephemeral_owner == 0 {
+            // The place of the earlier session is before this one until that session ends.
+            let turn = lock
+                .enter(lock.name.commands(keeper), Recipe::Curator)
+                .await?;
+            let mut held = Self::of_kept(lock, place.to_owned(), slots, Nanos::NEVER).await?;
+            held.turn = Some(turn.contender);
+            return Ok(held);
+        }
         let replace = || async {
             let (data, stat) = lock.client.get_data(place).await?;
-            if stat.ephemeral_owner == 0 {
-                return Err(Error::NoNode);
-            }
             let fence = holder_and_fence(&data).1.unwrap_or_else(|| fencing(&stat));
             let is_revoked = data == REVOKED;
             let data = match is_revoked {
@@ -117,6 +131,7 @@ impl Held {
             slots,
             fence,
             contender: Some(contender),
+            turn: None,
         })
     }
 
@@ -202,7 +217,12 @@ impl Held {
                 Err(error) => return Err(error.into()),
             }
         }
-        self.beat = Beat::start(lock, &place, Lifetime::Until(end), self.is_revoked());
+        self.beat = Beat::start(
+            lock,
+            &place,
+            Lifetime::Until(end),
+            self.is_revoked() && !self.is_kept(),
+        );
         self.place = place;
         self.contender = None;
         Ok(())
@@ -220,6 +240,7 @@ impl Held {
             lock: lock.name.name.clone(),
             place: place.to_owned(),
             keeper: terms.keeper,
+            holder: terms.holder.clone(),
             is_member: client.check_stat(&member).await?.is_some(),
             has_drained: terms.has_drained || old.is_some_and(|old| old.has_drained),
             countdown: terms.at_most.map(|at_most| {
@@ -231,12 +252,13 @@ impl Held {
             }),
         };
         let options = CreateMode::Persistent.with_acls(lock.acls);
+        let data = data_with_fence(&terms.holder, self.fence);
         let mut writer = client.new_multi_writer();
         if client.check_stat(place).await?.is_some() {
-            writer.add_check_version(place, ANY_VERSION)?;
+            writer.add_set_data(place, &data, None)?;
         } else {
             writer.add_delete(&self.place, None)?;
-            writer.add_create(place, &data_with_fence(&terms.holder, self.fence), &options)?;
+            writer.add_create(place, &data, &options)?;
         }
         if client.check_stat(&path).await?.is_some() {
             writer.add_set_data(&path, &record.json(), None)?;
@@ -249,7 +271,7 @@ impl Held {
     /// Releases the lock, unless the host keeps it, and waits for the result. A dropped lock is released in
     /// the background.
     pub async fn release(self) {
-        if let Some(contender) = self.contender {
+        for contender in [self.contender, self.turn].into_iter().flatten() {
             contender.withdraw().await;
         }
     }

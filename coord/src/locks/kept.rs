@@ -1,7 +1,8 @@
 //! Slots that hosts keep, over restarts and reboots.
 //!
 //! A kept slot is a persistent place with the keeper's identity in its name. Its record stands in one directory
-//! for all locks, which every node follows. One transaction writes both.
+//! for all locks, which every node follows. One transaction writes both. The commands of a keeper take turns
+//! through an ordinary lock, which also shows whether one of them runs.
 
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub(super) struct KeptRecord {
     /// The path of the place.
     pub(super) place: String,
     pub(super) keeper: NodeId,
+    /// The keeper's name for people.
+    pub(super) holder: String,
     /// True if the keeper was in the roster. It loses the slot when it is removed.
     pub(super) is_member: bool,
     /// True if the keeper was drained for this slot. The record then outlives an expired slot, until the keeper
@@ -87,7 +90,7 @@ impl Lock {
         }
     }
 
-    /// Returns the keeper's places. It has two if it asked twice at once.
+    /// Returns the keeper's places: one at most, unless an earlier request is still under way.
     pub(super) async fn kept_places(&self, keeper: NodeId) -> Result<Vec<String>, Error> {
         // The keeper may have asked another node before, whose server is ahead of this one.
         retried(|| self.client.sync(&self.name.fleet)).await?;

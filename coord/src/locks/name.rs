@@ -6,11 +6,12 @@ use weir_model::NodeId;
 
 use super::failure::{LOCK_NAME_MAX, LockFailure};
 
-/// Directories below the fleet's root: of locks, of their numbers of slots, of the records of kept slots, and
-/// of jobs that are done.
+/// Directories below the fleet's root: of locks, of their numbers of slots, of the records of kept slots, of
+/// the commands that use them, and of jobs that are done.
 const NAMED: &str = "named-locks";
 const SLOTS: &str = "lock-slots";
 const KEPT: &str = "kept-locks";
+const COMMANDS: &str = "kept-commands";
 const DONE: &str = "done-jobs";
 /// The znodes of the servers themselves.
 const SERVERS: &str = "/zookeeper";
@@ -83,6 +84,11 @@ impl LockName {
     /// Returns the znode with the number of slots.
     pub(super) fn slots(&self) -> String {
         format!("{}/{SLOTS}/{}", self.fleet, key(&self.name))
+    }
+
+    /// Returns the queue of the commands that use the slot of one keeper.
+    pub(super) fn commands(&self, keeper: NodeId) -> String {
+        format!("{}/{COMMANDS}/{keeper}-{}", self.fleet, key(&self.name))
     }
 
     /// Returns the directory of the jobs that are done.

@@ -5,12 +5,29 @@ use zookeeper_client::{CreateMode, Error, MultiWriteError};
 use super::{
     failure::{KEY_BYTES_MAX, LockFailure},
     held::Held,
+    lock::Lock,
     name::escaped,
 };
-use crate::zookeeper::{leader_term::ANY_VERSION, read_all};
+use crate::zookeeper::{leader_term::ANY_VERSION, queue::retried, read_all};
 
 /// Number of keys that are kept for each lock, newest first.
 const KEYS_MAX: usize = 1_000;
+
+impl Lock {
+    pub(super) async fn is_done(&self, key: &str) -> Result<bool, LockFailure> {
+        let path = self.path_of_job(key)?;
+        // The server of this session may lag behind the one that recorded the key.
+        retried(|| self.client.sync(&path)).await?;
+        Ok(retried(|| self.client.check_stat(&path)).await?.is_some())
+    }
+
+    fn path_of_job(&self, key: &str) -> Result<String, LockFailure> {
+        if key.is_empty() || key.len() > KEY_BYTES_MAX {
+            return Err(LockFailure::Key(key.to_owned()));
+        }
+        Ok(format!("{}/{}", self.name.done(), escaped(key)))
+    }
+}
 
 impl Held {
     /// Returns true if the job of this key is done.
@@ -19,10 +36,10 @@ impl Held {
     ///
     /// [`LockFailure`].
     pub async fn is_done(&self, key: &str) -> Result<bool, LockFailure> {
-        let path = self.path_of(key)?;
-        // The server of this session may lag behind the one that recorded the key.
-        self.lock.client.sync(&path).await?;
-        Ok(self.lock.client.check_stat(&path).await?.is_some())
+        if self.slots() > 1 {
+            return Err(LockFailure::OnceWithSlots(self.slots()));
+        }
+        self.lock.is_done(key).await
     }
 
     /// Records that the job of this key is done, if the lock is still held.
@@ -31,7 +48,7 @@ impl Held {
     ///
     /// [`LockFailure`]; [`LockFailure::NotHeld`] if the lock was lost.
     pub async fn record_done(&self, key: &str) -> Result<(), LockFailure> {
-        let path = self.path_of(key)?;
+        let path = self.lock.path_of_job(key)?;
         let options = CreateMode::Persistent.with_acls(self.lock.acls);
         self.lock.make_directory(&self.lock.name.done()).await?;
         let mut writer = self.lock.client.new_multi_writer();
@@ -72,12 +89,5 @@ impl Held {
             self.lock.client.delete(path, None).await?;
         }
         Ok(())
-    }
-
-    fn path_of(&self, key: &str) -> Result<String, LockFailure> {
-        if key.is_empty() || key.len() > KEY_BYTES_MAX {
-            return Err(LockFailure::Key(key.to_owned()));
-        }
-        Ok(format!("{}/{}", self.lock.name.done(), escaped(key)))
     }
 }

@@ -6,7 +6,7 @@ use weir_model::NodeId;
 use zookeeper_client::Error;
 
 use super::{
-    kept::{Countdown, keeper_of},
+    kept::{Countdown, KeptRecord, keeper_of},
     lock::{Lock, REVOKED, children, holder_and_fence},
 };
 use crate::zookeeper::{
@@ -37,6 +37,8 @@ pub struct Place {
     pub holder: String,
     /// True if it holds a slot.
     pub holds: bool,
+    /// True if somebody has asked it to let go. The request replaces the holder's text, unless the slot is kept.
+    pub is_revoked: bool,
     /// The time of its arrival by the clock of ZooKeeper's leader, in milliseconds since 1970.
     pub since_ms: i64,
     /// The fencing number.
@@ -95,36 +97,46 @@ impl Lock {
         let Some(stat) = retried(|| self.client.check_stat(path)).await? else {
             return Ok(None);
         };
-        let (holder, fence) = match retried(|| self.client.get_data(path)).await {
-            Ok((data, _)) if data == REVOKED => ("unknown, asked to let go".to_owned(), None),
-            Ok((data, _)) => holder_and_fence(&data),
-            Err(Error::NoAuth) => ("unknown, not readable".to_owned(), None),
+        let data = match retried(|| self.client.get_data(path)).await {
+            Ok((data, _)) => data,
+            Err(Error::NoAuth) => b"unknown, not readable".to_vec(),
             Err(Error::NoNode) => return Ok(None),
             Err(error) => return Err(error),
         };
-        let kept = match keeper_of(path).filter(|_| stat.ephemeral_owner == 0) {
-            Some(keeper) => Some(self.kept_place(keeper).await?),
-            None => None,
-        };
+        let (mut holder, fence) = holder_and_fence(&data);
+        let is_revoked = data == REVOKED;
+        if is_revoked {
+            "unknown, asked to let go".clone_into(&mut holder);
+        }
+        let mut kept = None;
+        if let Some(keeper) = keeper_of(path).filter(|_| stat.ephemeral_owner == 0) {
+            let record = self.record(keeper).await?;
+            kept = Some(self.kept_place(keeper, record.as_ref()).await?);
+            holder = record.map_or(holder, |record| record.holder);
+        }
         // The text may be another client's, so it must not control a terminal.
         let shown = holder.chars().filter(|letter| !letter.is_control());
         Ok(Some(Place {
             path: path.to_owned(),
             holder: shown.take(HOLDER_CHARS_MAX).collect(),
             holds,
+            is_revoked,
             since_ms: stat.ctime,
             fence: fence.unwrap_or_else(|| fencing(&stat)),
             kept,
         }))
     }
 
-    async fn kept_place(&self, keeper: NodeId) -> Result<KeptPlace, Error> {
-        let record = self.record(keeper).await?;
+    async fn kept_place(
+        &self,
+        keeper: NodeId,
+        record: Option<&KeptRecord>,
+    ) -> Result<KeptPlace, Error> {
         let live = format!("{}{}", self.name.fleet, live_path(keeper));
         let is_live = retried(|| self.client.check_stat(&live)).await?.is_some();
         Ok(KeptPlace {
             keeper,
-            is_gone: !is_live && record.as_ref().is_some_and(|record| record.is_member),
+            is_gone: !is_live && record.is_some_and(|record| record.is_member),
             left: record.and_then(|record| record.countdown.map(Countdown::left)),
         })
     }

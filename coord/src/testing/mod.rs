@@ -4,11 +4,16 @@ mod ensemble;
 mod proxy;
 mod server;
 
+use std::time::Duration;
+
 use zookeeper_client::{Acls, Client, CreateMode};
 
 pub use ensemble::Ensemble;
 pub use proxy::{Fault, Proxy, request};
 pub use server::{Options, ZooKeeperServer};
+
+/// A session timeout that suffices for the first answer of a new server on a busy machine.
+const SLOW_MACHINE: Duration = Duration::from_secs(60);
 
 /// Creates a path in ZooKeeper.
 ///
@@ -16,7 +21,10 @@ pub use server::{Options, ZooKeeperServer};
 ///
 /// The server's answer.
 pub async fn make_path(servers: &str, path: &str) -> Result<(), zookeeper_client::Error> {
-    let client = Client::connect(servers).await?;
+    let client = Client::connector()
+        .with_session_timeout(SLOW_MACHINE)
+        .connect(servers)
+        .await?;
     let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
     client.mkdir(path, &options).await
 }

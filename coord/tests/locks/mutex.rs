@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use weir_coord::{
     locks::{LockFailure, Lost},
-    testing::{Ensemble, Fault, Options, Proxy, ZooKeeperServer, make_path},
+    testing::{Ensemble, Fault, Options, Proxy, ZooKeeperServer},
 };
 use zookeeper_client::{Acl, Acls, Client, CreateMode, Permission};
 
 use crate::{
     fixture::{DIRECTORY, NAME, SOON, clock, holders, initialised, locks, places, taken},
-    support::{FLEET, until},
+    support::{FLEET, open, until},
 };
 
 #[tokio::test]
@@ -113,19 +113,24 @@ async fn a_server_without_a_majority_keeps_no_lock_alive() {
     let leader = leader.expect("it leads");
     let servers = ensemble.server(leader).connect_string();
     let client = Client::connect(&servers).await.expect("a client");
-    let root = format!("/weir/{FLEET}");
-    make_path(&servers, &root).await.expect("a path");
-    let held = taken(&locks(&servers, "one")).await;
-    let followers = (0..3).filter(|server| *server != leader);
-    for follower in followers.clone() {
-        ensemble.server(follower).pause().expect("it runs");
-    }
+    let made = client.mkdir(&format!("/weir/{FLEET}"), &open()).await;
+    made.expect("a path");
+    let followers = || {
+        (0..3)
+            .filter(|server| *server != leader)
+            .map(|server| ensemble.server(server))
+    };
+    let pause = || followers().for_each(|server| server.pause().expect("it runs"));
+    let resume = || followers().for_each(|server| server.resume().expect("it is paused"));
+    pause();
     client.sync("/").await.expect("an answer");
+    resume();
+
+    let held = taken(&locks(&servers, "one")).await;
+    pause();
     assert!(held.left() > Duration::ZERO);
     assert_eq!(held.run(std::future::pending::<()>()).await, Err(Lost));
-    for follower in followers {
-        ensemble.server(follower).resume().expect("it is paused");
-    }
+    resume();
 }
 
 /// The next process takes the place over while the session of the first one still exists, and after its end.

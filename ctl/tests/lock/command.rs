@@ -1,8 +1,13 @@
 //! The command's run: exclusion, signals, exit codes, and restarts of the daemon.
 
-use std::{fs, process::Stdio};
+use std::{
+    fs,
+    process::{Command, Stdio},
+};
 
-use crate::fleet::{Fleet, text, until};
+use nix::sys::signal::Signal;
+
+use crate::fleet::{Fleet, Holder, text, until};
 
 /// Returns the number that the command printed after the lock's name.
 fn fence(said: &str) -> u64 {
@@ -32,7 +37,7 @@ fn the_command_runs_on_one_host_at_a_time() {
     until("the daemon runs", || begun.exists());
     let busy = fleet.ran("two", &["lock", "backup", "--no-wait", "--", "true"]);
     assert_eq!(busy.status.code(), Some(75), "{}", text(&busy.stderr));
-    let limits = ["--wait", "2s", "--if-busy", "0", "--", "false"];
+    let limits = ["--wait", "5s", "--if-busy", "0", "--", "false"];
     let quiet = fleet.ran("two", &[&["lock", "backup"], &limits[..]].concat());
     assert_eq!(quiet.status.code(), Some(0));
     let listed = text(&fleet.ran("two", &["locks"]).stdout);
@@ -108,6 +113,10 @@ fn exit_codes_tell_why_a_command_did_not_run() {
     assert_eq!(code(&["lock", "a", "--", &text_file]), Some(126));
     let killed = ["lock", "a", "--", "sh", "-c", "kill -9 $$"];
     assert_eq!(code(&killed), Some(137));
+    assert_eq!(
+        code(&["lock", "a", "--", "sh", "-c", "kill -34 $$"]),
+        Some(162)
+    );
     let long = ["lock", "a", "--kill-after", "60s", "--", "true"];
     let long = fleet.ran("one", &long);
     assert_eq!(long.status.code(), Some(2));
@@ -229,5 +238,33 @@ fn slots_admit_several_commands_without_a_fence() {
     assert_eq!(fleet.code("one", &["unlock", "job", "three"]), Some(1));
     assert_eq!(fleet.code("one", &["unlock", "job", "two"]), Some(0));
     assert_eq!(second.wait(), Some(74));
+    for slots in [&[][..], &["--slots", "2"]] {
+        let once = [&["lock", "job", "--once", "today"], slots, &["--", "true"]].concat();
+        assert_eq!(fleet.code("two", &once), Some(2));
+    }
     assert_eq!(first.finish(), Some(0));
+}
+
+#[test]
+fn signals_are_passed_on_except_a_hangup_under_nohup() {
+    let fleet = Fleet::start();
+    let weir = fleet.weir(
+        "one",
+        &["lock", "job", "--", "sh", "-c", "echo held; exec cat"],
+    );
+    let start = |wrapper: &[&str]| {
+        // Without a terminal, which would be the sender of SIGINT.
+        let mut command = Command::new("setsid");
+        command.args(["env", "--default-signal"]).args(wrapper);
+        Holder::start(command.arg(weir.get_program()).args(weir.get_args())).0
+    };
+    for signal in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM] {
+        let mut holder = start(&[]);
+        holder.signal(signal);
+        assert_eq!(holder.wait(), Some(128 + signal as i32));
+    }
+    let mut holder = start(&["nohup"]);
+    holder.signal(Signal::SIGHUP);
+    holder.signal(Signal::SIGTERM);
+    assert_eq!(holder.wait(), Some(128 + Signal::SIGTERM as i32));
 }

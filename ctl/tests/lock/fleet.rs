@@ -16,6 +16,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{
@@ -207,7 +211,10 @@ impl Holder {
     /// Ends its input, and returns its exit code.
     pub(crate) fn finish(&mut self) -> Option<i32> {
         self.end_input();
-        self.0.wait().expect("it ends").code()
+        until("the process ends", || {
+            self.0.try_wait().is_ok_and(|status| status.is_some())
+        });
+        self.0.wait().expect("it has ended").code()
     }
 
     /// Returns its exit code without ending its input.
@@ -216,13 +223,18 @@ impl Holder {
         self.finish()
     }
 
+    pub(crate) fn signal(&self, signal: Signal) {
+        let pid = Pid::from_raw(self.0.id().try_into().expect("a process number"));
+        kill(pid, signal).expect("it runs");
+    }
+
     pub(crate) fn kill(&mut self) {
         self.0.kill().expect("it runs");
         assert_eq!(self.finish(), None);
     }
 }
 
-pub(crate) fn until(what: &str, holds: impl Fn() -> bool) {
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < DEADLINE, "waited in vain until {what}");

@@ -83,8 +83,42 @@ fn a_host_keeps_a_lock_only_for_a_command_that_has_started() {
 #[test]
 fn at_most_stops_a_command_that_still_runs() {
     let fleet = Fleet::start();
-    let mut holder = fleet.holder("one", &["reboot", "--keep", "--at-most", "6s"]);
+    let mut holder = fleet.holder(
+        "one",
+        &[
+            "reboot",
+            "--keep",
+            "--at-most",
+            "8s",
+            "--kill-after",
+            "100ms",
+        ],
+    );
     assert_eq!(holder.wait(), Some(74));
+}
+
+#[test]
+fn a_command_with_a_kept_slot_ends_before_unlock_frees_it() {
+    let mut fleet = Fleet::start();
+    let mut holder = fleet.holder("one", &["reboot", "--keep", "--slots", "2"]);
+    assert_eq!(
+        fleet.code("one", &REBOOT),
+        Some(75),
+        "commands of one host take turns"
+    );
+    let patient = ["unlock", "reboot", "one", "--timeout", "60s"];
+    assert_eq!(fleet.code("two", &patient), Some(0));
+    assert!(fleet.places("reboot").is_empty());
+    assert_eq!(holder.wait(), Some(74));
+
+    let mut holder = fleet.holder("one", &["reboot", "--keep"]);
+    fleet.stop("one");
+    fleet.boot("one");
+    assert_eq!(
+        fleet.code("two", &["unlock", "reboot", "one", "--force"]),
+        Some(0)
+    );
+    assert_eq!(holder.wait(), Some(74), "the next daemon watches the slot");
 }
 
 /// Sends a request to a host. Returns the status, and the `kind` of a refusal.

@@ -17,6 +17,18 @@ fn a_job_runs_until_it_has_succeeded_once() {
     assert_eq!(run("two", "2026-01-01 07:00", 0), Some(0));
     assert_eq!(run("one", "2026-01-01 07:00", 3), Some(0), "it is done");
     assert_eq!(run("one", "2026-01-01 08:00", 0), Some(0));
+    let mut other_job = fleet.holder("two", &["report"]);
+    let done = [
+        "lock",
+        "report",
+        "--once",
+        "2026-01-01 07:00",
+        "--no-wait",
+        "--",
+        "false",
+    ];
+    assert_eq!(fleet.code("one", &done), Some(0), "it needs no lock");
+    assert_eq!(other_job.finish(), Some(0));
     let hosts = fs::read_to_string(&ran).expect("it ran");
     assert_eq!(hosts, "one\ntwo\none\n");
     assert_eq!(run("one", &"x".repeat(101), 0), Some(2));

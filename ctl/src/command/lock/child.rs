@@ -5,20 +5,23 @@
 
 use std::{
     ffi::OsString,
-    fs, io,
-    os::unix::process::CommandExt as _,
-    process::{self, Command},
+    fs,
+    future::poll_fn,
+    io,
+    os::unix::process::{CommandExt as _, ExitStatusExt as _},
+    process::{self, Command, ExitStatus},
+    task::Poll,
     time::Duration,
 };
 
 use nix::{
     errno::Errno,
+    libc,
     sys::{
         prctl,
         signal::{Signal, kill},
-        wait::{WaitPidFlag, WaitStatus, waitpid},
     },
-    unistd::{Pid, getpgrp},
+    unistd::{Pid, getpgid, getpgrp},
 };
 use tokio::{
     signal::unix::{self, SignalKind},
@@ -42,7 +45,7 @@ pub(super) struct Child {
 /// The signals that this process receives.
 pub(super) struct Signals {
     child: unix::Signal,
-    forwarded: [(Signal, unix::Signal); 4],
+    forwarded: Vec<(Signal, unix::Signal)>,
 }
 
 impl Signals {
@@ -52,14 +55,14 @@ impl Signals {
             let kind = SignalKind::from_raw(number as i32);
             Ok::<_, io::Error>((number, unix::signal(kind)?))
         };
+        // Under `nohup` the command has to inherit that SIGHUP is ignored.
+        let hangup = (!is_ignored(Signal::SIGHUP)).then_some(Signal::SIGHUP);
+        let numbers = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT]
+            .into_iter()
+            .chain(hangup);
         Ok(Self {
             child: unix::signal(SignalKind::child())?,
-            forwarded: [
-                forwarded(Signal::SIGINT)?,
-                forwarded(Signal::SIGTERM)?,
-                forwarded(Signal::SIGHUP)?,
-                forwarded(Signal::SIGQUIT)?,
-            ],
+            forwarded: numbers.map(forwarded).collect::<io::Result<_>>()?,
         })
     }
 
@@ -74,14 +77,15 @@ impl Signals {
 
     /// Waits for a signal. Returns the one to pass on, or `None` if a process has ended.
     async fn next(&mut self) -> Option<Signal> {
-        let [int, term, hup, quit] = &mut self.forwarded;
-        tokio::select! {
-            _ = self.child.recv() => None,
-            _ = int.1.recv() => Some(int.0),
-            _ = term.1.recv() => Some(term.0),
-            _ = hup.1.recv() => Some(hup.0),
-            _ = quit.1.recv() => Some(quit.0),
-        }
+        poll_fn(|context| {
+            for (number, signal) in &mut self.forwarded {
+                if signal.poll_recv(context).is_ready() {
+                    return Poll::Ready(Some(*number));
+                }
+            }
+            self.child.poll_recv(context).map(|_| None)
+        })
+        .await
     }
 }
 
@@ -134,23 +138,21 @@ impl Child {
             let Some(signal) = self.signals.next().await else {
                 continue;
             };
-            // A terminal sends these to the whole group, and so to the command too.
-            let is_known = matches!(signal, Signal::SIGINT | Signal::SIGQUIT);
-            if !(is_known && self.process_group == getpgrp()) {
-                self.send(signal);
-            }
+            // A terminal sends these to the whole group, which must not get them twice.
+            let is_typed = matches!(signal, Signal::SIGINT | Signal::SIGQUIT);
+            self.send(signal, is_typed.then(foreground_group).flatten());
         }
     }
 
     /// Ends all processes: with SIGTERM, and after `within` with SIGKILL.
     pub(super) async fn stop(&mut self, within: Duration) {
-        self.send(Signal::SIGTERM);
+        self.send(Signal::SIGTERM, None);
         if timeout(within, self.ended()).await.is_ok() {
             return;
         }
         // A process may start others until it is dead.
         while !self.reap().unwrap_or(true) {
-            self.send(Signal::SIGKILL);
+            self.send(Signal::SIGKILL, None);
             sleep(POLL).await;
         }
     }
@@ -158,16 +160,18 @@ impl Child {
     /// Collects processes that have ended. Returns true if none is left.
     fn reap(&mut self) -> io::Result<bool> {
         loop {
-            let (pid, code) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
-                Ok(WaitStatus::Exited(pid, code)) => (pid, code),
-                Ok(WaitStatus::Signaled(pid, signal, _)) => (pid, 128 + signal as i32),
-                Ok(WaitStatus::StillAlive) => return Ok(self.started().is_empty()),
-                Ok(_) | Err(Errno::EINTR) => continue,
+            let mut status = 0;
+            // SAFETY: the call writes only `status`. The wrapper of `nix` fails after a real-time signal.
+            match Errno::result(unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) }) {
+                Ok(0) => return Ok(self.started().is_empty()),
+                Ok(pid) if pid == self.pid.as_raw() => {
+                    let status = ExitStatus::from_raw(status);
+                    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+                    self.code = code.map(|code| u8::try_from(code).unwrap_or(u8::MAX));
+                }
+                Ok(_) | Err(Errno::EINTR) => {}
                 Err(Errno::ECHILD) => return Ok(true),
                 Err(error) => return Err(error.into()),
-            };
-            if pid == self.pid {
-                self.code = Some(u8::try_from(code).unwrap_or(u8::MAX));
             }
         }
     }
@@ -179,13 +183,16 @@ impl Child {
         found
     }
 
-    /// Sends a signal to all processes of the command. Those that have just ended are left out.
-    fn send(&self, signal: Signal) {
+    /// Sends a signal to all processes of the command, except those of one process group.
+    fn send(&self, signal: Signal, except: Option<Pid>) {
         let mut found = self.started();
         while let Some(pid) = found.pop() {
             found.extend(children(pid));
-            if let Ok(pid) = i32::try_from(pid) {
-                let _ = kill(Pid::from_raw(pid), signal);
+            if let Ok(pid) = i32::try_from(pid).map(Pid::from_raw)
+                && getpgid(Some(pid)).ok() != except
+            {
+                // It may just have ended.
+                let _ = kill(pid, signal);
             }
         }
     }
@@ -204,4 +211,20 @@ fn children(pid: u32) -> Vec<u32> {
         .split_whitespace()
         .filter_map(|pid| pid.parse().ok())
         .collect()
+}
+
+/// Returns true if this process has inherited that a signal is ignored.
+fn is_ignored(signal: Signal) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| (mask >> (signal as i32 - 1)) & 1 == 1)
+}
+
+/// Returns the process group to which this process' terminal sends signals, if it is this process' group.
+fn foreground_group() -> Option<Pid> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The field `tpgid` is the sixth after the program's name.
+    let group = stat.rsplit_once(") ")?.1.split(' ').nth(5)?.parse().ok()?;
+    Some(Pid::from_raw(group)).filter(|group| *group == getpgrp())
 }

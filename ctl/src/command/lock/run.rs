@@ -84,6 +84,12 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &LockArguments) -> anyhow::R
 }
 
 async fn run_locked(cli: &Cli, arguments: &LockArguments) -> Result<u8, Exit> {
+    if arguments.once.is_some() && arguments.slots.is_some_and(|slots| slots > 1) {
+        return Err(Exit::new(
+            WRONG_USAGE,
+            "`--once` needs a lock with one slot: leave `--slots` out",
+        ));
+    }
     let mut drain = None;
     if arguments.drain {
         let prepared = Drain::prepare(cli).await;
@@ -261,8 +267,8 @@ async fn until_endangered(session: &mut Session<'_>, kill_after: Duration) {
 fn why_endangered(session: &Session<'_>) -> &'static str {
     if session.reply.is_revoked {
         "somebody asked to let go of the lock"
-    } else if session.reply.is_kept {
-        "the time of --at-most is over, or the lock was given back"
+    } else if session.reply.is_kept && session.held_until > now() {
+        "the time of --at-most is over"
     } else {
         "the lock may be lost: it was taken away, or ZooKeeper or the daemon does not answer"
     }

@@ -19,6 +19,8 @@ use crate::{
 
 /// The pause between two attempts to reach a daemon that restarts.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
+/// The shortest time for an answer of ZooKeeper, however short `--wait` is.
+const MIN_ANSWER_TIME: Duration = Duration::from_secs(1);
 /// Time limit for the release. Without it the lock ends with the daemon's session.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -86,7 +88,9 @@ impl<'c> Session<'c> {
     /// Waits for the lock. If the daemon restarts meanwhile, this joins the queue again.
     pub(super) async fn take(cli: &'c Cli, arguments: &LockArguments) -> Result<Self, Failure> {
         let wait = arguments.wait.filter(|wait| !wait.is_zero());
-        let answer_within = wait.map_or(cli.timeout, |wait| wait.min(cli.timeout));
+        let answer_within = wait.map_or(cli.timeout, |wait| {
+            wait.max(MIN_ANSWER_TIME).min(cli.timeout)
+        });
         let mut session = Self {
             cli,
             take: Take {
@@ -117,7 +121,6 @@ impl<'c> Session<'c> {
             }
             sleep(RECONNECT_PAUSE).await;
         }
-        session.take.resume = Some(session.reply.place.clone());
         session.take.wait_ms = Some(0);
         Ok(session)
     }
@@ -129,8 +132,8 @@ impl<'c> Session<'c> {
                 Ok(()) => return Ok(()),
                 Err(failure) => failure,
             };
-            // A kept slot needs no daemon.
-            let can_resume = !self.reply.is_kept && !self.reply.place.is_empty();
+            // An older daemon names no place.
+            let can_resume = !self.reply.place.is_empty();
             match failure {
                 Failure::Closed | Failure::NoDaemon(_) if can_resume => {
                     sleep(RECONNECT_PAUSE).await
@@ -173,9 +176,16 @@ impl<'c> Session<'c> {
         let sent_at = now();
         request.sent_at_ns = u64::try_from(sent_at.as_nanos()).unwrap_or(u64::MAX);
         request.process_group = self.process_group;
+        // Only the daemon that has stored `--at-most` counts it.
+        let has_fixed_end = self.reply.is_kept && request.keep.is_none();
         let reply = self.reply_to(request).await;
         self.reply = reply.inspect_err(|_| self.stream = None)?;
-        self.held_until = sent_at + Duration::from_millis(self.reply.left_ms);
+        let until = sent_at + Duration::from_millis(self.reply.left_ms);
+        self.held_until = if has_fixed_end && self.reply.left_ms > 0 {
+            self.held_until
+        } else {
+            until
+        };
         Ok(())
     }
 
@@ -190,9 +200,14 @@ impl<'c> Session<'c> {
                     .map_err(|_| Failure::Closed)?;
                 stream
             }
-            None if self.reply.is_kept => return Err(Failure::Closed),
+            None if self.held_until > Duration::ZERO && self.reply.place.is_empty() => {
+                return Err(Failure::Closed);
+            }
             None => {
-                request.take = Some(self.take.clone());
+                request.take = Some(Take {
+                    resume: Some(self.reply.place.clone()).filter(|place| !place.is_empty()),
+                    ..self.take.clone()
+                });
                 let mut client = connect_to_locks(&self.cli.address, self.cli.timeout).await?;
                 let (requests, sent) = mpsc::channel(1);
                 requests.send(request).await.map_err(|_| Failure::Closed)?;

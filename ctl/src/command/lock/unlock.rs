@@ -2,9 +2,9 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::Code;
 use weir_proto::locks::v1::{UnlockReply, UnlockRequest, UnlockResult};
 
@@ -15,8 +15,8 @@ use crate::{
     command::{WRONG_USAGE, print_json, with_runtime},
 };
 
-/// The pause between two checks whether the node is ready.
-const READY_POLL: Duration = Duration::from_millis(250);
+/// The pause between two checks whether the node is ready, or a command has stopped.
+const POLL: Duration = Duration::from_millis(250);
 
 /// Asks the holder of a lock to let go, or frees a kept slot.
 pub(in crate::command) fn unlock(
@@ -64,10 +64,16 @@ async fn ask(
         checks_drain: true,
     };
     let mut client = connect_to_locks(&cli.address, cli.timeout).await?;
+    let stopped_by = Instant::now() + cli.timeout;
     loop {
         let reply = match client.unlock(request.clone()).await {
             Ok(reply) => reply.into_inner(),
-            Err(status) if status.code() == Code::FailedPrecondition => {
+            Err(status)
+                if matches!(
+                    status.code(),
+                    Code::FailedPrecondition | Code::InvalidArgument
+                ) =>
+            {
                 return Ok(Err(status.message().to_owned()));
             }
             Err(status) if status.code() == Code::NotFound => {
@@ -76,7 +82,15 @@ async fn ask(
             Err(status) => return Err(ClientError::from(status).into()),
         };
         match reply.result() {
-            UnlockResult::NotReady => sleep(READY_POLL).await,
+            UnlockResult::NotReady => sleep(POLL).await,
+            UnlockResult::Stopping => {
+                let holder = &reply.holder;
+                ensure!(
+                    Instant::now() < stopped_by,
+                    "the command of {holder} has not stopped yet: try again, or use --force"
+                );
+                sleep(POLL).await;
+            }
             // The share comes back first: the next host may be drained as soon as the slot is free.
             UnlockResult::Drained => {
                 let undone = set_drained(cli, &reply.node, false).await;
@@ -85,7 +99,7 @@ async fn ask(
                 match undone {
                     Err(error) if arguments.force => eprintln!("weir: {error:#}"),
                     Err(error) => return Err(error),
-                    Ok(_) => {}
+                    Ok(_) => eprintln!("{} receives a share again", reply.holder),
                 }
                 request.checks_drain = false;
             }

@@ -53,7 +53,9 @@ async fn pre_reboot(State(service): State<LocksService>, request: Request) -> Re
         at_most: None,
         has_drained: false,
     };
-    Ok(held.keep(&terms).await?)
+    let kept = held.keep(&terms).await;
+    held.release().await;
+    Ok(kept?)
 }
 
 /// Gives the client's slot back, if it has one.

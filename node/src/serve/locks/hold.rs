@@ -26,7 +26,7 @@ impl Hold {
     pub(super) async fn run(mut self, first: HoldRequest) {
         let mut held = match self.take_lock().await {
             Some(Ok(held)) => held,
-            Some(Err(failure)) => return drop(self.replies.send(Err(status(failure))).await),
+            Some(Err(failure)) => return self.refuse(failure, &first).await,
             None => return,
         };
         let mut process_group = None;
@@ -65,6 +65,23 @@ impl Hold {
             taken = wanted => Some(taken),
             () = self.replies.closed() => None,
         }
+    }
+
+    /// Says why the lock was not taken. A busy lock does not matter to a job that is done.
+    async fn refuse(self, failure: LockFailure, first: &HoldRequest) {
+        let Take { name, once, .. } = &self.take;
+        let reply = match once.as_ref().filter(|_| failure == LockFailure::Busy) {
+            Some(key) if self.service.locks().is_done(name, key).await == Ok(true) => {
+                Ok(HoldReply {
+                    sent_at_ns: first.sent_at_ns,
+                    is_done: true,
+                    ..HoldReply::default()
+                })
+            }
+            _ => Err(status(failure)),
+        };
+        // The client may have gone.
+        let _ = self.replies.send(reply).await;
     }
 
     /// Performs a request. With `asks_for_job` the reply says whether another run has done the job.

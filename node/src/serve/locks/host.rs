@@ -68,6 +68,7 @@ pub(super) fn status(failure: LockFailure) -> Status {
         | LockFailure::Key(_)
         | LockFailure::SlotCount(_)
         | LockFailure::OtherSlots(_)
+        | LockFailure::OnceWithSlots(_)
         | LockFailure::Semaphore => Status::invalid_argument(message),
         LockFailure::Busy => Status::aborted(message),
         LockFailure::NotHeld => Status::not_found(message),

@@ -43,6 +43,15 @@ impl LocksService {
         holder: &str,
     ) -> Result<UnlockReply, Status> {
         let (locks, name) = (self.locks(), &request.name);
+        let is_safe = request.force || request.after_boot;
+        if !is_safe
+            && locks
+                .stop_kept_command(name, keeper)
+                .await
+                .map_err(status)?
+        {
+            return Ok(reply(holder, UnlockResult::Stopping));
+        }
         if request.checks_drain
             && locks.has_drained(name, keeper).await.map_err(status)? == Some(true)
         {
@@ -81,6 +90,13 @@ fn choose<'p>(
 ) -> Result<&'p Place, Status> {
     let wanted = request.holder.as_deref().unwrap_or(own);
     if let Some(place) = holders.iter().find(|place| place.holder == wanted) {
+        return Ok(place);
+    }
+    // An earlier request has overwritten the name.
+    let mut nameless = holders
+        .iter()
+        .filter(|place| place.is_revoked && place.kept.is_none());
+    if let (Some(place), None, true) = (nameless.next(), nameless.next(), request.force) {
         return Ok(place);
     }
     let names: Vec<&str> = holders.iter().map(|place| place.holder.as_str()).collect();
