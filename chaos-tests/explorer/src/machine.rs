@@ -102,8 +102,9 @@ impl Host for Running<'_> {
         &self.0.floors
     }
 
-    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) {
+    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) -> bool {
         self.0.floors = floors;
+        true
     }
 
     fn has_given_up(&self) -> bool {

@@ -54,7 +54,7 @@ impl fmt::Display for Detection {
 /// Breaks a rule and searches for a violation. Scopes have one strict limit and no keys.
 #[must_use]
 pub fn find_broken_rule(mutation: Mutation) -> Option<Detection> {
-    if mutation.is_about_keys() {
+    if mutation.needs_simulator() {
         return None;
     }
     let rules = Rules::without(mutation);

@@ -342,6 +342,7 @@ impl World {
             limits.retry_policy(machine, now);
             limits.retry_unleased_share(machine);
             if tick.is_multiple_of(10) {
+                machine.disk.retry(now);
                 limits.retry_preparation(machine);
             }
         });

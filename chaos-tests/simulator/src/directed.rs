@@ -8,6 +8,7 @@ pub use keys::measure_debt;
 use std::time::Duration;
 
 use weir_coord_core::rules::Mutation;
+use weir_model::Nanos;
 
 use crate::{
     load::Pattern,
@@ -28,6 +29,7 @@ pub fn scenario(broken: Defect) -> Option<Scenario> {
         Defect::Rule(Mutation::EarlierIncarnation) => Some(commit_to_earlier_incarnation),
         Defect::Rule(Mutation::FloorBeforeRoster) => Some(registers_lost),
         Defect::Rule(Mutation::FloorGivenAwayEarly) => Some(roster_behind),
+        Defect::Rule(Mutation::FloorsUnsaved) => Some(disk_fills_during_removal),
         Defect::Rule(Mutation::PolicyForgotten) => Some(policy_unwritten),
         Defect::Rule(Mutation::OwnPartKept) => Some(keys::slot_is_reused),
         Defect::Rule(Mutation::PlacesForgotten) => Some(keys::capacity_grows),
@@ -148,6 +150,32 @@ fn roster_behind(seed: u64, broken: Option<Defect>) -> World {
     world.run_until_ms(14_000);
     world.kill(leader, false, Duration::from_secs(10));
     world.run_until_ms(20_000);
+    world
+}
+
+/// Removes a member whose disk fills after it has saved that it gave up its unleased share, but not its floors.
+/// Its daemon restarts and reads the roster before the leader can write it; then the host is cut off.
+fn disk_fills_during_removal(seed: u64, broken: Option<Defect>) -> World {
+    let mut world = world(seed, 9, broken);
+    let begin = 8_000 + 10 * (seed % 10);
+    world.run_until_ms(begin);
+    let leader = world.leader().unwrap_or(0);
+    let voters = &world.zookeeper.term.voters;
+    let leaving = (0..9)
+        .find(|host| *host != leader && !voters.contains(&world.hosts[*host].id))
+        .expect("not all of nine hosts vote");
+    world.hosts[leaving].machine.disk.fill(Nanos::NEVER, 1);
+    let (zookeeper, until) = (world.zookeeper_index(), world.instant(begin + 1_500));
+    world.network.cut_pair(leader, zookeeper, until);
+    world.removals.insert(leaving, false);
+    world.run_until_ms(begin + 800);
+    let end = begin + 6_000;
+    world.network.cut_pair(leader, leaving, world.instant(end));
+    world.kill(leaving, seed.is_multiple_of(2), Duration::from_millis(100));
+    world.hosts[leaving].machine.disk.free();
+    world.run_until_ms(begin + 1_200);
+    world.isolate(&[leaving], end);
+    world.run_until_ms(end);
     world
 }
 

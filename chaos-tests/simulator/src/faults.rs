@@ -1,4 +1,4 @@
-//! Random faults, drawn in every tick.
+//! The counts and the schedule of random faults.
 
 /// Counts of injected faults, and their schedule.
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,6 +15,8 @@ pub struct Faults {
     pub outages: u64,
     /// Sessions that expired early.
     pub expiries: u64,
+    /// Times that a host lacked disk space or memory.
+    pub shortages: u64,
     /// Policies written.
     pub policies: u64,
     /// Requested removals of members.

@@ -36,8 +36,7 @@ impl World {
         if self.rng.one_in(30 * rarity) {
             let host = self.random_host();
             let full = self.rng.up_to_ms(3_000);
-            self.note(|| format!("{host}: no memory and no disk space for {full:?}"));
-            self.hosts[host].machine.full_until = self.local(host) + full;
+            self.begin_shortage(host, full);
         }
         if self.rng.one_in(60 * rarity) {
             self.faults.outages += 1;
@@ -54,6 +53,22 @@ impl World {
                 self.zookeeper.expire(session);
                 self.notify_watchers();
             }
+        }
+    }
+
+    /// Takes a host's disk space and memory. Every other time only its disk fills, after one more write, so that
+    /// one of two related writes fails.
+    fn begin_shortage(&mut self, host: usize, duration: Duration) {
+        self.faults.shortages += 1;
+        let until = self.local(host) + duration;
+        let machine = &mut self.hosts[host].machine;
+        if self.faults.shortages.is_multiple_of(2) {
+            machine.disk.fill(until, 1);
+            self.note(|| format!("{host}: disk space for one write in {duration:?}"));
+        } else {
+            machine.disk.fill(until, 0);
+            machine.out_of_memory_until = until;
+            self.note(|| format!("{host}: no memory and no disk space for {duration:?}"));
         }
     }
 
@@ -147,7 +162,7 @@ impl World {
         self.note(|| "faults cease".to_owned());
         self.settings.faults = false;
         for host in &mut self.hosts {
-            host.machine.full_until = Nanos::ZERO;
+            host.machine.end_shortage();
         }
         self.network.deliver_everything(now);
         self.zookeeper.down_until = self.zookeeper.down_until.min(now);

@@ -1,12 +1,12 @@
 //! Simulator of whole fleets: the real protocol core on hundreds of hosts, one virtual clock and one thread.
 //! A seed determines all faults.
 //!
-//! - [`world`] is the event loop; [`daemon`], `follow` and `lead` perform the core's commands in it;
-//! - [`kernel`], [`network`], [`zookeeper`] and [`load`] simulate the core's environment, with the worst
-//!   behaviour that it has to tolerate;
-//! - [`faults`] injects faults;
-//! - [`oracle`] is the oracle, independent of the protocol. It checks promise 1 at the receiver and the
-//!   invariants in every step; [`figures`] measures promises 2 and 3;
+//! - [`world`] is the event loop; [`daemon`], `follower` and `member` perform the core's commands in it;
+//! - [`kernel`], [`disk`], [`network`], [`zookeeper`] and [`load`] simulate the core's environment, with the
+//!   worst behaviour that it has to tolerate;
+//! - [`injection`] injects faults;
+//! - [`oracle`] and [`checks`] are independent of the protocol. They check guarantee 1 at the receiver and the
+//!   invariants in every step; [`figures`] measures guarantees 2 and 3;
 //! - [`mutation`] breaks rules on purpose, and [`mutations`] proves that the oracle finds each;
 //! - [`directed`] has scripted runs for broken rules that random faults seldom reveal;
 //! - [`yardstick`] repeats published experiments;
@@ -19,6 +19,7 @@ pub mod checks;
 pub mod daemon;
 pub mod digest;
 pub mod directed;
+pub mod disk;
 pub mod fairness;
 pub mod faults;
 pub mod figures;

@@ -9,6 +9,7 @@ use weir_coord_core::{
 use weir_model::{Amount, HotKey, Limit, LimitId, Nanos, PolicyDocument, Term};
 
 use crate::{
+    disk::Disk,
     host_keys::{Counters, HostKeys},
     kernel::Kernel,
 };
@@ -28,19 +29,12 @@ pub struct Machine {
     has_unleased_share: bool,
     /// True if no daemon has run since the last boot.
     has_rebooted: bool,
-    /// End of a time without free memory and disk space, on the host's clock.
-    pub full_until: Nanos,
-    disk: Disk,
-}
-
-#[derive(Debug)]
-struct Disk {
-    is_member: bool,
-    has_given_up: bool,
-    floors: BTreeMap<LimitId, SavedFloor>,
-    policy: PolicyDocument,
+    /// End of a time without free memory, on the host's clock.
+    pub out_of_memory_until: Nanos,
+    /// Saved state.
+    pub disk: Disk,
+    /// Saved policy before the latest change.
     former: PolicyDocument,
-    term: Term,
 }
 
 impl Machine {
@@ -54,33 +48,29 @@ impl Machine {
             active: policy.clone(),
             has_unleased_share: false,
             has_rebooted: true,
-            full_until: Nanos::ZERO,
-            disk: Disk {
-                is_member: false,
-                has_given_up: false,
-                floors: BTreeMap::new(),
-                former: policy.clone(),
-                policy,
-                term: Term(0),
-            },
+            out_of_memory_until: Nanos::ZERO,
+            disk: Disk::new(policy.clone()),
+            former: policy,
         }
     }
 
     /// Returns whether the host was a member when it last read the roster.
     #[must_use]
     pub const fn is_member(&self) -> bool {
-        self.disk.is_member
+        self.disk.state().is_member
     }
 
     /// Returns the saved policy and the newest term that the host has read.
     #[must_use]
     pub const fn saved(&self) -> (&PolicyDocument, Term) {
-        (&self.disk.policy, self.disk.term)
+        let state = self.disk.state();
+        (&state.policy, state.term)
     }
 
     /// Returns whether the kernel continues with the limits of a member, and records that a daemon runs.
     pub fn start_daemon(&mut self) -> bool {
-        !std::mem::take(&mut self.has_rebooted) && self.disk.is_member
+        self.disk.open(std::mem::take(&mut self.has_rebooted));
+        self.is_member()
     }
 
     /// Loses everything that is not on disk.
@@ -89,7 +79,13 @@ impl Machine {
         self.keys = HostKeys::default();
         self.has_unleased_share = false;
         self.has_rebooted = true;
-        self.full_until = Nanos::ZERO;
+        self.end_shortage();
+    }
+
+    /// Frees memory and disk space.
+    pub const fn end_shortage(&mut self) {
+        self.out_of_memory_until = Nanos::ZERO;
+        self.disk.free();
     }
 
     fn replace_hot_keys(&mut self, hot: &[HotKey]) {
@@ -118,8 +114,8 @@ impl Machine {
         installed
     }
 
-    fn is_full(&self) -> bool {
-        self.now < self.full_until
+    fn is_out_of_memory(&self) -> bool {
+        self.now < self.out_of_memory_until
     }
 
     fn has_bucket(&self, limit: &Limit) -> bool {
@@ -136,7 +132,7 @@ impl host::Host for Machine {
     }
 
     fn install(&mut self, grants: &[Grant]) -> Option<Vec<Grant>> {
-        if self.is_full() {
+        if self.is_out_of_memory() {
             // Some grants may be installed before the kernel fails.
             self.install_all(&grants[..grants.len() / 2]);
             return None;
@@ -149,10 +145,10 @@ impl host::Host for Machine {
     }
 
     fn set_hot_keys(&mut self, hot: &[HotKey]) -> bool {
-        if !self.is_full() {
+        if !self.is_out_of_memory() {
             self.replace_hot_keys(hot);
         }
-        !self.is_full()
+        !self.is_out_of_memory()
     }
 
     fn has_unleased_share(&self) -> bool {
@@ -160,14 +156,14 @@ impl host::Host for Machine {
     }
 
     fn set_unleased_share(&mut self, has_share: bool, _: Option<&PolicyDocument>) -> bool {
-        if !self.is_full() {
+        if !self.is_out_of_memory() {
             self.has_unleased_share = has_share;
         }
-        !self.is_full()
+        !self.is_out_of_memory()
     }
 
     fn prepare(&mut self, _: &PolicyDocument) -> Preparation {
-        if self.is_full() {
+        if self.is_out_of_memory() || self.disk.is_full(self.now) {
             Preparation::Postponed
         } else {
             Preparation::Done
@@ -196,41 +192,49 @@ impl host::Host for Machine {
     }
 
     fn save_policy(&mut self, policy: &PolicyDocument) -> bool {
-        if !self.is_full() {
-            self.disk.former = std::mem::replace(&mut self.disk.policy, policy.clone());
-        }
-        !self.is_full()
+        self.disk.try_save(self.now, |state| {
+            self.former = std::mem::replace(&mut state.policy, policy.clone());
+        })
     }
 
     fn restore_saved_policy(&mut self) {
-        self.disk.policy = self.disk.former.clone();
+        let former = self.former.clone();
+        self.disk.save(self.now, |state| state.policy = former);
     }
 
     fn save_term(&mut self, term: Term) -> Term {
-        self.disk.term = self.disk.term.max(term);
-        self.disk.term
+        if term > self.disk.state().term {
+            self.disk.save(self.now, |state| state.term = term);
+        }
+        self.disk.state().term
     }
 
     fn save_membership(&mut self, is_member: bool) {
-        self.disk.is_member = is_member;
+        if is_member != self.is_member() {
+            self.disk
+                .save(self.now, |state| state.is_member = is_member);
+        }
     }
 
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {
-        &self.disk.floors
+        &self.disk.state().floors
     }
 
-    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) {
-        self.disk.floors = floors;
+    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) -> bool {
+        if floors != self.disk.state().floors {
+            self.disk.save(self.now, |state| state.floors = floors);
+        }
+        self.disk.is_current()
     }
 
     fn has_given_up(&self) -> bool {
-        self.disk.has_given_up
+        self.disk.state().has_given_up
     }
 
     fn save_given_up(&mut self, has_given_up: bool) -> bool {
-        if !self.is_full() {
-            self.disk.has_given_up = has_given_up;
-        }
-        !self.is_full()
+        has_given_up == self.has_given_up()
+            || self
+                .disk
+                .try_save(self.now, |state| state.has_given_up = has_given_up)
     }
 }

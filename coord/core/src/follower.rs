@@ -223,6 +223,13 @@ impl Follower {
         self.held.values()
     }
 
+    /// Returns the floor that the kernel holds of a limit.
+    #[must_use]
+    pub fn floor(&self, limit: LimitId) -> Amount {
+        let held = self.held.get(&limit);
+        held.map_or(Amount::ZERO, |grant| grant.floor)
+    }
+
     /// Adopts hot keys that the kernel already has; their grants are among those that it holds. The kernel
     /// keeps them while there is no leader, since without them an elastic key would have its whole rate on this
     /// host again.

@@ -30,6 +30,8 @@ pub enum Mutation {
     FloorBeforeRoster,
     /// Rule 10: a floor is given to other members while the roster still reserves it.
     FloorGivenAwayEarly,
+    /// Rule 10: a smaller floor is acknowledged before it is saved.
+    FloorsUnsaved,
     /// Rule 5: a lease runs from the receipt of its commit.
     AnchorAtReceipt,
     /// Rule 5: a lease runs from the acknowledgement of its proposal.
@@ -86,7 +88,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::GrowBeforeShrink,
         Self::ReuseBeforeWait,
         Self::TrustSession,
@@ -106,6 +108,7 @@ impl Mutation {
         Self::FloorsUnrecorded,
         Self::FloorBeforeRoster,
         Self::FloorGivenAwayEarly,
+        Self::FloorsUnsaved,
         Self::RenewAtPropose,
         Self::AcknowledgeBeforeInstall,
         Self::TermReused,
@@ -124,16 +127,15 @@ impl Mutation {
         Self::DebtUnpaid,
         Self::LentTwice,
     ];
-}
 
-impl Mutation {
-    /// Returns true if the mutation concerns keyed or elastic limits, which a scenario with one
-    /// strict limit lacks.
+    /// Returns true if only the simulator can find the mutation. The explorer has no keyed or elastic
+    /// limits, and its disks never fail.
     #[must_use]
-    pub const fn is_about_keys(self) -> bool {
+    pub const fn needs_simulator(self) -> bool {
         matches!(
             self,
-            Self::OwnPartKept
+            Self::FloorsUnsaved
+                | Self::OwnPartKept
                 | Self::PlacesForgotten
                 | Self::HotPoolWhole
                 | Self::HotPageForgotten

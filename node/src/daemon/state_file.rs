@@ -8,7 +8,10 @@
 //!
 //! A policy is saved before it is enforced. Otherwise a restart could activate the previous one, with its
 //! larger unleased share for keys, after the fleet was told that the host enforces a lower limit. Other state
-//! that could not be saved is saved as soon as possible.
+//! that could not be saved is saved as soon as possible; a lowered floor is not acknowledged until then.
+//!
+//! A host may be removed while it has no power, so a reboot ends the saved membership. That is part of the write
+//! without which no daemon starts: a later write could fail, and the next start would continue as a member.
 
 use std::{
     collections::BTreeMap,
@@ -25,6 +28,8 @@ use weir_model::{LimitId, NodeId, Policy, PolicyVersion, Term, file::Scope};
 use super::lists::Lists;
 
 const FILE: &str = "node.json";
+/// The kernel's random identity of this boot.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The saved state, which is written to its file with every change.
 #[derive(Debug)]
@@ -43,6 +48,9 @@ struct PersistentState {
     /// The fleet to which membership, policy and floors belong.
     fleet: String,
     is_member: bool,
+    /// The boot in which `is_member` holds; `None` if it is unknown.
+    #[serde(default)]
+    boot_id: Option<String>,
     /// True if the host gave up its unleased share, and no commit has granted it anything since.
     #[serde(default)]
     has_given_up: bool,
@@ -60,6 +68,16 @@ struct PersistentState {
     /// True if the kernel may hold whole limits, as on a host alone.
     #[serde(default)]
     was_alone: bool,
+}
+
+impl PersistentState {
+    /// Records the current boot, and ends a membership of an earlier one.
+    fn start_in_boot(&mut self, boot_id: Option<String>) {
+        if self.boot_id.is_some() && self.boot_id != boot_id {
+            self.is_member = false;
+        }
+        self.boot_id = boot_id;
+    }
 }
 
 /// A trial on a host alone.
@@ -131,12 +149,13 @@ impl StateFile {
             });
         }
         let was_alone = state.as_ref().is_some_and(|state| state.was_alone);
-        let state = state
+        let mut state = state
             .filter(|state| state.fleet == fleet)
             .unwrap_or(PersistentState {
                 node,
                 fleet: fleet.to_owned(),
                 is_member: false,
+                boot_id: None,
                 has_given_up: false,
                 policy: None,
                 floors: BTreeMap::new(),
@@ -144,6 +163,8 @@ impl StateFile {
                 trial: None,
                 was_alone,
             });
+        let boot_id = fs::read_to_string(BOOT_ID).ok();
+        state.start_in_boot(boot_id.map(|id| id.trim().to_owned()));
         let state_file = Self {
             path,
             state,
@@ -154,7 +175,7 @@ impl StateFile {
         Ok(state_file)
     }
 
-    /// Returns true if this node was in the roster when it was last read.
+    /// Returns true if this node was in the roster when it was last read, since the last boot.
     pub fn is_member(&self) -> bool {
         self.state.is_member
     }
@@ -187,7 +208,9 @@ impl StateFile {
 
     /// Saves this value. Returns false if it could not be written: then it is unchanged.
     pub fn set_given_up(&mut self, has_given_up: bool) -> bool {
-        if self.state.has_given_up == has_given_up {
+        // After a failed write the file may have the other value, which matters if that allows the share.
+        let may_allow_share = has_given_up && self.is_outdated;
+        if self.state.has_given_up == has_given_up && !may_allow_share {
             return true;
         }
         let written = self.change(|state| state.has_given_up = has_given_up);
@@ -248,12 +271,13 @@ impl StateFile {
         &self.state.floors
     }
 
-    /// Saves the floors, if they have changed.
-    pub fn set_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) {
+    /// Saves the floors, if they have changed. Returns false if the file may still have earlier ones.
+    pub fn set_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) -> bool {
         if self.state.floors != floors {
             self.state.floors = floors;
             self.save();
         }
+        !self.is_outdated
     }
 
     /// Returns the newest term that ZooKeeper has reported to any incarnation of this node.
@@ -391,6 +415,17 @@ mod tests {
         assert_eq!(state_file.policy(), one, "the policy must not be enforced");
         let state_file = reopened();
         assert_eq!((state_file.policy(), state_file.term()), (one, Term(9)));
+    }
+
+    /// Earlier versions save no boot, and their upgrade must not interrupt the unleased share.
+    #[test]
+    fn a_membership_without_a_boot_continues() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = NodeId::from_u128(1);
+        let state = serde_json::json!({ "node": node, "fleet": "edge", "is_member": true });
+        fs::write(directory.path().join(FILE), state.to_string()).unwrap();
+        let state_file = StateFile::open(directory.path(), node, "edge").unwrap();
+        assert!(state_file.is_member());
     }
 
     #[test]

@@ -2,16 +2,20 @@
 //!
 //! The roster reserves floors for each member, and a host may use them without a leader. It saves what it
 //! uses, so that it can restore its floors after a restart.
+//!
+//! A smaller floor is saved before it is acknowledged (rule 10, *members*). Otherwise a host that restarts
+//! before the roster is written restores the former floor, and the leader gives that to other members too. A
+//! larger floor may be saved late: a restart then restores too little, until the next commit.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
-use weir_model::{Amount, Limit, Nanos};
+use weir_model::{Amount, Limit, LimitId, Nanos};
 
 use super::{
     interface::{Host, SavedFloor},
     limits::HostLimits,
 };
-use crate::{carry::lower_floor, follower::Grant, record::MemberRecord};
+use crate::{carry::lower_floor, follower::Grant, record::MemberRecord, rules::Mutation};
 
 impl HostLimits {
     /// Applies this node's entry in the roster; `None` if it is not a member.
@@ -89,10 +93,10 @@ impl HostLimits {
             })
             .collect();
         self.install_outside_protocol(&grants, host, now);
-        host.save_floors(BTreeMap::new());
+        self.replace_saved_floors(BTreeMap::new(), host);
     }
 
-    pub(super) fn save_floors(&self, host: &mut impl Host) {
+    pub(super) fn save_floors(&mut self, host: &mut impl Host) {
         let floors = self.leased_limits().map(|limit| {
             let floor = SavedFloor {
                 cost: limit.cost,
@@ -102,7 +106,37 @@ impl HostLimits {
             (limit.id, floor)
         });
         let floors = floors.collect();
-        host.save_floors(floors);
+        self.replace_saved_floors(floors, host);
+    }
+
+    fn replace_saved_floors(
+        &mut self,
+        floors: BTreeMap<LimitId, SavedFloor>,
+        host: &mut impl Host,
+    ) {
+        let mut before = host.saved_floors().iter();
+        let is_lowered = before.any(|(limit, floor)| !floor.fits(floors.get(limit)));
+        let is_written = host.save_floors(floors);
+        self.has_unwritten_lower_floor =
+            !is_written && (is_lowered || self.has_unwritten_lower_floor);
+    }
+
+    /// Saves the floors if a restart could restore more than the kernel holds. Returns false if it still could:
+    /// then nothing is acknowledged, and the next proposal tries again.
+    pub(super) fn save_lower_floors(&mut self, host: &mut impl Host) -> bool {
+        let Some(follower) = &self.follower else {
+            return true;
+        };
+        if self.rules.breaks(Mutation::FloorsUnsaved) {
+            return true;
+        }
+        let is_lowered = self
+            .leased_limits()
+            .any(|limit| !saved_floor(limit, host).fits(follower.floor(limit.id)));
+        if is_lowered || self.has_unwritten_lower_floor {
+            self.save_floors(host);
+        }
+        !self.has_unwritten_lower_floor
     }
 
     /// Returns true if the floor of a grant is saved. Only the kernel has the floors of hot keys.

@@ -18,6 +18,19 @@ pub struct SavedFloor {
     pub amount: Amount,
 }
 
+impl SavedFloor {
+    /// Returns true if this floor is at most `other`; `None` stands for no floor.
+    pub(super) fn fits(&self, other: Option<&Self>) -> bool {
+        match other {
+            Some(other) if other.cost == self.cost => {
+                let amount = self.amount.rescaled_up(self.scale, other.scale);
+                amount.fits(other.amount)
+            }
+            _ => self.amount == Amount::ZERO,
+        }
+    }
+}
+
 /// The result of [`Host::prepare`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preparation {
@@ -30,6 +43,9 @@ pub enum Preparation {
 }
 
 /// The kernel and the saved state of a host. Failures are reported by the implementation.
+///
+/// The saved state is written as a whole. A term, a membership or floors that could not be written count as
+/// saved until the daemon stops, and reach the disk with the next write that succeeds.
 pub trait Host {
     /// Returns the kernel's grant for a limit. If it cannot be read, returns the whole budget, so that
     /// every new grant is installed.
@@ -68,14 +84,14 @@ pub trait Host {
     /// ZooKeeper may have been restored from an old backup.
     fn save_term(&mut self, term: Term) -> Term;
 
-    /// Saves whether this host is a member.
+    /// Saves whether this host is a member. A reboot resets the saved value, even if this call then fails.
     fn save_membership(&mut self, is_member: bool);
 
     /// Returns the saved floors.
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor>;
 
-    /// Saves the floors, if they have changed.
-    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>);
+    /// Saves the floors, if they have changed. Returns false if the disk may still have earlier ones.
+    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) -> bool;
 
     /// Returns true if this host gave up its unleased share, and has not received a grant since.
     fn has_given_up(&self) -> bool;

@@ -52,6 +52,8 @@ pub struct HostLimits {
     pub(super) requested_hot_keys: Option<Vec<HotKey>>,
     /// True if no hot key has a larger floor than the active policy allows.
     pub(super) are_hot_floors_lowered: bool,
+    /// True if a floor was lowered, and the disk may still have the larger one.
+    pub(super) has_unwritten_lower_floor: bool,
 }
 
 impl HostLimits {
@@ -72,6 +74,7 @@ impl HostLimits {
             unleased_share: UnleasedShare::new(config.continues_as_member),
             requested_hot_keys: None,
             are_hot_floors_lowered: true,
+            has_unwritten_lower_floor: false,
         };
         if !config.continues_as_member {
             // Until the roster confirms it, a second start must not take the host for a member either.
@@ -240,14 +243,17 @@ impl HostLimits {
         let Some(installed) = host.install(grants) else {
             return self.reset_follower(host);
         };
-        // Only complete proposals are acknowledged. The rest comes again with the next proposal.
-        let is_all = installed.len() == grants.len() && has_keys && has_lowered && has_settled;
-        let acknowledge = acknowledge.filter(|_| is_all);
         if let Some(follower) = &mut self.follower {
-            follower.installed(&installed, acknowledge, now);
+            follower.installed(&installed, None, now);
         }
         if self.is_member && !installed.iter().all(|grant| self.is_saved(grant, host)) {
             self.save_floors(host);
+        }
+        // Only complete proposals are acknowledged. The rest comes again with the next proposal.
+        let is_all = installed.len() == grants.len() && has_keys && has_lowered && has_settled;
+        let acknowledge = acknowledge.filter(|_| is_all && self.save_lower_floors(host));
+        if let Some(follower) = &mut self.follower {
+            follower.installed(&[], acknowledge, now);
         }
     }
 

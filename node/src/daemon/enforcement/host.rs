@@ -270,8 +270,8 @@ impl Host for LocalHost {
         self.state_file.floors()
     }
 
-    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) {
-        self.state_file.set_floors(floors);
+    fn save_floors(&mut self, floors: BTreeMap<LimitId, SavedFloor>) -> bool {
+        self.state_file.set_floors(floors)
     }
 
     fn has_given_up(&self) -> bool {

@@ -1,4 +1,4 @@
-//! A host whose disk is full while policies change, and which then restarts.
+//! A host whose disk is full while policies, floors or its membership change, and which then restarts.
 
 use std::{fs, os::unix::fs::symlink};
 
@@ -17,10 +17,14 @@ fn empty_disk(directory: &Path) {
     fs::remove_file(directory.join("state/node.json.next")).unwrap();
 }
 
+/// Opens the state file, as a daemon does when it starts.
+fn reopen(directory: &Path) -> StateFile {
+    StateFile::open(&directory.join("state"), NODE, "test").unwrap()
+}
+
 /// Returns the version that a daemon would activate if it started now, without ZooKeeper.
 fn remembered(directory: &Path) -> PolicyVersion {
-    let state_file = StateFile::open(&directory.join("state"), NODE, "test").unwrap();
-    state_file
+    reopen(directory)
         .policy()
         .map_or(PolicyVersion(0), |(version, _)| version)
 }
@@ -33,12 +37,9 @@ fn per_source(rate: u32) -> String {
     )
 }
 
-/// Proposes under a policy. Returns true if the host acknowledges.
+/// Proposes nothing of the limit `sources`, not even a floor. Returns true if the host acknowledges.
 fn acknowledges(enforcement: &mut Enforcement, policy: PolicyVersion, generation: u64) -> bool {
-    let position = ProposalId {
-        term: Term(1),
-        generation: weir_model::Generation(generation),
-    };
+    let position = position(generation);
     let propose = ToNode::Propose(Propose {
         position,
         leader: NodeId::from_u128(1),
@@ -129,5 +130,99 @@ fn a_newer_policy_stays_prepared_and_active() {
             .retry_policy(&mut enforcement.host, later);
         assert!(!retried);
         assert_eq!(enforcement.policy_version(), four);
+    });
+}
+
+const FIRST: PolicyVersion = PolicyVersion(1);
+
+/// Makes the host a member with the floor of an aggregate limit, and returns that limit.
+fn member_with_floor(enforcement: &mut Enforcement) -> Limit {
+    activate(enforcement, FIRST, &document(&[("sources", "4000", "")]));
+    start_incarnation(enforcement, 1);
+    become_member(enforcement);
+    let limit = enforcement.policy().unwrap().policy.limits[0].clone();
+    install(enforcement, &[Grant::floor(limit.id, limit.floor)]);
+    assert_ne!(enforcement.held_of(&limit).floor, Amount::ZERO);
+    limit
+}
+
+/// After an acknowledgement the leader gives the floor to others, while a restart would restore it here.
+/// Guarantee 1.
+#[test]
+fn a_lower_floor_is_acknowledged_once_it_is_saved() {
+    on_host(|directory, mut enforcement| {
+        let limit = member_with_floor(&mut enforcement);
+        fill_disk(directory);
+        assert!(!acknowledges(&mut enforcement, FIRST, 1));
+        let floor = enforcement.held_of(&limit).floor;
+        assert_eq!(floor, Amount::ZERO, "the kernel does not wait for the disk");
+        enforcement.retry_persisting();
+        assert!(!acknowledges(&mut enforcement, FIRST, 2));
+
+        empty_disk(directory);
+        enforcement.retry_persisting();
+        assert!(acknowledges(&mut enforcement, FIRST, 3));
+        assert_eq!(reopen(directory).floors()[&limit.id].amount, Amount::ZERO);
+    });
+}
+
+/// The daemon restarts with the former floor on its disk, and gets the proposal again before it reads the roster.
+/// Guarantee 1.
+#[test]
+fn an_acknowledged_floor_is_not_restored_by_the_roster() {
+    on_host(|directory, mut enforcement| {
+        let limit = member_with_floor(&mut enforcement);
+        fill_disk(directory);
+        acknowledges(&mut enforcement, FIRST, 1);
+        empty_disk(directory);
+
+        let dataplane = enforcement.host.dataplane;
+        let mut enforcement = Enforcement::new(NODE, dataplane, reopen(directory));
+        start_incarnation(&mut enforcement, 2);
+        assert!(acknowledges(&mut enforcement, FIRST, 2));
+        become_member(&mut enforcement);
+        assert_eq!(enforcement.held_of(&limit).floor, Amount::ZERO);
+    });
+}
+
+/// A full disk must not cost a host its leases if a restart would only restore too little.
+#[test]
+fn a_larger_floor_that_cannot_be_saved_holds_nothing_back() {
+    on_host(|directory, mut enforcement| {
+        let text = document(&[("raised", "4000", "")]);
+        activate(&mut enforcement, FIRST, &text);
+        start_incarnation(&mut enforcement, 1);
+        become_member(&mut enforcement);
+        let limit = enforcement.policy().unwrap().policy.limits[0].clone();
+        fill_disk(directory);
+        install(&mut enforcement, &[Grant::floor(limit.id, limit.floor)]);
+        assert!(acknowledges(&mut enforcement, FIRST, 1));
+        assert_eq!(enforcement.held_of(&limit).floor, limit.floor);
+    });
+}
+
+/// The host may have been removed while it had no power. Its disk fills right after its first start, and the
+/// second start finds a policy in the kernel, as a member's restart would.
+/// Guarantee 1.
+#[test]
+fn a_reboot_ends_the_saved_membership_even_if_the_disk_fills() {
+    on_host(|directory, enforcement| {
+        let mut before = reopen(directory);
+        before.set_policy(FIRST, &per_source(4_000)).unwrap();
+        before.set_member(true);
+        let path = directory.join("state/node.json");
+        let mut state: serde_json::Value =
+            serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        state["boot_id"] = "an earlier boot".into();
+        fs::write(&path, state.to_string()).unwrap();
+
+        let state_file = reopen(directory);
+        fill_disk(directory);
+        let first = Enforcement::new(NODE, enforcement.host.dataplane, state_file);
+        assert_eq!(first.policy_version(), FIRST);
+        assert!(!first.dataplane().has_unleased_share());
+        empty_disk(directory);
+        let second = Enforcement::new(NODE, first.host.dataplane, reopen(directory));
+        assert!(!second.dataplane().has_unleased_share());
     });
 }
