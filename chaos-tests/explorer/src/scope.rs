@@ -4,9 +4,8 @@ use std::{fmt, time::Duration};
 
 use weir_coord_core::{rules::Rules, timing::Timing};
 use weir_model::{
-    Amount, Cost, Limit, LimitId, Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Revision,
-    Scale, Units, UnitsPerSecond,
-    policy::{FleetSettings, Match, Mode, OnExpiry, Promise},
+    Amount, Limit, LimitId, Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Revision, Scale,
+    Units, UnitsPerSecond, policy::FleetSettings,
 };
 
 /// Steps until a fleet has settled; demand is known after two reports.
@@ -244,23 +243,11 @@ impl Scope {
     #[must_use]
     pub fn limit(&self, terms: Terms) -> Limit {
         Limit {
-            name: String::new(),
             id: LIMIT,
             revision: Revision(terms.scale.fraction_bits.into()),
-            matches: Match::default(),
-            per: None,
-            cost: Cost::Packets,
-            overhead_bytes: 0,
-            quic: false,
-            scale: terms.scale,
-            budget: amount(terms.budget, terms.scale),
             floor: amount(terms.floor, terms.scale),
-            smallest_burst: amount(1, terms.scale).burst,
             is_divisible: self.is_divisible,
-            promise: Promise::Strict,
-            excess: None,
-            on_expiry: OnExpiry::Floor,
-            mode: Mode::Enforce,
+            ..Limit::strict("", terms.scale, amount(terms.budget, terms.scale))
         }
     }
 

@@ -82,7 +82,7 @@ impl World {
             Command::Install {
                 grants,
                 acknowledge,
-            } => Some((grants.clone(), acknowledge.is_none())),
+            } => Some((grants.clone(), acknowledge.is_none(), self.amounts(host))),
             Command::ActivatePolicy(version) => {
                 let version = *version;
                 self.note(|| format!("{host}: activates policy {version}"));
@@ -90,7 +90,6 @@ impl World {
             }
             _ => None,
         };
-        let before = self.amounts(host);
         let sent = self
             .drive_limits(host, |limits, machine, now| {
                 limits.perform(command, machine, now)
@@ -99,7 +98,7 @@ impl World {
         if let Some(message) = sent {
             self.send(host, reply_to, &Message::Up(Box::new(message)));
         }
-        let Some((grants, is_commit)) = installs else {
+        let Some((grants, is_commit, before)) = installs else {
             return;
         };
         let after = self.amounts(host);

@@ -1,9 +1,6 @@
 //! Limits of the first policy, and units.
 
-use weir_model::{
-    Amount, Cost, Limit, LimitId, Revision, Scale, Units, UnitsPerSecond,
-    policy::{Match, Mode, OnExpiry, Promise},
-};
+use weir_model::{Amount, Limit, Scale, Units, UnitsPerSecond};
 
 /// Scale of all limits in the first policy.
 pub const SCALE: Scale = Scale { fraction_bits: 10 };
@@ -15,23 +12,9 @@ pub const FINEST: Scale = Scale { fraction_bits: 12 };
 #[must_use]
 pub fn limit(name: &str, rate: u64, burst: u64, floor: Amount, is_divisible: bool) -> Limit {
     Limit {
-        name: name.into(),
-        id: LimitId::of(name),
-        revision: Revision(1),
-        matches: Match::default(),
-        per: None,
-        cost: Cost::Packets,
-        overhead_bytes: 0,
-        quic: false,
-        scale: SCALE,
-        budget: amount(rate, burst),
         floor,
-        smallest_burst: Units(1 << SCALE.fraction_bits),
         is_divisible,
-        promise: Promise::Strict,
-        excess: None,
-        on_expiry: OnExpiry::Floor,
-        mode: Mode::Enforce,
+        ..Limit::strict(name, SCALE, amount(rate, burst))
     }
 }
 

@@ -45,6 +45,7 @@ use crate::{
     pace::Pace,
     register::Register,
     rules::{Mutation, Rules},
+    timing::max_period_for,
 };
 
 /// A grant in the kernel, or one to be installed there.
@@ -352,8 +353,7 @@ impl Follower {
             return;
         }
         self.seen = position;
-        // A longer period would let the lease end between two reports.
-        let longest = propose.lease / 5;
+        let longest = max_period_for(propose.lease);
         self.report_period = propose.period.map(|period| period.min(longest));
         if let Some(update) = propose.register.take() {
             self.register.take(position, propose.policy, &update);

@@ -49,11 +49,10 @@ impl Timing {
         self.lease / 4
     }
 
-    /// Returns the longest period of reports and plans, in ticks: a fifth of a lease, which is renewed once
-    /// in a period.
+    /// Returns [`max_period_for`] this lease, in ticks.
     #[must_use]
     pub fn max_period_ticks(self) -> u32 {
-        self.ticks_in(self.lease / 5).max(1)
+        self.ticks_in(max_period_for(self.lease)).max(1)
     }
 
     /// Returns the number of whole ticks in a duration.
@@ -116,6 +115,13 @@ impl Timing {
 pub const fn lease_expiry_wait_for(lease: Duration) -> Duration {
     let drift = Duration::from_nanos(lease.as_nanos() as u64 / 1_000 * 2 * DRIFT_PER_MILLE as u64);
     lease.saturating_add(drift).saturating_add(MARGIN)
+}
+
+/// Returns the longest period of reports and plans. A lease is renewed once in a period, so it could end
+/// between two reports with a longer one.
+#[must_use]
+pub fn max_period_for(lease: Duration) -> Duration {
+    lease / 5
 }
 
 const _: () = {

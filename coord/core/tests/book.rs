@@ -7,9 +7,8 @@ use weir_coord_core::{
     record::{EnvelopeRecord, LimitEnvelope, NodeEnvelope},
 };
 use weir_model::{
-    Amount, Cost, Generation, Limit, LimitId, Nanos, NodeId, PolicyVersion, Revision, Scale, Term,
-    Units, UnitsPerSecond,
-    policy::{Match, Mode, OnExpiry, Promise},
+    Amount, Generation, Limit, LimitId, Nanos, NodeId, PolicyVersion, Scale, Term, Units,
+    UnitsPerSecond,
 };
 
 const SCALE: Scale = Scale { fraction_bits: 10 };
@@ -26,23 +25,8 @@ fn amount(rate: u64, burst: u64) -> Amount {
 fn limit(rate: u64, floor: u64, scale: Scale) -> Limit {
     let scaled = |rate, burst| amount(rate, burst).rescaled_down(SCALE, scale);
     Limit {
-        name: "web".into(),
-        id: ID,
-        revision: Revision(1),
-        matches: Match::default(),
-        per: None,
-        cost: Cost::Packets,
-        overhead_bytes: 0,
-        quic: false,
-        scale,
-        budget: scaled(rate, 3_000),
         floor: scaled(floor, 1),
-        smallest_burst: scaled(0, 1).burst,
-        is_divisible: true,
-        promise: Promise::Strict,
-        excess: None,
-        on_expiry: OnExpiry::Floor,
-        mode: Mode::Enforce,
+        ..Limit::strict("web", scale, scaled(rate, 3_000))
     }
 }
 
@@ -89,7 +73,7 @@ fn a_floor_outlives_leases_and_take_overs() {
         amount(9_000, 10),
         "the kernel still has that floor"
     );
-    let stored = &book.envelopes()[0].limits[0];
+    let stored = &book.envelopes_since(None)[0].limits[0];
     assert_eq!(stored.floor, amount(9_000, 10), "the next leader needs it");
 }
 
@@ -204,7 +188,7 @@ fn an_overflow_of_units_lasts_until_the_next_acknowledgement() {
         assert_eq!(book.free(ID), Amount::ZERO, "{finer} bits");
         // The register that the next leader adopts.
         let stored = EnvelopeRecord {
-            nodes: book.envelopes(),
+            nodes: book.envelopes_since(None),
             ..record(Amount::ZERO, Amount::ZERO)
         };
         let mut adopting = Book::default();

@@ -69,6 +69,31 @@ impl Limit {
     /// Maximum number of overhead bytes of a frame.
     pub const MAX_OVERHEAD_BYTES: u32 = 256;
 
+    /// Returns a strict, divisible limit on all packets, without a floor. Tests and simulations start from it;
+    /// unlike the limits of a file, it is not validated.
+    #[must_use]
+    pub fn strict(name: &str, scale: Scale, budget: Amount) -> Self {
+        Self {
+            name: name.into(),
+            id: LimitId::of(name),
+            revision: Revision(1),
+            matches: Match::default(),
+            per: None,
+            cost: Cost::Packets,
+            overhead_bytes: 0,
+            quic: false,
+            scale,
+            budget,
+            floor: Amount::ZERO,
+            smallest_burst: Units(1 << scale.fraction_bits),
+            is_divisible: true,
+            promise: Promise::Strict,
+            excess: None,
+            on_expiry: OnExpiry::Floor,
+            mode: Mode::Enforce,
+        }
+    }
+
     /// Returns true if the leader leases the budget to hosts: an aggregate limit, strict or
     /// elastic. The fleet protocol handles these limits and [hot keys](crate::HotKey) only.
     #[must_use]

@@ -11,12 +11,6 @@ use super::{Book, LimitSlot, NodeSlot};
 use crate::record::{LimitEnvelope, NodeEnvelope};
 
 impl Book {
-    /// Returns the ledger as a new leader would adopt it.
-    #[must_use]
-    pub fn envelopes(&self) -> Vec<NodeEnvelope> {
-        self.envelopes_since(None)
-    }
-
     /// Returns the entries that changed since proposal `base`, or all entries without a base.
     /// Nodes, and the limits of each node, are ordered by identity.
     #[must_use]

@@ -87,7 +87,7 @@ impl Member {
     }
 
     /// Passes an input to the leader on this node, if there is one.
-    pub fn drive_leader(&mut self, input: Input, now: Nanos) {
+    pub(super) fn drive_leader(&mut self, input: Input, now: Nanos) {
         if let Some(leader) = &mut self.leader {
             leader.handle(input, now);
         }

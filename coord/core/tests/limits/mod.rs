@@ -1,9 +1,6 @@
 //! Limits for tests.
 
-use weir_model::{
-    Amount, Cost, Limit, LimitId, Revision, Scale, Units, UnitsPerSecond,
-    policy::{Match, Mode, OnExpiry, Promise},
-};
+use weir_model::{Amount, Limit, Scale, Units, UnitsPerSecond};
 
 pub(crate) fn limit(name: &str, rate: u64, burst: u64, floor_rate: u64, whole: bool) -> Limit {
     let scale = Scale { fraction_bits: 10 };
@@ -12,26 +9,12 @@ pub(crate) fn limit(name: &str, rate: u64, burst: u64, floor_rate: u64, whole: b
         burst: Units(burst << 10),
     };
     Limit {
-        name: name.into(),
-        id: LimitId::of(name),
-        revision: Revision(1),
-        matches: Match::default(),
-        per: None,
-        cost: Cost::Packets,
-        overhead_bytes: 0,
-        quic: false,
-        scale,
-        budget: amount(rate, burst),
         floor: if whole {
             Amount::ZERO
         } else {
             amount(floor_rate, 1)
         },
-        smallest_burst: Units(1 << 10),
         is_divisible: !whole,
-        promise: Promise::Strict,
-        excess: None,
-        on_expiry: OnExpiry::Floor,
-        mode: Mode::Enforce,
+        ..Limit::strict(name, scale, amount(rate, burst))
     }
 }

@@ -5,10 +5,10 @@ use core::time::Duration;
 
 use proptest::prelude::*;
 use weir_model::{
-    Amount, Cost, HeavyKey, HotKey, Incarnation, Limit, LimitId, Nanos, NodeId, Policy,
-    PolicyVersion, Revision, Scale, Term, Units, UnitsPerSecond,
+    Amount, HeavyKey, HotKey, Incarnation, Limit, Nanos, NodeId, Policy, PolicyVersion, Scale,
+    Term, Units, UnitsPerSecond,
     message::{Ack, FromNode, LimitReport},
-    policy::{FleetSettings, Key, Match, Mode, OnExpiry, PartsPerMillion, Promise},
+    policy::{FleetSettings, Key, PartsPerMillion, Promise},
     prefix::Prefix,
 };
 
@@ -73,22 +73,11 @@ pub(in crate::leader) fn limit(number: usize, rate: u64) -> Limit {
     };
     let is_divisible = number != 2;
     Limit {
-        id: LimitId::of(&name),
-        name,
-        revision: Revision(1),
-        matches: Match::default(),
-        per: None,
-        cost: Cost::Packets,
-        overhead_bytes: 0,
-        quic: false,
-        scale,
-        budget: amount(rate, rate / 5 + 10),
         floor: if is_divisible {
             amount(rate / 100, 1)
         } else {
             Amount::ZERO
         },
-        smallest_burst: amount(0, 1).burst,
         is_divisible,
         promise: if number == 1 {
             Promise::Elastic
@@ -96,8 +85,7 @@ pub(in crate::leader) fn limit(number: usize, rate: u64) -> Limit {
             Promise::Strict
         },
         excess: (number == 1).then_some(PartsPerMillion(100_000)),
-        on_expiry: OnExpiry::Floor,
-        mode: Mode::Enforce,
+        ..Limit::strict(&name, scale, amount(rate, rate / 5 + 10))
     }
 }
 
