@@ -37,7 +37,7 @@ pub struct FieldChange {
 pub fn changes(before: &Policy, after: &Policy) -> Vec<(String, Change)> {
     let fleet = differences(fleet_settings(&before.fleet), fleet_settings(&after.fleet));
     let fleet = (!fleet.is_empty()).then(|| (FLEET.to_string(), Change::Changed(fleet)));
-    let kept = after.limits.iter().filter_map(|limit| {
+    let added_or_changed = after.limits.iter().filter_map(|limit| {
         let change = match before.limit(limit.id) {
             None => Change::Added,
             Some(old) => {
@@ -55,7 +55,11 @@ pub fn changes(before: &Policy, after: &Policy) -> Vec<(String, Change)> {
         .iter()
         .filter(|limit| after.limit(limit.id).is_none())
         .map(|limit| (limit.name.clone(), Change::Removed));
-    fleet.into_iter().chain(kept).chain(removed).collect()
+    fleet
+        .into_iter()
+        .chain(added_or_changed)
+        .chain(removed)
+        .collect()
 }
 
 /// Compares two lists of the same keys in the same order.

@@ -129,6 +129,7 @@ struct Acceptor {
     handshakes: ConnectionCounts<IpAddr>,
     certificates: ConnectionCounts<Vec<u8>>,
     ready: mpsc::Sender<io::Result<Connection>>,
+    /// The time of the latest warning about refused connections.
     reported: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -159,8 +160,8 @@ impl Acceptor {
                 .accept_anonymous(Transport::Plain(stream), address, slot)
                 .await;
         };
-        let most = self.bounds.handshakes_per_address;
-        let Some(permit) = self.handshakes.take(address.ip(), most) else {
+        let max_handshakes = self.bounds.handshakes_per_address;
+        let Some(permit) = self.handshakes.take(address.ip(), max_handshakes) else {
             debug!(%address, "closed: too many connections of this address are in the handshake");
             return;
         };
@@ -417,7 +418,7 @@ mod tests {
             certificate: write("node.pem", &issued.certificate),
             key: write("node.key", &issued.key),
         };
-        Security::Tls(Credentials::load(files).expect("files of use"))
+        Security::Tls(Credentials::load(files).expect("valid files"))
     }
 
     async fn bound() -> (TcpListener, SocketAddr) {
@@ -533,7 +534,7 @@ mod tests {
             certificate: path("own.pem"),
             key: path("own.key"),
         };
-        let security = Security::Tls(Credentials::load(files).expect("files of use"));
+        let security = Security::Tls(Credentials::load(files).expect("valid files"));
         let (listener, address) = bound().await;
         let mut accepted = accept(listener, security, Bounds::default());
         let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());

@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl World {
-    /// Checks promise 1 as the receiver sees it, and I1, I3, I4 and I6, after each step.
+    /// Checks guarantee 1 as the receiver sees it, and I1, I3, I4 and I6, after each step.
     pub fn check_step(&mut self) {
         self.oracle.steps += 1;
         let drain = STEP.as_secs_f64() * (1.0 + f64::from(DRIFT_PER_MILLE) / 1_000.0);
@@ -24,7 +24,7 @@ impl World {
             let (level, burst) = (receiver.level, receiver.promised.burst.0 as f64 / unit);
             if level > burst + 1e-6 {
                 let details = format!("{}: {level:.1} in the bucket of {burst}", limit.name);
-                self.oracle.report_violation("promise 1", details);
+                self.oracle.report_violation("guarantee 1", details);
             }
         }
         self.check_keys();

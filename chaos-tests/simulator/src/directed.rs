@@ -184,7 +184,7 @@ fn disk_fills_during_removal(seed: u64, broken: Option<Defect>) -> World {
 fn policy_unwritten(seed: u64, broken: Option<Defect>) -> World {
     let mut world = world(seed, 5, broken);
     world.activates_at_once = false;
-    world.oracle.is_remembered = true;
+    world.oracle.is_register_kept = true;
     world.run_until_ms(7_000);
     world.write_policy();
     world.run_until_ms(10_000);

@@ -13,8 +13,8 @@ pub struct Counters {
     pub offered: u64,
     /// Tokens that were admitted.
     pub admitted: u64,
-    /// Arrived tokens, with fractions.
-    pub owed: f64,
+    /// Fraction of a token that has arrived, and is offered in a later step.
+    pub fraction: f64,
     /// Admitted and offered tokens before this tick.
     pub before: (u64, u64),
 }
@@ -30,5 +30,6 @@ pub struct HostKeys {
     pub(super) counters: BTreeMap<LimitId, Counters>,
     /// Arrived tokens of each key since its last report, and the remaining fraction.
     pub(super) offered: BTreeMap<LimitId, (u64, f64)>,
-    pub(super) said_at: (u64, Term),
+    /// Tick of the latest report of heavy keys, and the term that received it.
+    pub(super) reported_at: (u64, Term),
 }

@@ -86,12 +86,12 @@ impl Host {
                 expires: grant.map_or(Nanos::ZERO, |grant| grant.expires),
             });
         }
-        let (last, term) = self.machine.keys.said_at;
+        let (last, term) = self.machine.keys.reported_at;
         let elapsed = tick.saturating_sub(last).max(1);
         if elapsed < HEAVY_KEY_REPORT_TICKS && term == report.seen.term {
             return;
         }
-        self.machine.keys.said_at = (tick, report.seen.term);
+        self.machine.keys.reported_at = (tick, report.seen.term);
         for source in sources {
             let limit = source.limit_of(policies, self.policy());
             let id = HotKey::new(limit, source.key.key).id;
@@ -121,10 +121,11 @@ impl World {
                 }
                 let local = host.clock.at(self.now);
                 let demand = source.demand_at(index, hosts, tick) * STEP.as_secs_f64();
-                let (counted, owed) = host.machine.keys.offered.entry(source.key.id).or_default();
-                *owed += demand;
-                let offered = *owed as u64;
-                *owed -= offered as f64;
+                let (counted, fraction) =
+                    host.machine.keys.offered.entry(source.key.id).or_default();
+                *fraction += demand;
+                let offered = *fraction as u64;
+                *fraction -= offered as f64;
                 *counted += offered;
                 let admitted = host.admit_key(&self.policies, source, offered, local);
                 source.arrived += admitted as f64;
@@ -133,7 +134,7 @@ impl World {
         }
     }
 
-    /// Checks promise 1 for each key at its receiver. For an elastic key it starts when every host uses the
+    /// Checks guarantee 1 for each key at its receiver. For an elastic key it starts when every host uses the
     /// key's grant.
     pub(super) fn check_keys(&mut self) {
         let drain = STEP.as_secs_f64() * (1.0 + f64::from(DRIFT_PER_MILLE) / 1_000.0);
@@ -158,7 +159,8 @@ impl World {
             }
         }
         if let Some(details) = found {
-            self.oracle.report_violation("promise 1, of a key", details);
+            self.oracle
+                .report_violation("guarantee 1, of a key", details);
         }
     }
 

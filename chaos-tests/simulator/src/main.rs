@@ -223,7 +223,7 @@ fn show_yardstick(yardstick: &Yardstick) {
         );
     }
     eprintln!(
-        "  promise 1 {}",
+        "  guarantee 1 {}",
         if yardstick.is_kept { "kept" } else { "BROKEN" }
     );
 }

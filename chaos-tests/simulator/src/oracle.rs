@@ -11,10 +11,10 @@ use crate::{
     settings::{STEP, Settings},
 };
 
-/// A broken promise or invariant.
+/// A broken guarantee or invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The broken promise or invariant.
+    /// The broken guarantee or invariant.
     pub what: &'static str,
     /// Milliseconds since the start of the run.
     pub at_ms: u64,
@@ -60,9 +60,9 @@ pub struct Oracle {
     /// Time at which a majority had promised each term.
     pub(super) begun: BTreeMap<Term, Nanos>,
     pub(super) committed: BTreeMap<Term, Generation>,
-    /// A majority of voters still has the register. Then no leader uses a policy older than a committed one
-    /// (rule 12).
-    pub is_remembered: bool,
+    /// True if a majority of voters keeps the register. Then no leader uses a policy older than a committed
+    /// one (rule 12).
+    pub is_register_kept: bool,
     pub(super) committed_policy: PolicyVersion,
     /// Sum in the newest leader's ledger, for limits above their budgets.
     pub(super) excess: BTreeMap<usize, (Term, PolicyVersion, Amount)>,
@@ -90,7 +90,7 @@ impl Oracle {
             leaders: BTreeMap::new(),
             begun: BTreeMap::new(),
             committed: BTreeMap::new(),
-            is_remembered: false,
+            is_register_kept: false,
             committed_policy: PolicyVersion(1),
             excess: BTreeMap::new(),
             cuts: 0,
@@ -100,7 +100,7 @@ impl Oracle {
     /// Records that a leader proposes under a policy. Larger budgets of that policy apply again from now on.
     /// This may happen once more after a leader with the older policy, if the newer one has no commit yet.
     pub fn record_policy(&mut self, policies: &Policies, version: PolicyVersion) {
-        if self.is_remembered && version < self.committed_policy {
+        if self.is_register_kept && version < self.committed_policy {
             let details = format!("policy {version} after {}", self.committed_policy);
             self.report_violation("rule 12", details);
         }

@@ -477,9 +477,9 @@ impl World {
             let local = host.clock.at(now);
             for (number, limit) in self.policies.leased(host.policy()).iter().enumerate() {
                 let counters = &mut host.counters[number];
-                counters.owed += self.loads[number].demand(index) * STEP.as_secs_f64();
-                let offered = counters.owed as u64;
-                counters.owed -= offered as f64;
+                counters.fraction += self.loads[number].demand(index) * STEP.as_secs_f64();
+                let offered = counters.fraction as u64;
+                counters.fraction -= offered as f64;
                 let bits = limit.scale.fraction_bits;
                 let admitted = host.machine.kernel.admit(limit.id, offered, bits, local);
                 counters.offered += offered;

@@ -1,4 +1,3 @@
-//! A short check of promise 1 and the invariants with every fault; `cargo xtask sim` plays more.
 //! Guarantee 1 and the invariants with every fault, in short: `cargo xtask sim` plays more.
 
 use weir_sim::{

@@ -35,7 +35,7 @@ pub enum QueuePosition {
     After(NodeId),
 }
 
-/// The next step of a campaign.
+/// The next step towards a take-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Ask the voters about the leader of this term, and pass each answer to
@@ -152,14 +152,14 @@ impl Candidacy {
     }
 
     fn is_confirmed(&self, voters: &[NodeId], now: Nanos) -> bool {
-        let fresh = self.timing.tick * ANSWER_LIFETIME_TICKS;
-        let suspicious: BTreeSet<NodeId> = self
+        let max_age = self.timing.tick * ANSWER_LIFETIME_TICKS;
+        let suspecting: BTreeSet<NodeId> = self
             .suspicions
             .iter()
-            .filter(|(_, at)| now - **at <= fresh)
+            .filter(|(_, at)| now - **at <= max_age)
             .map(|(voter, _)| *voter)
             .collect();
-        has_majority_in_each(&[Vec::from(voters)], &suspicious)
+        has_majority_in_each(&[Vec::from(voters)], &suspecting)
     }
 }
 

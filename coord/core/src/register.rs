@@ -16,11 +16,11 @@ use weir_model::{
 /// A voter's copy of the register.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Register {
-    held: Option<Held>,
+    content: Option<Content>,
 }
 
 #[derive(Clone, Debug, Hash)]
-struct Held {
+struct Content {
     position: ProposalId,
     lease: Duration,
     policy: PolicyVersion,
@@ -39,27 +39,32 @@ impl Register {
         policy: PolicyVersion,
         update: &RegisterUpdate,
     ) -> bool {
-        let reaches = |held: &Held, base| {
-            held.position.term == position.term && held.position.generation >= base
+        let reaches = |content: &Content, base| {
+            content.position.term == position.term && content.position.generation >= base
         };
         match update.base {
-            Some(base) if !self.held.as_ref().is_some_and(|held| reaches(held, base)) => {
+            Some(base)
+                if !self
+                    .content
+                    .as_ref()
+                    .is_some_and(|content| reaches(content, base)) =>
+            {
                 return false;
             }
             Some(_) => {}
-            None => self.held = None,
+            None => self.content = None,
         }
-        let held = self.held.get_or_insert_with(|| Held {
+        let content = self.content.get_or_insert_with(|| Content {
             position,
             lease: update.lease,
             policy,
             nodes: BTreeMap::new(),
         });
-        held.position = position;
-        held.lease = update.lease;
-        held.policy = policy;
+        content.position = position;
+        content.lease = update.lease;
+        content.policy = policy;
         for node in &update.nodes {
-            merge(held.nodes.entry(node.node).or_default(), &node.limits);
+            merge(content.nodes.entry(node.node).or_default(), &node.limits);
         }
         true
     }
@@ -67,22 +72,22 @@ impl Register {
     /// Returns the position of the latest update; `None` if the register is empty.
     #[must_use]
     pub fn position(&self) -> Option<ProposalId> {
-        self.held.as_ref().map(|held| held.position)
+        self.content.as_ref().map(|content| content.position)
     }
 
     /// Returns the whole register, for a promise.
     #[must_use]
     pub fn record(&self) -> Option<EnvelopeRecord> {
-        let held = self.held.as_ref()?;
-        let nodes = held.nodes.iter().map(|(node, limits)| NodeEnvelope {
+        let content = self.content.as_ref()?;
+        let nodes = content.nodes.iter().map(|(node, limits)| NodeEnvelope {
             node: *node,
             limits: limits.clone(),
         });
         Some(EnvelopeRecord {
-            term: held.position.term,
-            generation: held.position.generation,
-            lease: held.lease,
-            policy: held.policy,
+            term: content.position.term,
+            generation: content.position.generation,
+            lease: content.lease,
+            policy: content.policy,
             nodes: nodes.collect::<Vec<_>>(),
         })
     }

@@ -20,7 +20,7 @@ const ANSWER_CAPACITY: usize = 64;
 #[derive(Debug)]
 pub struct Inquiry {
     answers: mpsc::Receiver<VoterAnswer>,
-    asking: mpsc::Sender<VoterAnswer>,
+    answer_sender: mpsc::Sender<VoterAnswer>,
     security: Security,
 }
 
@@ -31,13 +31,13 @@ impl Default for Inquiry {
 }
 
 impl Inquiry {
-    /// Asks only peers that can prove to be the voter that is meant.
+    /// Creates an inquiry. With TLS, a peer must have the certificate of the voter that is asked.
     #[must_use]
     pub fn secured(security: Security) -> Self {
-        let (asking, answers) = mpsc::channel(ANSWER_CAPACITY);
+        let (answer_sender, answers) = mpsc::channel(ANSWER_CAPACITY);
         Self {
             answers,
-            asking,
+            answer_sender,
             security,
         }
     }
@@ -45,19 +45,24 @@ impl Inquiry {
     /// Asks a voter at `address` (`host:port`) whether it has lost contact with the leader of
     /// `term`. Call it within a tokio runtime.
     pub fn ask(&self, voter: NodeId, address: String, term: Term) {
-        let asking = self.asking.clone();
+        let answer_sender = self.answer_sender.clone();
         let security = self.security.clone();
         tokio::spawn(async move {
-            match timeout(ANSWER_TIMEOUT, suspects(voter, &address, term, &security)).await {
+            match timeout(
+                ANSWER_TIMEOUT,
+                request_answer(voter, &address, term, &security),
+            )
+            .await
+            {
                 Ok(Ok(answer)) => {
                     let answer = VoterAnswer {
                         voter,
                         term,
                         suspects: answer.suspects,
-                        newest: newest(answer),
+                        newest: newest_leader(answer),
                     };
                     // If the queue is full, there are enough answers.
-                    let _ = asking.try_send(answer);
+                    let _ = answer_sender.try_send(answer);
                 }
                 Ok(Err(error)) => debug!(%voter, error, "a voter did not answer"),
                 Err(_) => debug!(%voter, "a voter did not answer in time"),
@@ -71,7 +76,7 @@ impl Inquiry {
     }
 }
 
-fn newest(answer: v1::SuspectResponse) -> Option<LeaderAddress> {
+fn newest_leader(answer: v1::SuspectResponse) -> Option<LeaderAddress> {
     let leader = Uuid::from_slice(&answer.newest_leader).ok()?;
     Some(LeaderAddress {
         term: Term(answer.newest_term),
@@ -80,7 +85,7 @@ fn newest(answer: v1::SuspectResponse) -> Option<LeaderAddress> {
     })
 }
 
-async fn suspects(
+async fn request_answer(
     voter: NodeId,
     address: &str,
     term: Term,
@@ -131,11 +136,11 @@ mod tests {
         let [voter, other] = [1, 2].map(NodeId::from_u128);
         let streams = Streams::default();
         let address = serve(streams.clone()).await;
-        let ask = async |node| suspects(node, &address, TERM, &Security::Plain).await;
-        for missed in [Some(TERM), None] {
-            streams.suspicion().set(other, missed);
+        let ask = async |node| request_answer(node, &address, TERM, &Security::Plain).await;
+        for suspected in [Some(TERM), None] {
+            streams.suspicion().set(other, suspected);
             let answer = ask(other).await.expect("the right node answers");
-            assert_eq!(answer.suspects, missed.is_some());
+            assert_eq!(answer.suspects, suspected.is_some());
             assert_eq!(answer.node, other.0.into_bytes());
             let error = ask(voter).await.expect_err("another node answers");
             assert!(error.contains(&other.to_string()), "{error}");
@@ -146,7 +151,7 @@ mod tests {
     async fn a_node_without_a_term_gives_no_answer() {
         let address = serve(Streams::default()).await;
         let node = NodeId::from_u128(1);
-        let asked = suspects(node, &address, TERM, &Security::Plain).await;
+        let asked = request_answer(node, &address, TERM, &Security::Plain).await;
         assert!(asked.is_err(), "{asked:?}");
     }
 }

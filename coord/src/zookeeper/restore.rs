@@ -17,7 +17,7 @@ use super::{
     policy::{Policies, PolicyError, refused, unread},
 };
 
-/// Numbers that one transaction skips.
+/// Maximum number of versions that one transaction skips.
 const NUMBERS_PER_TRANSACTION: u64 = 64;
 
 impl Policies {
@@ -86,7 +86,7 @@ impl Policies {
 }
 
 /// Returns the number of the next sequential child, which equals the number of children ever
-/// created. `cversion` counts creations and deletions, so the existing children are counted half.
+/// created. `cversion` is creations plus deletions, and `num_children` creations minus deletions.
 fn next_sequence_number(parent: &Stat) -> u64 {
     let created = (i64::from(parent.cversion) + i64::from(parent.num_children)) / 2;
     u64::try_from(created).unwrap_or_default()

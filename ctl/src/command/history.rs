@@ -52,14 +52,14 @@ fn table(versions: &[Version], has_colour: bool) -> Table {
 
 fn author(version: &Version) -> Cell {
     match (&version.author, version.restores) {
-        (Some(author), _) => named(author).into(),
+        (Some(author), _) => marked_name(author).into(),
         (None, Some(_)) => Cell::new("nobody: it was not confirmed", Tone::Quiet),
         (None, None) => Cell::new("unknown", Tone::Quiet),
     }
 }
 
 /// Returns the name, marked unless it comes from a certificate.
-fn named(author: &Author) -> String {
+fn marked_name(author: &Author) -> String {
     if author.certified {
         author.name.clone()
     } else {
@@ -68,20 +68,20 @@ fn named(author: &Author) -> String {
 }
 
 fn state(version: &Version) -> Cell {
-    let mut again = match version.restores {
+    let mut notes = match version.restores {
         Some(0) => ", no limits again".to_owned(),
         Some(restored) => format!(", version {restored} again"),
         None => String::new(),
     };
     if let Some(by) = &version.confirmed_by {
-        again += &format!(", confirmed by {}", named(by));
+        notes += &format!(", confirmed by {}", marked_name(by));
     }
     match (version.in_force, version.confirm_within_ms) {
         (true, Some(left)) => Cell::new(
-            format!("in force{again}, {} left to confirm", span(left)),
+            format!("in force{notes}, {} left to confirm", span(left)),
             Tone::Bad,
         ),
-        (true, None) => Cell::new(format!("in force{again}"), Tone::Good),
-        (false, _) => again.trim_start_matches(", ").into(),
+        (true, None) => Cell::new(format!("in force{notes}"), Tone::Good),
+        (false, _) => notes.trim_start_matches(", ").into(),
     }
 }

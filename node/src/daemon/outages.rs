@@ -54,14 +54,15 @@ impl OutageTracker {
         self.last = Some((position, now));
     }
 
-    /// Records if this host has grants now; `None` if its policy has no shared limits.
+    /// Records whether this host has grants now; `None` if its policy has no shared limits.
     pub(super) fn record_grants(&mut self, has_grants: Option<bool>) {
         let Some(has_grants) = has_grants else {
             self.is_on_floor = true;
             return;
         };
-        if has_grants == self.is_on_floor {
-            self.is_on_floor = !has_grants;
+        let is_on_floor = !has_grants;
+        if is_on_floor != self.is_on_floor {
+            self.is_on_floor = is_on_floor;
             if self.is_on_floor {
                 self.counts.floor_falls += 1;
                 warn!("all grants have expired; using floors until a leader commits again");
@@ -98,20 +99,20 @@ mod tests {
 
     #[test]
     fn a_gap_is_more_than_three_periods_between_two_commits() {
-        let mut seen = OutageTracker::default();
-        seen.record_commit(at(1, 1), TICK, ms(9_000));
-        seen.record_commit(at(1, 2), TICK, ms(9_300));
+        let mut tracker = OutageTracker::default();
+        tracker.record_commit(at(1, 1), TICK, ms(9_000));
+        tracker.record_commit(at(1, 2), TICK, ms(9_300));
         assert_eq!(
-            seen.counts().commit_gaps,
+            tracker.counts().commit_gaps,
             0,
             "the first commit, and a timely one"
         );
-        seen.record_commit(at(1, 2), TICK, ms(9_500));
-        seen.record_commit(at(1, 1), TICK, ms(9_550));
-        seen.record_commit(at(2, 1), TICK, ms(9_601));
-        seen.record_commit(at(2, 2), 2 * TICK, ms(10_200));
+        tracker.record_commit(at(1, 2), TICK, ms(9_500));
+        tracker.record_commit(at(1, 1), TICK, ms(9_550));
+        tracker.record_commit(at(2, 1), TICK, ms(9_601));
+        tracker.record_commit(at(2, 2), 2 * TICK, ms(10_200));
         assert_eq!(
-            seen.counts().commit_gaps,
+            tracker.counts().commit_gaps,
             1,
             "repeated commits do not count"
         );
@@ -119,19 +120,19 @@ mod tests {
 
     #[test]
     fn a_lost_lease_is_counted_once_and_a_start_is_not() {
-        let mut seen = OutageTracker::default();
+        let mut tracker = OutageTracker::default();
         for has_grants in [None, Some(false), Some(true), Some(true)] {
-            seen.record_grants(has_grants);
+            tracker.record_grants(has_grants);
         }
-        assert_eq!(seen.counts().floor_falls, 0);
+        assert_eq!(tracker.counts().floor_falls, 0);
         for has_grants in [Some(false), Some(false), Some(true), Some(false)] {
-            seen.record_grants(has_grants);
+            tracker.record_grants(has_grants);
         }
-        assert_eq!(seen.counts().floor_falls, 2);
-        seen.record_grants(None);
-        seen.record_grants(Some(false));
+        assert_eq!(tracker.counts().floor_falls, 2);
+        tracker.record_grants(None);
+        tracker.record_grants(Some(false));
         assert_eq!(
-            seen.counts().floor_falls,
+            tracker.counts().floor_falls,
             2,
             "nothing was lost: there was no shared limit"
         );

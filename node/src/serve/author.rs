@@ -14,22 +14,22 @@ use weir_tls::{Identity, Peer};
 /// If a name is not valid.
 pub(super) fn request_author<T>(
     request: &Request<T>,
-    said: Option<v1::Author>,
-    is_passed_on: bool,
+    named: Option<v1::Author>,
+    is_forwarded: bool,
 ) -> Result<Option<v1::Author>, Status> {
-    let said = said
-        .map(|said| match said.certified {
-            true => Author::certified(&said.name),
-            false => Author::claimed(&said.name),
+    let named = named
+        .map(|named| match named.certified {
+            true => Author::certified(&named.name),
+            false => Author::claimed(&named.name),
         })
         .transpose()
         .map_err(|error| Status::out_of_range(error.to_string()))?;
     let peer = request.extensions().get::<Peer>();
     let identity = peer.and_then(|peer| peer.identity);
     let author = match (peer, identity) {
-        (_, Some(identity)) if identity.node.is_some() && is_passed_on => said,
+        (_, Some(identity)) if identity.node.is_some() && is_forwarded => named,
         (Some(peer), Some(identity)) => Some(of_certificate(peer, identity)),
-        _ => said.and_then(|said| Author::claimed(said.name()).ok()),
+        _ => named.and_then(|named| Author::claimed(named.name()).ok()),
     };
     Ok(author.as_ref().map(to_proto))
 }
@@ -42,7 +42,7 @@ fn of_certificate(peer: &Peer, identity: Identity) -> Author {
     }
     let id = identity.node.map(|node| format!("node {node}"));
     let what = id.as_deref().unwrap_or("an operator");
-    Author::certified(what).expect("a UUID is short and can be seen")
+    Author::certified(what).expect("a UUID is short and printable")
 }
 
 /// Converts an author for a reply.
@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
 
-    fn said(name: &str, certified: bool) -> Option<v1::Author> {
+    fn named(name: &str, certified: bool) -> Option<v1::Author> {
         let name = name.to_owned();
         Some(v1::Author { name, certified })
     }
@@ -105,30 +105,30 @@ mod tests {
 
     #[test]
     fn the_name_in_a_certificate_takes_precedence() {
-        let asked = by(operator(), Some("ada"));
-        for claimed in [None, said("root", false), said("root", true)] {
+        let request = by(operator(), Some("ada"));
+        for claimed in [None, named("root", false), named("root", true)] {
             assert_eq!(
-                request_author(&asked, claimed, false).unwrap(),
-                said("ada", true)
+                request_author(&request, claimed, false).unwrap(),
+                named("ada", true)
             );
         }
-        let claimed = said("root", true);
-        let author = request_author(&asked, claimed, true).unwrap();
-        assert_eq!(author, said("ada", true), "only nodes forward requests");
+        let claimed = named("root", true);
+        let author = request_author(&request, claimed, true).unwrap();
+        assert_eq!(author, named("ada", true), "only nodes forward requests");
         let nameless = request_author(&by(operator(), None), None, false).unwrap();
-        assert_eq!(nameless, said("an operator", true));
+        assert_eq!(nameless, named("an operator", true));
         let unseen = request_author(&by(operator(), Some("ada\n")), None, false).unwrap();
-        assert_eq!(unseen, said("an operator", true));
+        assert_eq!(unseen, named("an operator", true));
     }
 
     #[test]
     fn clients_cannot_claim_to_be_certified() {
-        let claimed = said("root@edge-1", true);
-        let expected = said("root@edge-1", false);
-        for asked in [Request::new(()), by(None, None)] {
-            for is_passed_on in [false, true] {
-                let author = request_author(&asked, claimed.clone(), is_passed_on).unwrap();
-                assert_eq!(author, expected, "{is_passed_on}");
+        let claimed = named("root@edge-1", true);
+        let expected = named("root@edge-1", false);
+        for request in [Request::new(()), by(None, None)] {
+            for is_forwarded in [false, true] {
+                let author = request_author(&request, claimed.clone(), is_forwarded).unwrap();
+                assert_eq!(author, expected, "{is_forwarded}");
             }
         }
         assert_eq!(
@@ -139,21 +139,21 @@ mod tests {
 
     #[test]
     fn forwarded_requests_keep_their_author() {
-        let asked = by(node(), Some("edge-1"));
-        for author in [None, said("ada", true), said("ada@laptop", false)] {
+        let request = by(node(), Some("edge-1"));
+        for author in [None, named("ada", true), named("ada@laptop", false)] {
             assert_eq!(
-                request_author(&asked, author.clone(), true).unwrap(),
+                request_author(&request, author.clone(), true).unwrap(),
                 author
             );
         }
-        let own = request_author(&asked, said("ada", true), false).unwrap();
-        assert_eq!(own, said("edge-1", true), "its own request");
+        let own = request_author(&request, named("ada", true), false).unwrap();
+        assert_eq!(own, named("edge-1", true), "its own request");
     }
 
     #[test]
     fn invalid_names_are_refused() {
         for name in ["", "a\nb", "a\u{202e}b", &"a".repeat(200)] {
-            let refused = request_author(&Request::new(()), said(name, false), false);
+            let refused = request_author(&Request::new(()), named(name, false), false);
             assert_eq!(refused.unwrap_err().code(), Code::OutOfRange, "{name:?}");
         }
     }

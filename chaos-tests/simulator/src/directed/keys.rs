@@ -151,7 +151,7 @@ pub(super) fn leader_dies(seed: u64, broken: Option<Defect>) -> World {
             let details = format!("{admitted} a second of {rate} after the leader's death");
             world
                 .oracle
-                .report_violation("promise 1, of a key", details);
+                .report_violation("guarantee 1, of a key", details);
         }
     }
     world

@@ -28,7 +28,7 @@ pub struct Yardstick {
     pub source: &'static str,
     /// Results.
     pub figures: Vec<Figure>,
-    /// True if promise 1 held throughout the run.
+    /// True if guarantee 1 held throughout the run.
     pub is_kept: bool,
 }
 

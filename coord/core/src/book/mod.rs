@@ -13,7 +13,7 @@
 //! A proposal may be sent if `Σ envelopes ≤ budget` holds afterwards, *or if it raises no
 //! envelope*. Without the second condition, a lowered budget would prevent the proposals that
 //! shrink the grants. A node's kernel never spends above its envelope, so `Σ effective ≤ budget`
-//! holds at every instant (I1), and with the entitlement clock promise 1 follows.
+//! holds at every instant (I1), and with the entitlement clock guarantee 1 follows.
 //!
 //! Without this rule, budget is given to one node while another still spends it. The fleet then
 //! admits both for a round trip, or for a lease if the other node is cut off.

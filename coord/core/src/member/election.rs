@@ -35,8 +35,8 @@ impl Member {
         let check = self
             .stale_term
             .check(stored, promised, self.config.timing, now);
-        if let TermCheck::Stale { is_news } = check {
-            if is_news {
+        if let TermCheck::Stale { needs_log } = check {
+            if needs_log {
                 self.log(Event::TermIsStale { stored, promised });
             }
             return;

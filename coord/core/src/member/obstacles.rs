@@ -28,8 +28,8 @@ pub(super) enum TermCheck {
     Current,
     /// The node may not stand for election.
     Stale {
-        /// True if an operator has to know, once.
-        is_news: bool,
+        /// True once, when the difference has lasted longer than a read may lag.
+        needs_log: bool,
     },
 }
 
@@ -46,9 +46,9 @@ impl StaleTerm {
             return TermCheck::Current;
         }
         let since = *self.since.get_or_insert(now);
-        let is_news = now - since >= timing.lease_expiry_wait() && !self.is_logged;
-        self.is_logged |= is_news;
-        TermCheck::Stale { is_news }
+        let needs_log = now - since >= timing.lease_expiry_wait() && !self.is_logged;
+        self.is_logged |= needs_log;
+        TermCheck::Stale { needs_log }
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
     fn a_stored_term_below_a_promised_one_prevents_leading() {
         let mut stale_term = StaleTerm::default();
         let mut check = |stored, at| stale_term.check(Term(stored), Term(7), T, ms(at));
-        let stale = |is_news| TermCheck::Stale { is_news };
+        let stale = |needs_log| TermCheck::Stale { needs_log };
         assert_eq!(check(7, 0), TermCheck::Current);
         assert_eq!(check(3, 100), stale(false), "a read may lag for a moment");
         assert_eq!(check(3, 10_000), stale(true), "restored from a backup");
