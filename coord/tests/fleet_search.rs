@@ -6,11 +6,10 @@ mod support;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use support::{DEADLINE, Node, SESSION, address, id, live, member, server, settings, until};
+use support::{DEADLINE, Node, SESSION, first_host, id, live, member, server, settings, until};
 use tokio::{net::TcpListener, time::timeout};
 use tonic::transport::Server;
 use weir_coord::{
-    fleet::{Fleet, Host},
     grpc::{self, AttachService, Inbound, Security, Streams},
     testing::{Fault, Proxy},
     zookeeper::{self, Event},
@@ -63,13 +62,7 @@ async fn a_node_without_zookeeper_learns_the_leader_from_voters() {
     let proxy = proxy.expect("a proxy");
     let through = settings(&proxy.connect_string(), SESSION);
     let (zookeeper, mut events) = zookeeper::spawn(through, live(1));
-    let host = Host {
-        node: id(1),
-        address: address(1),
-        timing: Timing::DEFAULT,
-        security: Security::Plain,
-    };
-    let mut fleet = Fleet::new(host, zookeeper, Streams::default());
+    let mut fleet = first_host(zookeeper);
     let mut now = Nanos(1_000_000_000);
     while fleet.members().is_empty() || fleet.live().len() < 2 || fleet.term().is_none() {
         let event = timeout(DEADLINE, events.next()).await.expect("an event");

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use support::{
-    Node, SESSION, address, id, live, observer, overwrite, server, settings, stored_term, until,
+    Node, SESSION, first_host, id, live, observer, overwrite, server, settings, stored_term, until,
 };
 use weir_coord::{
-    fleet::{Fleet, Host},
-    grpc::{Security, Streams},
+    fleet::Fleet,
     zookeeper::{self, Event, Events},
 };
 use weir_coord_core::{record::TermRecord, timing::Timing};
@@ -61,14 +60,8 @@ async fn a_restarted_daemon_does_not_lead_below_its_last_known_term() {
 
     let through = settings(&server.connect_string(), SESSION);
     let (zookeeper, events) = zookeeper::spawn(through.clone(), live(1));
-    let host = Host {
-        node: id(1),
-        address: address(1),
-        timing: Timing::DEFAULT,
-        security: Security::Plain,
-    };
     let mut daemon = Daemon {
-        fleet: Fleet::new(host, zookeeper, Streams::default()),
+        fleet: first_host(zookeeper),
         events,
         now: Nanos(1_000_000_000),
         stands: false,

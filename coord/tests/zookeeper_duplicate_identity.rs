@@ -4,20 +4,18 @@
 mod support;
 
 use support::{
-    DEADLINE, Node, SESSION, SHORT_SESSION, address, id, live, member, observer, server, settings,
-    until,
+    DEADLINE, Node, SESSION, SHORT_SESSION, address, first_host, id, live, member, observer,
+    server, settings, until,
 };
 use tokio::time::timeout;
 use weir_coord::{
-    fleet::{Fleet, Host, Notice},
-    grpc::{Security, Streams},
+    fleet::{Fleet, Notice},
     testing::{Fault, Proxy},
     zookeeper::{self, Event, Events, Refusal},
 };
 use weir_coord_core::{
     member::HostUpdate,
     record::{LiveRecord, StoreOutcome},
-    timing::Timing,
 };
 use weir_model::Nanos;
 use zookeeper_client::Client;
@@ -93,13 +91,7 @@ async fn a_host_replaced_under_its_identity_is_not_a_member_until_the_other_is_g
         .expect("a proxy");
     let through = settings(&proxy.connect_string(), SHORT_SESSION);
     let (zookeeper, mut events) = zookeeper::spawn(through, live(1));
-    let host = Host {
-        node: id(1),
-        address: address(1),
-        timing: Timing::DEFAULT,
-        security: Security::Plain,
-    };
-    let mut fleet = Fleet::new(host, zookeeper, Streams::default());
+    let mut fleet = first_host(zookeeper);
     let is_member = |notice| match notice {
         Notice::Host(HostUpdate::Member(member)) => Some(member.is_some()),
         _ => None,

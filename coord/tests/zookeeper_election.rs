@@ -4,7 +4,9 @@ mod support;
 
 use std::collections::BTreeSet;
 
-use support::{Node, SESSION, SHORT_SESSION, id, observer, server, settings, stored_term, until};
+use support::{
+    Node, SESSION, SHORT_SESSION, candidates, id, observer, server, settings, stored_term, until,
+};
 use weir_coord::{
     testing::{Fault, Options, Proxy, ZooKeeperServer, request},
     zookeeper::{Event, Refusal, TakeOverFailure},
@@ -87,19 +89,7 @@ async fn concurrent_initialisation_creates_one_fleet() {
 async fn each_candidate_watches_only_its_predecessor() {
     const NODES: u128 = 4;
     let server = server();
-    let mut nodes = Vec::new();
-    for number in 1..=NODES {
-        let mut node = Node::spawn(number, settings(&server.connect_string(), SESSION));
-        let place = if number == 1 {
-            Event::Standing
-        } else {
-            Event::NotStanding {
-                after: (number == 2).then(|| id(1)),
-            }
-        };
-        node.until_event(place).await;
-        nodes.push(node);
-    }
+    let _nodes = candidates(&server, NODES).await;
     // Each path is followed by the sessions that watch it.
     let watches = server.ask("wchp").unwrap();
     let mut watchers: Vec<(String, usize)> = Vec::new();

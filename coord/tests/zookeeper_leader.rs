@@ -3,8 +3,8 @@
 mod support;
 
 use support::{
-    DEADLINE, Node, SESSION, SHORT_SESSION, envelope, id, member, observer, server, settings,
-    stored_term, take_over, until,
+    DEADLINE, Node, SESSION, SHORT_SESSION, candidates, envelope, id, member, observer, server,
+    settings, stored_term, take_over, until,
 };
 use weir_coord::{
     testing::{Fault, Proxy, request},
@@ -33,19 +33,7 @@ async fn a_new_term_is_above_the_stored_and_the_promised_one() {
 async fn no_term_has_two_leaders() {
     const ROUNDS: usize = 20;
     let server = server();
-    let mut nodes = Vec::new();
-    for number in 1..=3 {
-        let mut node = Node::spawn(number, settings(&server.connect_string(), SESSION));
-        let place = if number == 1 {
-            Event::Standing
-        } else {
-            Event::NotStanding {
-                after: (number == 2).then(|| id(1)),
-            }
-        };
-        node.until_event(place).await;
-        nodes.push(node);
-    }
+    let mut nodes = candidates(&server, 3).await;
     let mut taken = Vec::new();
     for _ in 0..ROUNDS {
         for node in &nodes {

@@ -121,13 +121,7 @@ impl World {
             .collect();
         for (host, is_powered_off) in removals {
             let node = self.hosts[host].id;
-            if self
-                .zookeeper
-                .roster
-                .members
-                .iter()
-                .any(|member| member.node == node)
-            {
+            if self.is_in_roster(host) {
                 if is_powered_off && self.zookeeper.power_off(node) {
                     self.notify_watchers();
                 } else {

@@ -37,6 +37,13 @@ impl World {
         })
     }
 
+    /// Returns true if the roster in ZooKeeper lists a host.
+    #[must_use]
+    pub fn is_in_roster(&self, host: usize) -> bool {
+        let mut members = self.zookeeper.roster.members.iter();
+        members.any(|member| member.node == self.hosts[host].id)
+    }
+
     /// Returns the tokens a second that a host may now admit for a limit.
     #[must_use]
     pub fn rate(&self, number: usize, host: usize) -> f64 {

@@ -171,27 +171,14 @@ fn a_join_just_before_a_take_over_is_reckoned_with() {
         world.write_policy();
         world.run_until_ms(8_000);
         let newcomer = other(&world);
-        let node = world.hosts[newcomer].id;
         world.removals.insert(newcomer, false);
-        while world
-            .zookeeper
-            .roster
-            .members
-            .iter()
-            .any(|member| member.node == node)
-        {
+        while world.is_in_roster(newcomer) {
             world.run_until_ms(world.elapsed_ms() + 1);
             assert!(world.elapsed_ms() < 12_000, "the host is still a member");
         }
         world.run_until_ms(10_000);
         world.kill(newcomer, false, Duration::from_millis(50));
-        while !world
-            .zookeeper
-            .roster
-            .members
-            .iter()
-            .any(|member| member.node == node)
-        {
+        while !world.is_in_roster(newcomer) {
             world.run_until_ms(world.elapsed_ms() + 1);
             assert!(
                 world.elapsed_ms() < 14_000,
@@ -224,23 +211,20 @@ fn a_running_node_is_removed_after_it_gave_up_its_floors() {
         world.write_policy();
         world.run_until_ms(9_000);
         let leaves = other(&world);
-        let node = world.hosts[leaves].id;
         world.isolate(&[leaves], 18_000);
         world.removals.insert(leaves, false);
         world.run_until_ms(17_000);
         if broken.is_none() {
-            let is_member = |world: &World| {
-                world
-                    .zookeeper
-                    .roster
-                    .members
-                    .iter()
-                    .any(|member| member.node == node)
-            };
-            assert!(is_member(&world), "the host is a member until it is back");
+            assert!(
+                world.is_in_roster(leaves),
+                "the host is a member until it is back"
+            );
             assert!(world.rate(0, leaves) > 0.0, "the host keeps its floor");
             world.run_until_ms(22_000);
-            assert!(!is_member(&world), "the host has given up its floors");
+            assert!(
+                !world.is_in_roster(leaves),
+                "the host has given up its floors"
+            );
             assert!(world.rate(0, leaves) == 0.0, "the host holds no grant");
         }
         world

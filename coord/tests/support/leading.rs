@@ -1,8 +1,7 @@
 //! A leading host without ZooKeeper, whose events are simulated.
 
 use weir_coord::{
-    fleet::{Fleet, Host},
-    grpc::{Security, Streams},
+    fleet::Fleet,
     zookeeper::{self, Event, Events},
 };
 use weir_coord_core::{
@@ -16,7 +15,7 @@ use weir_model::{
     policy::FleetSettings,
 };
 
-use super::{SESSION, address, id, live, settings};
+use super::{SESSION, first_host, id, live, settings};
 
 pub const TIMING: Timing = Timing::DEFAULT;
 pub const BEGIN: Nanos = Nanos(1_000_000_000_000);
@@ -35,13 +34,7 @@ pub fn policy(max_members: u32) -> Policy {
 /// Returns host 1 as the leader. It never connects to ZooKeeper.
 pub fn leading(members: Roster, policy: Policy) -> (Fleet, Events) {
     let (zookeeper, events) = zookeeper::spawn(settings("127.0.0.1:1", SESSION), live(1));
-    let host = Host {
-        node: id(1),
-        address: address(1),
-        timing: TIMING,
-        security: Security::Plain,
-    };
-    let mut fleet = Fleet::new(host, zookeeper, Streams::default());
+    let mut fleet = first_host(zookeeper);
     fleet.set_policy(PolicyVersion(1), policy, BEGIN);
     let incarnation = Incarnation(1);
     let running = |number| LiveNode {

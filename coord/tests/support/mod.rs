@@ -10,12 +10,15 @@ use std::{sync::Once, time::Duration};
 
 use tokio::time::{Instant, timeout, timeout_at};
 use weir_coord::{
+    fleet::{Fleet, Host},
+    grpc::{Security, Streams},
     testing::{Options, ZooKeeperServer},
     zookeeper::{self, Event, Events, Guard, Settings, ZooKeeperHandle},
 };
 use weir_coord_core::{
     member::{Inherited, TakeOver},
     record::{EnvelopeRecord, LiveRecord, MemberRecord, NodeEnvelope, StoreOutcome, TermRecord},
+    timing::Timing,
 };
 use weir_model::{Generation, Incarnation, NodeId, PolicyVersion, Term};
 use zookeeper_client::{Client, CreateMode};
@@ -64,6 +67,35 @@ pub fn live(number: u128) -> LiveRecord {
 
 pub fn address(number: u128) -> String {
     format!("198.18.0.{number}:7000")
+}
+
+/// Returns the part of host 1 in a fleet without TLS.
+pub fn first_host(zookeeper: ZooKeeperHandle) -> Fleet {
+    let host = Host {
+        node: id(1),
+        address: address(1),
+        timing: Timing::DEFAULT,
+        security: Security::Plain,
+    };
+    Fleet::new(host, zookeeper, Streams::default())
+}
+
+/// Starts nodes 1 to `count`, each after the one before it has queued for the election.
+pub async fn candidates(server: &ZooKeeperServer, count: u128) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for number in 1..=count {
+        let mut node = Node::spawn(number, settings(&server.connect_string(), SESSION));
+        let position = if number == 1 {
+            Event::Standing
+        } else {
+            Event::NotStanding {
+                after: (number == 2).then(|| id(1)),
+            }
+        };
+        node.until_event(position).await;
+        nodes.push(node);
+    }
+    nodes
 }
 
 pub fn member(number: u128) -> MemberRecord {

@@ -207,6 +207,17 @@ fn is_forwarded<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key(FORWARDED)
 }
 
+/// Replaces the author that a request names by the one to store; see [`author::request_author`].
+fn set_author<T>(
+    request: &mut Request<T>,
+    field: impl Fn(&mut T) -> &mut Option<v1::Author>,
+) -> Result<(), Status> {
+    let named = field(request.get_mut()).take();
+    let author = author::request_author(request, named, is_forwarded(request))?;
+    *field(request.get_mut()) = author;
+    Ok(())
+}
+
 /// Returns an error if the client lacks a permission. Without TLS, and on the local socket, every client has
 /// all permissions.
 ///
@@ -247,9 +258,7 @@ impl Admin for AdminService {
         mut request: Request<v1::ApplyRequest>,
     ) -> Result<Response<v1::ApplyReply>, Status> {
         check_permission(&request, role_to_apply(request.get_ref()))?;
-        let author = request.get_ref().author.clone();
-        request.get_mut().author =
-            author::request_author(&request, author, is_forwarded(&request))?;
+        set_author(&mut request, |message| &mut message.author)?;
         self.reply_or_forward(
             request,
             DaemonRequest::Apply,
@@ -263,9 +272,7 @@ impl Admin for AdminService {
         mut request: Request<v1::ConfirmRequest>,
     ) -> Result<Response<v1::ConfirmReply>, Status> {
         check_permission(&request, Role::Operate)?;
-        let author = request.get_ref().author.clone();
-        request.get_mut().author =
-            author::request_author(&request, author, is_forwarded(&request))?;
+        set_author(&mut request, |message| &mut message.author)?;
         self.reply_or_forward(
             request,
             DaemonRequest::Confirm,
@@ -279,9 +286,7 @@ impl Admin for AdminService {
         mut request: Request<v1::RollbackRequest>,
     ) -> Result<Response<v1::ApplyReply>, Status> {
         check_permission(&request, Role::Operate)?;
-        let author = request.get_ref().author.clone();
-        request.get_mut().author =
-            author::request_author(&request, author, is_forwarded(&request))?;
+        set_author(&mut request, |message| &mut message.author)?;
         self.reply_or_forward(
             request,
             DaemonRequest::Rollback,
