@@ -69,10 +69,10 @@ fn broken_rules_overspend_the_budget() {
 #[test]
 fn the_document_lists_each_broken_rule() {
     for mutation in Mutation::ALL {
-        let row = format!("| `{mutation:?}` |");
-        let found = PROTOCOL.lines().find(|line| line.starts_with(&row));
+        let name = format!("`{mutation:?}`");
+        let found = PROTOCOL.lines().find(|line| line.contains(&name));
         let line = found.unwrap_or_else(|| panic!("docs/protocol.md does not list {mutation:?}"));
-        let says_how = line.contains("| model, ") || line.contains("| simulator, ");
+        let says_how = line.starts_with("| model, ") || line.starts_with("| simulator, ");
         assert!(says_how, "{line}");
     }
 }
