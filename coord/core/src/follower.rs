@@ -45,6 +45,7 @@ use crate::{
     pace::Pace,
     register::Register,
     rules::{Mutation, Rules},
+    timing::max_period_for,
 };
 
 /// A grant in the kernel, or one to be installed there.
@@ -223,6 +224,13 @@ impl Follower {
         self.held.values()
     }
 
+    /// Returns the floor that the kernel holds of a limit.
+    #[must_use]
+    pub fn floor(&self, limit: LimitId) -> Amount {
+        let held = self.held.get(&limit);
+        held.map_or(Amount::ZERO, |grant| grant.floor)
+    }
+
     /// Adopts hot keys that the kernel already has; their grants are among those that it holds. The kernel
     /// keeps them while there is no leader, since without them an elastic key would have its whole rate on this
     /// host again.
@@ -345,8 +353,7 @@ impl Follower {
             return;
         }
         self.seen = position;
-        // A longer period would let the lease end between two reports.
-        let longest = propose.lease / 5;
+        let longest = max_period_for(propose.lease);
         self.report_period = propose.period.map(|period| period.min(longest));
         if let Some(update) = propose.register.take() {
             self.register.take(position, propose.policy, &update);
