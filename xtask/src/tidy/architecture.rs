@@ -21,6 +21,8 @@ weir-proto: weir-model
 weir-tls: weir-model
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
+weir-gate-core: weir-bucket
+weir-gate: weir-gate-core weir-proto weir-tls
 weir-node: weir-abi weir-coord weir-coord-core weir-loader weir-model weir-proto weir-tls
 weir: weir-bucket weir-model weir-proto weir-tls
 weir-chaos: weir-bpf-builder weir-model weir-proto weir-sim
@@ -37,12 +39,13 @@ weir-other-loader: weir-model weir-other-abi weir-other-bucket weir-other-object
 ";
 
 /// Pure packages, which take time as an argument and perform no I/O.
-const PURE: [&str; 5] = [
+const PURE: [&str; 6] = [
     "weir-model",
     "weir-bucket",
     "weir-abi",
     "weir-limiter",
     "weir-coord-core",
+    "weir-gate-core",
 ];
 /// Debian's compiler, which has the core library of a target without an operating system.
 const BARE_COMPILER: &str = "/usr/bin/rustc";

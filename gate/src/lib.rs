@@ -1,0 +1,3 @@
+//! Request limits with sockets and clocks, around the engine of `weir-gate-core`.
+
+pub mod counting;
