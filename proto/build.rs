@@ -4,12 +4,13 @@ use std::{error::Error, path::Path};
 
 const ROOT: &str = "proto";
 /// Each file with the codec for its messages.
-const FILES: [(&str, &str); 3] = [
+const FILES: [(&str, &str); 4] = [
     ("weir/admin/v1/admin.proto", "tonic_prost::ProstCodec"),
     (
         "weir/coordination/v1/coordination.proto",
         "crate::coordination::codec::Bounded",
     ),
+    ("weir/gate/v1/gate.proto", "tonic_prost::ProstCodec"),
     ("weir/locks/v1/locks.proto", "tonic_prost::ProstCodec"),
 ];
 

@@ -1,3 +1,4 @@
 //! Request limits with sockets and clocks, around the engine of `weir-gate-core`.
 
 pub mod counting;
+mod peers;

@@ -7,6 +7,7 @@
 pub mod admin;
 pub mod coordination;
 mod error;
+pub mod gate;
 pub mod locks;
 
 pub use error::WireError;

@@ -68,8 +68,8 @@ impl Default for Bounds {
 pub struct Peer {
     /// Its address.
     pub address: SocketAddr,
-    /// The identity in its certificate; `None` in plain text, and on servers without client
-    /// certificates.
+    /// The identity in its certificate; `None` in plain text, and on servers that expect no
+    /// identities.
     pub identity: Option<Identity>,
     /// The name in its certificate, for display.
     pub name: Option<Arc<str>>,
@@ -165,13 +165,13 @@ impl Acceptor {
             return;
         };
         let acceptor = credentials.acceptor();
-        let is_mutual = credentials.is_mutual();
+        let has_identities = credentials.has_identities();
         let this = self.clone();
         tokio::spawn(async move {
             let _permit = permit;
             let handshake = timeout(this.bounds.handshake, acceptor.accept(stream));
             match handshake.await {
-                Ok(Ok(stream)) if is_mutual => {
+                Ok(Ok(stream)) if has_identities => {
                     this.accept_authenticated(stream, address, slot).await
                 }
                 Ok(Ok(stream)) => {

@@ -120,6 +120,8 @@ pub struct Credentials {
 
 struct Shared {
     files: TlsFiles,
+    /// True if certificates must name an identity of Weir.
+    has_identities: bool,
     loaded: WatchedFiles<Loaded>,
 }
 
@@ -140,6 +142,21 @@ impl Credentials {
     ///
     /// [`TlsError`] names the file and the error.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
+        let has_identities = files.ca.is_some();
+        Self::watch(files, has_identities)
+    }
+
+    /// Reads the files of servers outside a fleet. Any certificate of the authority is accepted, also
+    /// one that names no identity of Weir.
+    ///
+    /// # Errors
+    ///
+    /// [`TlsError`] names the file and the error.
+    pub fn load_unnamed(files: TlsFiles) -> Result<Self, TlsError> {
+        Self::watch(files, false)
+    }
+
+    fn watch(files: TlsFiles, has_identities: bool) -> Result<Self, TlsError> {
         let all = [
             files.ca.as_ref(),
             Some(&files.certificate),
@@ -148,7 +165,7 @@ impl Credentials {
         let all = all.into_iter().flatten().cloned().collect();
         let read = files.clone();
         let loaded = WatchedFiles::new(all, move |before: Option<&Loaded>| {
-            let loaded = Loaded::read(&read)?;
+            let loaded = Loaded::read(&read, has_identities)?;
             match before.filter(|before| before.identity != loaded.identity) {
                 Some(before) => Err(TlsError::ChangedIdentity {
                     path: read.certificate.clone(),
@@ -163,7 +180,11 @@ impl Credentials {
         {
             warn!(key = %files.key.display(), "every user can read this key; run `chmod o= FILE`");
         }
-        let shared = Arc::new(Shared { files, loaded });
+        let shared = Arc::new(Shared {
+            files,
+            has_identities,
+            loaded,
+        });
         Ok(Self { shared })
     }
 
@@ -210,9 +231,9 @@ impl Credentials {
         .map_err(refused)
     }
 
-    /// Returns true if peers must have a certificate.
-    pub(crate) fn is_mutual(&self) -> bool {
-        self.shared.files.ca.is_some()
+    /// Returns true if peers must have a certificate that names an identity of Weir.
+    pub(crate) fn has_identities(&self) -> bool {
+        self.shared.has_identities
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
@@ -238,7 +259,7 @@ impl fmt::Debug for Credentials {
 }
 
 impl Loaded {
-    fn read(files: &TlsFiles) -> Result<Self, TlsError> {
+    fn read(files: &TlsFiles, has_identities: bool) -> Result<Self, TlsError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
         let authority = |reason: String| TlsError::Authority {
@@ -257,12 +278,13 @@ impl Loaded {
             path: files.certificate.clone(),
             expected: "certificate",
         })?;
-        let identity = match &files.ca {
-            Some(_) => Identity::of(first).map_err(|source| TlsError::Identity {
+        let identity = if has_identities {
+            Identity::of(first).map_err(|source| TlsError::Identity {
                 path: files.certificate.clone(),
                 source,
-            })?,
-            None => Identity::default(),
+            })?
+        } else {
+            Identity::default()
         };
         let key = key(&files.key)?;
         let mismatch = |source: rustls::Error| TlsError::KeyMismatch {

@@ -121,13 +121,15 @@ pub enum Expected {
     Node(NodeId),
     /// Any node of the fleet.
     AnyNode,
+    /// Any holder of a certificate of the authority.
+    AnyCertificate,
 }
 
 impl Expected {
     /// Returns an error message if another peer answers.
     pub(crate) fn check(self, found: Identity) -> Result<(), String> {
         match (self, found.node) {
-            (Self::AnyNode, Some(_)) => Ok(()),
+            (Self::AnyCertificate, _) | (Self::AnyNode, Some(_)) => Ok(()),
             (Self::Node(expected), Some(node)) if node == expected => Ok(()),
             (Self::Node(expected), Some(node)) => Err(format!(
                 "node {node} answers where node {expected} was expected"

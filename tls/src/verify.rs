@@ -42,6 +42,9 @@ impl ServerCertVerifier for NodeVerifier {
             now,
             algorithms,
         )?;
+        if self.expected == Expected::AnyCertificate {
+            return Ok(ServerCertVerified::assertion());
+        }
         let identity =
             Identity::of(certificate).map_err(|error| Error::General(error.to_string()))?;
         self.expected.check(identity).map_err(Error::General)?;

@@ -1,211 +1,131 @@
 //! Counters that all servers share.
 
-use std::{
-    collections::HashMap,
-    io,
-    net::SocketAddr,
-    num::NonZeroU64,
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, SystemTime},
+mod metrics;
+mod seed;
+mod settings;
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::{Instant, timeout_at};
+pub use weir_gate_core::{Charge, Key, Limit, Outcome, Verdict};
+
+use self::seed::Seed;
+pub use self::{
+    metrics::Metric,
+    settings::{DEFAULT_MAX_KEYS, DEFAULT_TIMEOUT, PeerTlsFiles, Settings, StartError},
 };
-
-use thiserror::Error;
-
-/// Default of [`Settings::max_keys`].
-pub const DEFAULT_MAX_KEYS: usize = 1_000_000;
-
-/// Settings of a server's counters.
-#[derive(Clone)]
-pub struct Settings {
-    /// All servers as `HOST:PORT`, this one included. Empty: this server counts alone.
-    pub peers: Vec<String>,
-    /// The address on which other servers reach this one. Default: found in `peers`.
-    pub listen: Option<SocketAddr>,
-    /// Files for mutual TLS. Without them the servers talk in plain text.
-    pub tls: Option<PeerTlsFiles>,
-    /// The seed of all keys; equal on all servers.
-    pub secret: Option<String>,
-    /// Maximum number of keys of one limit on this server. All limits together may have twice as many.
-    pub max_keys: usize,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            peers: Vec::new(),
-            listen: None,
-            tls: None,
-            secret: None,
-            max_keys: DEFAULT_MAX_KEYS,
-        }
-    }
-}
-
-/// PEM files for mutual TLS between servers.
-#[derive(Clone, Debug)]
-pub struct PeerTlsFiles {
-    /// The authority of all servers' certificates.
-    pub ca: PathBuf,
-    /// This server's certificate.
-    pub certificate: PathBuf,
-    /// Its key.
-    pub key: PathBuf,
-}
-
-/// The reason why the counters cannot start.
-#[derive(Debug, Error)]
-pub enum StartError {
-    /// An entry of [`Settings::peers`] is malformed.
-    #[error("`{0}`: expected HOST:PORT, such as weir-peers:7947")]
-    Peer(String),
-    /// A file of [`Settings::tls`] cannot be used.
-    #[error(transparent)]
-    Tls(#[from] weir_tls::TlsError),
-    /// The port for other servers cannot be opened.
-    #[error("cannot listen for peers on {address}: {source}")]
-    Listen {
-        /// The address.
-        address: SocketAddr,
-        /// The system's error.
-        source: io::Error,
-    },
-}
-
-/// The identity of a counter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Key([u8; 32]);
-
-/// The numbers of a limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Limit {
-    /// Fixed windows that start at the Unix epoch.
-    Window {
-        /// The length of a window.
-        seconds: NonZeroU64,
-        /// The hits that a window allows.
-        quota: u32,
-    },
-}
-
-/// A change of one counter.
-#[derive(Clone, Copy, Debug)]
-pub struct Charge {
-    /// The counter.
-    pub key: Key,
-    /// Its limit.
-    pub limit: Limit,
-    /// The hits to add. Zero only reads the counter; a negative number subtracts.
-    pub hits: i64,
-}
+use crate::peers::{Peers, Waiting};
 
 /// The rule for a request with several charges, of which some are over their limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// All charges count.
     CountAll,
-    /// Only the charges that are over their limit count.
+    /// Only the charges that are over their limit count, and none if one is [`Verdict::OverCached`].
     StopWhenOver,
 }
 
-/// The decision about a charge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// Within the limit.
-    Within,
-    /// Over the limit.
-    Over,
-    /// Over the limit, by a recent answer of the owner.
-    OverCached,
-    /// Refused, because the key is new and the bound of keys is reached.
-    TooManyKeys,
-}
+/// A server's handle to the counters. Clones share them; the last one closes all links.
+#[derive(Clone)]
+pub struct Counting(Arc<Shared>);
 
-/// The result of a charge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outcome {
-    /// The decision.
-    pub verdict: Verdict,
-    /// The count before the charge.
-    pub before: u64,
-    /// The count after it.
-    pub after: u64,
-    /// The time until the window ends.
-    pub reset: Duration,
+struct Shared {
+    seed: Seed,
+    timeout: Duration,
+    peers: Peers,
 }
-
-/// One metric of the counters.
-#[derive(Clone, Copy, Debug)]
-pub struct Metric {
-    /// Its name for Prometheus. Names of counters end in `_total`; all others are gauges.
-    pub name: &'static str,
-    /// Its description.
-    pub help: &'static str,
-    /// The name and value of its label.
-    pub label: Option<(&'static str, &'static str)>,
-    /// Its value.
-    pub value: u64,
-}
-
-/// A server's handle to the counters. Clones share them.
-#[derive(Clone, Default)]
-pub struct Counting(Arc<Mutex<HashMap<(Key, u64, u64), u64>>>);
 
 impl Counting {
-    /// Starts the counters, and takes over this server's partitions from the other servers.
+    /// Starts the counters, and links this server to those that are reachable. They hand over its
+    /// partitions in the background.
     ///
     /// # Errors
     ///
     /// [`StartError`] names the setting that cannot be used.
-    pub async fn start(_settings: Settings) -> Result<Self, StartError> {
-        Ok(Self::default())
+    pub async fn start(settings: Settings) -> Result<Self, StartError> {
+        let seed = Seed::new(settings.secret.as_deref());
+        Ok(Self(Arc::new(Shared {
+            peers: Peers::start(&settings, seed.check()).await?,
+            timeout: settings.timeout,
+            seed,
+        })))
     }
 
-    /// Returns the key of a counter. Equal `values` have the same counter. Keys with the same
-    /// `limit_name` share a bound of keys.
-    pub fn key<'a>(&self, _limit_name: &str, values: impl IntoIterator<Item = &'a str>) -> Key {
-        let mut hasher = blake3::Hasher::new();
-        for value in values {
-            hasher
-                .update(&value.len().to_le_bytes())
-                .update(value.as_bytes());
+    /// Returns the key of a counter. Keys of one `limit_name` share a bound of keys.
+    pub fn key<'a>(&self, limit_name: &str, values: impl IntoIterator<Item = &'a str>) -> Key {
+        self.0.seed.key(limit_name, values)
+    }
+
+    /// Counts the charges of one request, within [`Settings::timeout`]. Returns an outcome for each, in
+    /// the same order.
+    pub async fn charge(&self, charges: &[Charge], mode: Mode) -> Vec<Outcome> {
+        if mode == Mode::StopWhenOver && charges.len() > 1 {
+            // Boxed, so that the common future stays small.
+            Box::pin(self.charge_unless_over(charges)).await
+        } else {
+            self.charge_all(charges, self.0.timeout).await
         }
-        Key(hasher.finalize().into())
-    }
-
-    /// Counts the charges of one request. Returns an outcome for each, in the same order.
-    pub async fn charge(&self, charges: &[Charge], _mode: Mode) -> Vec<Outcome> {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = |charge: &Charge| {
-            let Limit::Window { seconds, quota } = charge.limit;
-            let window = now.as_secs() / seconds;
-            let count = counts
-                .entry((charge.key, seconds.get(), window))
-                .or_default();
-            let before = *count;
-            *count = before.saturating_add_signed(charge.hits);
-            let is_over = charge.hits >= 0 && *count > u64::from(quota);
-            Outcome {
-                verdict: if is_over {
-                    Verdict::Over
-                } else {
-                    Verdict::Within
-                },
-                before,
-                after: *count,
-                reset: Duration::from_secs((window + 1) * seconds.get()) - now,
-            }
-        };
-        charges.iter().map(count).collect()
     }
 
     /// Returns the present values of all metrics.
     #[must_use]
     pub fn metrics(&self) -> Vec<Metric> {
-        Vec::new()
+        metrics::of(self.0.peers.hub().statistics())
     }
 
     /// Hands all counters to the other servers. Call it after the last request was answered.
-    pub async fn shutdown(&self) {}
+    pub async fn shutdown(&self) {
+        self.0.peers.leave().await;
+    }
+
+    /// Asks all owners at once.
+    async fn charge_all(&self, charges: &[Charge], patience: Duration) -> Vec<Outcome> {
+        let hub = self.0.peers.hub();
+        let (mut outcomes, waiting) = hub.charge(charges);
+        if waiting.is_empty() {
+            return outcomes;
+        }
+        let deadline = Instant::now() + patience;
+        for Waiting {
+            index,
+            ticket,
+            mut outcome,
+        } in waiting
+        {
+            let decided = match timeout_at(deadline, &mut outcome).await {
+                Ok(decided) => decided.ok(),
+                Err(_) => hub.give_up(ticket).or_else(|| outcome.try_recv().ok()),
+            };
+            // The hub passes on an outcome for every ticket that was not given up.
+            let refusal = || Outcome::refusal(Verdict::Over, charges[index], Duration::ZERO);
+            outcomes.insert(index, decided.unwrap_or_else(refusal));
+        }
+        outcomes
+    }
+
+    /// Reads all counters, then charges those that [`Mode::StopWhenOver`] selects.
+    async fn charge_unless_over(&self, charges: &[Charge]) -> Vec<Outcome> {
+        let begun = Instant::now();
+        let reads: Vec<_> = charges.iter().map(|charge| charge.with_hits(0)).collect();
+        let mut outcomes = self.charge_all(&reads, self.0.timeout / 2).await;
+        let is_over = |index: usize| charges[index].exceeds(outcomes[index].after);
+        let indices = || 0..charges.len();
+        let is_any_over = indices().any(is_over);
+        let is_cached =
+            |index: usize| is_over(index) && outcomes[index].verdict == Verdict::OverCached;
+        let is_any_cached = indices().any(is_cached);
+        let is_counted = |&index: &usize| {
+            charges[index].hits < 0 || !is_any_over || (is_over(index) && !is_any_cached)
+        };
+        let counted: Vec<_> = indices().filter(is_counted).collect();
+        let selected: Vec<_> = counted.iter().map(|&index| charges[index]).collect();
+        let patience = self.0.timeout.saturating_sub(begun.elapsed());
+        for (index, outcome) in counted
+            .into_iter()
+            .zip(self.charge_all(&selected, patience).await)
+        {
+            outcomes[index] = outcome;
+        }
+        outcomes
+    }
 }

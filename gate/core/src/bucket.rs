@@ -1,0 +1,96 @@
+//! The counter of a token bucket.
+
+use core::{
+    num::{NonZeroU32, NonZeroU64},
+    time::Duration,
+};
+
+use crate::time::nanos;
+
+/// A token bucket, stored as the time at which it is full. It may be in debt beyond its burst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bucket {
+    /// The time at which no token is missing. In a message it counts from the receipt.
+    pub full_at_ns: u64,
+    /// The tokens for each period, as of the last charge.
+    pub tokens: NonZeroU32,
+    /// The size of the bucket, as of the last charge.
+    pub burst: u32,
+}
+
+impl Bucket {
+    /// Returns the bucket with new numbers. The tokens that are left stay: added burst starts empty.
+    pub(crate) fn settled(
+        self,
+        seconds: NonZeroU64,
+        tokens: NonZeroU32,
+        burst: u32,
+        now_ns: u64,
+    ) -> Self {
+        let mut debt_ns = self.debt_ns(now_ns);
+        let mut new = Self {
+            tokens,
+            burst,
+            ..self
+        };
+        if debt_ns > 0 && new != self {
+            let interval_ns = new.interval_ns(seconds);
+            let missing = u128::from(debt_ns) * u128::from(interval_ns);
+            let missing = missing.div_ceil(self.interval_ns(seconds).into());
+            debt_ns = u64::try_from(missing).unwrap_or(u64::MAX);
+            let added = i64::from(burst) - i64::from(self.burst);
+            debt_ns = with_cost(debt_ns, added, interval_ns);
+        }
+        new.full_at_ns = now_ns.saturating_add(debt_ns);
+        new
+    }
+
+    /// Returns the number of missing tokens, rounded up.
+    pub(crate) fn missing(self, seconds: NonZeroU64, now_ns: u64) -> u64 {
+        self.debt_ns(now_ns).div_ceil(self.interval_ns(seconds))
+    }
+
+    /// Returns the bucket with fewer tokens, or with more for negative hits.
+    pub(crate) fn charged(self, hits: i64, seconds: NonZeroU64, now_ns: u64) -> Self {
+        let debt_ns = with_cost(self.debt_ns(now_ns), hits, self.interval_ns(seconds));
+        Self {
+            full_at_ns: now_ns.saturating_add(debt_ns),
+            ..self
+        }
+    }
+
+    /// Returns the time until the debt fits the burst, or else until the bucket is full.
+    pub(crate) fn reset(self, seconds: NonZeroU64, now_ns: u64) -> Duration {
+        let debt_ns = self.debt_ns(now_ns);
+        let burst_ns = self.interval_ns(seconds).saturating_mul(self.burst.into());
+        Duration::from_nanos(debt_ns - if debt_ns > burst_ns { burst_ns } else { 0 })
+    }
+
+    /// Returns the bucket with the missing tokens of both.
+    pub(crate) fn merged(self, other: Self, now_ns: u64) -> Self {
+        let added = u128::from(other.debt_ns(now_ns)) * u128::from(other.tokens.get());
+        let added = u64::try_from(added / u128::from(self.tokens.get())).unwrap_or(u64::MAX);
+        Self {
+            full_at_ns: self.full_at_ns.max(now_ns).saturating_add(added),
+            ..self
+        }
+    }
+
+    pub(crate) fn debt_ns(self, now_ns: u64) -> u64 {
+        self.full_at_ns.saturating_sub(now_ns)
+    }
+
+    /// Returns the time between two tokens, rounded up: by at most 0.1 % up to a million tokens/s.
+    fn interval_ns(self, seconds: NonZeroU64) -> u64 {
+        nanos(Duration::from_secs(seconds.get())).div_ceil(self.tokens.get().into())
+    }
+}
+
+fn with_cost(debt_ns: u64, hits: i64, interval_ns: u64) -> u64 {
+    let cost_ns = hits.unsigned_abs().saturating_mul(interval_ns);
+    if hits < 0 {
+        debt_ns.saturating_sub(cost_ns)
+    } else {
+        debt_ns.saturating_add(cost_ns)
+    }
+}

@@ -1,0 +1,69 @@
+//! Keys and their partitions.
+
+use weir_bucket::mix;
+
+use crate::Limit;
+
+/// The number of partitions.
+pub const PARTITIONS: usize = 256;
+/// The number of groups of limits. Each group has a bound of keys of its own.
+pub(crate) const GROUPS: usize = 4_096;
+
+/// A 256th of all keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Partition(pub u8);
+
+impl Partition {
+    /// Returns all partitions in order.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..=u8::MAX).map(Self)
+    }
+
+    pub(crate) fn index(self) -> usize {
+        usize::from(self.0)
+    }
+}
+
+/// The identity of a counter: 116 bits of a hash of the request's values, and 12 bits for the group
+/// of its limit. The first 8 bits are the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key(pub [u64; 2]);
+
+impl Key {
+    /// Returns the key for a collision-resistant hash of a request's values. The limit's name selects
+    /// the group.
+    #[must_use]
+    pub fn new(values: u128, limit_name: &str) -> Self {
+        let name = limit_name
+            .as_bytes()
+            .chunks(size_of::<u64>())
+            .fold(0, |hash, bytes| {
+                mix(bytes.iter().fold(hash, |word: u64, &byte| {
+                    word.rotate_left(u8::BITS) ^ u64::from(byte)
+                }))
+            });
+        let group = GROUPS as u64 - 1;
+        let low = (values as u64 & !group) | (name & group);
+        Self([(values >> 64) as u64, low])
+    }
+
+    /// Returns the key's partition.
+    #[must_use]
+    pub const fn partition(self) -> Partition {
+        Partition(self.0[0].to_be_bytes()[0])
+    }
+
+    pub(crate) const fn group(self) -> usize {
+        (self.0[1] % GROUPS as u64) as usize
+    }
+
+    /// Returns a key that also depends on a limit's kind and period, but not on its other numbers.
+    /// Partition and group stay.
+    pub(crate) const fn scoped(self, limit: Limit) -> Self {
+        let scope = match limit {
+            Limit::Window { seconds, .. } => mix(seconds.get()),
+            Limit::Bucket { seconds, .. } => !mix(seconds.get()),
+        };
+        Self([self.0[0] ^ (scope >> u8::BITS), self.0[1]])
+    }
+}

@@ -1,0 +1,99 @@
+//! The owner of each partition, for servers without a leader.
+
+use alloc::{collections::BTreeSet, vec, vec::Vec};
+
+use weir_bucket::mix;
+
+use crate::{PARTITIONS, Partition};
+
+/// One run of a server: a random number, so that a restarted server is a new member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Member(pub u64);
+
+/// The phase of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// It collects the rows of the other members, and takes no partition yet.
+    Joining,
+    /// It takes partitions.
+    Active,
+    /// It hands its partitions over.
+    Leaving,
+}
+
+/// The owner of a partition. Of two rows the greater one holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Row {
+    /// A number that grows with each new owner.
+    pub epoch: u64,
+    /// The member that counts the partition.
+    pub owner: Member,
+}
+
+/// The partition table of one member, and the rendezvous order that changes it.
+///
+/// A partition belongs to the first active member in its order. Until its present owner has handed it
+/// over or is unreachable, the row names that owner.
+#[derive(Debug)]
+pub(crate) struct Owners {
+    rows: Vec<Option<Row>>,
+    active: BTreeSet<Member>,
+    /// The first active member in the order of each partition.
+    preferred: Vec<Option<Member>>,
+}
+
+impl Owners {
+    pub(crate) fn new() -> Self {
+        Self {
+            rows: vec![None; PARTITIONS],
+            active: BTreeSet::new(),
+            preferred: vec![None; PARTITIONS],
+        }
+    }
+
+    pub(crate) fn row(&self, partition: Partition) -> Option<Row> {
+        self.rows[partition.index()]
+    }
+
+    pub(crate) fn owner(&self, partition: Partition) -> Option<Member> {
+        self.row(partition).map(|row| row.owner)
+    }
+
+    pub(crate) fn preferred(&self, partition: Partition) -> Option<Member> {
+        self.preferred[partition.index()]
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (Partition, Row)> {
+        Partition::all().filter_map(|partition| Some((partition, self.row(partition)?)))
+    }
+
+    /// Adds a member to the order, or removes it. Returns true if this is a change.
+    pub(crate) fn set_active(&mut self, member: Member, is_active: bool) -> bool {
+        let is_changed = if is_active {
+            self.active.insert(member)
+        } else {
+            self.active.remove(&member)
+        };
+        if is_changed {
+            for partition in Partition::all() {
+                let salt = mix(u64::from(partition.0) + 1);
+                let members = self.active.iter().copied();
+                self.preferred[partition.index()] = members.max_by_key(|one| mix(one.0 ^ salt));
+            }
+        }
+        is_changed
+    }
+
+    /// Stores a row of another member, unless the stored one is greater.
+    pub(crate) fn accept(&mut self, partition: Partition, row: Row) {
+        let stored = &mut self.rows[partition.index()];
+        *stored = Some(row).max(*stored);
+    }
+
+    /// Names a new owner in a new epoch, at least `least_epoch`. Returns the row.
+    pub(crate) fn appoint(&mut self, partition: Partition, owner: Member, least_epoch: u64) -> Row {
+        let last = self.row(partition).map_or(0, |row| row.epoch);
+        let epoch = last.saturating_add(1).max(least_epoch);
+        *self.rows[partition.index()].insert(Row { epoch, owner })
+    }
+}

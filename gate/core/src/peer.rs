@@ -1,0 +1,81 @@
+//! Another server, and the requests that wait for its answer.
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use crate::{Ask, Member};
+
+/// Maximum number of unanswered requests to one server. Further ones are decided without an owner.
+const MAX_PENDING: usize = 16_384;
+/// Time without a message after which a server with an overdue answer gets no more requests.
+const MAX_SILENCE: Duration = Duration::from_millis(300);
+
+/// The receiver of an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A caller of this server waits for it.
+    Caller,
+    /// The request was admitted in advance; only its count is missing.
+    Advance,
+    /// The request was decided without the answer. Its hits may be noted as a debt to the next owner.
+    Overdue { has_debt: bool },
+    /// Another server sent the request under this number.
+    Relay(Member, u64),
+}
+
+/// A request that was sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pending {
+    pub(crate) ask: Ask,
+    pub(crate) origin: Origin,
+    pub(crate) asked_at: Duration,
+}
+
+/// A server with a link to this one.
+///
+/// Invariant: `overdue` counts the pending requests with [`Origin::Overdue`].
+#[derive(Debug, Default)]
+pub(crate) struct Peer {
+    /// The time of its last message.
+    received_at: Option<Duration>,
+    pending: BTreeMap<u64, Pending>,
+    overdue: usize,
+}
+
+impl Peer {
+    pub(crate) fn note_message(&mut self, now: Duration) {
+        self.received_at = Some(now);
+    }
+
+    pub(crate) fn has_sent_message(&self) -> bool {
+        self.received_at.is_some()
+    }
+
+    pub(crate) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    pub(crate) fn has_overdue(&self) -> bool {
+        self.overdue > 0
+    }
+
+    pub(crate) fn accepts_requests(&self, now: Duration) -> bool {
+        let is_silent = self.received_at.is_none_or(|last| now > last + MAX_SILENCE);
+        self.pending.len() < MAX_PENDING && !(is_silent && self.has_overdue())
+    }
+
+    pub(crate) fn insert(&mut self, id: u64, pending: Pending) {
+        self.overdue += usize::from(matches!(pending.origin, Origin::Overdue { .. }));
+        self.pending.insert(id, pending);
+    }
+
+    pub(crate) fn remove(&mut self, id: u64) -> Option<Pending> {
+        let pending = self.pending.remove(&id)?;
+        self.overdue -= usize::from(matches!(pending.origin, Origin::Overdue { .. }));
+        Some(pending)
+    }
+
+    pub(crate) fn into_pending(self) -> impl Iterator<Item = (u64, Pending)> {
+        self.pending.into_iter()
+    }
+}

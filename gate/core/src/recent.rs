@@ -1,0 +1,233 @@
+//! Recent answers of other owners, which decide many requests without a message.
+
+use alloc::{
+    collections::{BTreeMap, btree_map},
+    vec::Vec,
+};
+use core::{mem, num::NonZeroU32, time::Duration};
+
+use crate::{
+    Answer, Ask, Block, Charge, Counter, Key, Limit, Outcome, TICK, Time, Verdict, peer::Pending,
+};
+
+/// Maximum number of keys. The owner decides every request of further keys.
+const MAX_KEYS: usize = 32_768;
+/// Number of keys below which a new key is kept until its window ends. The other half of the room is
+/// for keys that are in use now.
+const MAX_KEPT_KEYS: usize = MAX_KEYS / 2;
+/// Maximum time for which "over" is repeated. Negative hits at other servers apply after it.
+const MAX_OVER: Duration = Duration::from_secs(1);
+/// The lifetime of a block, from its request.
+const BLOCK_LIFETIME: Duration = TICK.saturating_mul(2);
+/// Number of requests in a tick from which a server asks for a block.
+const MIN_REQUESTS_FOR_BLOCK: u32 = 4;
+
+/// The way to decide a charge of another server's key.
+pub(crate) enum Plan {
+    /// A block or a recent "over" has decided.
+    Decided(Outcome),
+    /// The request is admitted, and the owner is charged afterwards.
+    Advance(Outcome),
+    /// The owner decides, and is asked for a block of this size.
+    Ask { wanted: u32 },
+}
+
+/// Recent answers by key.
+///
+/// A request is admitted in advance only when it creates an entry that stays until the window ends.
+/// So each server exceeds a window by at most one request.
+#[derive(Debug, Default)]
+pub(crate) struct Recent {
+    entries: BTreeMap<Key, Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The numbers of the last answer. The answer applies to no others.
+    limit: Limit,
+    /// The count of that answer, and the tokens that were taken from the block since.
+    count: u64,
+    resets_at: Duration,
+    over_until: Duration,
+    block: Option<Block>,
+    block_ends_at: Duration,
+    is_borrowing: bool,
+    /// Requests in this tick and in the last one.
+    requests: [u32; 2],
+    /// True if the entry stays until the window ends.
+    is_kept: bool,
+    expires_at: Duration,
+}
+
+impl Recent {
+    pub(crate) fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Time) -> Plan {
+        let keys = self.entries.len();
+        let slot = match self.entries.entry(charge.key) {
+            btree_map::Entry::Occupied(slot) if slot.get().expires_at > now.monotonic => {
+                return slot.into_mut().plan(charge, servers, now.monotonic);
+            }
+            btree_map::Entry::Vacant(_) if keys >= MAX_KEYS => return Plan::Ask { wanted: 0 },
+            slot => slot,
+        };
+        let first = Counter::first_outcome(charge, now);
+        let entry = Entry::new(
+            charge.limit,
+            keys < MAX_KEPT_KEYS,
+            first.reset,
+            now.monotonic,
+        );
+        let hits = charge.hits.unsigned_abs();
+        let is_advanced = entry.is_kept && charge.hits > 0 && charge.limit.tolerates(hits, servers);
+        slot.insert_entry(entry);
+        if is_advanced {
+            Plan::Advance(first)
+        } else {
+            Plan::Ask { wanted: 0 }
+        }
+    }
+
+    /// Stores the answer to a request. Returns a block that is not used any more.
+    pub(crate) fn note(
+        &mut self,
+        request: &Pending,
+        answer: Option<Answer>,
+        now: Duration,
+    ) -> Option<(Charge, Block)> {
+        let Ask { charge, wanted, .. } = request.ask;
+        let Some(entry) = self.entries.get_mut(&charge.key) else {
+            return Some((charge.with_hits(0), answer?.block?));
+        };
+        entry.is_borrowing &= wanted == 0;
+        let Answer { outcome, block } = answer?;
+        let is_replaced = block.is_some() || entry.limit != charge.limit;
+        let unused = is_replaced.then(|| entry.take_block(charge.key)).flatten();
+        entry.note(request, outcome, now);
+        if block.is_some() {
+            entry.block = block;
+            entry.block_ends_at = request.asked_at + BLOCK_LIFETIME;
+            if charge.limit.is_window() {
+                entry.block_ends_at = entry.block_ends_at.min(entry.resets_at);
+            }
+        }
+        unused
+    }
+
+    /// Returns the least count that a key's window has by the owner's last answer.
+    pub(crate) fn least_count(&self, charge: Charge, now: Duration) -> u64 {
+        let entry = self.entries.get(&charge.key);
+        let entry = entry.filter(|entry| charge.limit.is_window() && now < entry.resets_at);
+        entry.map_or(0, |entry| entry.count)
+    }
+
+    /// Starts a new tick and removes old entries. Returns the unused part of the blocks that end by
+    /// the time `blocks_until`.
+    pub(crate) fn tick(&mut self, now: Duration, blocks_until: Duration) -> Vec<(Charge, Block)> {
+        let mut unused = Vec::new();
+        self.entries.retain(|&key, entry| {
+            entry.requests = [0, entry.requests[0]];
+            let is_kept = now < entry.expires_at;
+            if entry.block.is_some() && (!is_kept || entry.block_ends_at <= blocks_until) {
+                unused.extend(entry.take_block(key));
+            }
+            is_kept
+        });
+        unused
+    }
+}
+
+impl Entry {
+    fn new(limit: Limit, is_kept: bool, reset: Duration, now: Duration) -> Self {
+        let lifetime = match limit {
+            _ if !is_kept => BLOCK_LIFETIME,
+            Limit::Window { .. } => reset,
+            // The excess of a bucket refers to one second.
+            Limit::Bucket { .. } => reset.max(Duration::from_secs(1)),
+        };
+        Self {
+            limit,
+            count: 0,
+            resets_at: now,
+            over_until: now,
+            block: None,
+            block_ends_at: now,
+            is_borrowing: false,
+            requests: [1, 0],
+            is_kept,
+            expires_at: now.saturating_add(lifetime),
+        }
+    }
+
+    fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Duration) -> Plan {
+        self.requests[0] = self.requests[0].saturating_add(1);
+        let Ok(hits) = u32::try_from(charge.hits) else {
+            return Plan::Ask { wanted: 0 };
+        };
+        if charge.limit == self.limit {
+            let outcome = Outcome::at(charge, self.count, self.resets_at.saturating_sub(now));
+            if now < self.over_until && outcome.verdict == Verdict::Over {
+                let verdict = Verdict::OverCached;
+                return Plan::Decided(Outcome { verdict, ..outcome });
+            }
+            if let Some(block) = &mut self.block
+                && now < self.block_ends_at
+                && block.tokens >= hits.max(1)
+            {
+                block.tokens -= hits;
+                self.count = outcome.after;
+                // The owner has counted these tokens within the limit, whatever came after them.
+                let count = charge.limit.capacity().saturating_sub(hits.into());
+                return Plan::Decided(Outcome::at(
+                    charge,
+                    outcome.before.min(count),
+                    outcome.reset,
+                ));
+            }
+        }
+        let requests = self.requests[0].max(self.requests[1]);
+        let wants_block = hits > 0
+            && requests >= MIN_REQUESTS_FOR_BLOCK
+            && charge.limit.tolerates(hits.into(), servers)
+            && !mem::replace(&mut self.is_borrowing, true);
+        let wanted = if wants_block {
+            requests.saturating_mul(hits)
+        } else {
+            0
+        };
+        Plan::Ask { wanted }
+    }
+
+    fn note(&mut self, request: &Pending, outcome: Outcome, now: Duration) {
+        let charge = request.ask.charge;
+        let is_over = outcome.verdict == Verdict::Over;
+        let is_counted =
+            outcome.verdict == Verdict::Within || (is_over && charge.limit.is_window());
+        self.limit = charge.limit;
+        self.count = if is_counted {
+            outcome.after
+        } else {
+            outcome.before
+        };
+        // The owner answered between the request and now: promises end early, and memory late.
+        self.resets_at = request.asked_at.saturating_add(outcome.reset);
+        // A bucket names the time for these hits. Fewer hits may fit sooner.
+        let is_repeated = is_over && (charge.limit.is_window() || charge.hits <= 1);
+        let over_for = if is_repeated {
+            outcome.reset.min(MAX_OVER)
+        } else {
+            Duration::ZERO
+        };
+        self.over_until = request.asked_at + over_for;
+        let lifetime = if self.is_kept {
+            outcome.reset
+        } else {
+            over_for.max(BLOCK_LIFETIME)
+        };
+        self.expires_at = self.expires_at.max(now.saturating_add(lifetime));
+    }
+
+    fn take_block(&mut self, key: Key) -> Option<(Charge, Block)> {
+        let block = self.block.take().filter(|block| block.tokens > 0)?;
+        let (limit, hits) = (self.limit, 0);
+        Some((Charge { key, limit, hits }, block))
+    }
+}

@@ -1,0 +1,67 @@
+//! The hash of keys.
+
+use weir_gate_core::Key;
+
+/// The key of the hash function BLAKE3, derived from the servers' secret.
+///
+/// A caller cannot find values with another caller's key, even if it knows the seed: that takes 2^116
+/// attempts. A secret also hides which partition a value has, and which values the keys on the network
+/// stand for.
+pub(super) struct Seed([u8; blake3::KEY_LEN]);
+
+impl Seed {
+    pub(super) fn new(secret: Option<&str>) -> Self {
+        let secret = secret.unwrap_or_default().as_bytes();
+        Self(blake3::derive_key(
+            "weir gate v1 keys of request limits",
+            secret,
+        ))
+    }
+
+    /// Returns a number by which servers compare their seeds.
+    pub(super) fn check(&self) -> u64 {
+        number(&blake3::derive_key(
+            "weir gate v1 check of the seed",
+            &self.0,
+        )) as u64
+    }
+
+    pub(super) fn key<'a>(
+        &self,
+        limit_name: &str,
+        values: impl IntoIterator<Item = &'a str>,
+    ) -> Key {
+        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        for value in values {
+            // No text contains this byte, so different lists never hash the same bytes.
+            hasher.update(value.as_bytes()).update(&[0xff]);
+        }
+        Key::new(number(hasher.finalize().as_bytes()), limit_name)
+    }
+}
+
+fn number(hash: &[u8; blake3::OUT_LEN]) -> u128 {
+    u128::from_le_bytes(std::array::from_fn(|index| hash[index]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_depend_on_the_secret_and_on_the_borders_of_values() {
+        let key = |secret, values: &[&str]| Seed::new(secret).key("edge.a", values.iter().copied());
+        assert_eq!(key(None, &["ab", "c"]), key(None, &["ab", "c"]));
+        assert_ne!(key(None, &["ab", "c"]), key(None, &["a", "bc"]));
+        assert_ne!(key(None, &["ab"]), key(None, &["ab", ""]));
+        assert_ne!(key(None, &["ab"]), key(Some("secret"), &["ab"]));
+        assert_ne!(Seed::new(None).check(), Seed::new(Some("secret")).check());
+    }
+
+    /// Servers of two releases share counters during an upgrade.
+    #[test]
+    fn keys_are_stable() {
+        let key = Seed::new(None).key("edge.tenant", ["edge", "tenant", "acme"]);
+        assert_eq!(key, Key([14177889083490052974, 10952017601187688468]));
+    }
+}

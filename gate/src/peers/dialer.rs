@@ -1,0 +1,84 @@
+//! Keeps a link to every address of the list.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+use weir_gate_core::Member;
+use weir_tls::Security;
+
+use super::{Links, Names};
+
+/// The pause before names are resolved again, and addresses without a link are tried again.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// Time limit for one attempt.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Opens links. It closes none: a stopping server leaves the list before it has handed over.
+pub(super) struct Dialer {
+    links: Links,
+    security: Security,
+    /// The result of the last attempt for each address of the list.
+    results: BTreeMap<SocketAddr, Result<Member, String>>,
+}
+
+impl Dialer {
+    pub(super) fn new(links: Links, security: Security) -> Self {
+        let results = BTreeMap::new();
+        Self {
+            links,
+            security,
+            results,
+        }
+    }
+
+    /// Returns the other servers that the last attempts have reached.
+    pub(super) fn members(&self) -> impl Iterator<Item = Member> {
+        let members = self.results.values().flatten().copied();
+        members.filter(|&member| member != self.links.hub().me())
+    }
+
+    pub(super) async fn run(mut self, mut names: Names) {
+        loop {
+            sleep(ROUND_INTERVAL).await;
+            self.dial_missing(&names.resolve().await).await;
+        }
+    }
+
+    /// Tries all addresses without a link at once. A failure is logged when it changes.
+    pub(super) async fn dial_missing(&mut self, addresses: &[SocketAddr]) {
+        let addresses: BTreeSet<_> = addresses.iter().copied().collect();
+        self.results
+            .retain(|address, _| addresses.contains(address));
+        let missing = addresses
+            .into_iter()
+            .filter(|address| !self.is_linked(address));
+        let attempts = join_all(missing.map(|address| self.dial(address))).await;
+        for (address, result) in attempts {
+            if let Err(reason) = &result
+                && self.results.get(&address) != Some(&result)
+            {
+                warn!(%address, reason, "cannot reach a server; trying again every second");
+            }
+            self.results.insert(address, result);
+        }
+    }
+
+    fn is_linked(&self, address: &SocketAddr) -> bool {
+        let hub = self.links.hub();
+        matches!(self.results.get(address), Some(&Ok(member)) if member == hub.me() || hub.is_linked(member))
+    }
+
+    async fn dial(&self, address: SocketAddr) -> (SocketAddr, Result<Member, String>) {
+        let result = timeout(DIAL_TIMEOUT, self.links.dial(address, &self.security)).await;
+        (
+            address,
+            result.unwrap_or_else(|_| Err(format!("no answer within {DIAL_TIMEOUT:?}"))),
+        )
+    }
+}

@@ -1,0 +1,223 @@
+//! The stream between two servers.
+//!
+//! All frames that are queued when the connection's task runs leave in one write. So messages are
+//! batched under load, and none waits for a batch.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream::Map};
+use tokio::{
+    net::TcpListener,
+    sync::mpsc,
+    time::{MissedTickBehavior, interval, timeout},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{
+    Request, Response, Status, Streaming,
+    transport::{Endpoint, Server},
+};
+use tracing::{error, info, warn};
+use weir_gate_core::Member;
+use weir_proto::{
+    MAX_MESSAGE_BYTES,
+    gate::v1::{
+        Frame, Hello,
+        frame::Kind,
+        peers_client::PeersClient,
+        peers_server::{Peers, PeersServer},
+    },
+};
+use weir_tls::{Bounds, Expected, Security, explain};
+
+use super::{Hub, hub::LinkId, wire};
+
+/// Maximum number of frames that wait for a link. A link with more is closed.
+const MAX_QUEUED_FRAMES: usize = 65_536;
+/// Time without a frame after which a link is closed, and the server's partitions get new owners. It is
+/// at least twice the time that a request waits.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// Number of checks in that time. A pause of this process counts as one.
+const SILENCE_CHECKS: u32 = 8;
+/// Interval of pings, which end the connections of hosts that are gone.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// Flow-control window: room for a few of the largest messages.
+const WINDOW_BYTES: u32 = 4 * MAX_MESSAGE_BYTES as u32;
+
+/// Opens and accepts links.
+#[derive(Clone)]
+pub(super) struct Links {
+    hub: Arc<Hub>,
+    seed_check: u64,
+    max_silence: Duration,
+}
+
+impl Links {
+    pub(super) fn new(hub: Arc<Hub>, seed_check: u64, request_timeout: Duration) -> Self {
+        let max_silence = MAX_SILENCE.max(request_timeout.saturating_mul(2));
+        Self {
+            hub,
+            seed_check,
+            max_silence,
+        }
+    }
+
+    pub(super) fn hub(&self) -> &Hub {
+        &self.hub
+    }
+
+    /// Accepts links from all servers, also from those that are not in this server's list yet.
+    pub(super) async fn serve(self, listener: TcpListener, security: Security) {
+        let service = PeersServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let served = Server::builder()
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_concurrent_streams(1)
+            .http2_keepalive_interval(Some(PING_INTERVAL))
+            .serve_with_incoming(
+                service,
+                weir_tls::accept(listener, security, Bounds::default()),
+            );
+        if let Err(error) = served.await {
+            error!(
+                reason = explain(&error),
+                "the port for other servers has failed"
+            );
+        }
+    }
+
+    /// Opens a link. Returns the member at the address, which may be this server, or the reason of a
+    /// failure.
+    pub(super) async fn dial(
+        &self,
+        address: SocketAddr,
+        security: &Security,
+    ) -> Result<Member, String> {
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
+            .map_err(|error| explain(&error))?
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES);
+        let channel = weir_tls::connect(&endpoint, security, Expected::AnyCertificate).await;
+        let channel = channel.map_err(|error| explain(&error))?;
+        let mut client = PeersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let (frames, outbound) = self.outbound();
+        let opened = async {
+            let mut inbound = client.link(outbound).await?.into_inner();
+            Ok((self.read_hello(&mut inbound).await?, inbound))
+        };
+        let (member, inbound) = opened.await.map_err(|status: Status| reason(&status))?;
+        tokio::spawn(self.clone().run(member, Some(address), frames, inbound));
+        Ok(member)
+    }
+
+    /// Returns the queue of a new link, with this server's greeting in it.
+    fn outbound(&self) -> (mpsc::Sender<Frame>, ReceiverStream<Frame>) {
+        let (frames, queue) = mpsc::channel(MAX_QUEUED_FRAMES);
+        let kind = Some(Kind::Hello(Hello {
+            member: self.hub.me().0,
+            seed_check: self.seed_check,
+        }));
+        // The new queue has room.
+        let _ = frames.try_send(Frame { kind });
+        (frames, ReceiverStream::new(queue))
+    }
+
+    async fn read_hello(&self, inbound: &mut Streaming<Frame>) -> Result<Member, Status> {
+        let first = timeout(self.max_silence, inbound.message()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded("no Hello arrived"))??;
+        match first.and_then(|frame| frame.kind) {
+            Some(Kind::Hello(hello)) if hello.seed_check == self.seed_check => {
+                Ok(Member(hello.member))
+            }
+            Some(Kind::Hello(_)) => Err(Status::failed_precondition(
+                "the servers have different secrets; set the same WEIR_PEERS_SECRET on all",
+            )),
+            _ => Err(Status::invalid_argument("the first frame is not a Hello")),
+        }
+    }
+
+    /// Uses a link until it ends.
+    async fn run(
+        self,
+        member: Member,
+        address: Option<SocketAddr>,
+        frames: mpsc::Sender<Frame>,
+        mut inbound: Streaming<Frame>,
+    ) {
+        if member == self.hub.me() {
+            return;
+        }
+        let mut first = None;
+        if member < self.hub.me() {
+            // That server chooses the link: it sends a frame on it, or closes it.
+            let Ok(Ok(Some(frame))) = timeout(self.max_silence, inbound.message()).await else {
+                return;
+            };
+            first = Some(Ok(frame));
+        }
+        let Some(link) = self.hub.link(member, frames) else {
+            return;
+        };
+        let address = address.map(tracing::field::display);
+        info!(address, "linked to a server");
+        let ended = self
+            .receive(link, tokio_stream::iter(first).chain(inbound))
+            .await;
+        self.hub.unlink(link);
+        match ended {
+            Ok(()) => info!(address, "a server has closed its link"),
+            Err(reason) => warn!(address, reason, "lost the link to a server"),
+        }
+    }
+
+    async fn receive(
+        &self,
+        link: LinkId,
+        mut inbound: impl futures::Stream<Item = Result<Frame, Status>> + Unpin,
+    ) -> Result<(), String> {
+        let mut checks = interval(self.max_silence / SILENCE_CHECKS);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut silent_checks = 0;
+        while silent_checks <= SILENCE_CHECKS {
+            tokio::select! {
+                biased;
+                frame = inbound.next() => {
+                    let Some(frame) = frame.transpose().map_err(|status| reason(&status))? else {
+                        return Ok(());
+                    };
+                    silent_checks = 0;
+                    let message = wire::decode(frame).map_err(|error| error.to_string())?;
+                    if message.is_some_and(|message| !self.hub.receive(link, message)) {
+                        return Ok(());
+                    }
+                }
+                _ = checks.tick() => silent_checks += 1,
+            }
+        }
+        Err(format!("no message for {:?}", self.max_silence))
+    }
+}
+
+#[tonic::async_trait]
+impl Peers for Links {
+    type LinkStream = Map<ReceiverStream<Frame>, fn(Frame) -> Result<Frame, Status>>;
+
+    async fn link(
+        &self,
+        request: Request<Streaming<Frame>>,
+    ) -> Result<Response<Self::LinkStream>, Status> {
+        let address = request
+            .extensions()
+            .get::<weir_tls::Peer>()
+            .map(|peer| peer.address);
+        let mut inbound = request.into_inner();
+        let member = self.read_hello(&mut inbound).await?;
+        let (frames, outbound) = self.outbound();
+        tokio::spawn(self.clone().run(member, address, frames, inbound));
+        Ok(Response::new(outbound.map(Ok)))
+    }
+}
+
+/// Returns the message of a server's refusal, or the cause of a broken connection.
+fn reason(status: &Status) -> String {
+    std::error::Error::source(status).map_or_else(|| status.message().to_owned(), explain)
+}
