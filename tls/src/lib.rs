@@ -15,6 +15,7 @@ mod identity;
 #[cfg(feature = "issue")]
 pub mod issue;
 mod named;
+mod named_clients;
 mod private;
 mod refusal;
 mod rotation;
@@ -31,6 +32,7 @@ pub use credentials::{Credentials, TlsError, TlsFiles};
 pub use dial::{DialError, dial, first_of};
 pub use identity::{Expected, Identity, IdentityError, Role};
 pub use named::{NamedServerFiles, NamedServers, is_certifiable};
+pub use named_clients::{NamedClientFiles, NamedClients};
 pub use private::PrivateLink;
 pub use refusal::explain;
 pub use rotation::{FILE_CHECK_INTERVAL, WatchedFiles};

@@ -17,7 +17,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
     TlsError, WatchedFiles,
-    credentials::{certificates, key, read},
+    credentials::{ALPN, certificates, key, read},
 };
 
 /// PEM files for connections to such servers.
@@ -40,11 +40,27 @@ impl NamedServers {
     ///
     /// [`TlsError`] names the file and the error.
     pub fn load(files: NamedServerFiles) -> Result<Self, TlsError> {
+        Self::with_protocol(files, None)
+    }
+
+    /// Reads the files for gRPC servers, which want HTTP/2 named in the handshake.
+    ///
+    /// # Errors
+    ///
+    /// [`TlsError`] names the file and the error.
+    pub fn load_for_grpc(files: NamedServerFiles) -> Result<Self, TlsError> {
+        Self::with_protocol(files, Some(ALPN))
+    }
+
+    fn with_protocol(
+        files: NamedServerFiles,
+        protocol: Option<&'static [u8]>,
+    ) -> Result<Self, TlsError> {
         let mut all = vec![files.ca.clone()];
         if let Some((certificate, key)) = &files.identity {
             all.extend([certificate.clone(), key.clone()]);
         }
-        let watched = WatchedFiles::new(all, move |_| connector(&files))?;
+        let watched = WatchedFiles::new(all, move |_| connector(&files, protocol))?;
         Ok(Self(Arc::new(watched)))
     }
 
@@ -73,16 +89,24 @@ pub fn is_certifiable(host: &str) -> bool {
     ServerName::try_from(host).is_ok()
 }
 
-fn connector(files: &NamedServerFiles) -> Result<TlsConnector, TlsError> {
+/// Reads the usable certificates of a file of authorities.
+pub(crate) fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
+    let mut roots = RootCertStore::empty();
+    match roots.add_parsable_certificates(certificates(path)?) {
+        (0, _) => Err(TlsError::Authority {
+            path: path.to_owned(),
+            reason: "it has no usable certificate".to_owned(),
+        }),
+        _ => Ok(roots),
+    }
+}
+
+fn connector(files: &NamedServerFiles, protocol: Option<&[u8]>) -> Result<TlsConnector, TlsError> {
     let authority = |reason: String| TlsError::Authority {
         path: files.ca.clone(),
         reason,
     };
-    let mut roots = RootCertStore::empty();
-    let (added, _) = roots.add_parsable_certificates(certificates(&files.ca)?);
-    if added == 0 {
-        return Err(authority("it has no usable certificate".to_owned()));
-    }
+    let roots = authorities(&files.ca)?;
     let text = read(&files.ca)?;
     let revoked: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&text).collect();
     let revoked = revoked.map_err(|error| authority(error.to_string()))?;
@@ -95,7 +119,7 @@ fn connector(files: &NamedServerFiles) -> Result<TlsConnector, TlsError> {
         .with_safe_default_protocol_versions()
         .map_err(|error| authority(error.to_string()))?
         .with_webpki_verifier(verifier);
-    let config = match &files.identity {
+    let mut config = match &files.identity {
         None => builder.with_no_client_auth(),
         Some((certificate, key_file)) => {
             let own: PrivateKeyDer<'static> = key(key_file)?;
@@ -108,5 +132,6 @@ fn connector(files: &NamedServerFiles) -> Result<TlsConnector, TlsError> {
                 })?
         }
     };
+    config.alpn_protocols.extend(protocol.map(<[u8]>::to_vec));
     Ok(TlsConnector::from(Arc::new(config)))
 }
