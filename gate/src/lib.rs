@@ -2,3 +2,4 @@
 
 pub mod counting;
 mod peers;
+pub mod ratelimit;

@@ -10,6 +10,7 @@ extern crate alloc;
 mod bucket;
 mod counter;
 mod deciding;
+pub mod descriptors;
 mod engine;
 mod key;
 mod limit;

@@ -1,0 +1,93 @@
+//! `ratelimit_config_check`: checks limits files.
+
+use std::{env, ffi::OsString, path::PathBuf, process::ExitCode};
+
+use clap::{ArgAction, Parser, builder::BoolishValueParser};
+use serde_json::{Value, json};
+use weir_gate::ratelimit::{LoadError, files::Directory};
+
+pub(crate) const NAME: &str = "ratelimit_config_check";
+
+/// Envoy's rate limit service, and a check of its limits files
+///
+/// Without arguments `ratelimit` serves, and takes its settings from the environment. With arguments, or
+/// under the name `ratelimit_config_check`, it checks files. One dash before an option is enough.
+#[derive(Debug, Parser)]
+#[command(
+    name = "ratelimit",
+    version,
+    after_help = "Examples:
+  RUNTIME_ROOT=/data RUNTIME_SUBDIRECTORY=ratelimit USE_STATSD=false ratelimit
+  ratelimit_config_check -config_dir /data/ratelimit/config"
+)]
+struct Arguments {
+    /// The directory with the limits files
+    #[arg(long = "config_dir", value_name = "DIR")]
+    directory: PathBuf,
+    /// Merge files with the same domain
+    #[arg(long = "merge_domain_configs", value_name = "BOOL")]
+    #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new())]
+    #[arg(num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = false, default_missing_value = "true")]
+    merges_domains: bool,
+    /// Skip files whose names begin with a dot
+    #[arg(long = "ignore_dot_files", env = "RUNTIME_IGNOREDOTFILES")]
+    #[arg(value_parser = BoolishValueParser::new())]
+    ignores_dot_files: bool,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Checks the files that the arguments name.
+pub(crate) fn run() -> ExitCode {
+    let arguments = Arguments::parse_from(env::args_os().map(with_two_dashes));
+    let directory = Directory {
+        path: arguments.directory,
+        ignores_dot_files: arguments.ignores_dot_files,
+        merges_domains: arguments.merges_domains,
+    };
+    let (loaded, error) = match directory.load() {
+        Ok(loaded) => (loaded, None),
+        Err(error) => (Default::default(), Some(error)),
+    };
+    let (domains, limits) = (loaded.limits.domains(), loaded.limits.all());
+    if arguments.json {
+        let result = json!({
+            "ok": error.is_none(),
+            "domains": domains,
+            "limits": limits.iter().map(ToString::to_string).collect::<Value>(),
+            "errors": error.iter().map(as_json).collect::<Value>(),
+            "warnings": loaded.warnings.iter().map(as_json).collect::<Value>(),
+        });
+        println!("{result}");
+    } else if let Some(error) = &error {
+        println!("{}: error: {}", error.place(), error.message);
+    } else {
+        for warning in &loaded.warnings {
+            println!("{}: warning: {}", warning.place(), warning.message);
+        }
+        println!("domains: {domains}, limits: {}", limits.len());
+        println!("all rate limit configs ok");
+    }
+    ExitCode::from(u8::from(error.is_some()))
+}
+
+/// Turns an option of Go, `-name`, into `--name`.
+fn with_two_dashes(argument: OsString) -> OsString {
+    match argument.as_encoded_bytes() {
+        [b'-', first, _, ..] if *first != b'-' => {
+            [OsString::from("-"), argument].into_iter().collect()
+        }
+        _ => argument,
+    }
+}
+
+fn as_json(problem: &LoadError) -> Value {
+    json!({
+        "file": problem.origin,
+        "line": problem.position.map(|position| position.line),
+        "column": problem.position.map(|position| position.column),
+        "message": problem.message,
+    })
+}

@@ -1,0 +1,32 @@
+//! Envoy's rate limit service, as a replacement for the reference server `envoyproxy/ratelimit`.
+//!
+//! [`Service`] decides about requests and knows no socket and no variable. [`serve`] runs it with the
+//! ports, limits and metrics of [`Settings`], which [`from_environment`] reads.
+
+mod environment;
+pub mod files;
+mod forms;
+mod grpc;
+mod http;
+mod json;
+mod listen;
+mod load_error;
+pub mod logs;
+mod metadata;
+mod metrics;
+mod server;
+mod service;
+mod settings;
+mod variables;
+pub mod wire;
+mod xds;
+
+pub use environment::{Environment, from_environment};
+pub use load_error::LoadError;
+pub use server::{ServeError, serve};
+pub use service::{HeaderNames, Options, Service};
+pub use settings::{Address, Backoff, Grpc, Settings, Sink, Source, Statsd, Xds};
+pub use variables::VariableError;
+
+/// The limits of all domains, with metadata as Envoy's messages have it.
+pub type Limits = weir_gate_core::descriptors::Limits<prost_types::Struct>;

@@ -1,0 +1,154 @@
+//! The start and the stop of a server.
+
+use std::{io, pin::pin, sync::Arc, time::Duration};
+
+use thiserror::Error;
+use tokio::{
+    sync::{oneshot, watch},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+
+use super::{
+    Address, Service, Settings, Sink, Source, files, grpc,
+    http::{self, Pages},
+    listen::{Closing, Listener},
+    metrics::statsd,
+    xds,
+};
+use crate::counting::{Counting, StartError};
+
+/// Time limit for answering the last calls. Then their connections are closed.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The reason why a server cannot start.
+#[derive(Debug, Error)]
+pub enum ServeError {
+    /// The counters cannot start.
+    #[error(transparent)]
+    Counting(#[from] StartError),
+    /// A port cannot be opened.
+    #[error("cannot listen for {purpose} on {address}: {source}")]
+    Listen {
+        /// The purpose of the port.
+        purpose: &'static str,
+        /// Its address or path.
+        address: String,
+        /// The system's error.
+        source: io::Error,
+    },
+}
+
+/// Runs a server until `stop`. It then fails health checks, answers the last calls, and hands its
+/// counters to the other servers.
+///
+/// # Errors
+///
+/// If it cannot start.
+pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
+    let counting = Counting::start(settings.counting.clone()).await?;
+    let service = Arc::new(Service::new(settings.options.clone(), counting.clone()));
+    let mut source = JoinSet::new();
+    match settings.source.clone() {
+        Source::Files { directory, link } => files::follow(directory, link, &service),
+        Source::Xds(xds) => drop(source.spawn(xds::follow(*xds, service.clone()))),
+    }
+    let (served, has_served) = oneshot::channel::<()>();
+    let mut sink = JoinSet::new();
+    if let Some(Sink::Statsd(statsd)) = settings.sink.clone() {
+        let stop = async { drop(has_served.await) };
+        sink.spawn(statsd::run(statsd, service.clone(), stop));
+    }
+    let result = serve_ports(&settings, &service, stop).await;
+    drop(served);
+    counting.shutdown().await;
+    sink.join_next().await;
+    result
+}
+
+async fn serve_ports(
+    settings: &Settings,
+    service: &Arc<Service>,
+    stop: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
+    let mut stop = pin!(stop);
+    let mut health = service.watch_health();
+    tokio::select! {
+        () = &mut stop => return Ok(()),
+        _ = health.wait_for(|health| health.has_news || !settings.waits_for_limits) => {}
+    }
+    let (close, closing) = watch::channel(false);
+    let mut ports = open_ports(settings, service, &Closing(closing)).await?;
+    info!("serving");
+    stop.await;
+    info!("stopping");
+    service.announce_stop();
+    sleep(settings.stop_delay).await;
+    close.send_replace(true);
+    let drained = async { while ports.join_next().await.is_some() {} };
+    if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
+        warn!("closing connections that did not end in time");
+    }
+    Ok(())
+}
+
+/// Opens all ports. The one with `/healthcheck` is last, so that a healthy server has all others.
+async fn open_ports(
+    settings: &Settings,
+    service: &Arc<Service>,
+    closing: &Closing,
+) -> Result<JoinSet<()>, ServeError> {
+    let grpc = settings.grpc.clone();
+    let listener = match &grpc.socket {
+        Some(path) => Listener::unix(path).map_err(|source| ServeError::Listen {
+            purpose: "gRPC",
+            address: path.display().to_string(),
+            source,
+        })?,
+        None => open("gRPC", &grpc.address).await?,
+    };
+    let mut ports = JoinSet::new();
+    ports.spawn(grpc::serve(
+        listener,
+        grpc,
+        service.clone(),
+        closing.clone(),
+    ));
+    let mut serve = |listener, pages| {
+        ports.spawn(http::serve(
+            listener,
+            pages,
+            service.clone(),
+            closing.clone(),
+        ));
+    };
+    if let Some(Sink::Prometheus {
+        address,
+        path,
+        in_milliseconds,
+    }) = &settings.sink
+    {
+        let pages = Pages::Prometheus {
+            path: path.as_str().into(),
+            in_milliseconds: *in_milliseconds,
+        };
+        serve(open("Prometheus", address).await?, pages);
+    }
+    // Servers on one host may share the default, and the service works without these pages.
+    match open("debugging", &settings.debug).await {
+        Ok(listener) => serve(listener, Pages::Debug),
+        Err(error) => warn!("{error}"),
+    }
+    serve(open("HTTP", &settings.http).await?, Pages::Public);
+    Ok(ports)
+}
+
+async fn open(purpose: &'static str, address: &Address) -> Result<Listener, ServeError> {
+    let opened = Listener::tcp(address).await;
+    opened.map_err(|source| ServeError::Listen {
+        purpose,
+        address: address.to_string(),
+        source,
+    })
+}

@@ -1,0 +1,260 @@
+//! The decision about a request, the limits in force, and the health that follows from them.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use prost_types::Struct;
+use tokio::sync::watch;
+use tracing::{error, info, warn};
+use weir_gate_core::descriptors::{self, Count, Request, RequestError, Selection, Status};
+
+use super::{
+    Limits, LoadError, metadata,
+    metrics::{Event, HitCounters, Metrics, Snapshot},
+    wire::{
+        self,
+        ratelimit::{HeaderValue, RateLimitResponse},
+    },
+};
+use crate::counting::{Charge, Counting, Limit, Mode, Verdict};
+
+/// Settings that change answers and their metrics.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Options {
+    /// Answer OK to every request.
+    pub shadow_mode: bool,
+    /// Treat every descriptor as a quota.
+    pub quota_mode: bool,
+    /// The rule for requests of which some descriptors are over their limit.
+    pub mode: Mode,
+    /// Add dynamic metadata to answers.
+    pub dynamic_metadata: bool,
+    /// Add these headers to answers.
+    pub headers: Option<HeaderNames>,
+    /// The share of a limit from which hits count as near it.
+    pub near_limit_ratio: f32,
+    /// Be healthy only while the limits have a domain.
+    pub needs_domain: bool,
+}
+
+/// The names of the headers that describe a limit to the client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeaderNames {
+    /// The header with the hits that a window allows.
+    pub limit: String,
+    /// The header with the hits that are left.
+    pub remaining: String,
+    /// The header with the seconds until the window ends.
+    pub reset: String,
+}
+
+/// The state that health checks and the start depend on.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Health {
+    /// True once a source has delivered limits, valid or not.
+    pub has_news: bool,
+    pub is_stopping: bool,
+    lacks_domain: bool,
+}
+
+impl Health {
+    pub(super) const fn is_serving(self) -> bool {
+        !self.is_stopping && !self.lacks_domain
+    }
+}
+
+/// Envoy's rate limit service.
+pub struct Service {
+    options: Options,
+    counting: Counting,
+    metrics: Metrics,
+    in_force: RwLock<Option<Arc<InForce>>>,
+    health: watch::Sender<Health>,
+}
+
+/// The limits in force. `counters` has one entry for each of [`Limits::all`].
+struct InForce {
+    limits: Limits,
+    counters: Vec<Arc<HitCounters>>,
+}
+
+impl Service {
+    /// Creates a service without limits.
+    #[must_use]
+    pub fn new(options: Options, counting: Counting) -> Self {
+        let health = Health {
+            lacks_domain: options.needs_domain,
+            ..Health::default()
+        };
+        Self {
+            options,
+            counting,
+            metrics: Metrics::default(),
+            in_force: RwLock::default(),
+            health: watch::Sender::new(health),
+        }
+    }
+
+    /// Puts new limits in force. Counters continue.
+    pub fn load(&self, limits: Limits) {
+        let domains = limits.domains();
+        let paths = limits.all().iter().map(|limit| limit.path.as_str());
+        let counters = self.metrics.of_limits(paths);
+        let count = counters.len();
+        let in_force = Arc::new(InForce { limits, counters });
+        let lock = self.in_force.write();
+        // The old limits are freed after the lock is released.
+        let _old = { lock.unwrap_or_else(PoisonError::into_inner) }.replace(in_force);
+        self.health.send_modify(|health| {
+            health.has_news = true;
+            health.lacks_domain = self.options.needs_domain && domains == 0;
+        });
+        self.metrics.count(Event::ConfigLoadSuccess);
+        if domains == 0 {
+            warn!("loaded a configuration without a domain; every request passes");
+        } else {
+            info!(domains, limits = count, "loaded the configuration");
+        }
+    }
+
+    /// Reports limits that cannot be used. The old ones stay in force.
+    pub fn refuse(&self, error: &LoadError) {
+        error!("cannot load the new configuration: {error}");
+        self.metrics.count(Event::ConfigLoadError);
+        self.health.send_modify(|health| health.has_news = true);
+    }
+
+    /// Counts a request and returns its answer.
+    ///
+    /// # Errors
+    ///
+    /// If the request is malformed, or no limits were loaded yet.
+    pub async fn decide(&self, request: &Request) -> Result<RateLimitResponse, RequestError> {
+        let in_force = request
+            .check()
+            .and_then(|()| self.in_force().ok_or(RequestError::NoConfiguration))
+            .inspect_err(|_| self.metrics.count(Event::ServiceError))?;
+        let selections = in_force.limits.select(request).unwrap_or_else(|| {
+            self.metrics.count_unknown_domain(&request.domain);
+            let descriptors = request.descriptors.iter();
+            descriptors.map(|_| Selection::Nothing).collect()
+        });
+        let statuses = self.count(request, selections, &in_force.counters).await;
+        Ok(self.answer(request, &statuses))
+    }
+
+    async fn count<'a>(
+        &self,
+        request: &Request,
+        selections: Vec<Selection<'a, Struct>>,
+        counters: &[Arc<HitCounters>],
+    ) -> Vec<Status<'a, Struct>> {
+        let domain = request.domain.as_str();
+        let pairs = selections.iter().zip(&request.descriptors);
+        let charges = pairs.filter_map(|(selection, descriptor)| {
+            let rate = selection.rate()?;
+            let name = selection.limit().map_or(domain, |limit| &limit.path);
+            let values = selection.counter(domain, &descriptor.entries);
+            Some(Charge {
+                key: self.counting.key(name, values),
+                limit: Limit::Window {
+                    seconds: rate.window_seconds(),
+                    quota: rate.requests,
+                },
+                hits: request.hits(descriptor),
+            })
+        });
+        let charges: Vec<Charge> = charges.collect();
+        let outcomes = self.counting.charge(&charges, self.options.mode).await;
+        let mut outcomes = outcomes.into_iter();
+        let pairs = selections.into_iter().zip(&request.descriptors);
+        let statuses = pairs.map(|(selection, descriptor)| {
+            let outcome = selection.rate().and_then(|_| outcomes.next());
+            let count = outcome.map(|outcome| Count {
+                is_over: outcome.verdict != Verdict::Within,
+                before: outcome.before,
+                after: outcome.after,
+                reset: outcome.reset,
+            });
+            let status = Status { selection, count };
+            if let Some(outcome) = outcome {
+                let hits = status.hits(request.hits(descriptor), self.options.near_limit_ratio);
+                let name = status.selection.metric_name(domain, &descriptor.entries);
+                let named = name.and_then(|name| self.metrics.of_request(&name));
+                let configured = status.selection.limit();
+                let configured = configured.map(|limit| &*counters[limit.index]);
+                let counters = named.as_deref().or(configured);
+                let counters = counters.unwrap_or_else(|| self.metrics.of_others());
+                counters.add(hits, outcome.verdict == Verdict::OverCached);
+            }
+            status
+        });
+        statuses.collect()
+    }
+
+    fn answer(&self, request: &Request, statuses: &[Status<'_, Struct>]) -> RateLimitResponse {
+        let options = &self.options;
+        let is_over = descriptors::is_over(statuses, options.quota_mode);
+        if is_over && options.shadow_mode {
+            self.metrics.count(Event::GlobalShadowMode);
+        }
+        let headers = options.headers.as_ref();
+        let headers = headers
+            .and_then(|names| names.of(descriptors::tightest(statuses, options.quota_mode)?));
+        RateLimitResponse {
+            overall_code: wire::code(is_over && !options.shadow_mode),
+            statuses: statuses.iter().map(wire::status).collect(),
+            response_headers_to_add: headers.unwrap_or_default(),
+            dynamic_metadata: options
+                .dynamic_metadata
+                .then(|| metadata::dynamic(request, statuses)),
+        }
+    }
+
+    fn in_force(&self) -> Option<Arc<InForce>> {
+        let lock = self.in_force.read();
+        lock.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns one line for each limit in force.
+    pub(super) fn listing(&self) -> String {
+        let in_force = self.in_force();
+        let limits = in_force.iter().flat_map(|in_force| in_force.limits.all());
+        limits.map(|limit| format!("{limit}\n")).collect()
+    }
+
+    pub(super) const fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// Returns the values of all metrics. This takes milliseconds with many limits.
+    pub(super) fn snapshot(&self) -> Snapshot {
+        self.metrics.snapshot(self.counting.metrics())
+    }
+
+    pub(super) fn health(&self) -> Health {
+        *self.health.borrow()
+    }
+
+    pub(super) fn watch_health(&self) -> watch::Receiver<Health> {
+        self.health.subscribe()
+    }
+
+    /// Fails all further health checks. Requests are still answered.
+    pub(super) fn announce_stop(&self) {
+        self.health.send_modify(|health| health.is_stopping = true);
+    }
+}
+
+impl HeaderNames {
+    fn of(&self, status: &Status<'_, Struct>) -> Option<Vec<HeaderValue>> {
+        let header = |name: &String, value: u64| HeaderValue {
+            key: name.clone(),
+            value: value.to_string(),
+        };
+        Some(vec![
+            header(&self.limit, status.selection.rate()?.requests.into()),
+            header(&self.remaining, status.remaining().into()),
+            header(&self.reset, status.reset_seconds()?),
+        ])
+    }
+}

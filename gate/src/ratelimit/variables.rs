@@ -1,0 +1,142 @@
+//! Typed values of environment variables. An empty variable counts as unset.
+
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+
+use thiserror::Error;
+
+use super::{Address, forms};
+
+/// A variable that cannot be used. The message names it.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("{0}")]
+pub struct VariableError(pub(super) String);
+
+pub(super) type Result<T> = std::result::Result<T, VariableError>;
+
+/// All variables by name.
+pub(super) struct Variables(pub BTreeMap<String, String>);
+
+impl Variables {
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        let value = self.0.get(name).map(String::as_str);
+        value.filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn text_or(&self, name: &str, default: &str) -> String {
+        self.text(name).unwrap_or(default).to_owned()
+    }
+
+    pub(super) fn path(&self, name: &str) -> Option<PathBuf> {
+        self.text(name).map(PathBuf::from)
+    }
+
+    /// Returns the path in a variable that `cause` makes necessary.
+    pub(super) fn required(&self, name: &str, cause: &str) -> Result<PathBuf> {
+        let missing = || VariableError(format!("{name} is missing; {cause} needs it"));
+        self.path(name).ok_or_else(missing)
+    }
+
+    /// Returns the names of the variables that are set.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.keys().map(String::as_str);
+        names.filter(|name| self.text(name).is_some())
+    }
+
+    /// Parses a variable, if it is set. The error shows its value.
+    pub(super) fn parsed<T>(
+        &self,
+        name: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let parsed = self.text(name).map(|text| {
+            let error = || VariableError(format!("{name}={text}: expected {expected}"));
+            parse(text.trim()).ok_or_else(error)
+        });
+        parsed.transpose()
+    }
+
+    pub(super) fn flag(&self, name: &str, default: bool) -> Result<bool> {
+        let flag = self.parsed(name, "true or false", forms::boolean)?;
+        Ok(flag.unwrap_or(default))
+    }
+
+    /// Returns a whole number of at least `least`.
+    pub(super) fn count(&self, name: &str, least: usize) -> Result<Option<usize>> {
+        let expected = format!("a whole number of at least {least}");
+        self.parsed(name, &expected, |text| {
+            let count = usize::try_from(forms::integer(text)?).ok();
+            count.filter(|count| *count >= least)
+        })
+    }
+
+    /// Returns a number that is not negative.
+    pub(super) fn factor(&self, name: &str, default: f64) -> Result<f64> {
+        let expected = format!("a number such as {default}");
+        let factor = self.parsed(name, &expected, |text| {
+            let factor = text.parse().ok();
+            factor.filter(|factor: &f64| factor.is_finite() && *factor >= 0.0)
+        });
+        Ok(factor?.unwrap_or(default))
+    }
+
+    pub(super) fn duration(&self, name: &str, default: Duration) -> Result<Duration> {
+        let duration = self.parsed(name, "a duration such as 10s or 1h30m", forms::duration)?;
+        Ok(duration.unwrap_or(default))
+    }
+
+    /// Returns a duration above zero.
+    pub(super) fn interval(&self, name: &str, default: Duration) -> Result<Duration> {
+        let interval = self.parsed(name, "a duration above zero, such as 10s", |text| {
+            forms::duration(text).filter(|interval| !interval.is_zero())
+        });
+        Ok(interval?.unwrap_or(default))
+    }
+
+    /// Returns the address in the variables `{prefix}HOST` and `{prefix}PORT`.
+    pub(super) fn address(&self, prefix: &str, host: &str, default_port: u16) -> Result<Address> {
+        let host = self.text(&format!("{prefix}HOST")).unwrap_or(host);
+        let port = self.parsed(&format!("{prefix}PORT"), "a port from 1 to 65535", port)?;
+        Ok(address(host, port.unwrap_or(default_port)))
+    }
+
+    /// Returns the address in a variable of the form `HOST:PORT` or `:PORT`.
+    pub(super) fn host_and_port(&self, name: &str, host: &str, number: u16) -> Result<Address> {
+        let found = self.parsed(name, "HOST:PORT", |text| {
+            let text = text.strip_prefix("dns:///").unwrap_or(text);
+            let (given, number) = text.rsplit_once(':')?;
+            let host = if given.is_empty() { host } else { given };
+            (!host.contains('/')).then_some(address(host, port(number)?))
+        });
+        Ok(found?.unwrap_or_else(|| address(host, number)))
+    }
+
+    /// Returns the entries of a list with commas.
+    pub(super) fn list(&self, name: &str) -> impl Iterator<Item = &str> {
+        let entries = self.text(name).unwrap_or_default().split(',');
+        entries.map(str::trim).filter(|entry| !entry.is_empty())
+    }
+
+    /// Returns a list of names and values. The error shows no value, since it may be a secret.
+    pub(super) fn pairs(&self, name: &str, separator: char) -> Result<BTreeMap<String, String>> {
+        let pairs = self.list(name).zip(1..).map(|(pair, number)| {
+            let (key, value) = pair.split_once(separator).ok_or_else(|| {
+                VariableError(format!(
+                    "{name}: entry {number}: expected NAME{separator}VALUE"
+                ))
+            })?;
+            Ok((key.trim().to_owned(), value.trim().to_owned()))
+        });
+        pairs.collect()
+    }
+}
+
+fn port(text: &str) -> Option<u16> {
+    let port = u16::try_from(forms::integer(text)?).ok();
+    port.filter(|port| *port != 0)
+}
+
+fn address(host: &str, port: u16) -> Address {
+    let host = host.trim().trim_matches(['[', ']']).to_owned();
+    Address { host, port }
+}
