@@ -1,0 +1,59 @@
+//! Servers, Envoys and clients. Every address is one of the test's own, on loopback.
+
+mod envoy;
+mod http;
+mod process;
+mod server;
+
+use std::{
+    net::{Ipv4Addr, SocketAddr, TcpListener},
+    panic::{AssertUnwindSafe, resume_unwind},
+    sync::atomic::{AtomicU32, Ordering},
+    time::{Duration, Instant, SystemTime},
+};
+
+use futures::FutureExt as _;
+use tokio::time::sleep;
+
+pub(crate) use self::{
+    envoy::{Envoy, EnvoyConfig, header_action, route},
+    http::{Reply, http},
+    server::{PROGRAM, Server, descriptor, request},
+};
+
+/// Time after which a condition counts as failed.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
+
+/// Returns a free port on a loopback address that nothing else uses, so that it stays free.
+pub(crate) fn free_address() -> SocketAddr {
+    static NEXT: AtomicU32 = AtomicU32::new(1);
+    let [.., high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    let process = (std::process::id() % 250 + 1) as u8;
+    let listener = TcpListener::bind((Ipv4Addr::new(127, process, high, low), 0));
+    listener.unwrap().local_addr().unwrap()
+}
+
+/// Waits until `condition` holds.
+pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let begun = Instant::now();
+    while !condition().await {
+        assert!(begun.elapsed() < DEADLINE, "waited in vain until {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Runs a case that starts its own servers. If it fails across the end of a window of this length, it
+/// runs again.
+pub(crate) async fn in_one_window(seconds: u64, case: impl AsyncFn()) {
+    const REPETITIONS: usize = 3;
+    let window = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() / seconds;
+    for _ in 0..REPETITIONS {
+        let begun = window();
+        match AssertUnwindSafe(case()).catch_unwind().await {
+            Ok(()) => return,
+            Err(failure) if window() == begun => resume_unwind(failure),
+            Err(_) => eprintln!("a window ended during the case; repeating it"),
+        }
+    }
+    case().await;
+}
