@@ -2,4 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
 
 mod acceptance;
+mod decisions;
+mod environment;
+mod files;
+mod metrics;
+mod operation;
 mod support;
+mod tls;
+mod xds;

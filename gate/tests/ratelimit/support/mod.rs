@@ -1,5 +1,6 @@
 //! Servers, Envoys and clients. Every address is one of the test's own, on loopback.
 
+mod authority;
 mod envoy;
 mod http;
 mod process;
@@ -16,9 +17,10 @@ use futures::FutureExt as _;
 use tokio::time::sleep;
 
 pub(crate) use self::{
+    authority::Authority,
     envoy::{Envoy, EnvoyConfig, header_action, route},
     http::{Reply, http},
-    server::{PROGRAM, Server, descriptor, request},
+    server::{PROGRAM, Server, limits, request},
 };
 
 /// Time after which a condition counts as failed.

@@ -161,8 +161,20 @@ impl Server {
     }
 }
 
+/// Returns a file for the domain `edge`. In the list of descriptors, `<5>` stands for a limit of 5 a
+/// year, and indentation does not matter.
+pub(crate) fn limits(descriptors: &str) -> String {
+    let lines = descriptors.lines().map(str::trim).map(|line| {
+        let indentation = if line.starts_with('-') { "" } else { "  " };
+        format!("{indentation}{line}\n")
+    });
+    let text = lines.collect::<String>();
+    let text = text.replace('<', "rate_limit: {unit: year, requests_per_unit: ");
+    format!("domain: edge\ndescriptors:\n{}", text.replace('>', "}"))
+}
+
 /// Returns a descriptor for text of the form `key=value,key=value`.
-pub(crate) fn descriptor(entries: &str) -> Descriptor {
+fn descriptor(entries: &str) -> Descriptor {
     let entries = entries.split(',').filter_map(|entry| entry.split_once('='));
     let entries = entries.map(|(key, value)| Entry {
         key: key.into(),

@@ -1,0 +1,134 @@
+//! Environment variables: defaults, errors, and the log.
+
+use std::{path::Path, time::Duration};
+
+use serde_json::Value;
+use weir_gate::ratelimit::{Environment, Sink, Source, VariableError, from_environment};
+
+use crate::support::Server;
+
+/// Reads variables of the form `A=1 B=2`. This opens no socket.
+fn read(variables: &str) -> Result<Environment, VariableError> {
+    let pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
+    from_environment(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())))
+}
+
+#[test]
+fn defaults_are_those_of_the_reference_server() {
+    let settings = read("PORT=").unwrap().settings;
+    let addresses = [&settings.http, &settings.grpc.address, &settings.debug];
+    let expected = ["0.0.0.0:8080", "0.0.0.0:8081", "127.0.0.1:6070"];
+    assert_eq!(addresses.map(ToString::to_string), expected);
+    let hours = |hours: u64| Duration::from_secs(hours * 3_600);
+    assert_eq!(
+        (settings.grpc.max_age, settings.grpc.grace),
+        (hours(24), hours(1))
+    );
+    let Source::Files { directory, link } = settings.source else {
+        panic!("files are the default");
+    };
+    assert_eq!(
+        directory.path,
+        Path::new("/srv/runtime_data/current/config")
+    );
+    assert_eq!(link.unwrap(), Path::new("/srv/runtime_data/current"));
+    let Some(Sink::Statsd(statsd)) = settings.sink else {
+        panic!("statsd is the default");
+    };
+    assert_eq!(
+        (&*statsd.address.to_string(), statsd.interval.as_secs()),
+        ("localhost:8125", 10)
+    );
+    let Source::Xds(xds) = read("CONFIG_TYPE=GRPC_XDS_SOTW").unwrap().settings.source else {
+        panic!("xDS was chosen");
+    };
+    assert_eq!(
+        (&*xds.address.to_string(), &*xds.node),
+        ("localhost:18000", "default")
+    );
+    let pauses = [xds.connect_retry, xds.backoff.initial, xds.backoff.max];
+    assert_eq!(
+        (pauses.map(|pause| pause.as_secs()), xds.backoff.spread),
+        ([3, 10, 60], 0.5)
+    );
+    let sink = |variables| read(variables).unwrap().settings.sink;
+    let Some(Sink::Prometheus { address, path, .. }) = sink("USE_STATSD=f USE_PROMETHEUS=t") else {
+        panic!("Prometheus was chosen");
+    };
+    assert_eq!(format!("{address}{path}"), "0.0.0.0:9090/metrics");
+    assert_eq!(sink("DISABLE_STATS=1 USE_PROMETHEUS=1"), None);
+}
+
+#[test]
+fn bad_variables_are_named() {
+    #[rustfmt::skip]
+    let cases = [
+        ("GRPC_PORT=0", "GRPC_PORT=0: expected a port from 1 to 65535"),
+        ("DEBUG_PORT=65536", "DEBUG_PORT=65536: expected a port"),
+        ("SHADOW_MODE=yes", "SHADOW_MODE=yes: expected true or false"),
+        ("NEAR_LIMIT_RATIO=80%", "NEAR_LIMIT_RATIO=80%: expected a number such as 0.8"),
+        ("GRPC_MAX_CONNECTION_AGE=1d", "GRPC_MAX_CONNECTION_AGE=1d: expected a duration"),
+        ("STATS_FLUSH_INTERVAL=0s", "STATS_FLUSH_INTERVAL=0s: expected a duration above zero"),
+        ("LOG_LEVEL=loud", "LOG_LEVEL=loud: expected trace"),
+        ("LOG_FORMAT=xml", "LOG_FORMAT=xml: expected text or json"),
+        ("LIMIT_RESET_HEADER=a:b", "LIMIT_RESET_HEADER=a:b: expected the name of a header"),
+        ("EXTRA_TAGS=a:1,b", "EXTRA_TAGS: entry 2: expected NAME:VALUE"),
+        ("CONFIG_TYPE=etcd", "CONFIG_TYPE=etcd: expected FILE or GRPC_XDS_SOTW"),
+        ("CONFIG_TYPE=GRPC_XDS_SOTW CONFIG_GRPC_XDS_SERVER_URL=http://a:1", "CONFIG_GRPC_XDS_SERVER_URL=http://a:1: expected HOST:PORT"),
+        ("PROMETHEUS_MAPPER_YAML=m.yaml", "PROMETHEUS_MAPPER_YAML: metrics cannot be renamed"),
+        ("USE_DOG_STATSD_MOGRIFIERS=A", "USE_DOG_STATSD_MOGRIFIERS: metrics cannot be renamed"),
+        ("DOG_STATSD_MOGRIFIER_A_NAME=b", "DOG_STATSD_MOGRIFIER_A_NAME: metrics cannot be renamed"),
+        ("USE_PROMETHEUS=true", "one metrics sink only; USE_STATSD is true by default"),
+        ("USE_STATSD=0 USE_PROMETHEUS=1 USE_DOG_STATSD=1", "one metrics sink only"),
+        ("GRPC_SERVER_USE_TLS=true", "GRPC_SERVER_TLS_CERT is missing"),
+        ("GRPC_SERVER_USE_TLS=true GRPC_SERVER_TLS_CERT=c", "GRPC_SERVER_TLS_KEY is missing"),
+        ("GRPC_SERVER_USE_TLS=true GRPC_SERVER_TLS_CERT=c GRPC_SERVER_TLS_KEY=k", "c: No such file"),
+        ("GRPC_SERVER_USE_TLS=1 GRPC_SERVER_TLS_CERT=c GRPC_SERVER_TLS_KEY=k GRPC_CLIENT_TLS_SAN=a", "GRPC_CLIENT_TLS_CACERT is missing"),
+        ("WEIR_PEERS_TLS_CERT=c", "WEIR_PEERS_TLS_CACERT is missing; WEIR_PEERS_TLS_CERT needs it"),
+        ("WEIR_MAX_KEYS=0", "WEIR_MAX_KEYS=0: expected a whole number of at least 1"),
+    ];
+    for (variables, words) in cases {
+        let error = read(variables).err().expect(variables).to_string();
+        assert!(error.contains(words), "{variables}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn a_bad_variable_ends_the_program_with_status_2() {
+    for (name, value, message) in [
+        (
+            "PORT",
+            "http",
+            "PORT=http: expected a port from 1 to 65535\n",
+        ),
+        (
+            "WEIR_PEERS",
+            "no-port",
+            "WEIR_PEERS: `no-port`: expected HOST:PORT",
+        ),
+    ] {
+        let mut server = Server::new("domain: edge").with(name, value);
+        server.spawn();
+        assert_eq!(server.ended().await.code(), Some(2));
+        assert!(server.log().starts_with(message), "{}", server.log());
+    }
+}
+
+#[tokio::test]
+async fn variables_without_effect_are_logged_once_without_values() {
+    let server = Server::new("domain: edge")
+        .with("REDIS_AUTH", "s3cret")
+        .with("BACKEND_TYPE", "redis")
+        .with("TRACING_ENABLED", true)
+        .with("LOG_LEVEL", "WARN")
+        .with("LOG_FORMAT", "json");
+    let log = server.start().await.log();
+    let line: Value = serde_json::from_str(&log).expect(&log);
+    assert_eq!(line["level"], "warning");
+    assert!(line["@timestamp"].as_str().unwrap().ends_with('Z'));
+    let message = line["@message"].as_str().unwrap();
+    assert!(
+        message.ends_with(": BACKEND_TYPE, REDIS_AUTH, TRACING_ENABLED"),
+        "{message}"
+    );
+}

@@ -1,0 +1,223 @@
+//! The names and values of metrics, and their three sinks.
+
+use std::net::SocketAddr;
+
+use nix::sys::signal::Signal;
+use tokio::{
+    io::AsyncReadExt as _,
+    net::{TcpListener, UdpSocket},
+    time::timeout,
+};
+
+use crate::support::{DEADLINE, Server, free_address, http, limits, request, until};
+
+const PREFIX: &str = "ratelimit.service.rate_limit";
+
+async fn hit(server: &Server, descriptors: &str, hits: u32) {
+    let mut request = request(descriptors);
+    request.hits_addend = hits;
+    server.ask(request).await.unwrap();
+}
+
+#[tokio::test]
+async fn hits_are_sorted_by_result() {
+    let file = limits(
+        "- {key: k, detailed_metric: true, <10>}
+         - {key: s, detailed_metric: true, shadow_mode: true, <10>}",
+    );
+    let server = Server::new(&file).start().await;
+    let kinds = [
+        "total_hits",
+        "within_limit",
+        "near_limit",
+        "over_limit",
+        "shadow_mode",
+    ];
+    // Each case has a counter of its own, with a count before the call.
+    for (descriptor, before, hits, expected) in [
+        ("k=a", 7, 2, [2, 2, 1, 0, 0]),
+        ("k=b", 7, 5, [5, 0, 2, 2, 0]),
+        ("k=c", 1, 7, [7, 7, 0, 0, 0]),
+        ("k=d", 9, 1, [1, 1, 1, 0, 0]),
+        ("k=e", 9, 3, [3, 0, 1, 2, 0]),
+        ("k=f", 10, 3, [3, 0, 0, 3, 0]),
+        ("s=a", 7, 5, [5, 0, 2, 2, 2]),
+    ] {
+        let read = async |kind| {
+            let key = descriptor.replace('=', "_");
+            server.metric(&format!("{PREFIX}.edge.{key}.{kind}")).await
+        };
+        hit(&server, descriptor, before).await;
+        let earlier = futures::future::join_all(kinds.map(read)).await;
+        hit(&server, descriptor, hits).await;
+        for ((kind, earlier), expected) in kinds.into_iter().zip(earlier).zip(expected) {
+            assert_eq!(read(kind).await - earlier, expected, "{descriptor} {kind}");
+        }
+    }
+    let server = Server::new(&file).with("NEAR_LIMIT_RATIO", 0.25);
+    let server = server.start().await;
+    hit(&server, "k=a", 5).await;
+    assert_eq!(
+        server
+            .metric(&format!("{PREFIX}.edge.k_a.near_limit"))
+            .await,
+        3
+    );
+}
+
+#[tokio::test]
+async fn names_show_values_as_the_file_says() {
+    let file = limits(
+        "- {key: bare, descriptors: [{key: exact, value: 'a:b|c', <9>}, {key: p, value: 'x*', <9>}]}
+         - {key: shown, value_to_metric: true, descriptors: [{key: hidden, <9>}]}
+         - {key: all, descriptors: [{key: p, value: 'x*', detailed_metric: true, <9>}]}
+         - {key: s, value: 'x*', share_threshold: true, value_to_metric: true, <9>,
+            descriptors: [{key: d, detailed_metric: true, <9>}]}",
+    );
+    let server = Server::new(&file).start().await;
+    for (descriptor, name) in [
+        ("bare=1,exact=a:b|c", "bare.exact_a_b_c"),
+        ("bare=1,p=xy", "bare.p_x*"),
+        ("shown=10.0.0.1,hidden=2", "shown_10_0_0_1.hidden"),
+        ("shown=,hidden=2", "shown.hidden"),
+        ("all=1,p=xy", "all_1.p_xy"),
+        ("s=xy", "s_x*"),
+        ("s=xy,d=1", "s_x*.d_1"),
+    ] {
+        hit(&server, descriptor, 1).await;
+        let name = format!("{PREFIX}.edge.{name}.total_hits");
+        assert_eq!(server.metric(&name).await, 1, "{name}");
+    }
+    // A name beyond the bound counts under the path of its limit.
+    hit(&server, &format!("all=1,p=x{}", "y".repeat(2_000)), 1).await;
+    assert_eq!(
+        server
+            .metric(&format!("{PREFIX}.edge.all.p_x*.total_hits"))
+            .await,
+        1
+    );
+    assert_eq!(server.metric("weir_metric_names_dropped_total").await, 1);
+    let mut unknown = request("a=1 b=2");
+    unknown.domain = "other".to_owned();
+    server.ask(unknown).await.unwrap();
+    assert_eq!(
+        server
+            .metric(&format!("{PREFIX}.other.domain_not_found"))
+            .await,
+        1
+    );
+}
+
+#[tokio::test]
+async fn keys_beyond_the_bound_are_refused() {
+    let server = Server::new(&limits("- {key: k, <9>}")).with("WEIR_MAX_KEYS", 10);
+    let server = server.start().await;
+    for value in 0..15 {
+        hit(&server, &format!("k={value}"), 1).await;
+    }
+    assert_eq!(
+        server.metric(&format!("{PREFIX}.edge.k.over_limit")).await,
+        5
+    );
+    assert_eq!(server.metric("weir_keys_refused_total").await, 5);
+}
+
+#[tokio::test]
+async fn prometheus_has_the_series_of_the_reference_server() {
+    let file = limits(
+        "- {key: a, descriptors: [{key: b, descriptors: [{key: c, <9>}, {key: d, <9>}]}]}
+         - {key: k, detailed_metric: true, <0>}",
+    );
+    for (in_milliseconds, last_bound) in [(false, "10"), (true, "10000")] {
+        let address = free_address();
+        let server = Server::new(&file)
+            .with("USE_PROMETHEUS", true)
+            .with("PROMETHEUS_ADDR", address)
+            .with("PROMETHEUS_PATH", "/m")
+            .with("PROMETHEUS_RESPONSE_TIME_AS_MILLISECONDS", in_milliseconds);
+        let server = server.start().await;
+        hit(&server, "a=1,b=1,c=1 a=1,b=1,d=1 k=\"\\\n", 1).await;
+        server.ask(request("")).await.unwrap_err();
+        let page = http(address, "/m", &[], "").await.unwrap().body;
+        for line in [
+            r#"rate_limit_total_hits{domain="edge",key1="a",key2="b"} 2"#,
+            r#"rate_limit_within_limit{domain="edge",key1="a",key2="b"} 2"#,
+            r#"rate_limit_near_limit{domain="edge",key1="a",key2="b"} 0"#,
+            r#"rate_limit_shadow_mode{domain="edge",key1="k"} 0"#,
+            r#"rate_limit_over_limit{domain="edge",key1="k_\"\\"} 1"#,
+            r#"should_rate_limit_error{err_type="service_error"} 1"#,
+            r#"total_requests{grpc_method="ShouldRateLimit"} 2"#,
+            r#"response_time_seconds_bucket{grpc_method="ShouldRateLimit",le="+Inf"} 2"#,
+            r#"response_time_seconds_count{grpc_method="ShouldRateLimit"} 2"#,
+            "config_load_success 1",
+            "config_load_error 0",
+        ] {
+            assert!(
+                page.contains(&format!("\nratelimit_service_{line}\n")),
+                "{line}\n{page}"
+            );
+        }
+        let bounds = page
+            .split("le=\"")
+            .filter_map(|rest| rest.split('"').next());
+        assert_eq!(
+            bounds.filter(|bound| *bound != "+Inf").last(),
+            Some(last_bound)
+        );
+        assert_eq!(
+            http(address, "/metrics", &[], "").await.unwrap().status,
+            404
+        );
+    }
+}
+
+fn sending_to(address: SocketAddr, sink: &str, interval: &str) -> Server {
+    Server::new(&limits("- {key: k, <9>}"))
+        .with(sink, true)
+        .with_address("STATSD_", address)
+        .with("STATS_FLUSH_INTERVAL", interval)
+        .with("EXTRA_TAGS", "zone:a,app:edge")
+}
+
+#[tokio::test]
+async fn statsd_gets_every_increment_once_even_if_it_starts_late() {
+    let address = free_address();
+    let mut server = sending_to(address, "USE_STATSD", "20ms").start().await;
+    hit(&server, "k=v", 2).await;
+    until("a flush fails", async || {
+        server.log().contains("cannot send metrics")
+    })
+    .await;
+    let listener = TcpListener::bind(address).await.unwrap();
+    let (mut stream, _) = timeout(DEADLINE, listener.accept()).await.unwrap().unwrap();
+    hit(&server, "k=v", 3).await;
+    server.signal(Signal::SIGTERM);
+    let mut text = String::new();
+    let read = timeout(DEADLINE, stream.read_to_string(&mut text)).await;
+    read.unwrap().unwrap();
+    let values = |name: &str| {
+        let name = format!("{name}.__app=edge.__zone=a:");
+        let values = text.lines().filter_map(|line| line.strip_prefix(&name));
+        values.collect::<Vec<_>>()
+    };
+    let hits = values(&format!("{PREFIX}.edge.k.total_hits")).into_iter();
+    let hits = hits.map(|value| value.strip_suffix("|c").unwrap().parse::<u64>().unwrap());
+    assert_eq!(hits.sum::<u64>(), 5, "{text}");
+    let times = values("ratelimit_server.ShouldRateLimit.response_time").into_iter();
+    let rates = times.map(|value| value.split_once("|ms|@").unwrap().1.parse().unwrap());
+    assert_eq!(rates.map(f64::recip).sum::<f64>(), 2.0, "{text}");
+}
+
+#[tokio::test]
+async fn dogstatsd_gets_tags_and_a_last_flush() {
+    let agent = UdpSocket::bind((free_address().ip(), 0)).await.unwrap();
+    let server = sending_to(agent.local_addr().unwrap(), "USE_DOG_STATSD", "1h");
+    let mut server = server.start().await;
+    hit(&server, "k=v", 2).await;
+    server.signal(Signal::SIGTERM);
+    let mut datagram = [0; 1_432];
+    let length = timeout(DEADLINE, agent.recv(&mut datagram)).await.unwrap();
+    let text = str::from_utf8(&datagram[..length.unwrap()]).unwrap();
+    let line = format!("{PREFIX}.edge.k.total_hits:2|c|#app:edge,zone:a\n");
+    assert!(text.contains(&line), "{text}");
+}
