@@ -110,7 +110,7 @@ pub fn accept(
         handshakes: ConnectionCounts::default(),
         certificates: ConnectionCounts::default(),
         ready: ready.clone(),
-        reported: Arc::default(),
+        refusals: Refusals::default(),
     };
     tokio::spawn(async move {
         tokio::select! {
@@ -129,7 +129,23 @@ struct Acceptor {
     handshakes: ConnectionCounts<IpAddr>,
     certificates: ConnectionCounts<Vec<u8>>,
     ready: mpsc::Sender<io::Result<Connection>>,
-    reported: Arc<Mutex<Option<Instant>>>,
+    refusals: Refusals,
+}
+
+/// The time of the last warning about a refused connection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Refusals(Arc<Mutex<Option<Instant>>>);
+
+impl Refusals {
+    /// Returns true if a warning may be logged now, and then counts it as logged.
+    pub(crate) fn is_due(&self) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.is_none_or(|last| last.elapsed() >= MIN_REPORT_INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
 }
 
 impl Acceptor {
@@ -188,13 +204,11 @@ impl Acceptor {
     /// the log.
     fn log_refusal(&self, address: SocketAddr, error: &io::Error) {
         let reason = explain(error);
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-        if reported.is_some_and(|last| last.elapsed() < MIN_REPORT_INTERVAL) {
+        if self.refusals.is_due() {
+            warn!(%address, reason, "refused a connection");
+        } else {
             debug!(%address, reason, "refused a connection");
-            return;
         }
-        *reported = Some(Instant::now());
-        warn!(%address, reason, "refused a connection");
     }
 
     async fn accept_anonymous(

@@ -12,9 +12,11 @@ use rustls::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tracing::warn;
 
 use crate::{
     TlsError, WatchedFiles,
+    accept::Refusals,
     credentials::{ALPN, certificates, key},
     named::authorities,
 };
@@ -35,6 +37,7 @@ pub struct NamedClientFiles {
 pub struct NamedClients {
     acceptor: Arc<WatchedFiles<TlsAcceptor>>,
     name: Option<String>,
+    refusals: Refusals,
 }
 
 impl NamedClients {
@@ -47,7 +50,11 @@ impl NamedClients {
         let mut all = vec![files.certificate.clone(), files.key.clone()];
         all.extend(files.ca.clone());
         let acceptor = Arc::new(WatchedFiles::new(all, move |_| acceptor(&files))?);
-        Ok(Self { acceptor, name })
+        Ok(Self {
+            acceptor,
+            name,
+            refusals: Refusals::default(),
+        })
     }
 
     /// Starts TLS on an accepted connection.
@@ -56,6 +63,18 @@ impl NamedClients {
     ///
     /// If the handshake fails, or the client's certificate lacks the name.
     pub async fn accept<S>(&self, stream: S) -> io::Result<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        self.handshake(stream).await.inspect_err(|error| {
+            // Probes of the port close their connection without a word.
+            if error.kind() != io::ErrorKind::UnexpectedEof && self.refusals.is_due() {
+                warn!(%error, "refused a TLS connection");
+            }
+        })
+    }
+
+    async fn handshake<S>(&self, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {

@@ -49,6 +49,7 @@ async fn clients_need_a_certificate_with_the_name() {
         let status = envoy.send("/", &TENANT).await.status;
         assert_eq!((status, envoy.errors().await), expected);
     }
+    assert!(server.log().contains("not valid for name \"envoy.test\""));
 }
 
 #[tokio::test]
