@@ -5,6 +5,7 @@ mod check;
 
 use std::{env, fmt::Display, io, num::NonZero, path::Path, process::ExitCode, thread};
 
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::{
     runtime::{Builder, Runtime},
     signal::unix::{SignalKind, signal},
@@ -39,6 +40,7 @@ fn main() -> ExitCode {
         let names = environment.without_effect.join(", ");
         warn!("these variables have no effect and can be removed: {names}");
     }
+    allow_all_files();
     match serve(environment.settings) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(ServeError::Counting(error @ StartError::Peer(_)))) => {
@@ -49,6 +51,16 @@ fn main() -> ExitCode {
         }
         Ok(Err(error)) => fail(FAILED, error),
         Err(error) => fail(FAILED, format!("cannot start: {error}")),
+    }
+}
+
+/// Raises the limit on open files as far as allowed, as Go programs do. Each thread of each Envoy has a
+/// connection.
+fn allow_all_files() {
+    let limits = getrlimit(Resource::RLIMIT_NOFILE);
+    if let Err(error) = limits.and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most))
+    {
+        warn!(%error, "cannot raise the limit on open files");
     }
 }
 
