@@ -43,6 +43,8 @@ fn errors_have_their_place_and_the_words_of_the_reference_server() {
     #[rustfmt::skip]
     let cases = [
         ("domain: d\n descriptors: []".to_owned(), "2:13", UNREADABLE),
+        ("domain:\u{a0}d".to_owned(), "1:1", "line 1 has a no-break space"),
+        ("domain: d\ndescriptors:\n\t- key: k".to_owned(), "3:2", "tab"),
         ("just text".to_owned(), "1:1", UNREADABLE),
         ("domain: d\ndescriptors: {key: k}".to_owned(), "2:14", UNREADABLE),
         (file("key: {a: b}"), "3:8", UNREADABLE),

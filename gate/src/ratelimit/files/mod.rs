@@ -133,7 +133,8 @@ impl Loaded {
         };
         let mut warnings = Vec::new();
         let text = decoded(bytes).map_err(located)?;
-        let document = document::parse(&text, &mut warnings).map_err(located)?;
+        let document = document::parse(&text, &mut warnings);
+        let document = document.map_err(|error| located(with_invisible_cause(error, &text)))?;
         let added = self.limits.add(document, merges);
         self.limits = added.map_err(|error| LoadError::of_document(name, &error))?;
         let warnings = warnings.into_iter().take(MAX_WARNINGS);
@@ -151,6 +152,15 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other(message));
     }
     Ok(bytes)
+}
+
+/// Points to a no-break space, which text from web pages has and editors do not show.
+fn with_invisible_cause(mut error: Remark, text: &str) -> Remark {
+    if let Some(index) = text.lines().position(|line| line.contains('\u{a0}')) {
+        let line = index + 1;
+        error.message += &format!("; line {line} has a no-break space, which is no space in YAML");
+    }
+    error
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark.
