@@ -7,14 +7,14 @@ mod process;
 mod server;
 
 use std::{
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr},
     panic::{AssertUnwindSafe, resume_unwind},
     sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant, SystemTime},
 };
 
 use futures::FutureExt as _;
-use tokio::time::sleep;
+use tokio::{net::TcpSocket, time::sleep};
 
 pub(crate) use self::{
     authority::Authority,
@@ -31,8 +31,12 @@ pub(crate) fn free_address() -> SocketAddr {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let [.., high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
     let process = (std::process::id() % 250 + 1) as u8;
-    let listener = TcpListener::bind((Ipv4Addr::new(127, process, high, low), 0));
-    listener.unwrap().local_addr().unwrap()
+    // It does not listen, so that a copy in a process that is just starting blocks no server.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    let address = Ipv4Addr::new(127, process, high, low);
+    socket.bind((address, 0).into()).unwrap();
+    socket.local_addr().unwrap()
 }
 
 /// Waits until `condition` holds.
