@@ -6,7 +6,11 @@
 #
 #   docker build -t weir-prometheus:2.42 -f deploy/container/Dockerfile --target prometheus .
 #
-# Where no registry can be reached, deploy/container/from-debian.sh makes the same three images.
+# The image of the rate limit service:
+#
+#   docker build -t weir-ratelimit:0.1.0 -f deploy/container/Dockerfile --target ratelimit .
+#
+# Where no registry can be reached, deploy/container/from-debian.sh makes the same images.
 # The packages, the accounts and the entry points are the script's, too: change both.
 
 # Stand-ins may be named where a registry has these under another name.
@@ -27,6 +31,22 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 USER prometheus
 ENTRYPOINT ["/usr/bin/prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/var/lib/prometheus/metrics2", "--storage.tsdb.retention.time=1d", "--web.listen-address=0.0.0.0:9090"]
+
+FROM ${RUST} AS ratelimit-builder
+WORKDIR /weir
+COPY . .
+RUN cargo build --release --locked -p weir-gate --bin ratelimit
+
+FROM ${DEBIAN} AS ratelimit
+# The authorities are for an xDS server with a public certificate. /bin is a link to /usr/bin.
+RUN apt-get update \
+ && apt-get install -y --no-install-recommends ca-certificates \
+ && rm -rf /var/lib/apt/lists/* \
+ && ln -s ratelimit /usr/bin/ratelimit_config_check
+COPY --from=ratelimit-builder /weir/target/release/ratelimit /usr/bin/
+# The user of the reference server's image, so that the same files are readable.
+USER 65532:65532
+ENTRYPOINT ["/bin/ratelimit"]
 
 FROM ${RUST} AS builder
 # The kernel program has a compiler of its own (rustc-web, in /usr/bin) and a linker made for it;

@@ -4,6 +4,7 @@
 #
 #   deploy/container/from-debian.sh                  build the binaries, make the images
 #   deploy/container/from-debian.sh --binaries DIR   take weir-node and weir from DIR
+#   deploy/container/from-debian.sh --ratelimit      make only the image of the rate limit service
 #
 # Images that this very script has made are kept, but for the binaries: remove them for newer packages.
 # The packages, accounts and entry points are those of the Dockerfile: change both.
@@ -12,12 +13,15 @@ set -euo pipefail
 
 readonly SUITE=bookworm
 readonly NODE_IMAGE=weir:0.1.0
+readonly RATELIMIT_IMAGE=weir-ratelimit:0.1.0
 readonly HOST_IMAGE=weir-host:$SUITE
 readonly ZOOKEEPER_IMAGE=weir-zookeeper:3.8
 readonly PROMETHEUS_IMAGE=weir-prometheus:2.42
 
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 binaries=
+programs=(weir-node weir)
+packages=(-p weir-node -p weir)
 
 usage() {
     sed -n '2,/^$/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
@@ -83,6 +87,7 @@ import_image() {
 while [[ $# -gt 0 ]]; do
     case $1 in
     --binaries) binaries=${2:?"--binaries needs a directory"}; shift 2 ;;
+    --ratelimit) programs=(ratelimit) packages=(-p weir-gate); shift ;;
     --help | -h) usage; exit 0 ;;
     *) usage >&2; fail "unknown argument $1" 2 ;;
     esac
@@ -102,11 +107,11 @@ eval "$(apt-config shell proxy Acquire::http::Proxy)"
 [[ -z $proxy ]] || export http_proxy=$proxy
 
 if [[ -z $binaries ]]; then
-    step "building weir-node and weir"
-    (cd "$repository" && cargo build --release --locked -p weir-node -p weir)
+    step "building ${programs[*]}"
+    (cd "$repository" && cargo build --release --locked "${packages[@]}")
     binaries=${CARGO_TARGET_DIR:-$repository/target}/release
 fi
-for binary in weir-node weir; do
+for binary in "${programs[@]}"; do
     [[ -x $binaries/$binary ]] || fail "no $binary in $binaries"
 done
 
@@ -123,6 +128,18 @@ minimal_debian() {
     fi
     cp -a "$work/base" "$1"
 }
+
+if [[ ${programs[0]} == ratelimit ]]; then
+    minimal_debian "$work/ratelimit"
+    step "$RATELIMIT_IMAGE"
+    install_packages "$work/ratelimit" ca-certificates
+    install -m 0755 "$binaries/ratelimit" "$work/ratelimit/usr/bin/"
+    ln -s ratelimit "$work/ratelimit/usr/bin/ratelimit_config_check"
+    import_image "$work/ratelimit" "$RATELIMIT_IMAGE" 'USER 65532:65532' 'ENTRYPOINT ["/bin/ratelimit"]'
+    docker run --rm --network none "$RATELIMIT_IMAGE" --version ||
+        fail "ratelimit does not run on Debian $SUITE: build it on $SUITE, or use the Dockerfile"
+    exit 0
+fi
 
 if ! is_current "$HOST_IMAGE"; then
     minimal_debian "$work/host"

@@ -1,4 +1,4 @@
-//! Checks of alert rules and the dashboard with `promtool`: rules pass their tests, and all expressions are
+//! Checks of alert rules and dashboards with `promtool`: rules pass their tests, and all expressions are
 //! valid.
 
 use std::{fs, path::PathBuf, process::Command};
@@ -12,10 +12,14 @@ const RULES: &str = "deploy/prometheus/alerts.yml";
 const TESTS: &str = "deploy/prometheus/alerts.test.yml";
 const SCRAPED: &str = "deploy/prometheus/prometheus.yml";
 const EXAMPLE: &str = "deploy/examples/five-hosts/prometheus.yml";
-const DASHBOARD: &str = "deploy/grafana/dashboards/weir.json";
+const DASHBOARDS: [&str; 2] = [
+    "deploy/grafana/dashboards/weir.json",
+    "deploy/grafana/dashboards/ratelimit.json",
+];
 /// Example values for the variables that Grafana inserts into expressions.
-const VARIABLES: [(&str, &str); 3] = [
+const VARIABLES: [(&str, &str); 4] = [
     ("$__rate_interval", "1m"),
+    ("$domain", ".*"),
     ("$fleet", "edge"),
     ("$limit", ".*"),
 ];
@@ -30,7 +34,7 @@ pub(crate) fn tally() -> Result<Tally> {
         ("alert rules", &["check", "rules", RULES][..]),
         ("tests of the alert rules", &["test", "rules", TESTS]),
         (
-            "expressions of the dashboard",
+            "expressions of the dashboards",
             &["check", "rules", &expressions],
         ),
         (
@@ -49,17 +53,21 @@ pub(crate) fn tally() -> Result<Tally> {
     Ok(tally)
 }
 
-/// Writes a file of rules with every expression of the dashboard, for `promtool`.
+/// Writes a file of rules with every expression of the dashboards, for `promtool`.
 fn expressions() -> Result<PathBuf> {
-    let text = fs::read_to_string(shell::root().join(DASHBOARD)).context(DASHBOARD)?;
-    let dashboard: Value = serde_json::from_str(&text).context(DASHBOARD)?;
     let mut found = Vec::new();
-    collect(&dashboard, &mut found);
-    anyhow::ensure!(!found.is_empty(), "{DASHBOARD} has no expressions");
+    for path in DASHBOARDS {
+        let text = fs::read_to_string(shell::root().join(path)).context(path)?;
+        let dashboard: Value = serde_json::from_str(&text).context(path)?;
+        let mut own = Vec::new();
+        collect(&dashboard, &mut own);
+        anyhow::ensure!(!own.is_empty(), "{path} has no expressions");
+        found.extend(own.into_iter().map(str::to_owned));
+    }
     let rules = found.iter().enumerate().map(|(number, expression)| {
         let expression = VARIABLES
             .iter()
-            .fold((*expression).to_owned(), |text, (variable, value)| {
+            .fold(expression.clone(), |text, (variable, value)| {
                 text.replace(variable, value)
             });
         // JSON is valid YAML.

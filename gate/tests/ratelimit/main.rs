@@ -3,6 +3,7 @@
 
 mod acceptance;
 mod decisions;
+mod deploy;
 mod environment;
 mod files;
 mod metrics;

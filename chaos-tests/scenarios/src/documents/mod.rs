@@ -35,7 +35,7 @@ use crate::{command, fleet::Fleet, interrupt, progress};
 /// Documents without commands for readers: decisions, and other projects' files.
 const EXCLUDED: [&str; 2] = [":!docs/adr", ":!*/vendor/*"];
 /// Chores that run a document's commands themselves.
-const ELSEWHERE: [&str; 1] = ["cargo xtask compose test"];
+const ELSEWHERE: [&str; 2] = ["cargo xtask compose test", "cargo test -p weir-gate"];
 /// Directory for the documents' files, below the working directory.
 const FILES_DIRECTORY: &str = "target/documents";
 /// Limits of the fleet before the first command.
