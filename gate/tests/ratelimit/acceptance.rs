@@ -194,9 +194,11 @@ async fn value_included_in_stats_key_when_unspecified() {
         let headers = [("x-unspec", "unspecified_value")];
         bench.passes(2, "/unspec", &headers).await;
         let page = http(bench.prometheus, "/metrics", &[], "").await.unwrap();
-        let series = "\nratelimit_service_rate_limit_over_limit\
-                      {domain=\"edge\",key1=\"unspec_unspecified_value\"} 1\n";
-        assert!(page.body.contains(series), "{}", page.body);
+        let lines = page.body.lines();
+        let found = lines.filter(|line| line.contains("over_limit") && line.contains("unspec_"));
+        let series = "ratelimit_service_rate_limit_over_limit\
+                      {domain=\"edge\",key1=\"unspec_unspecified_value\"} 1";
+        assert_eq!(found.collect::<Vec<_>>(), [series]);
     })
     .await;
 }

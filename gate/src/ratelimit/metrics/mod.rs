@@ -31,13 +31,15 @@ const MAX_REMOVED_LIMITS: usize = 10_000;
 /// The domain, and the key, under which hits without a name of their own count.
 const OTHERS: &str = "_other";
 
+/// The name of hits that a recent answer of their owner refused.
+const CACHED_HITS: &str = "over_limit_with_local_cache";
 /// The names of [`HitCounters`].
 const HIT_NAMES: [&str; 6] = [
     "total_hits",
     "within_limit",
     "near_limit",
     "over_limit",
-    "over_limit_with_local_cache",
+    CACHED_HITS,
     "shadow_mode",
 ];
 /// The upper bounds of the buckets for response times, in microseconds. One more bucket has no bound.

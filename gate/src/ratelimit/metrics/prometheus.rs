@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display};
 
-use super::{Event, HIT_NAMES, Snapshot, TIME_BOUNDS, names::is_counter};
+use super::{CACHED_HITS, Event, HIT_NAMES, Snapshot, TIME_BOUNDS, names::is_counter};
 
 const METHOD: (&str, &str) = ("grpc_method", "ShouldRateLimit");
 const RESPONSE_TIME: &str = "ratelimit_service_response_time_seconds";
@@ -47,7 +47,9 @@ impl Page {
                 *sum = sum.wrapping_add(*hits);
             }
         }
-        for (index, kind) in HIT_NAMES.iter().enumerate() {
+        // The reference server has no such series, and patterns for `over_limit` would match it.
+        let kinds = HIT_NAMES.iter().enumerate();
+        for (index, kind) in kinds.filter(|(_, kind)| **kind != CACHED_HITS) {
             let name = format!("ratelimit_service_rate_limit_{kind}");
             self.family(&name, "counter", "Hits of a limit, by result.");
             for (labels, sums) in &series {
