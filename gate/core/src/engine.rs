@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use crate::{
-    Answer, Ask, Charge, Member, Message, Outcome, Phase, Time, Verdict,
+    Answer, Ask, Block, Charge, Member, Message, Outcome, Phase, Time, Verdict,
     counter::Excess,
     deciding,
     members::Members,
@@ -157,11 +157,11 @@ impl Engine {
                 }
                 self.complete(id, pending, answer, now);
             }
-            Message::Refund { charge, block } => {
-                if let Some(epoch) = self.members.own_epoch(charge.key.partition()) {
-                    deciding::refund(&mut self.counters, charge, block, epoch, now);
-                }
-            }
+            Message::Refund {
+                charge,
+                block,
+                hops,
+            } => self.refund(charge, block, hops, now),
             Message::Status { phase, rows } => {
                 if self.members.accept_status(from, phase, &rows) {
                     self.members.settle(&mut self.counters, now);
@@ -175,8 +175,8 @@ impl Engine {
                     self.statistics.keys_refused +=
                         u64::from(!self.counters.merge(key, counter, now));
                 }
-                if let Some((partition, epoch)) = hand_over {
-                    self.members.accept_hand_over(partition, epoch);
+                if let Some((partition, row)) = hand_over {
+                    self.members.accept_hand_over(partition, row);
                     self.members.settle(&mut self.counters, now);
                 }
             }
@@ -233,7 +233,7 @@ impl Engine {
             Phase::Joining | Phase::Active => now.monotonic,
         };
         for (charge, block) in self.recent.tick(now.monotonic, blocks_until) {
-            self.members.return_block(charge, block);
+            self.refund(charge, block, 0, now);
         }
         self.counters.sweep(now);
         self.shares.sweep(now);
@@ -330,7 +330,14 @@ impl Engine {
             (Origin::Advance | Origin::Overdue { .. }, _) => {}
         }
         if let Some((charge, block)) = self.recent.note(&pending, answer, now.monotonic) {
-            self.members.return_block(charge, block);
+            self.refund(charge, block, 0, now);
+        }
+    }
+
+    fn refund(&mut self, charge: Charge, block: Block, hops: u8, now: Time) {
+        match self.members.own_epoch(charge.key.partition()) {
+            Some(epoch) => deciding::refund(&mut self.counters, charge, block, epoch, now),
+            None => self.members.return_block(charge, block, hops),
         }
     }
 
@@ -340,10 +347,14 @@ impl Engine {
         let debt = self
             .counters
             .charge(charge.with_hits(0), Excess::Dropped, now);
-        let count = self
-            .recent
-            .least_count(charge, now.monotonic)
-            .saturating_add(debt.after);
+        let count = match self.members.own_epoch(charge.key.partition()) {
+            // The counters have arrived while the request waited.
+            Some(_) => debt.after,
+            None => self
+                .recent
+                .least_count(charge, now.monotonic)
+                .saturating_add(debt.after),
+        };
         let outcome = Outcome::at(charge, count, debt.reset);
         if outcome.verdict == Verdict::Over || charge.hits <= 0 {
             return outcome;

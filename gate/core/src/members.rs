@@ -115,8 +115,10 @@ impl Members {
     }
 
     /// Becomes the owner of a partition whose counters have arrived.
-    pub(crate) fn accept_hand_over(&mut self, partition: Partition, epoch: u64) {
-        let row = self.owners.appoint(partition, self.me, epoch);
+    pub(crate) fn accept_hand_over(&mut self, partition: Partition, row: Row) {
+        self.owners.accept(partition, row);
+        // Another move makes this row greater than any that this server has received.
+        let row = self.owners.pass(partition, self.me);
         self.announce(&[(partition, row)]);
     }
 
@@ -138,10 +140,20 @@ impl Members {
         }
     }
 
-    pub(crate) fn return_block(&mut self, charge: Charge, block: Block) {
-        if let Some(to) = self.route(charge.key.partition()) {
-            self.outputs
-                .push(Output::Send(to, Message::Refund { charge, block }));
+    /// Sends unused tokens towards the owner, after `hops` other servers have sent them.
+    pub(crate) fn return_block(&mut self, charge: Charge, block: Block, hops: u8) {
+        if hops < MAX_HOPS
+            && let Some(to) = self.route(charge.key.partition())
+        {
+            let hops = hops + 1;
+            self.outputs.push(Output::Send(
+                to,
+                Message::Refund {
+                    charge,
+                    block,
+                    hops,
+                },
+            ));
         }
     }
 
@@ -181,7 +193,7 @@ impl Members {
         let mut taken = Vec::new();
         for partition in Partition::all() {
             if self.own_epoch(partition).is_none() && self.responsible(partition) == Some(self.me) {
-                taken.push((partition, self.owners.appoint(partition, self.me, 0)));
+                taken.push((partition, self.owners.take(partition, self.me)));
             }
         }
         if !taken.is_empty() {
@@ -190,10 +202,10 @@ impl Members {
         if self.moving.is_none()
             && let Some((partition, to)) = self.next_move()
         {
-            let row = self.owners.appoint(partition, to, 0);
+            let row = self.owners.pass(partition, to);
             self.moving = Some((partition, row));
             let counters = table.take(partition, now);
-            self.send_counters(to, counters, Some((partition, row.epoch)));
+            self.send_counters(to, counters, Some((partition, row)));
         }
         self.pay_debts(table, now);
     }
@@ -219,7 +231,7 @@ impl Members {
         &mut self,
         to: Member,
         mut counters: Vec<(Key, Counter)>,
-        hand_over: Option<(Partition, u64)>,
+        hand_over: Option<(Partition, Row)>,
     ) {
         let mut send = |counters, hand_over| {
             let message = Message::Counters {

@@ -37,13 +37,15 @@ pub enum Message {
         charge: Charge,
         /// The unused tokens.
         block: Block,
+        /// The number of servers that have sent this message.
+        hops: u8,
     },
     /// Counters that the sender has removed. The receiver adds them to its own.
     Counters {
         /// The counters.
         counters: Vec<(Key, Counter)>,
-        /// The partition that the receiver owns from now on, and its new epoch.
-        hand_over: Option<(Partition, u64)>,
+        /// The partition that the receiver owns from now on, and its new row.
+        hand_over: Option<(Partition, Row)>,
     },
 }
 

@@ -24,8 +24,10 @@ pub enum Phase {
 /// The owner of a partition. Of two rows the greater one holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Row {
-    /// A number that grows with each new owner.
+    /// A number that grows whenever an owner starts without the counters of the last one.
     pub epoch: u64,
+    /// The number of hand-overs in this epoch.
+    pub moves: u64,
     /// The member that counts the partition.
     pub owner: Member,
 }
@@ -90,10 +92,29 @@ impl Owners {
         *stored = Some(row).max(*stored);
     }
 
-    /// Names a new owner in a new epoch, at least `least_epoch`. Returns the row.
-    pub(crate) fn appoint(&mut self, partition: Partition, owner: Member, least_epoch: u64) -> Row {
-        let last = self.row(partition).map_or(0, |row| row.epoch);
-        let epoch = last.saturating_add(1).max(least_epoch);
-        *self.rows[partition.index()].insert(Row { epoch, owner })
+    /// Names an owner that starts a new epoch. Returns the row.
+    pub(crate) fn take(&mut self, partition: Partition, owner: Member) -> Row {
+        let epoch = self
+            .row(partition)
+            .map_or(0, |row| row.epoch)
+            .saturating_add(1);
+        *self.rows[partition.index()].insert(Row {
+            epoch,
+            moves: 0,
+            owner,
+        })
+    }
+
+    /// Names an owner that continues the counters of the last one. Returns the row.
+    pub(crate) fn pass(&mut self, partition: Partition, owner: Member) -> Row {
+        let (epoch, moves) = self
+            .row(partition)
+            .map_or((0, 0), |row| (row.epoch, row.moves));
+        let moves = moves.saturating_add(1);
+        *self.rows[partition.index()].insert(Row {
+            epoch,
+            moves,
+            owner,
+        })
     }
 }

@@ -36,7 +36,12 @@ pub(super) fn encode(message: Message) -> Frame {
             id,
             ..answer.map(encode_answer).unwrap_or_default()
         }),
-        Message::Refund { charge, block } => Kind::Refund(v1::Refund {
+        Message::Refund {
+            charge,
+            block,
+            hops,
+        } => Kind::Refund(v1::Refund {
+            hops: hops.into(),
             charge: Some(encode_charge(charge)),
             block: Some(encode_block(block)),
         }),
@@ -45,10 +50,7 @@ pub(super) fn encode(message: Message) -> Frame {
             hand_over,
         } => Kind::Counters(v1::Counters {
             counters: counters.into_iter().map(encode_counter).collect(),
-            hand_over: hand_over.map(|(partition, epoch)| v1::HandOver {
-                partition: partition.0.into(),
-                epoch,
-            }),
+            hand_over: hand_over.map(encode_row),
         }),
     };
     Frame { kind: Some(kind) }
@@ -86,6 +88,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
         Some(Kind::Refund(refund)) => Message::Refund {
             charge: decode_charge(refund.charge)?,
             block: decode_block(required(refund.block, "Refund.block")?),
+            hops: byte(refund.hops, "Refund.hops")?,
         },
         Some(Kind::Counters(list)) => Message::Counters {
             counters: list
@@ -93,13 +96,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
                 .into_iter()
                 .map(decode_counter)
                 .collect::<Result<_, _>>()?,
-            hand_over: match list.hand_over {
-                Some(moved) => Some((
-                    Partition(byte(moved.partition, "HandOver.partition")?),
-                    moved.epoch,
-                )),
-                None => None,
-            },
+            hand_over: list.hand_over.map(decode_row).transpose()?,
         },
     }))
 }
@@ -108,15 +105,20 @@ fn encode_row((partition, row): (Partition, Row)) -> v1::Row {
     v1::Row {
         partition: partition.0.into(),
         epoch: row.epoch,
+        moves: row.moves,
         owner: row.owner.0,
     }
 }
 
 fn decode_row(row: v1::Row) -> Result<(Partition, Row), WireError> {
-    let (epoch, owner) = (row.epoch, Member(row.owner));
+    let (epoch, moves, owner) = (row.epoch, row.moves, Member(row.owner));
     Ok((
         Partition(byte(row.partition, "Row.partition")?),
-        Row { epoch, owner },
+        Row {
+            epoch,
+            moves,
+            owner,
+        },
     ))
 }
 
@@ -260,6 +262,11 @@ mod tests {
     use super::*;
 
     const KEY: Key = Key([1, 2]);
+    const ROW: Row = Row {
+        epoch: 1,
+        moves: 2,
+        owner: Member(3),
+    };
     const BLOCK: Block = Block {
         tokens: 3,
         epoch: 4,
@@ -295,13 +302,7 @@ mod tests {
         for message in [
             Message::Status {
                 phase: Phase::Leaving,
-                rows: vec![(
-                    Partition(255),
-                    Row {
-                        epoch: 1,
-                        owner: Member(2),
-                    },
-                )],
+                rows: vec![(Partition(255), ROW)],
             },
             Message::Ask { id: 1, ask },
             Message::Answer {
@@ -322,10 +323,11 @@ mod tests {
                     burst: 6,
                 }),
                 block: BLOCK,
+                hops: 1,
             },
             Message::Counters {
                 counters: vec![(KEY, window), (KEY, BUCKET)],
-                hand_over: Some((Partition(3), 4)),
+                hand_over: Some((Partition(3), ROW)),
             },
         ] {
             assert_eq!(decode(encode(message.clone())), Ok(Some(message)));
@@ -362,7 +364,7 @@ mod tests {
         let counters = vec![(KEY, BUCKET); MAX_COUNTERS_PER_MESSAGE];
         let frame = encode(Message::Counters {
             counters,
-            hand_over: Some((Partition(255), u64::MAX)),
+            hand_over: Some((Partition(255), ROW)),
         });
         assert!(frame.encoded_len() <= weir_proto::MAX_MESSAGE_BYTES);
     }
