@@ -65,6 +65,9 @@ fn explain_certificate(error: &CertificateError) -> String {
             "its certificate comes from an unknown authority: add that authority to `ca_file`"
                 .to_owned()
         }
+        CertificateError::BadSignature => {
+            "its certificate comes from another authority with the same name".to_owned()
+        }
         CertificateError::NotValidForNameContext {
             expected,
             presented,

@@ -185,6 +185,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn names_are_resolved_in_the_order_of_the_list() {
+        let mut names = Names::parse(&["127.0.0.2:2", " localhost:1"].map(String::from)).unwrap();
+        let found: Vec<_> = names
+            .resolve()
+            .await
+            .iter()
+            .map(SocketAddr::to_string)
+            .collect();
+        assert_eq!(found[..2], ["127.0.0.2:2", "127.0.0.1:1"]);
+    }
+
+    #[tokio::test]
     async fn a_server_takes_the_first_free_address_of_the_list() {
         let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let taken = taken.local_addr().unwrap();

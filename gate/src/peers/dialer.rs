@@ -18,13 +18,23 @@ use super::{Links, Names};
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for one attempt.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of different failures of an address that are logged, until it is reached again.
+const MAX_REASONS: usize = 4;
 
 /// Opens links. It closes none: a stopping server leaves the list before it has handed over.
 pub(super) struct Dialer {
     links: Links,
     security: Security,
-    /// The result of the last attempt for each address of the list.
-    results: BTreeMap<SocketAddr, Result<Member, String>>,
+    results: BTreeMap<SocketAddr, Attempts>,
+}
+
+/// The attempts to reach one address.
+#[derive(Default)]
+struct Attempts {
+    /// The server that the last one has reached.
+    member: Option<Member>,
+    /// The reasons of the failures since the last success.
+    reasons: BTreeSet<String>,
 }
 
 impl Dialer {
@@ -39,7 +49,7 @@ impl Dialer {
 
     /// Returns the other servers that the last attempts have reached.
     pub(super) fn members(&self) -> impl Iterator<Item = Member> {
-        let members = self.results.values().flatten().copied();
+        let members = self.results.values().filter_map(|attempts| attempts.member);
         members.filter(|&member| member != self.links.hub().me())
     }
 
@@ -50,7 +60,7 @@ impl Dialer {
         }
     }
 
-    /// Tries all addresses without a link at once. A failure is logged when it changes.
+    /// Tries all addresses without a link at once. Each reason of a failure is logged once.
     pub(super) async fn dial_missing(&mut self, addresses: &[SocketAddr]) {
         let addresses: BTreeSet<_> = addresses.iter().copied().collect();
         self.results
@@ -60,18 +70,25 @@ impl Dialer {
             .filter(|address| !self.is_linked(address));
         let attempts = join_all(missing.map(|address| self.dial(address))).await;
         for (address, result) in attempts {
-            if let Err(reason) = &result
-                && self.results.get(&address) != Some(&result)
-            {
-                warn!(%address, reason, "cannot reach a server; trying again every second");
+            let attempts = self.results.entry(address).or_default();
+            attempts.member = result.as_ref().ok().copied();
+            match result {
+                Ok(_) => attempts.reasons.clear(),
+                Err(reason) => {
+                    if attempts.reasons.len() < MAX_REASONS
+                        && attempts.reasons.insert(reason.clone())
+                    {
+                        warn!(%address, reason, "cannot reach a server; trying again every second");
+                    }
+                }
             }
-            self.results.insert(address, result);
         }
     }
 
     fn is_linked(&self, address: &SocketAddr) -> bool {
-        let hub = self.links.hub();
-        matches!(self.results.get(address), Some(&Ok(member)) if member == hub.me() || hub.is_linked(member))
+        let (hub, attempts) = (self.links.hub(), self.results.get(address));
+        let member = attempts.and_then(|attempts| attempts.member);
+        member.is_some_and(|member| member == hub.me() || hub.is_linked(member))
     }
 
     async fn dial(&self, address: SocketAddr) -> (SocketAddr, Result<Member, String>) {

@@ -72,6 +72,7 @@ impl Peers {
             warn!("the other servers did not take all counters in time; the rest is lost");
         } else if self.hub.statistics().peers > 0 {
             sleep(LINGER).await;
+            wait_until(&self.hub, LINGER, Engine::has_left).await;
         }
         self.tasks
             .lock()

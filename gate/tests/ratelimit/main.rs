@@ -8,6 +8,7 @@ mod environment;
 mod files;
 mod metrics;
 mod operation;
+mod peers;
 mod support;
 mod tls;
 mod xds;
