@@ -31,12 +31,16 @@ impl Seed {
         limit_name: &str,
         values: impl IntoIterator<Item = &'a str>,
     ) -> Key {
-        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        let mut bytes = Vec::with_capacity(2 * blake3::BLOCK_LEN);
         for value in values {
             // No text contains this byte, so different lists never hash the same bytes.
-            hasher.update(value.as_bytes()).update(&[0xff]);
+            bytes.extend_from_slice(value.as_bytes());
+            bytes.push(0xff);
         }
-        Key::new(number(hasher.finalize().as_bytes()), limit_name)
+        Key::new(
+            number(blake3::keyed_hash(&self.0, &bytes).as_bytes()),
+            limit_name,
+        )
     }
 }
 

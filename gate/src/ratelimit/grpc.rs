@@ -5,7 +5,7 @@
 
 use std::{
     future::poll_fn,
-    pin::pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::Poll,
     time::{Duration, Instant},
@@ -107,7 +107,9 @@ async fn connection(
         let _ = timeout(settings.max_age - early, closing.clone().begun()).await;
     }]);
     let mut grace = pin!(None);
-    let mut calls = FuturesUnordered::new();
+    let (mut arrived, mut waiting) = (Vec::new(), FuturesUnordered::new());
+    // Most calls end in their first poll, and leave their memory to the next one.
+    let mut spare = None;
     poll_fn(|context| {
         if let Poll::Ready(Some(())) = retired.poll_next_unpin(context) {
             connection.graceful_shutdown();
@@ -119,13 +121,26 @@ async fn connection(
         }
         loop {
             while let Poll::Ready(accepted) = connection.poll_accept(context) {
-                let Some((request, respond)) = accepted.transpose()? else {
+                let Some(accepted) = accepted.transpose()? else {
                     return Poll::Ready(Ok(()));
                 };
-                calls.push(call(request, respond, service, closing));
+                arrived.push(accepted);
             }
-            let mut has_answered = false;
-            while let Poll::Ready(Some(())) = calls.poll_next_unpin(context) {
+            let mut has_answered = !arrived.is_empty();
+            for (request, respond) in arrived.drain(..) {
+                let mut started = match spare.take() {
+                    Some(mut spare) => {
+                        Pin::set(&mut spare, call(request, respond, service, closing));
+                        spare
+                    }
+                    None => Box::pin(call(request, respond, service, closing)),
+                };
+                match started.as_mut().poll(context) {
+                    Poll::Ready(()) => spare = Some(started),
+                    Poll::Pending => waiting.push(started),
+                }
+            }
+            while let Poll::Ready(Some(())) = waiting.poll_next_unpin(context) {
                 has_answered = true;
             }
             if !has_answered {
