@@ -74,7 +74,7 @@ enum Chore {
     /// Example: cargo xtask model --mutations --steps 10000000
     #[command(disable_help_flag = true)]
     Model(ForwardedArguments),
-    /// Measure the data plane, the control plane or idle daemons
+    /// Measure the data plane, the control plane, idle daemons or the rate limit service
     ///
     /// Example: cargo xtask bench data-plane --quick
     ///
@@ -83,6 +83,8 @@ enum Chore {
     /// Example: cargo xtask bench control --nodes 10,100
     ///
     /// Example: cargo xtask bench idle
+    ///
+    /// Example: cargo xtask bench ratelimit --parts speed
     #[command(disable_help_flag = true)]
     Bench(ForwardedArguments),
     /// Build the Debian package: programs, unit, examples
@@ -147,6 +149,7 @@ fn run(chore: Chore) -> Result<bool> {
             Some((what, rest)) if what == "control" => {
                 programs::become_pure("weir-control-bench", rest, true)
             }
+            Some((what, rest)) if what == "ratelimit" => programs::become_ratelimit_bench(rest),
             _ => programs::become_lab("weir-bench", forwarded.arguments),
         },
         Chore::Test(options) => check::run(&options),

@@ -65,6 +65,26 @@ pub(crate) fn become_pure(package: &str, arguments: &[OsString], release: bool) 
     replace(Command::new(shell::beside(profile)?.join(package)).args(arguments))
 }
 
+/// Installs Envoy and a rival, builds the rate limit service and its benchmark, and replaces this process with
+/// the benchmark. Returns only on failure.
+pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
+    const BENCH: &str = "weir-ratelimit-bench";
+    if asks_for_help(arguments) {
+        return become_pure(BENCH, arguments, false);
+    }
+    setup::run()?;
+    let release = shell::beside("release")?;
+    let mut bench = Command::new(release.join(BENCH));
+    bench
+        .env("WEIR_RATELIMIT", release.join("ratelimit"))
+        .env("WEIR_ENVOY", setup::tools().join("envoy/_bin/envoy"))
+        .env("WEIR_THROTTLECRAB", setup::throttlecrab()?);
+    // No registry has this rival.
+    bench.envs(shell::find("limitador-server").map(|path| ("WEIR_LIMITADOR", path)));
+    shell::run(shell::cargo("build --release --package weir-gate --package").arg(BENCH))?;
+    replace(bench.args(arguments))
+}
+
 fn replace(command: &mut Command) -> Result<bool> {
     Err(command.exec()).with_context(|| format!("cannot run {command:?}"))
 }

@@ -69,6 +69,14 @@ pub(crate) fn containers() -> Result<()> {
     packages(&CONTAINERS).context("cannot install packages for containers")
 }
 
+/// Returns `throttlecrab-server`, a rival of the rate limit service. Cargo builds it unless it is there.
+pub(crate) fn throttlecrab() -> Result<PathBuf> {
+    packages(&[("protobuf-compiler", "builds a rival in a benchmark")])?;
+    let mut install = shell::cargo("install --locked throttlecrab-server@0.4.40 --root");
+    shell::run(install.arg(tools()))?;
+    Ok(tools().join("bin/throttlecrab-server"))
+}
+
 fn packages(wanted: &[Package]) -> Result<()> {
     if shell::find("dpkg-query").is_none() || shell::find("apt-get").is_none() {
         bail!(

@@ -1,0 +1,129 @@
+//! `bench ratelimit`: measures the rate limit service beside its rivals, and behind real Envoys.
+
+mod client;
+mod envoy;
+mod process;
+mod scenarios;
+mod servers;
+mod speed;
+
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
+
+use anyhow::Result;
+use clap::{Parser, ValueEnum};
+use serde::Serialize;
+
+use crate::{scenarios::Check, speed::Row};
+
+/// Measure the rate limit service: speed beside its rivals, accuracy, failures, memory
+///
+/// All traffic stays on loopback. The exit status is 1 if a figure misses its bar.
+///
+/// Example: cargo xtask bench ratelimit --parts speed --json
+#[derive(Clone, Debug, Parser)]
+#[command(name = "weir-ratelimit-bench", version)]
+struct Arguments {
+    /// Parts to run
+    #[arg(long, value_delimiter = ',', default_value = "speed,envoy,memory")]
+    parts: Vec<Part>,
+    /// Seconds of each measurement of speed
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=60))]
+    seconds: u64,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    programs: Programs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Decisions for each CPU second and latency, beside the rivals: about a minute
+    Speed,
+    /// Three servers behind real Envoys: accuracy, killed owner, rolling restart; two minutes
+    Envoy,
+    /// Memory for a million keys
+    Memory,
+}
+
+/// The programs under test. The chore builds or installs them, and sets the variables.
+#[derive(Clone, Debug, clap::Args)]
+struct Programs {
+    /// The program `ratelimit`
+    #[arg(long, env = "WEIR_RATELIMIT")]
+    ratelimit: PathBuf,
+    /// The program `envoy`
+    #[arg(long, env = "WEIR_ENVOY")]
+    envoy: PathBuf,
+    /// The rival `throttlecrab-server`
+    #[arg(long, env = "WEIR_THROTTLECRAB")]
+    throttlecrab: Option<PathBuf>,
+    /// The rival `limitador-server`; the chore looks for it in PATH
+    #[arg(long, env = "WEIR_LIMITADOR")]
+    limitador: Option<PathBuf>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    rows: Vec<Row>,
+    /// Weir's decisions for each CPU second, divided by each rival's: the lowest of all numbers of keys.
+    ratio: BTreeMap<&'static str, f64>,
+    /// Rivals that are not installed.
+    missing: Vec<&'static str>,
+    checks: Vec<Check>,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    match run(&Arguments::parse()).await {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns false if a figure misses its bar.
+async fn run(arguments: &Arguments) -> Result<bool> {
+    let (programs, mut report) = (&arguments.programs, Report::default());
+    for part in &arguments.parts {
+        match part {
+            Part::Speed => {
+                speed::run(
+                    programs,
+                    Duration::from_secs(arguments.seconds),
+                    &mut report,
+                )
+                .await?
+            }
+            Part::Envoy => report
+                .checks
+                .extend(scenarios::behind_envoys(programs).await?),
+            Part::Memory => report.checks.push(scenarios::memory(programs).await?),
+        }
+    }
+    if arguments.json {
+        println!("{}", serde_json::to_string(&report)?);
+    } else {
+        print_tables(&report);
+    }
+    Ok(report.checks.iter().all(|check| check.passed))
+}
+
+fn print_tables(report: &Report) {
+    if !report.rows.is_empty() {
+        println!(
+            "| server | keys | decisions/s | CPU, µs each | paced: CPU, µs each | paced: p99, ms |"
+        );
+        println!("| --- | ---: | ---: | ---: | ---: | ---: |");
+        report.rows.iter().for_each(|row| println!("{row}"));
+        println!();
+    }
+    println!("| figure | bar | measured |\n| --- | ---: | ---: |");
+    report.checks.iter().for_each(|check| println!("{check}"));
+    for rival in &report.missing {
+        println!("\n{rival} is not installed, and was not measured.");
+    }
+}

@@ -1,0 +1,225 @@
+//! Accuracy, failures and memory, each with its bar.
+
+use std::{
+    fmt,
+    ops::{Bound, RangeBounds},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
+use nix::sys::signal::Signal;
+use serde::Serialize;
+use tokio::{time::sleep, try_join};
+
+use crate::{
+    Programs,
+    client::paced,
+    envoy::Envoy,
+    servers::{Limit, Servers, WIDE},
+    speed::flood,
+};
+
+const SERVERS: usize = 3;
+const FAST: Limit = ("fast", "second", 500);
+const RARE: Limit = ("rare", "day", 5);
+/// A limit that is small enough for its owner to count every request.
+const EXACT: Limit = ("exact", "day", 25);
+const LIMITS: [Limit; 3] = [FAST, RARE, EXACT];
+
+/// A figure and its bar.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Check {
+    name: String,
+    bar: String,
+    measured: f64,
+    pub(crate) passed: bool,
+}
+
+impl Check {
+    pub(crate) fn new(
+        name: impl Into<String>,
+        measured: f64,
+        range: impl RangeBounds<f64>,
+    ) -> Self {
+        let bar = match (range.start_bound(), range.end_bound()) {
+            (Bound::Included(least), Bound::Included(most)) if least == most => least.to_string(),
+            (Bound::Included(least), Bound::Included(most)) => format!("{least} to {most}"),
+            (Bound::Included(least), _) => format!("at least {least}"),
+            (_, Bound::Included(most)) => format!("at most {most}"),
+            _ => String::new(),
+        };
+        let check = Self {
+            name: name.into(),
+            bar,
+            measured,
+            passed: range.contains(&measured),
+        };
+        eprintln!("{check}");
+        check
+    }
+
+    fn none(name: impl Into<String>, measured: f64) -> Self {
+        Self::new(name, measured, 0.0..=0.0)
+    }
+}
+
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let measured = (self.measured * 100.0).round() / 100.0;
+        let verdict = if self.passed { "" } else { ": **missed**" };
+        write!(f, "| {} | {} | {measured}{verdict} |", self.name, self.bar)
+    }
+}
+
+pub(crate) async fn behind_envoys(programs: &Programs) -> Result<Vec<Check>> {
+    eprintln!("three servers behind Envoys, for two minutes");
+    let mut checks = accuracy(programs).await?;
+    checks.extend(killed_owner(programs, "5 a day", RARE, (100, 50), (5.0, 10.0)).await?);
+    // Ten seconds touch eleven windows.
+    checks.extend(
+        killed_owner(
+            programs,
+            "500/s for 10 s",
+            FAST,
+            (8_000, 800),
+            (4_850.0, 6_000.0),
+        )
+        .await?,
+    );
+    checks.extend(rolling_restart(programs).await?);
+    Ok(checks)
+}
+
+pub(crate) async fn memory(programs: &Programs) -> Result<Check> {
+    const KEYS: usize = 1_000_000;
+    eprintln!("one server with a million keys");
+    let servers = Servers::weir(&programs.ratelimit, 1, &[WIDE]).await?;
+    flood(&servers, KEYS, |calls| calls < KEYS).await?;
+    let stored = servers.figures("weir_keys").await?;
+    ensure!(stored == [KEYS as u64], "the server stores {stored:?} keys");
+    let megabytes = servers.processes[0].peak_memory()? as f64 / 1e6;
+    Ok(Check::new(
+        "peak memory with a million keys, MB",
+        megabytes,
+        ..=100.0,
+    ))
+}
+
+/// Starts the servers, each with an Envoy of its own.
+async fn start(programs: &Programs) -> Result<(Servers, Vec<Envoy>)> {
+    let servers = Servers::weir(&programs.ratelimit, SERVERS, &LIMITS).await?;
+    let mut envoys = Vec::new();
+    for &port in &servers.grpc_ports {
+        envoys.push(Envoy::start(&programs.envoy, &[port], &LIMITS).await?);
+    }
+    Ok((servers, envoys))
+}
+
+/// Sends a number of requests at a rate to the Envoys in turn, and for the keys in turn. Returns the number
+/// of admitted ones.
+async fn offer(
+    envoys: &[Envoy],
+    limit: Limit,
+    keys: usize,
+    (count, per_s): (usize, u32),
+) -> Result<f64> {
+    let request = |number: usize| {
+        envoys[number % envoys.len()]
+            .connection
+            .is_admitted(limit.0, number % keys)
+    };
+    let results = paced(count, per_s, request).await?;
+    Ok(results
+        .iter()
+        .filter(|(is_admitted, _)| *is_admitted)
+        .count() as f64)
+}
+
+async fn errors(envoys: &[Envoy]) -> Result<f64> {
+    Ok(try_join_all(envoys.iter().map(Envoy::errors))
+        .await?
+        .iter()
+        .sum::<u64>() as f64)
+}
+
+async fn accuracy(programs: &Programs) -> Result<Vec<Check>> {
+    let (_servers, envoys) = start(programs).await?;
+    let rare = offer(&envoys, RARE, 1, (100, 100)).await?;
+    let fast = offer(&envoys, FAST, 1, (48_000, 800)).await?;
+    Ok(vec![
+        Check::new("5 a day, 100 offered: admitted", rare, 5.0..=5.0),
+        Check::new(
+            "500/s, 800/s offered for 60 s: admitted",
+            fast,
+            29_100.0..=33_000.0,
+        ),
+        Check::none("… errors in Envoy", errors(&envoys).await?),
+    ])
+}
+
+/// Kills the owner of a key in the middle of a load on the other servers.
+async fn killed_owner(
+    programs: &Programs,
+    name: &str,
+    limit: Limit,
+    load: (usize, u32),
+    (least, most): (f64, f64),
+) -> Result<[Check; 2]> {
+    let (mut servers, mut envoys) = start(programs).await?;
+    let (mut admitted, mut owner) = (0.0, None);
+    // The first counter may have expired before it is seen.
+    for _ in 0..3 {
+        if owner.is_none() {
+            admitted += offer(&envoys, limit, 1, (1, 1)).await?;
+            owner = servers
+                .figures("weir_keys")
+                .await?
+                .iter()
+                .position(|&keys| keys > 0);
+        }
+    }
+    let owner = owner.context("no server stores the key")?;
+    envoys.remove(owner);
+    let kill = async {
+        sleep(Duration::from_secs(load.0 as u64) / load.1 / 2).await;
+        servers.processes[owner].end(Signal::SIGKILL).await
+    };
+    admitted += try_join!(offer(&envoys, limit, 1, load), kill)?.0;
+    Ok([
+        Check::new(
+            format!("{name}, owner killed: admitted"),
+            admitted,
+            least..=most,
+        ),
+        Check::none("… errors in the other Envoys", errors(&envoys).await?),
+    ])
+}
+
+/// Restarts each server under a load that uses up the quota of every key exactly.
+async fn rolling_restart(programs: &Programs) -> Result<[Check; 3]> {
+    const KEYS: usize = 800;
+    const REQUESTS: usize = KEYS * EXACT.2 as usize;
+    const PAUSE: Duration = Duration::from_secs(2);
+    let mut servers = Servers::weir(&programs.ratelimit, SERVERS, &LIMITS).await?;
+    let envoys = [Envoy::start(&programs.envoy, &servers.grpc_ports, &LIMITS).await?];
+    let restarts = async {
+        for index in 0..SERVERS {
+            sleep(PAUSE).await;
+            servers.processes[index].end(Signal::SIGTERM).await?;
+            servers.revive(index).await?;
+            envoys[0].wait_for_servers(SERVERS).await?;
+        }
+        Ok(())
+    };
+    let (admitted, ()) = try_join!(offer(&envoys, EXACT, KEYS, (REQUESTS, 1_000)), restarts)?;
+    let beyond = offer(&envoys, EXACT, KEYS, (KEYS, 1_000)).await?;
+    Ok([
+        Check::none(
+            "rolling restart at 1,000/s: refused below the limit",
+            REQUESTS as f64 - admitted,
+        ),
+        Check::none("… keys that lost a count", beyond),
+        Check::none("… errors in Envoy", errors(&envoys).await?),
+    ])
+}

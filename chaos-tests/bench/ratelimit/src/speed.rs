@@ -1,0 +1,246 @@
+//! Decisions for each CPU second, and latency. All servers run on one CPU, and the load on another.
+
+use std::{
+    cell::Cell,
+    fmt,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result};
+use futures::{TryStreamExt as _, future::try_join_all, stream::FuturesUnordered};
+use serde::Serialize;
+use tokio::time::timeout;
+
+use crate::{
+    Programs, Report,
+    client::{Connection, LAST_ANSWERS, paced},
+    process::{Cpus, Process},
+    scenarios::Check,
+    servers::{Servers, WIDE, message},
+};
+
+const KEYS: [usize; 2] = [1, 100_000];
+/// The full load: as `h2load -c 8 -m 32`.
+const CONNECTIONS: usize = 8;
+const CALLS_PER_CONNECTION: usize = 32;
+/// The paced load, on one connection.
+const PACED_PER_S: u32 = 5_000;
+/// The servers take turns this often, and each figure is the median.
+const ROUNDS: usize = 5;
+/// A prime by which calls step through the keys, so that neighbours in time are not in memory.
+const KEY_STEP: usize = 7_919;
+
+const WEIR: &str = "weir";
+/// Three linked servers, of which one receives all calls: two of three keys need a hop.
+const WEIR_LINKED: &str = "weir-3-servers";
+const THROTTLECRAB: &str = "throttlecrab-server";
+const LIMITADOR: &str = "limitador-server";
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Row {
+    name: &'static str,
+    keys: usize,
+    decisions_per_s: f64,
+    cpu_us_per_decision: f64,
+    paced_cpu_us_per_decision: f64,
+    /// Of the paced load. Under the full load a call mostly waits for the 255 others.
+    p99_ms: f64,
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "| {} | {} | {:.0} | {:.1} ",
+            self.name, self.keys, self.decisions_per_s, self.cpu_us_per_decision
+        )?;
+        write!(
+            f,
+            "| {:.1} | {:.2} |",
+            self.paced_cpu_us_per_decision, self.p99_ms
+        )
+    }
+}
+
+/// Adds the rows, the ratios and their checks to the report.
+pub(crate) async fn run(programs: &Programs, time: Duration, report: &mut Report) -> Result<()> {
+    let cpus = Cpus::new()?;
+    for keys in KEYS {
+        cpus.pin(1)?;
+        let mut all = vec![
+            (WEIR, Servers::weir(&programs.ratelimit, 1, &[WIDE]).await?),
+            (
+                WEIR_LINKED,
+                Servers::weir(&programs.ratelimit, 3, &[WIDE]).await?,
+            ),
+        ];
+        if let Some(program) = &programs.throttlecrab {
+            all.push((THROTTLECRAB, Servers::throttlecrab(program).await?));
+        }
+        if let Some(program) = &programs.limitador {
+            all.push((LIMITADOR, Servers::limitador(program).await?));
+        }
+        cpus.pin(0)?;
+        let mut rounds = vec![Vec::new(); all.len()];
+        for (_, servers) in &all {
+            // Every key has a counter before the measurement.
+            flood(servers, keys, |calls| {
+                calls < keys.max(PACED_PER_S as usize)
+            })
+            .await?;
+        }
+        for _ in 0..ROUNDS {
+            for ((name, servers), rows) in all.iter().zip(&mut rounds) {
+                let row = measure(name, servers, keys, time).await.context(*name)?;
+                eprintln!("{row}");
+                rows.push(row);
+            }
+        }
+        report.rows.extend(rounds.iter().map(|rows| median(rows)));
+    }
+    judge(report);
+    Ok(())
+}
+
+/// Keeps the full load on the first server while `goes_on` holds for the number of calls so far.
+/// Returns that number.
+pub(crate) async fn flood(
+    servers: &Servers,
+    keys: usize,
+    goes_on: impl Fn(usize) -> bool,
+) -> Result<usize> {
+    let open = |_| Connection::open(servers.grpc_ports[0], servers.method);
+    let connections = try_join_all((0..CONNECTIONS).map(open)).await?;
+    let calls = Cell::new(0);
+    let caller = async |connection: &Connection| {
+        while goes_on(calls.get()) {
+            let key = calls.replace(calls.get() + 1) * KEY_STEP % keys;
+            connection.call(&message(servers.method, key)).await?;
+        }
+        anyhow::Ok(())
+    };
+    let callers = connections
+        .iter()
+        .cycle()
+        .take(CONNECTIONS * CALLS_PER_CONNECTION);
+    let mut callers: FuturesUnordered<_> = callers.map(caller).collect();
+    while !callers.is_empty() {
+        let before = calls.get();
+        match timeout(LAST_ANSWERS, callers.try_next()).await {
+            Ok(ended) => drop(ended?),
+            Err(_) => anyhow::ensure!(calls.get() > before, "the server does not answer"),
+        }
+    }
+    Ok(calls.get())
+}
+
+async fn measure(
+    name: &'static str,
+    servers: &Servers,
+    keys: usize,
+    time: Duration,
+) -> Result<Row> {
+    let cpu_us = || {
+        let times = servers.processes.iter().map(Process::cpu_time);
+        anyhow::Ok(times.sum::<Result<Duration>>()?.as_secs_f64() * 1e6)
+    };
+    let (begun, before_us) = (Instant::now(), cpu_us()?);
+    let calls = flood(servers, keys, |_| begun.elapsed() < time).await? as f64;
+    let (elapsed, between_us) = (begun.elapsed(), cpu_us()?);
+
+    let connection = Connection::open(servers.grpc_ports[0], servers.method).await?;
+    let call = async |number| {
+        connection
+            .call(&message(servers.method, number * KEY_STEP % keys))
+            .await
+    };
+    let count = time.as_secs() as usize * PACED_PER_S as usize;
+    let mut times = paced(count, PACED_PER_S, call).await?;
+    times.sort_unstable();
+    Ok(Row {
+        name,
+        keys,
+        decisions_per_s: calls / elapsed.as_secs_f64(),
+        cpu_us_per_decision: (between_us - before_us) / calls,
+        paced_cpu_us_per_decision: (cpu_us()? - between_us) / count as f64,
+        p99_ms: times[count * 99 / 100].1.as_secs_f64() * 1e3,
+    })
+}
+
+fn median(rows: &[Row]) -> Row {
+    let of = |figure: fn(&Row) -> f64| {
+        let mut figures: Vec<_> = rows.iter().map(figure).collect();
+        figures.sort_by(f64::total_cmp);
+        figures[figures.len() / 2]
+    };
+    Row {
+        decisions_per_s: of(|row| row.decisions_per_s),
+        cpu_us_per_decision: of(|row| row.cpu_us_per_decision),
+        paced_cpu_us_per_decision: of(|row| row.paced_cpu_us_per_decision),
+        p99_ms: of(|row| row.p99_ms),
+        ..rows[0]
+    }
+}
+
+/// Compares the worst figures with their bars.
+fn judge(report: &mut Report) {
+    let rows = |name| report.rows.iter().filter(move |row| row.name == name);
+    let per_cpu_second = rows(WEIR)
+        .chain(rows(WEIR_LINKED))
+        .map(|row| 1e6 / row.cpu_us_per_decision);
+    let p99_ms = rows(WEIR_LINKED).map(|row| row.p99_ms).fold(0.0, f64::max);
+    report.checks.extend([
+        Check::new(
+            "decisions for each CPU second",
+            per_cpu_second.fold(f64::MAX, f64::min).floor(),
+            50_000.0..,
+        ),
+        Check::new("p99 with one hop, ms", p99_ms, ..=2.0),
+    ]);
+    for rival in [THROTTLECRAB, LIMITADOR] {
+        let ratios = rows(rival).zip(rows(WEIR));
+        let ratios =
+            ratios.map(|(rival, weir)| rival.cpu_us_per_decision / weir.cpu_us_per_decision);
+        match ratios.reduce(f64::min) {
+            Some(ratio) => {
+                report.ratio.insert(rival, ratio);
+                report
+                    .checks
+                    .push(Check::new(format!("ratio to {rival}"), ratio, 1.5..));
+            }
+            None => report.missing.push(rival),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ratio_is_the_lowest_of_all_numbers_of_keys() {
+        let row = |(name, keys, cpu_us_per_decision)| Row {
+            name,
+            keys,
+            decisions_per_s: 1.0,
+            cpu_us_per_decision,
+            paced_cpu_us_per_decision: 1.0,
+            p99_ms: 1.0,
+        };
+        let rows = [
+            (WEIR, 1, 5.0),
+            (THROTTLECRAB, 1, 20.0),
+            (WEIR, 9, 16.0),
+            (THROTTLECRAB, 9, 20.0),
+        ];
+        let mut report = Report {
+            rows: rows.map(row).into(),
+            ..Report::default()
+        };
+        judge(&mut report);
+        assert_eq!(Vec::from_iter(report.ratio), [(THROTTLECRAB, 1.25)]);
+        assert_eq!(report.missing, [LIMITADOR]);
+        let passed: Vec<_> = report.checks.iter().map(|check| check.passed).collect();
+        assert_eq!(passed, [true, true, false]);
+    }
+}
