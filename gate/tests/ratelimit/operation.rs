@@ -9,7 +9,11 @@ use std::{
 
 use nix::sys::signal::Signal;
 use serde_json::json;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::timeout,
+};
 use tonic::Code;
 use weir_gate::ratelimit::wire::health::{
     HealthCheckRequest, ServingStatus, health_client::HealthClient,
@@ -159,6 +163,19 @@ async fn an_old_connection_gets_a_goaway() {
     let (client, connection) = h2::client::handshake(stream).await.unwrap();
     timeout(DEADLINE, connection).await.unwrap().unwrap();
     assert!(client.ready().await.unwrap_err().is_go_away());
+}
+
+#[tokio::test]
+async fn a_client_that_ignores_the_goaway_is_disconnected() {
+    let server = Server::new("domain: edge")
+        .with("GRPC_MAX_CONNECTION_AGE", "50ms")
+        .with("GRPC_MAX_CONNECTION_AGE_GRACE", "50ms");
+    let server = server.start().await;
+    let mut stream = TcpStream::connect(server.grpc).await.unwrap();
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    stream.write_all(preface).await.unwrap();
+    let read = timeout(DEADLINE, stream.read_to_end(&mut Vec::new())).await;
+    assert!(read.unwrap().unwrap() > 0);
 }
 
 #[tokio::test]
