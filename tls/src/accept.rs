@@ -68,8 +68,8 @@ impl Default for Bounds {
 pub struct Peer {
     /// Its address.
     pub address: SocketAddr,
-    /// The identity in its certificate; `None` in plain text, and on servers without client
-    /// certificates.
+    /// The identity in its certificate; `None` in plain text, and on servers that expect no
+    /// identities.
     pub identity: Option<Identity>,
     /// The name in its certificate, for display.
     pub name: Option<Arc<str>>,
@@ -110,7 +110,7 @@ pub fn accept(
         handshakes: ConnectionCounts::default(),
         certificates: ConnectionCounts::default(),
         ready: ready.clone(),
-        reported: Arc::default(),
+        refusals: Refusals::default(),
     };
     tokio::spawn(async move {
         tokio::select! {
@@ -129,8 +129,23 @@ struct Acceptor {
     handshakes: ConnectionCounts<IpAddr>,
     certificates: ConnectionCounts<Vec<u8>>,
     ready: mpsc::Sender<io::Result<Connection>>,
-    /// The time of the latest warning about refused connections.
-    reported: Arc<Mutex<Option<Instant>>>,
+    refusals: Refusals,
+}
+
+/// The time of the last warning about a refused connection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Refusals(Arc<Mutex<Option<Instant>>>);
+
+impl Refusals {
+    /// Returns true if a warning may be logged now, and then counts it as logged.
+    pub(crate) fn is_due(&self) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.is_none_or(|last| last.elapsed() >= MIN_REPORT_INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
 }
 
 impl Acceptor {
@@ -166,13 +181,13 @@ impl Acceptor {
             return;
         };
         let acceptor = credentials.acceptor();
-        let is_mutual = credentials.is_mutual();
+        let has_identities = credentials.has_identities();
         let this = self.clone();
         tokio::spawn(async move {
             let _permit = permit;
             let handshake = timeout(this.bounds.handshake, acceptor.accept(stream));
             match handshake.await {
-                Ok(Ok(stream)) if is_mutual => {
+                Ok(Ok(stream)) if has_identities => {
                     this.accept_authenticated(stream, address, slot).await
                 }
                 Ok(Ok(stream)) => {
@@ -189,13 +204,11 @@ impl Acceptor {
     /// the log.
     fn log_refusal(&self, address: SocketAddr, error: &io::Error) {
         let reason = explain(error);
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-        if reported.is_some_and(|last| last.elapsed() < MIN_REPORT_INTERVAL) {
+        if self.refusals.is_due() {
+            warn!(%address, reason, "refused a connection");
+        } else {
             debug!(%address, reason, "refused a connection");
-            return;
         }
-        *reported = Some(Instant::now());
-        warn!(%address, reason, "refused a connection");
     }
 
     async fn accept_anonymous(

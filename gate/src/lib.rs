@@ -1,0 +1,5 @@
+//! Request limits with sockets and clocks, around the engine of `weir-gate-core`.
+
+pub mod counting;
+mod peers;
+pub mod ratelimit;
