@@ -34,8 +34,8 @@ pub struct Grant {
 /// work: an XDP program that interrupts the installer on its own CPU would see an odd number for
 /// ever.
 ///
-/// Only the `install` program writes here, except for `level`, which packets increase. Fields that
-/// packets only read are on other cache lines than those that they write.
+/// Only the `install` program writes here, except for `level`, which packets increase, and
+/// `max_reserve`, which a packet sets once. `level` has a cache line of its own.
 #[repr(C, align(64))]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LimitSlot {
@@ -45,8 +45,11 @@ pub struct LimitSlot {
     pub limit: u64,
     /// The limit's revision.
     pub revision: u64,
+    /// Upper bound of the [reserve](crate::reserve()) in units; 0 until a CPU charges tokens in
+    /// advance. Then it stays as long as the limit owns the slot. Older versions leave it zero.
+    pub max_reserve: u64,
     /// Zero.
-    pub reserved: [u64; 5],
+    pub reserved: [u64; 4],
     /// Only in the other layout.
     #[cfg(feature = "other-layout")]
     pub other: [u64; 8],

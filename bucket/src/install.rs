@@ -109,7 +109,8 @@ const SETTLE_ATTEMPTS: u32 = 8;
 ///
 /// - Export and restore of a slot let another program continue with the unspent units.
 /// - An expired grant is refused, unless it is empty: then only the floor is set.
-/// - The bucket is settled with the current burst, so a burst that grows starts empty.
+/// - The bucket is settled with the current burst, so a burst that grows starts empty. The
+///   [reserve](crate::reserve()) counts as spent.
 /// - The new segment of the clock begins at the position of the old one. If only the end changes
 ///   *and the grant has not expired*, the segment continues with another end. An expired one has
 ///   followed the floor since, so a new segment must begin. An unchanged floor stays as it is,
@@ -144,7 +145,7 @@ pub fn install<M: Memory>(
         return InstallStatus::Contended;
     };
     let before = entitlement_at(&old, now);
-    if !settle(slot, before) {
+    if !settle(slot, slot.shared_part(before)) {
         return InstallStatus::Contended;
     }
     if !is_grant {
@@ -178,9 +179,8 @@ fn export<M: Memory>(
         return InstallStatus::Contended;
     };
     let entitlement = entitlement_at(&grant, now);
-    let left = entitlement
-        .position
-        .wrapping_sub(level_at(slot.level(), entitlement));
+    let level = level_at(slot.level(), slot.shared_part(entitlement));
+    let left = entitlement.position.wrapping_sub(level);
     (request.limit, request.revision) = slot.identity();
     request.rate_multiplier = grant.rate_multiplier;
     request.burst = grant.burst;

@@ -14,6 +14,7 @@ mod install;
 mod key_table;
 mod level;
 mod memory;
+mod reserve;
 
 pub use clock::{Entitlement, advance, entitlement_at, multiplier};
 pub use grant::{Grant, LimitSlot};
@@ -26,3 +27,4 @@ pub use level::{charge, level_at, shortfall};
 #[cfg(not(target_arch = "bpf"))]
 pub use memory::SharedMemory;
 pub use memory::{LimitRef, Memory};
+pub use reserve::reserve;

@@ -5,6 +5,7 @@ use core::{marker::PhantomData, ptr::NonNull};
 use crate::{
     clock::{Entitlement, advance},
     grant::{Grant, LimitSlot},
+    reserve::without_reserve,
 };
 
 /// The three operations on a word that other CPUs may change.
@@ -80,30 +81,52 @@ impl<M: Memory> LimitRef<'_, M> {
         None
     }
 
-    /// Returns the entitlements at the start of the active grant and at `now`, unless it has expired
-    /// or changes meanwhile. Reads only the necessary fields, since most packets need no others.
+    /// Returns the entitlement of the active grant, unless it has expired or changes meanwhile. Reads
+    /// only the necessary fields, since most packets need no others.
     #[inline(always)]
     #[must_use]
-    pub fn entitlements_at(self, now: u64) -> Option<[Entitlement; 2]> {
+    pub fn entitlement_at(self, now: u64) -> Option<Entitlement> {
         let sequence = self.sequence();
         let copy = self.copy_ptr(sequence);
         // SAFETY: `new` promises valid memory.
-        let (lasts, entitlements) = unsafe {
+        let (lasts, entitlement) = unsafe {
             let since_begin = now.saturating_sub(M::load(&raw const (*copy).t0_ns));
             let v0 = M::load(&raw const (*copy).v0);
             let lasts = now < M::load(&raw const (*copy).expires_ns);
             let multiplier = M::load(&raw const (*copy).rate_multiplier);
-            let at_start = Entitlement {
-                position: v0,
-                burst: M::load(&raw const (*copy).carried_burst),
-            };
-            let present = Entitlement {
+            let entitlement = Entitlement {
                 position: v0.wrapping_add(advance(since_begin, multiplier)),
                 burst: M::load(&raw const (*copy).burst),
             };
-            (lasts, [at_start, present])
+            (lasts, entitlement)
         };
-        (lasts && self.sequence() == sequence).then_some(entitlements)
+        (lasts && self.sequence() == sequence).then_some(entitlement)
+    }
+
+    /// Returns the part of an entitlement that is left for the bucket: all but the
+    /// [reserve](crate::reserve()).
+    #[inline(always)]
+    #[must_use]
+    pub fn shared_part(self, entitlement: Entitlement) -> Entitlement {
+        without_reserve(entitlement, self.max_reserve())
+    }
+
+    /// Sets the upper bound of the [reserve](crate::reserve()), unless there is one. Returns the bound
+    /// that applies.
+    #[inline(always)]
+    #[must_use]
+    pub fn open_reserve(self, units: u64) -> u64 {
+        if self.max_reserve() == 0 {
+            // SAFETY: `new` promises valid memory.
+            unsafe { M::compare_exchange(&raw mut (*self.slot.as_ptr()).max_reserve, 0, units) };
+        }
+        self.max_reserve()
+    }
+
+    #[inline(always)]
+    fn max_reserve(self) -> u64 {
+        // SAFETY: `new` promises valid memory.
+        unsafe { M::load(&raw const (*self.slot.as_ptr()).max_reserve) }
     }
 
     /// Returns the bucket's position.
@@ -145,6 +168,7 @@ impl<M: Memory> LimitRef<'_, M> {
         unsafe {
             M::store(&raw mut (*slot).limit, limit);
             M::store(&raw mut (*slot).revision, revision);
+            M::store(&raw mut (*slot).max_reserve, 0);
         }
     }
 

@@ -34,15 +34,7 @@ impl Limit {
     }
 
     pub fn grant(&self, grant: &Piece, now: u64) -> InstallStatus {
-        let mut request = InstallRequest {
-            rate_multiplier: multiplier(grant.rate),
-            burst: grant.burst,
-            floor_multiplier: multiplier(grant.floor_rate),
-            floor_burst: grant.floor_burst,
-            expires_ns: grant.expires,
-            ..REQUEST
-        };
-        install(self.memory(), &mut request, now)
+        install(self.memory(), &mut grant.request(), now)
     }
 
     pub fn offer(&self, cost: u64, now: u64) -> bool {
@@ -87,6 +79,18 @@ pub struct Piece {
 }
 
 impl Piece {
+    /// Returns the request that installs it.
+    pub fn request(&self) -> InstallRequest {
+        InstallRequest {
+            rate_multiplier: multiplier(self.rate),
+            burst: self.burst,
+            floor_multiplier: multiplier(self.floor_rate),
+            floor_burst: self.floor_burst,
+            expires_ns: self.expires,
+            ..REQUEST
+        }
+    }
+
     /// Returns the entitlement from its start to `now`, in units times 10^9.
     pub fn gained(&self, now: u64) -> i128 {
         let end = self.expires.clamp(self.begins, now.max(self.begins));

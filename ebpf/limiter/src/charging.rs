@@ -1,12 +1,12 @@
 //! Checks and charges the buckets of all limits that apply to a packet.
 
 use weir_abi::{OnExpiry, Reason, maps::RULES_PER_SERVICE};
-use weir_bucket::{Entitlement, KeyVerdict, LimitRef, Memory, charge, shortfall};
+use weir_bucket::{Entitlement, KeyVerdict, LimitRef, Memory, charge, entitlement_at, shortfall};
 
 use crate::{
     environment::{Environment, Turn},
     packet_state::{Match, PacketState, Progress, Verdict},
-    prepaid::{entitlements, prepay, without_prepaid},
+    prepaid::prepay,
 };
 
 /// Maximum number of repeated checks for a packet, over all its limits. There are two causes.
@@ -153,18 +153,18 @@ fn check_lease<E: Environment>(environment: &E, now: u64, commit: bool, one: &mu
         one.verdict = Verdict::Missing;
         return;
     };
-    let entitlements = match limit.entitlements_at(now) {
-        Some(entitlements) => entitlements,
-        None => match entitlements_without_grant(limit, now, one) {
-            Some(entitlements) => entitlements,
+    let entitlement = match limit.entitlement_at(now) {
+        Some(entitlement) => entitlement,
+        None => match entitlement_without_grant(limit, now, one) {
+            Some(entitlement) => entitlement,
             None => return,
         },
     };
     let level = limit.level();
-    let (settled, entitlement) = without_prepaid(level, entitlements, &one.prepayment);
-    one.verdict = match charge(settled, entitlement, cost) {
+    let entitlement = limit.shared_part(entitlement);
+    one.verdict = match charge(level, entitlement, cost) {
         None => {
-            one.over = shortfall(settled, entitlement, cost);
+            one.over = shortfall(level, entitlement, cost);
             Verdict::Over
         }
         Some(charged) if commit && limit.exchange_level(level, charged) != level => {
@@ -174,14 +174,14 @@ fn check_lease<E: Environment>(environment: &E, now: u64, commit: bool, one: &mu
     };
 }
 
-/// Returns the entitlements of a limit whose grant has expired, or has just changed. If there is
+/// Returns the entitlement of a limit whose grant has expired, or has just changed. If there is
 /// nothing to charge, sets the answer instead.
 #[inline(always)]
-fn entitlements_without_grant<M: Memory>(
+fn entitlement_without_grant<M: Memory>(
     limit: LimitRef<'_, M>,
     now: u64,
     one: &mut Match,
-) -> Option<[Entitlement; 2]> {
+) -> Option<Entitlement> {
     let Some(grant) = limit.grant() else {
         one.verdict = Verdict::Contended;
         return None;
@@ -194,5 +194,5 @@ fn entitlements_without_grant<M: Memory>(
         };
         return None;
     }
-    Some(entitlements(&grant, now))
+    Some(entitlement_at(&grant, now))
 }

@@ -286,7 +286,6 @@ fn add_match<E: Environment>(environment: &E, slot: u32, rule: &Rule, state: &mu
         one.lease_slot = slot;
         one.lease_cost = units(rule, tokens);
         one.on_expiry = rule.on_expiry;
-        one.prepayment = rule.prepayment;
     }
 }
 

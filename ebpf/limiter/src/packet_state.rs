@@ -1,6 +1,6 @@
 //! The working state of a decision.
 
-use weir_abi::{Event, Prepayment, maps::RULES_PER_SERVICE};
+use weir_abi::{Event, maps::RULES_PER_SERVICE};
 use weir_bucket::KeyCharge;
 
 use crate::{
@@ -61,8 +61,6 @@ pub(crate) struct Match {
     pub(crate) over: u64,
     /// The charge to the bucket of a key.
     pub(crate) key: KeyCharge,
-    /// See [`Rule::prepayment`](weir_abi::Rule::prepayment); none for hot keys.
-    pub(crate) prepayment: Prepayment,
     /// The slot of the leased bucket.
     pub(crate) lease_slot: u32,
     pub(crate) keyed: bool,

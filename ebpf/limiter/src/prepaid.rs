@@ -4,12 +4,11 @@
 //! memory that other CPUs write as well. So each CPU charges for its next packets too, if the limit
 //! is so large that these tokens are a small part of it.
 //!
-//! Prepaid tokens count towards the burst: the shared bucket holds less by all that CPUs may hold.
-//! So the limit admits no more than one exact bucket. The tokens are lost when another grant
-//! replaces the one that they were charged to, and expire with it.
+//! Prepaid tokens count towards the burst: all CPUs together hold at most the limit's
+//! [reserve](weir_bucket::reserve()). So the limit admits no more than one exact bucket. The tokens
+//! are lost when another grant replaces the one that they were charged to, and expire with it.
 
-use weir_abi::Prepayment;
-use weir_bucket::{Entitlement, Grant, charge, entitlement_at, level_at};
+use weir_bucket::{charge, entitlement_at, reserve};
 
 use crate::{
     clock::MAX_AGE_NS,
@@ -42,41 +41,6 @@ pub(crate) fn covers<E: Environment>(
             .is_some_and(|limit| limit.sequence() == entry.sequence)
 }
 
-/// Returns the entitlements at the start of a grant and at `now`.
-#[inline(always)]
-pub(crate) const fn entitlements(grant: &Grant, now: u64) -> [Entitlement; 2] {
-    let at_start = Entitlement {
-        position: grant.v0,
-        burst: grant.carried_burst,
-    };
-    [at_start, entitlement_at(grant, now)]
-}
-
-/// Returns the level and the entitlement of the shared bucket, from which all CPUs may have taken
-/// tokens. The start of the grant counts as well: the installer knew the whole burst only.
-#[inline(always)]
-pub(crate) const fn without_prepaid(
-    level: u64,
-    [at_start, present]: [Entitlement; 2],
-    prepayment: &Prepayment,
-) -> (u64, Entitlement) {
-    if prepayment.units == 0 {
-        return (level, present);
-    }
-    let settled = level_at(level, shared_part(at_start, prepayment));
-    (settled, shared_part(present, prepayment))
-}
-
-/// Reduces the burst by the tokens that all CPUs may hold.
-#[inline(always)]
-const fn shared_part(entitlement: Entitlement, prepayment: &Prepayment) -> Entitlement {
-    let held = prepayment.share(entitlement.burst) << (prepayment.cpu_bits & 63);
-    Entitlement {
-        burst: entitlement.burst.saturating_sub(held),
-        ..entitlement
-    }
-}
-
 /// Charges the last of at most two limits for the next packets of this CPU, after a clock reading. A
 /// separate function in the kernel, since few packets read the clock.
 #[inline(never)]
@@ -89,13 +53,15 @@ pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
     let Some(one) = state.get(usize::from(count == MAX_LIMITS)) else {
         return;
     };
-    let (slot, prepayment) = (one.lease_slot, one.prepayment);
+    let slot = one.slot;
+    let (Some(rule), Some(limit)) = (environment.rule(state.side, slot), environment.limit(slot))
+    else {
+        return;
+    };
+    let prepayment = rule.prepayment;
     if prepayment.units == 0 {
         return;
     }
-    let Some(limit) = environment.limit(slot) else {
-        return;
-    };
     let sequence = limit.sequence();
     let Some(grant) = limit.grant() else {
         return;
@@ -107,16 +73,17 @@ pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
     if !lasts || share == 0 || !is_own && now.wrapping_sub(entry.charged_ns) < UNUSED_AFTER_NS {
         return;
     }
-    let held = if !is_own || entry.t0_ns != grant.t0_ns {
-        0
-    } else if entry.units < share {
-        entry.units
+    let cpu_bits = prepayment.cpu_bits & 63;
+    let max_reserve = limit.open_reserve(prepayment.units << cpu_bits);
+    let share = share.min(reserve(grant.burst, max_reserve) >> cpu_bits);
+    let held = if is_own && entry.t0_ns == grant.t0_ns {
+        entry.units.min(share)
     } else {
-        share
+        0
     };
     let level = limit.level();
-    let (settled, entitlement) = without_prepaid(level, entitlements(&grant, now), &prepayment);
-    let charged = charge(settled, entitlement, share - held);
+    let entitlement = limit.shared_part(entitlement_at(&grant, now));
+    let charged = charge(level, entitlement, share - held);
     let is_charged = charged.is_some_and(|charged| limit.exchange_level(level, charged) == level);
     *entry = Entry {
         slot: u64::from(slot),

@@ -12,8 +12,8 @@ use support::{
     udp,
 };
 use weir_abi::{InstallRequest, InstallStatus, Operation, Prepayment, Reason, Rule};
-use weir_bucket::multiplier;
-use weir_limiter::PacketState;
+use weir_bucket::install;
+use weir_limiter::{Environment as _, PacketState};
 
 const MILLISECOND: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MILLISECOND;
@@ -203,15 +203,146 @@ fn prepaid(packets: u64) -> Rule {
     }
 }
 
+/// Returns a grant without an end, from `now` on.
+fn lasting(now: u64, rate: u64, burst: u64) -> Piece {
+    Piece {
+        begins: now,
+        expires: u64::MAX,
+        rate,
+        burst,
+        floor_rate: 1_000,
+        floor_burst: 10,
+    }
+}
+
+/// A host with two CPUs and an aggregate limit, beside an exact bucket that only gets the admitted
+/// packets.
+struct Witnessed {
+    host: Host,
+    cpus: [PacketState; 2],
+    witness: Limit,
+}
+
+impl Witnessed {
+    fn new() -> Self {
+        let host = Host::new([(prepaid(1), 0)]);
+        Self {
+            cpus: [PacketState::default(); 2],
+            witness: Limit::new(host.now),
+            host,
+        }
+    }
+
+    fn grant(&self, piece: &Piece) {
+        self.witness.grant(piece, self.host.now);
+        let request = InstallRequest {
+            limit: 0,
+            revision: 0,
+            ..piece.request()
+        };
+        let status = self.host.install(0, request);
+        assert!(matches!(
+            status,
+            InstallStatus::Installed | InstallStatus::Renewed
+        ));
+    }
+
+    /// Returns true if a packet passes, which the exact bucket must admit too.
+    fn offer(&mut self, cpu: usize, case: &str) -> bool {
+        let passes = self.host.decide_on(&mut self.cpus[cpu], &by(1)).passes();
+        assert!(!passes || self.witness.offer(1, self.host.now), "{case}");
+        passes
+    }
+
+    /// Moves the bucket to a new slot, as a hand-over between layouts does.
+    fn hand_over(&mut self) {
+        let mut request = InstallRequest {
+            operation: Operation::Export as u16,
+            ..InstallRequest::default()
+        };
+        let status = install(self.host.limit(0).unwrap(), &mut request, self.host.now);
+        assert_eq!(status, InstallStatus::Exported);
+        request.operation = Operation::Restore as u16;
+        assert_eq!(self.host.install(0, request), InstallStatus::Installed);
+    }
+}
+
+/// A CPU spends its tokens when the shared bucket is full again. Later changes must not return them.
+#[test]
+fn spent_prepaid_tokens_stay_spent() {
+    const RATE: u64 = 1_000_000;
+    const BURST: u64 = 100_000;
+    fn raise(limit: &mut Witnessed, times: u64) {
+        for step in 1..=times {
+            limit.host.now += 1;
+            limit.grant(&lasting(limit.host.now, RATE, BURST + step * 1_000));
+        }
+    }
+    type Change = fn(&mut Witnessed);
+    let changes: [(&str, Change); 5] = [
+        ("no change", |_| {}),
+        ("a larger burst", |limit| raise(limit, 1)),
+        ("two larger bursts", |limit| raise(limit, 2)),
+        ("a policy without prepayment", |limit| {
+            limit.host.rules[0] = any();
+        }),
+        ("a hand-over and a larger burst", |limit| {
+            limit.hand_over();
+            raise(limit, 1);
+        }),
+    ];
+    for (case, change) in changes {
+        let mut limit = Witnessed::new();
+        limit.grant(&lasting(limit.host.now, RATE, BURST));
+        limit.host.now = (limit.host.now + SECOND).next_multiple_of(TICK);
+        assert!(limit.offer(0, case));
+        limit.host.now += MILLISECOND;
+        assert!((0..32).all(|_| limit.offer(0, case)));
+        assert_eq!(limit.host.readings.get(), 1, "the tokens were prepaid");
+        change(&mut limit);
+        let passed = (0..2 * BURST).filter(|_| limit.offer(1, case)).count() as u64;
+        assert!(passed >= BURST - BURST / 256, "{case}: {passed}");
+    }
+}
+
+/// Every admitted packet also fits an exact bucket, for any order of short pauses, grants and packets.
+#[test]
+fn prepaid_tokens_never_exceed_a_changing_burst() {
+    for seed in 0..200 {
+        let case = format!("seed {seed}");
+        let mut random = Random(seed);
+        let mut limit = Witnessed::new();
+        let mut passed = 0;
+        for _ in 0..100 {
+            let pause = *random.pick(&[10, 10_000, MILLISECOND, 30 * MILLISECOND]);
+            limit.host.now += 1 + random.below(pause);
+            let now = limit.host.now;
+            if random.below(3) == 0 {
+                // Bursts on both sides of the smallest one with prepaid tokens.
+                limit.grant(&Piece {
+                    expires: now + *random.pick(&[20 * MILLISECOND, SECOND]),
+                    floor_burst: random.below(6_000),
+                    ..lasting(now, 1_000_000, 1_500 + random.below(4_500))
+                });
+            } else {
+                let cpu = random.below(2) as usize;
+                let packets = 0..*random.pick(&[1, 1, 8, 8, 8, 7_000]);
+                passed += packets.take_while(|_| limit.offer(cpu, &case)).count();
+            }
+        }
+        assert!(passed > 0, "{case}");
+    }
+}
+
 /// Every admitted packet also fits an exact bucket that only gets those, while grants are renewed,
 /// replaced and expire. A second exact bucket gets all packets, and admits hardly more.
 #[test]
 fn prepaid_tokens_never_exceed_an_exact_bucket() {
     for seed in 0..8 {
+        let case = format!("seed {seed}");
         let mut random = Random(seed);
-        let mut host = Host::new([(prepaid(1), 0)]);
-        let mut cpus = [PacketState::default(); 2];
-        let [witness, exact] = [(); 2].map(|()| Limit::new(host.now));
+        let mut limit = Witnessed::new();
+        let exact = Limit::new(limit.host.now);
         let mut admitted = [0_u64; 2];
         let (mut rate, mut burst) = (1_000_000, 100_000);
         for _ in 0..20 {
@@ -219,44 +350,25 @@ fn prepaid_tokens_never_exceed_an_exact_bucket() {
                 rate = 200_000 + random.below(2_000_000);
                 burst = rate / 10;
             }
-            // Some grants end before the next one.
-            let expires = host.now + *random.pick(&[90, 200, 2_000]) * MILLISECOND;
+            let now = limit.host.now;
             let piece = Piece {
-                begins: host.now,
-                expires,
-                rate,
-                burst,
-                floor_rate: 1_000,
-                floor_burst: 10,
+                // Some grants end before the next one.
+                expires: now + *random.pick(&[90, 200, 2_000]) * MILLISECOND,
+                ..lasting(now, rate, burst)
             };
-            for limit in [&witness, &exact] {
-                limit.grant(&piece, host.now);
-            }
-            let request = InstallRequest {
-                operation: Operation::Grant as u16,
-                rate_multiplier: multiplier(rate),
-                burst,
-                floor_multiplier: multiplier(1_000),
-                floor_burst: 10,
-                expires_ns: expires,
-                ..InstallRequest::default()
-            };
-            assert_ne!(host.install(0, request), InstallStatus::Expired);
-            let end = host.now + 100 * MILLISECOND;
+            limit.grant(&piece);
+            exact.grant(&piece, now);
             let distance = *random.pick(&[1_000, 3_000, 20_000]);
-            while host.now < end {
-                host.now += random.below(distance);
-                admitted[1] += u64::from(exact.offer(1, host.now));
-                if host.decide_on(random.pick_mut(&mut cpus), &by(1)).passes() {
-                    assert!(witness.offer(1, host.now), "seed {seed}");
-                    admitted[0] += 1;
-                }
+            while limit.host.now < now + 100 * MILLISECOND {
+                limit.host.now += random.below(distance);
+                admitted[0] += u64::from(limit.offer(random.below(2) as usize, &case));
+                admitted[1] += u64::from(exact.offer(1, limit.host.now));
             }
         }
         let [found, expected] = admitted;
         assert!(
             found * 1_000 >= expected * 995,
-            "seed {seed}: {found} of {expected}"
+            "{case}: {found} of {expected}"
         );
     }
 }
