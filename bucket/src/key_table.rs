@@ -239,20 +239,26 @@ impl Target {
 #[inline(always)]
 fn find<T: KeyTable>(table: &T, key_slots: KeySlots, now: u64, commit: bool) -> Option<Target> {
     let first = table.line(key_slots.first)?;
-    let known = slots_of::<T::Memory>(first, key_slots.tag);
-    if known != 0 {
-        return Some(own::<T>(first, known, key_slots, now));
+    if let Some(found) = search::<T>(first, key_slots, now) {
+        return Some(found);
     }
     // Brings the second line into the cache during the search in the first one.
     let second = table.line(key_slots.second)?;
     slot::<T>(second, 0);
+    // A new key with an idle home slot has no debt and shares nothing, whichever slot it will get.
+    if !commit {
+        let home = slot::<T>(first, key_slots.home);
+        if debt(home.word, now) == 0 && !contains::<T>(second, key_slots.tag) {
+            return Some(home);
+        }
+    }
     let in_first = scan::<T::Memory>(first, key_slots.tag, now);
     if in_first.own != 0 {
-        return Some(own::<T>(first, in_first.own, key_slots, now));
+        return Some(own::<T>(first, lowest(in_first.own), key_slots, now));
     }
     let in_second = scan::<T::Memory>(second, key_slots.tag, now);
     if in_second.own != 0 {
-        return Some(own::<T>(second, in_second.own, key_slots, now));
+        return Some(own::<T>(second, lowest(in_second.own), key_slots, now));
     }
     // If the home slot is shared, its debt also applies to the new key, which may have contributed
     // to it.
@@ -305,19 +311,26 @@ const fn choose(first: u32, second: u32) -> Choice {
     }
 }
 
-/// Returns the slots of a key in a line, one bit each. This is all that most packets need. With more
-/// work for each word, the processor would not look ahead to the second line.
+/// Returns the key's slot if it is in this line. This is all that most packets need. With a branch for
+/// each slot the processor predicts the result, and continues while the line is on its way from memory.
 #[inline(always)]
-fn slots_of<M: Memory>(line: *mut KeyLine, tag: u32) -> u32 {
-    let mut differ = 0;
-    let mut index = 0;
-    while index < KeyLine::SLOTS {
-        // SAFETY: a slot of a line that the table has.
-        let word = unsafe { M::load((&raw const (*line).slots).cast::<u64>().add(index)) };
-        differ |= differs(word, tag) >> (KeyLine::SLOTS - 1 - index);
-        index += 1;
+fn search<T: KeyTable>(line: *mut KeyLine, key_slots: KeySlots, now: u64) -> Option<Target> {
+    for index in 0..KeyLine::SLOTS as u32 {
+        if differs(slot::<T>(line, index).word, key_slots.tag) == 0 {
+            return Some(own::<T>(line, index, key_slots, now));
+        }
     }
-    !(differ >> (u64::BITS as usize - KeyLine::SLOTS)) as u32 & ALL_SLOTS
+    None
+}
+
+/// Returns true if a slot of the line has this tag.
+#[inline(always)]
+fn contains<T: KeyTable>(line: *mut KeyLine, tag: u32) -> bool {
+    let mut all_differ = SHARED;
+    for index in 0..KeyLine::SLOTS as u32 {
+        all_differ &= differs(slot::<T>(line, index).word, tag);
+    }
+    all_differ == 0
 }
 
 /// Returns the highest bit if a slot has another tag, otherwise 0.
@@ -390,8 +403,8 @@ fn oldest<T: KeyTable>(line: *mut KeyLine, idle: u32, now: u64) -> Target {
 
 /// Returns the key's slot. If it is idle, the mark for sharing is removed with the debt.
 #[inline(always)]
-fn own<T: KeyTable>(line: *mut KeyLine, bits: u32, key_slots: KeySlots, now: u64) -> Target {
-    let found = slot::<T>(line, lowest(bits));
+fn own<T: KeyTable>(line: *mut KeyLine, index: u32, key_slots: KeySlots, now: u64) -> Target {
+    let found = slot::<T>(line, index);
     let is_taken = found.word >> KeyLine::TIME_BITS & TAG_MASK != key_slots.tag as u64;
     // The debt of another key must not count against this one.
     let debt = if is_taken { 0 } else { debt(found.word, now) };

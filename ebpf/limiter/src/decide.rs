@@ -57,9 +57,8 @@ fn passes_unparsed<E: Environment>(environment: &E) -> bool {
     policy.is_some_and(|policy| policy.unparsed_passes != 0)
 }
 
-/// Decides about an IP packet. A separate function in the kernel, so that the verifier checks it
-/// once for all parsed packets.
-#[inline(never)]
+/// Decides about an IP packet.
+#[inline(always)]
 fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     if state.packet.is_fragment {
         join_fragment(environment, state);
@@ -286,6 +285,7 @@ fn add_match<E: Environment>(environment: &E, slot: u32, rule: &Rule, state: &mu
         one.lease_slot = slot;
         one.lease_cost = units(rule, tokens);
         one.on_expiry = rule.on_expiry;
+        one.is_prepaid = rule.prepayment.units != 0;
     }
 }
 

@@ -70,6 +70,8 @@ pub(crate) struct Match {
     pub(crate) hot_alone: bool,
     pub(crate) shadow: bool,
     pub(crate) on_expiry: u8,
+    /// True if CPUs charge tokens of this limit in advance.
+    pub(crate) is_prepaid: bool,
     /// True if the leased bucket of the hot key refused in this step.
     pub(crate) refused_by_lease: bool,
     /// True if the answer comes from a leased bucket.

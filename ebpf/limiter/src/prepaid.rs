@@ -41,27 +41,29 @@ pub(crate) fn covers<E: Environment>(
             .is_some_and(|limit| limit.sequence() == entry.sequence)
 }
 
-/// Charges the last of at most two limits for the next packets of this CPU, after a clock reading. A
-/// separate function in the kernel, since few packets read the clock.
-#[inline(never)]
+/// Charges the last of at most two limits for the next packets of this CPU, after a clock reading.
+#[inline(always)]
 pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
-    let now = state.clock.now;
     let count = state.count();
-    if count > MAX_LIMITS {
-        return;
+    if count <= MAX_LIMITS
+        && let Some(one) = state.get(usize::from(count == MAX_LIMITS))
+        && one.is_prepaid
+    {
+        let slot = one.slot;
+        charge_ahead(environment, slot, state);
     }
-    let Some(one) = state.get(usize::from(count == MAX_LIMITS)) else {
-        return;
-    };
-    let slot = one.slot;
+}
+
+/// Tops up this CPU's tokens of a limit. A separate function in the kernel, since few packets of such a
+/// limit read the clock.
+#[inline(never)]
+fn charge_ahead<E: Environment>(environment: &E, slot: u32, state: &mut PacketState) {
+    let now = state.clock.now;
     let (Some(rule), Some(limit)) = (environment.rule(state.side, slot), environment.limit(slot))
     else {
         return;
     };
     let prepayment = rule.prepayment;
-    if prepayment.units == 0 {
-        return;
-    }
     let sequence = limit.sequence();
     let Some(grant) = limit.grant() else {
         return;

@@ -53,9 +53,11 @@ impl ServiceCache {
         let [a, b, c, d] = destination.words;
         let stirred = (a ^ b ^ c ^ d).wrapping_mul(GOLDEN);
         let entry = &mut self.entries[(stirred >> 28) as usize % ENTRIES];
+        // Word by word, as the parser has just written them: a wider read would wait for the writes.
+        let [e, f, g, h] = entry.words;
         let is_known = entry.generation == generation
             && entry.family == destination.family as u32
-            && entry.words == destination.words;
+            && (a ^ e) | (b ^ f) | (c ^ g) | (d ^ h) == 0;
         if !is_known {
             *entry = CachedService {
                 generation,
