@@ -74,6 +74,8 @@ pub(crate) struct Subject {
     name: String,
     /// Name of the empty program at the same hook.
     floor: String,
+    /// Number of sources for which the variant needs an entry.
+    entries: u32,
     flood: Flood,
     threads: ReceivingThreads,
     program: Option<AttachedProgram>,
@@ -136,8 +138,7 @@ impl Laboratory {
                 .collect::<Result<Vec<_>>>()
         })?;
         progress::step(&format!("{title}: warm up"), || {
-            let mut subjects = subjects.iter_mut();
-            subjects.try_for_each(|subject| subject.fill_table(group.keys))
+            subjects.iter_mut().try_for_each(Subject::fill_table)
         })?;
         let mut rows = Vec::new();
         for conditions in group.conditions() {
@@ -160,16 +161,17 @@ impl Laboratory {
     ) -> Result<Subject> {
         let active = self.install(variant, family, Allowance::NEXT_TO_NOTHING)?;
         let site = &active.site;
-        let behind = match verdict {
-            Verdict::Pass => Some(count_behind(site)?),
-            Verdict::Drop => None,
-        };
+        let program = AttachedProgram::at(site)?;
+        // Rules of netfilter come after the counter's hook, so they drop and count all packets themselves.
+        let is_counted_behind = verdict == Verdict::Pass && program.is_some();
+        let behind = is_counted_behind.then(|| count_behind(site)).transpose()?;
         Ok(Subject {
             name: variant.name(),
             floor: variant.floor().name(),
+            entries: if variant.is_keyed() { sources } else { 0 },
             flood: Flood::open(site, family, sources)?,
             threads: site.process_in_threads()?,
-            program: AttachedProgram::at(site)?,
+            program,
             behind,
             active,
         })
@@ -226,13 +228,14 @@ impl Subject {
 
     /// Sends from every source until all packets get the expected verdict. The first packet of a source
     /// passes, and a growing table may admit others too. Later packets come in another order of sources.
-    pub(crate) fn fill_table(&mut self, sources: u32) -> Result<()> {
+    pub(crate) fn fill_table(&mut self) -> Result<()> {
         for _ in 0..MAX_PASSES {
             interrupt::check()?;
             let before = self.count(Method::Softirq)?;
+            let bursts = self.entries.div_ceil(FULL_BURST).max(MIN_BURSTS);
             let flood = &mut self.flood;
             run_with_priority(CPU, || {
-                for _ in 0..sources.div_ceil(FULL_BURST).max(MIN_BURSTS) {
+                for _ in 0..bursts {
                     flood.burst(FULL_BURST)?;
                     // Yield to the receiver.
                     thread::yield_now();

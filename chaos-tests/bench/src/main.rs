@@ -19,10 +19,11 @@ mod row;
 mod testbed;
 mod variant;
 
-use std::{env, fs, path::PathBuf, process::ExitCode, time::Duration};
+use std::{env, fmt::Display, fs, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser};
+use serde::Serialize;
 use weir_chaos::interrupt;
 
 use crate::{against::Comparison, laboratory::Laboratory, report::Report};
@@ -81,20 +82,30 @@ struct DataPlane {
     /// File with the bars
     #[arg(long, value_name = "FILE", default_value = gate::DEFAULT_PATH)]
     bars: PathBuf,
-    /// Store the figures in the repository: tables, JSON and a plot
+    /// Store the figures in docs/bench
     #[arg(long)]
     record: bool,
     /// Daemon to measure [default: that of this build]
     #[arg(long, value_name = "FILE")]
     weir_node: Option<PathBuf>,
-    /// Measure nothing but the XDP programs of this build and of a commit, side by side
+    /// Measure the XDP programs of this build and of a commit, and other limiters, side by side
     #[arg(
         long,
         value_name = "COMMIT",
         requires = "against_node",
-        conflicts_with_all = ["gate", "record"]
+        conflicts_with = "gate"
     )]
     against: Option<String>,
+    /// Numbers of sources for that comparison [default: 1,100000,1000000]
+    #[arg(
+        long,
+        value_name = "N,...",
+        value_delimiter = ',',
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000),
+        requires = "against",
+        conflicts_with = "record"
+    )]
+    sources: Vec<u32>,
     /// Daemon of that commit, which `cargo xtask` builds
     #[arg(long, value_name = "FILE", hide = true, requires = "against")]
     against_node: Option<PathBuf>,
@@ -150,14 +161,26 @@ impl DataPlane {
         };
         let rounds = self.pairs.unwrap_or(if self.quick { 3 } else { 7 });
         let window = Duration::from_millis(self.window.max(1));
+        let form = if self.quick { "--quick " } else { "" };
+        let options = format!("{form}--pairs {rounds} --window {}", self.window);
         let open = || Laboratory::open(window, rounds.max(1));
         if let (Some(commit), Some(other)) = (self.against, self.against_node) {
             let builds = [weir_node.as_path(), &other];
-            let comparison = Comparison::measure(&open()?, commit, builds, self.quick)?;
-            if self.json {
-                println!("{}", serde_json::to_string(&comparison)?);
-            } else {
-                print!("{comparison}");
+            let pools: &[u32] = match (self.sources.is_empty(), self.quick) {
+                (false, _) => &self.sources,
+                (true, true) => &against::QUICK_POOLS,
+                (true, false) => &against::POOLS,
+            };
+            let comparison = Comparison::measure(&open()?, commit, builds, pools)?;
+            print(&comparison, self.json)?;
+            if self.record {
+                let options = format!("--against {} {options}", comparison.commit);
+                record(
+                    "comparison",
+                    "Weir beside other limiters and an earlier build",
+                    &options,
+                    &comparison,
+                )?;
             }
             return Ok(true);
         }
@@ -168,13 +191,9 @@ impl DataPlane {
             Vec::new()
         };
         let report = Report::measure(&open()?, &weir_node, self.quick)?;
-        if self.json {
-            println!("{}", serde_json::to_string(&report)?);
-        } else {
-            print!("{report}");
-        }
+        print(&report, self.json)?;
         if self.record {
-            keep(&report)?;
+            keep(&report, &options)?;
         }
         let misses = gate::misses(&bars, &report.ratios);
         for miss in &misses {
@@ -184,15 +203,32 @@ impl DataPlane {
     }
 }
 
-fn keep(report: &Report) -> Result<()> {
-    let file = |ending: &str| PathBuf::from(format!("{RECORDS}/data-plane.{ending}"));
+fn print(figures: &(impl Serialize + Display), json: bool) -> Result<()> {
+    if json {
+        println!("{}", serde_json::to_string(figures)?);
+    } else {
+        print!("{figures}");
+    }
+    Ok(())
+}
+
+/// Writes a page with figures and the command that measured them.
+fn record(name: &str, title: &str, options: &str, figures: &impl Display) -> Result<()> {
     fs::create_dir_all(RECORDS).context(RECORDS)?;
+    let path = format!("{RECORDS}/{name}.md");
     let text = format!(
-        "# What the data plane costs\n\nWritten by `cargo xtask bench data-plane --record`; how it is \
-         measured is in [benchmarks.md](../benchmarks.md).\n\n![CPU time for each packet, and a good \
-         client's latency](data-plane.svg)\n\n{report}",
+        "# {title}\n\nWritten by `cargo xtask bench data-plane {options} --record`; see the \
+         [method](../benchmarks.md#data-plane).\n\n{figures}"
     );
-    fs::write(file("md"), text)?;
+    fs::write(&path, text).context(path)
+}
+
+/// Records a report as a page, as JSON and as a plot.
+fn keep(report: &Report, options: &str) -> Result<()> {
+    let picture = "![CPU time for each packet, and a good client's latency](data-plane.svg)";
+    let figures = format!("{picture}\n\n{report}");
+    record("data-plane", "What the data plane costs", options, &figures)?;
+    let file = |ending: &str| PathBuf::from(format!("{RECORDS}/data-plane.{ending}"));
     fs::write(file("json"), serde_json::to_string(report)? + "\n")?;
     plot::draw(report, &file("svg"))
 }

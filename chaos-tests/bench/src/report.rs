@@ -111,14 +111,15 @@ impl Report {
 impl fmt::Display for Report {
     /// Writes Markdown.
     fn fmt(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(text, "## CPU time for each packet\n")?;
-        write_rows(text, &self.rows)?;
-        writeln!(text, "\n## Weir's whole path against the others\n")?;
-        write_ratios(text, &self.ratios)?;
-        if !self.further_rows.is_empty() {
-            writeln!(text, "\n## IPv6, and emptied caches\n")?;
-            write_rows(text, &self.further_rows)?;
+        let rows: Vec<&Row> = self.rows.iter().chain(&self.further_rows).collect();
+        writeln!(text, "## CPU time for each dropped packet\n")?;
+        writeln!(text, "Nanoseconds, by method and number of sources.\n")?;
+        // The table of features has the figures of test runs.
+        for method in [Method::BpfStats, Method::Softirq] {
+            write_rows(text, &rows, method)?;
         }
+        writeln!(text, "## Weir's whole path against the others\n")?;
+        write_ratios(text, &self.ratios)?;
         if !self.features.is_empty() {
             writeln!(text, "\n## Each feature by itself\n")?;
             write_features(text, &self.features)?;
@@ -135,32 +136,40 @@ impl fmt::Display for Report {
     }
 }
 
-fn write_rows(text: &mut fmt::Formatter<'_>, rows: &[Row]) -> fmt::Result {
-    writeln!(
-        text,
-        "| variant | sources | method | offered Mpps | ns a packet | (least to most) | above a bare drop |"
-    )?;
-    writeln!(text, "| --- | ---: | --- | ---: | ---: | ---: | ---: |")?;
-    for row in rows {
-        let [least, most] = row.ns_per_packet_range;
-        writeln!(
-            text,
-            "| {} | {} | {}{}{} | {:.2} | {:.0} | {least:.0} to {most:.0} | {:.0} |",
-            row.variant,
-            row.conditions.keys,
-            row.conditions.method.name(),
-            if row.conditions.family == 6 {
-                ", IPv6"
-            } else {
-                ""
-            },
-            if row.conditions.cold { ", cold" } else { "" },
-            row.offered_mpps,
-            row.ns_per_packet,
-            row.above_empty_ns,
-        )?;
+/// Writes the rows of a method, with a line for each variant and a column for each kind of packets.
+fn write_rows(text: &mut fmt::Formatter<'_>, rows: &[&Row], method: Method) -> fmt::Result {
+    let rows = rows.iter().filter(|row| row.conditions.method == method);
+    let columns = distinct(rows.clone().map(|row| row.conditions));
+    write!(text, "| {} |", method.name())?;
+    for column in &columns {
+        let family = if column.family == 6 { ", IPv6" } else { "" };
+        let cold = if column.cold { ", cold" } else { "" };
+        write!(text, " {}{family}{cold} |", column.keys)?;
     }
-    Ok(())
+    writeln!(text, "\n| --- |{}", " ---: |".repeat(columns.len()))?;
+    for variant in distinct(rows.clone().map(|row| &row.variant)) {
+        write!(text, "| {variant} |")?;
+        for column in &columns {
+            let mut rows = rows.clone();
+            match rows.find(|row| row.variant == *variant && row.conditions == *column) {
+                Some(row) => write!(text, " {:.0} |", row.ns_per_packet)?,
+                None => write!(text, " |")?,
+            }
+        }
+        writeln!(text)?;
+    }
+    writeln!(text)
+}
+
+/// Returns each value once, in the order of its first occurrence.
+fn distinct<T: PartialEq>(values: impl Iterator<Item = T>) -> Vec<T> {
+    let mut found = Vec::new();
+    for value in values {
+        if !found.contains(&value) {
+            found.push(value);
+        }
+    }
+    found
 }
 
 fn write_ratios(text: &mut fmt::Formatter<'_>, ratios: &BTreeMap<String, Ratios>) -> fmt::Result {
@@ -284,14 +293,12 @@ mod tests {
     fn markdown_has_every_row() {
         let mut cold = example("nft", 1_000, Method::BpfStats, 500.0);
         cold.conditions.cold = true;
-        let rows = vec![example("weir", 1_000, Method::Softirq, 200.0), cold];
+        let rows = vec![example("weir", 1_000, Method::BpfStats, 200.0), cold];
         let report = Report::new(rows, Vec::new(), Vec::new(), Vec::new());
         assert_eq!((report.rows.len(), report.further_rows.len()), (1, 1));
         let text = report.to_string();
-        assert!(
-            text.contains("| weir | 1000 | softirq | 0.20 | 200 | 200 to 200 | 150 |"),
-            "{text}"
-        );
-        assert!(text.contains("| nft | 1000 | bpf-stats, cold |"), "{text}");
+        let table = "| bpf-stats | 1000 | 1000, cold |\n| --- | ---: | ---: |\n\
+                     | weir | 200 | |\n| nft | | 500 |\n";
+        assert!(text.contains(table), "{text}");
     }
 }

@@ -1,4 +1,7 @@
-//! Comparison of two builds of the XDP program, with the same limits and packets for both in alternation.
+//! Comparison of two builds of the XDP program and of other limiters, which get the same packets in
+//! alternation.
+
+mod plan;
 
 use std::{
     fmt,
@@ -7,31 +10,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde::Serialize;
 use weir_chaos::{environment::Environment, progress};
 
+use self::plan::{Group, Pair};
+pub(crate) use self::plan::{POOLS, QUICK_POOLS};
 use crate::{
     frame::Family,
     laboratory::{Laboratory, Subject, Verdict, statistics},
     row::{Conditions, Method, median, rounded},
-    variant::{Bucket, Variant, Weir},
+    variant::Variant,
 };
 
-/// Numbers of sources. Only limits with `per` depend on them.
-const POOLS: [u32; 3] = [1, 100_000, 1_000_000];
-/// Numbers of sources in the short form.
-const QUICK_POOLS: [u32; 2] = [1, 100_000];
-/// Time in which a key with [`Bucket::Wide`] regains the tokens of a test run.
+/// Time in which a key with the highest rate regains the tokens of a test run.
 const REFILLED: Duration = Duration::from_secs(1);
 
-/// Comparison of two builds.
+/// Comparison of two builds and of other limiters.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Comparison {
     /// Commit of the other build.
     pub commit: String,
-    /// One row for each kind of packet.
+    /// This build against the other one, for each kind of packet.
     pub against: Vec<Difference>,
+    /// Other limiters against a keyed limit of this build.
+    pub rivals: Vec<Difference>,
     /// Sizes of both programs.
     pub verified_insns: Verified,
     pub environment: Environment,
@@ -46,150 +49,168 @@ pub(crate) struct Verified {
     pub against: Option<u32>,
 }
 
-/// Cost of one kind of packet in both builds.
+/// Cost of one kind of packet in two variants.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Difference {
-    /// The limits in force.
+    /// The limits in force, or the other limiter.
     pub variant: String,
     pub verdict: Verdict,
     pub keys: u32,
     pub method: Method,
     /// Median cost in nanoseconds a packet, without that of the empty program in the same round.
     pub above_empty_ns: f64,
-    /// Median cost in the other build.
+    /// Median cost of the variant that it is compared with.
     pub against_above_empty_ns: f64,
-    /// Median of the ratio of both in each round. Above 1, this build is slower.
+    /// Median of the ratio of both in each round. Above 1, the first is slower.
     pub ratio: f64,
     /// Lowest and highest ratio.
     pub ratio_range: [f64; 2],
     pub rounds: usize,
 }
 
-/// Limits that are compared with the same packets.
-#[derive(Clone, Debug)]
-struct Group {
-    verdict: Verdict,
-    conditions: Conditions,
-    limits: Vec<Weir>,
+/// The costs of one variant by one method, in nanoseconds a packet for each window.
+struct Series {
+    variant: Variant,
+    method: Method,
+    costs: Vec<f64>,
 }
 
 impl Comparison {
-    /// Measures the daemon of this build and that of another commit.
+    /// Measures the daemon of this build and that of another commit, with these numbers of sources.
     pub(crate) fn measure(
         laboratory: &Laboratory,
         commit: String,
         builds: [&Path; 2],
-        quick: bool,
+        pools: &[u32],
     ) -> Result<Self> {
         let mut comparison = Self {
             commit,
             against: Vec::new(),
+            rivals: Vec::new(),
             verified_insns: Verified::default(),
             environment: Environment::here(),
         };
-        for group in plan(quick) {
-            comparison.add(laboratory, &group, builds)?;
+        for &keys in pools {
+            for verdict in [Verdict::Pass, Verdict::Drop] {
+                comparison.add(laboratory, &Group::new(verdict, keys, builds))?;
+            }
         }
         Ok(comparison)
     }
 
-    fn add(&mut self, laboratory: &Laboratory, group: &Group, builds: [&Path; 2]) -> Result<()> {
-        let title = format!(
-            "{}, {} sources",
-            group.verdict.name(),
-            group.conditions.keys
-        );
-        let variants = group.variants(builds);
-        let mut costs = vec![Vec::new(); variants.len()];
-        let rounds = laboratory.rounds;
-        for round in 1..=rounds {
-            let name = format!(
-                "{title}: {}, {round} of {rounds}",
-                group.conditions.method.name()
-            );
-            let verified = progress::step(&name, || {
-                let mut subjects = group.set_up(laboratory, &variants)?;
-                group.sample(laboratory, &mut subjects, &mut costs)?;
-                let mut verified = Verified::default();
-                for pair in subjects[1..].chunks_exact(2) {
-                    verified.this = verified.this.max(pair[0].verified_instructions()?);
-                    verified.against = verified.against.max(pair[1].verified_instructions()?);
-                }
-                anyhow::Ok(verified)
-            })?;
-            let most = &mut self.verified_insns;
-            most.this = most.this.max(verified.this);
-            most.against = most.against.max(verified.against);
-        }
-        // The empty program comes first, then each limit in both builds.
-        let pairs = costs[1..].chunks_exact(2).zip(&group.limits);
-        let rows = pairs.map(|(pair, limits)| {
-            Difference::new(limits.name, group, [&pair[0], &pair[1]], &costs[0])
+    fn add(&mut self, laboratory: &Laboratory, group: &Group) -> Result<()> {
+        let series = group.measurements().into_iter();
+        let series = series.map(|(variant, method)| Series {
+            variant,
+            method,
+            costs: Vec::new(),
         });
-        self.against.extend(rows);
+        let mut series: Vec<Series> = series.collect();
+        let (verdict, keys, rounds) = (group.verdict.name(), group.keys, laboratory.rounds);
+        for number in 1..=rounds {
+            let name = format!("{verdict}, {keys} sources: {number} of {rounds}");
+            self.verified_insns = progress::step(&name, || {
+                let mut round = Round::set_up(laboratory, group, &series)?;
+                round.sample(&mut series)?;
+                round.verified()
+            })?;
+        }
+        let difference = |pair| Difference::new(group, pair, &series);
+        self.against.extend(group.builds.iter().map(difference));
+        self.rivals.extend(group.rivals.iter().map(difference));
         Ok(())
     }
 }
 
-impl fmt::Display for Comparison {
-    /// Writes Markdown.
-    fn fmt(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let commit = &self.commit;
-        writeln!(text, "## This build against {commit}\n")?;
-        writeln!(
-            text,
-            "Nanoseconds a packet, above the empty program. A ratio above 1: this build takes more time.\n"
-        )?;
-        writeln!(
-            text,
-            "| limits | packets | sources | method | this build | {commit} | ratio | (least to most) |"
-        )?;
-        writeln!(
-            text,
-            "| --- | --- | ---: | --- | ---: | ---: | ---: | ---: |"
-        )?;
-        for row in &self.against {
-            let [least, most] = row.ratio_range;
-            writeln!(
-                text,
-                "| {} | {} | {} | {} | {:.1} | {:.1} | {:.2} | {least:.2} to {most:.2} |",
-                row.variant,
-                row.verdict.name(),
-                row.keys,
-                row.method.name(),
-                row.above_empty_ns,
-                row.against_above_empty_ns,
-                row.ratio,
-            )?;
+/// The variants of a group, set up for one round. The speed of a program also depends on the location of its
+/// code and tables in memory, which differs each time.
+struct Round<'a> {
+    laboratory: &'a Laboratory,
+    group: &'a Group,
+    subjects: Vec<(Variant, Subject)>,
+}
+
+impl<'a> Round<'a> {
+    fn set_up(laboratory: &'a Laboratory, group: &'a Group, series: &[Series]) -> Result<Self> {
+        let mut subjects = Vec::new();
+        for Series { variant, .. } in series {
+            if subjects.iter().all(|(known, _)| known != variant) {
+                let mut subject =
+                    laboratory.set_up(variant, Family::V4, group.keys, group.verdict)?;
+                subject.fill_table()?;
+                subjects.push((variant.clone(), subject));
+            }
         }
-        let count = |verified: Option<u32>| {
-            verified.map_or_else(|| "unknown".to_owned(), |count| count.to_string())
-        };
-        writeln!(
-            text,
-            "\nInstructions that the verifier followed: {} in this build, {} in {commit}.",
-            count(self.verified_insns.this),
-            count(self.verified_insns.against),
-        )?;
-        writeln!(text, "\n## Machine\n\n{}", self.environment)
+        Ok(Self {
+            laboratory,
+            group,
+            subjects,
+        })
+    }
+
+    fn subject(&mut self, variant: &Variant) -> Result<&mut Subject> {
+        let found = self.subjects.iter_mut().find(|(known, _)| known == variant);
+        let (_, subject) = found.with_context(|| format!("{} is not set up", variant.name()))?;
+        Ok(subject)
+    }
+
+    /// Appends two costs to every series.
+    fn sample(&mut self, series: &mut [Series]) -> Result<()> {
+        let laboratory = self.laboratory;
+        for is_last in [false, true] {
+            let begun = Instant::now();
+            for one in &mut *series {
+                let conditions = Conditions {
+                    keys: self.group.keys,
+                    method: one.method,
+                    family: Family::V4.version(),
+                    cold: false,
+                };
+                let _statistics = statistics(one.method)?;
+                let sample = laboratory.sample(self.subject(&one.variant)?, conditions)?;
+                one.costs.push(sample.ns_per_packet);
+            }
+            // Reverse the order, so that no variant always comes first.
+            series.reverse();
+            if self.group.keys == 1 && !is_last {
+                thread::sleep(REFILLED.saturating_sub(begun.elapsed()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the sizes of both programs, which are the same for all limits.
+    fn verified(&mut self) -> Result<Verified> {
+        let [this, other] = &self.group.builds[0].variants;
+        Ok(Verified {
+            this: self.subject(this)?.verified_instructions()?,
+            against: self.subject(other)?.verified_instructions()?,
+        })
     }
 }
 
 impl Difference {
-    /// Compares the nanoseconds of this build and the other one, round by round.
-    fn new(variant: &str, group: &Group, builds: [&[f64]; 2], empty: &[f64]) -> Self {
-        let above = builds.map(|costs| {
-            let rounds = costs.iter().zip(empty);
-            rounds.map(|(cost, empty)| cost - empty).collect::<Vec<_>>()
+    /// Compares the costs of two variants window by window.
+    fn new(group: &Group, pair: &Pair, series: &[Series]) -> Self {
+        let costs = |variant: &Variant| {
+            let mut series = series.iter();
+            let found = series.find(|one| one.variant == *variant && one.method == pair.method);
+            found.into_iter().flat_map(|one| &one.costs)
+        };
+        let above = pair.variants.each_ref().map(|variant| {
+            let windows = costs(variant).zip(costs(&group.floor(variant)));
+            windows
+                .map(|(cost, empty)| cost - empty)
+                .collect::<Vec<_>>()
         });
-        let rounds = above[0].iter().zip(&above[1]);
-        let ratios: Vec<_> = rounds.map(|(this, other)| this / other).collect();
+        let windows = above[0].iter().zip(&above[1]);
+        let ratios: Vec<_> = windows.map(|(first, second)| first / second).collect();
         let [above_empty_ns, against_above_empty_ns] = above.map(|costs| rounded(median(costs)));
         Self {
-            variant: variant.to_owned(),
+            variant: pair.variants[0].name(),
             verdict: group.verdict,
-            keys: group.conditions.keys,
-            method: group.conditions.method,
+            keys: group.keys,
+            method: pair.method,
             above_empty_ns,
             against_above_empty_ns,
             ratio_range: [
@@ -202,127 +223,84 @@ impl Difference {
     }
 }
 
-impl Group {
-    /// Returns the empty program, then each limit in both builds.
-    fn variants(&self, builds: [&Path; 2]) -> Vec<Variant> {
-        let empty = match self.verdict {
-            Verdict::Pass => Variant::BarePass,
-            Verdict::Drop => Variant::BareDrop,
-        };
-        let weirs = self.limits.iter().flat_map(|limits| {
-            let limits = limits.with_room_for(self.conditions.keys);
-            builds.map(|weir_node| Variant::Weir(limits, weir_node.to_owned()))
-        });
-        std::iter::once(empty).chain(weirs).collect()
-    }
-
-    /// Sets up every variant. The speed of a program also depends on the location of its code and tables in
-    /// memory, which differs each time.
-    fn set_up(&self, laboratory: &Laboratory, variants: &[Variant]) -> Result<Vec<Subject>> {
-        let keys = self.conditions.keys;
-        let set_up = |variant| {
-            let mut subject = laboratory.set_up(variant, Family::V4, keys, self.verdict)?;
-            subject.fill_table(keys)?;
-            Ok(subject)
-        };
-        variants.iter().map(set_up).collect()
-    }
-
-    /// Measures every subject twice, and appends its costs in nanoseconds.
-    fn sample(
-        &self,
-        laboratory: &Laboratory,
-        subjects: &mut [Subject],
-        costs: &mut [Vec<f64>],
-    ) -> Result<()> {
-        let _statistics = statistics(self.conditions.method)?;
-        let mut in_turn: Vec<_> = subjects.iter_mut().zip(costs).collect();
-        for _ in 0..2 {
-            let begun = Instant::now();
-            for (subject, costs) in &mut in_turn {
-                let sample = laboratory.sample(subject, self.conditions)?;
-                costs.push(sample.ns_per_packet);
-            }
-            // Reverse the order, so that neither build always comes first.
-            in_turn.reverse();
-            if self.conditions.method == Method::TestRun {
-                thread::sleep(REFILLED.saturating_sub(begun.elapsed()));
-            }
-        }
-        Ok(())
+impl fmt::Display for Comparison {
+    /// Writes Markdown.
+    fn fmt(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let commit = &self.commit;
+        let windows = self.against.first().map_or(0, |row| row.rounds);
+        writeln!(
+            text,
+            "Nanoseconds a packet above an empty program: medians of {windows} windows. A ratio divides \
+             the first figure by the second, window by window.\n"
+        )?;
+        writeln!(text, "## This build against {commit}\n")?;
+        write_differences(text, ["limits", "this build", commit], &self.against)?;
+        let [this, other] = [self.verified_insns.this, self.verified_insns.against]
+            .map(|count| count.map_or_else(|| "unknown".to_owned(), |count| count.to_string()));
+        writeln!(
+            text,
+            "\nInstructions that the verifier followed: {this} in this build, {other} in {commit}."
+        )?;
+        writeln!(text, "\n## Other limiters against a keyed limit\n")?;
+        write_differences(text, ["limiter", "other", "this build"], &self.rivals)?;
+        writeln!(text, "\n## Machine\n\n{}", self.environment)
     }
 }
 
-fn plan(quick: bool) -> Vec<Group> {
-    let pools: &[u32] = if quick { &QUICK_POOLS } else { &POOLS };
-    let group = |keys, verdict| {
-        let mut limits = limits(verdict);
-        limits.retain(|limits| keys == 1 || limits.keyed.is_some());
-        let conditions = Conditions {
-            keys,
-            // A test run repeats one frame, so it has one source.
-            method: match keys {
-                1 => Method::TestRun,
-                _ => Method::BpfStats,
-            },
-            family: Family::V4.version(),
-            cold: false,
-        };
-        Group {
-            verdict,
-            conditions,
-            limits,
-        }
-    };
-    let verdicts = |&keys| [Verdict::Pass, Verdict::Drop].map(|verdict| group(keys, verdict));
-    pools.iter().flat_map(verdicts).collect()
-}
-
-/// Returns limits that give packets this verdict.
-fn limits(verdict: Verdict) -> Vec<Weir> {
-    let weir = |name, keyed, aggregate| Weir {
-        name,
-        keyed,
-        aggregate,
-        ..Weir::NOTHING
-    };
-    let (wide, narrow) = (Some(Bucket::Wide), Some(Bucket::Narrow));
-    // With two limits, the first admits the packets, so that both count.
-    let last = match verdict {
-        Verdict::Pass => wide,
-        Verdict::Drop => narrow,
-    };
-    let mut limits = vec![
-        weir("keyed", last, None),
-        weir("aggregate", None, last),
-        weir("keyed+aggregate", wide, last),
-    ];
-    if verdict == Verdict::Pass {
-        limits.push(Weir {
-            other_rules: 1,
-            ..weir("no-match", None, None)
-        });
+fn write_differences(
+    text: &mut fmt::Formatter<'_>,
+    [variant, first, second]: [&str; 3],
+    rows: &[Difference],
+) -> fmt::Result {
+    writeln!(
+        text,
+        "| {variant} | packets | sources | method | {first} | {second} | ratio | (least to most) |\n\
+         | --- | --- | ---: | --- | ---: | ---: | ---: | ---: |"
+    )?;
+    for row in rows {
+        let [least, most] = row.ratio_range;
+        writeln!(
+            text,
+            "| {} | {} | {} | {} | {:.0} | {:.0} | {:.2} | {least:.2} to {most:.2} |",
+            row.variant,
+            row.verdict.name(),
+            row.keys,
+            row.method.name(),
+            row.above_empty_ns,
+            row.against_above_empty_ns,
+            row.ratio,
+        )?;
     }
-    limits
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn group(verdict: Verdict, keys: u32) -> Group {
-        let mut groups = plan(false).into_iter();
-        groups
-            .find(|group| group.verdict == verdict && group.conditions.keys == keys)
-            .unwrap()
+    fn group() -> Group {
+        Group::new(Verdict::Drop, 100_000, ["this", "other"].map(Path::new))
+    }
+
+    /// Compares a pair, given the costs of its variants and of their empty programs.
+    fn difference(pair: &Pair, costs: [&[f64]; 2], empty: [&[f64]; 2]) -> Difference {
+        let group = group();
+        let floors = pair.variants.each_ref().map(|variant| group.floor(variant));
+        let variants = pair.variants.iter().chain(&floors);
+        let series = variants.zip(costs.iter().chain(&empty));
+        let series = series.map(|(variant, costs)| Series {
+            variant: variant.clone(),
+            method: pair.method,
+            costs: costs.to_vec(),
+        });
+        Difference::new(&group, pair, &series.collect::<Vec<_>>())
     }
 
     #[test]
     fn ratios_are_taken_round_by_round() {
         // All variants were slow in the last round.
         let (this, other, empty) = ([60.0, 64.0, 250.0], [50.0, 50.0, 210.0], [10.0, 10.0, 50.0]);
-        let group = group(Verdict::Drop, 100_000);
-        let row = Difference::new("keyed", &group, [&this, &other], &empty);
+        let row = difference(&group().builds[0], [&this, &other], [&empty; 2]);
         assert_eq!(row.above_empty_ns, 54.0);
         assert_eq!(row.against_above_empty_ns, 40.0);
         assert_eq!(row.ratio, 1.25);
@@ -331,49 +309,16 @@ mod tests {
     }
 
     #[test]
-    fn both_builds_get_the_same_limits_beside_an_empty_program() {
-        let builds = [Path::new("this"), Path::new("other")];
-        for group in plan(false) {
-            let variants = group.variants(builds);
-            assert_eq!(variants.len(), 1 + 2 * group.limits.len());
-            for pair in variants[1..].chunks_exact(2) {
-                let [Variant::Weir(this, first), Variant::Weir(other, second)] = pair else {
-                    panic!("{pair:?}");
-                };
-                assert_eq!((this, first.as_path()), (other, builds[0]));
-                assert_eq!(second, builds[1]);
-            }
-        }
-    }
-
-    #[test]
-    fn only_keyed_limits_depend_on_the_number_of_sources() {
-        let names = |verdict, keys| -> Vec<_> {
-            let limits = group(verdict, keys).limits;
-            limits.iter().map(|limits| limits.name).collect()
-        };
-        let all = ["keyed", "aggregate", "keyed+aggregate", "no-match"];
-        assert_eq!(names(Verdict::Pass, 1), all);
-        assert_eq!(names(Verdict::Drop, 1), all[..3]);
-        assert_eq!(
-            names(Verdict::Pass, 1_000_000),
-            ["keyed", "keyed+aggregate"]
-        );
-        assert!(
-            plan(true)
-                .iter()
-                .all(|group| group.conditions.keys < 1_000_000)
-        );
-    }
-
-    #[test]
     fn reports_have_both_figures_and_their_ratio() {
-        let row = |verdict, keys| {
-            Difference::new("keyed", &group(verdict, keys), [&[70.0], &[60.0]], &[20.0])
-        };
+        let Group { builds, rivals, .. } = group();
         let comparison = Comparison {
             commit: "v1".to_owned(),
-            against: vec![row(Verdict::Pass, 1), row(Verdict::Drop, 100_000)],
+            against: vec![difference(&builds[0], [&[70.0], &[60.0]], [&[20.0]; 2])],
+            rivals: vec![difference(
+                &rivals[1],
+                [&[900.0], &[700.0]],
+                [&[600.0], &[500.0]],
+            )],
             verified_insns: Verified {
                 this: Some(123_456),
                 against: None,
@@ -387,11 +332,12 @@ mod tests {
             "above_empty_ns": 50.0, "against_above_empty_ns": 40.0,
             "ratio": 1.25, "ratio_range": [1.25, 1.25], "rounds": 1,
         });
-        assert_eq!(json["against"][1], expected);
+        assert_eq!(json["against"][0], expected);
         assert_eq!(json["verified_insns"]["this"], 123_456);
         let text = comparison.to_string();
         for part in [
-            "| keyed | pass | 1 | test-run | 50.0 | 40.0 | 1.25 | 1.25 to 1.25 |",
+            "| keyed | drop | 100000 | bpf-stats | 50 | 40 | 1.25 | 1.25 to 1.25 |",
+            "| nft | drop | 100000 | softirq | 300 | 200 | 1.50 | 1.50 to 1.50 |",
             "123456 in this build, unknown in v1",
         ] {
             assert!(text.contains(part), "{text}");

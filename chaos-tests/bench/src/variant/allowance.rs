@@ -22,6 +22,13 @@ impl Allowance {
         burst: 1,
     };
 
+    /// An allowance for more than a CPU can handle.
+    pub(super) const EVERYTHING: Self = Self {
+        packets: 1_000_000_000,
+        hourly: false,
+        burst: 1_000,
+    };
+
     /// Returns the nanoseconds between two packets.
     pub(crate) fn emission_ns(self) -> u64 {
         let period_ns = if self.hourly {

@@ -4,7 +4,13 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use super::{allowance::Allowance, installed::Installed, netfilter, program, weir::Weir};
+use super::{
+    allowance::Allowance,
+    installed::Installed,
+    netfilter::{self, Drops},
+    program,
+    weir::Weir,
+};
 use crate::{frame::Family, testbed::Site};
 
 /// A program or tool that drops packets.
@@ -22,16 +28,22 @@ pub(crate) enum Variant {
     XdpAggregate,
     /// An XDP program of the usual design with an LRU hash from source to bucket.
     XdpLru,
+    /// The same with a limit that no source reaches, so that packets pass.
+    XdpLruWithin,
     /// An XDP program with a plain hash from source to bucket.
     XdpHash,
     /// An nftables rule at netdev ingress that only drops.
     NftDrop,
     /// An nftables rule at netdev ingress with a dynamic set and `limit rate over`.
     Nft,
+    /// The same with a limit that no source reaches. It drops packets within the limit, to count them.
+    NftWithin,
     /// An iptables rule in the raw table that only drops.
     IptablesDrop,
     /// An iptables rule in the raw table with `hashlimit`.
     Hashlimit,
+    /// The same in the manner of [`Self::NftWithin`].
+    HashlimitWithin,
     /// Weir with a path to its daemon; two builds are two variants.
     Weir(Weir, PathBuf),
 }
@@ -45,12 +57,12 @@ impl Variant {
             Self::TouchingDrop => "touching-drop".to_owned(),
             Self::TcDrop => "tc-drop".to_owned(),
             Self::XdpAggregate => "xdp-aggregate".to_owned(),
-            Self::XdpLru => "xdp-lru".to_owned(),
+            Self::XdpLru | Self::XdpLruWithin => "xdp-lru".to_owned(),
             Self::XdpHash => "xdp-hash".to_owned(),
             Self::NftDrop => "nft-drop".to_owned(),
-            Self::Nft => "nft".to_owned(),
+            Self::Nft | Self::NftWithin => "nft".to_owned(),
             Self::IptablesDrop => "iptables-drop".to_owned(),
-            Self::Hashlimit => "hashlimit".to_owned(),
+            Self::Hashlimit | Self::HashlimitWithin => "hashlimit".to_owned(),
             Self::Weir(weir, _) => weir.name.to_owned(),
         }
     }
@@ -59,9 +71,19 @@ impl Variant {
     pub(crate) const fn floor(&self) -> Self {
         match self {
             Self::TcDrop => Self::TcDrop,
-            Self::NftDrop | Self::Nft => Self::NftDrop,
-            Self::IptablesDrop | Self::Hashlimit => Self::IptablesDrop,
+            Self::NftDrop | Self::Nft | Self::NftWithin => Self::NftDrop,
+            Self::IptablesDrop | Self::Hashlimit | Self::HashlimitWithin => Self::IptablesDrop,
             _ => Self::BareDrop,
+        }
+    }
+
+    /// Returns true if it has a bucket for each source.
+    pub(crate) const fn is_keyed(&self) -> bool {
+        match self {
+            Self::XdpLru | Self::XdpLruWithin | Self::XdpHash => true,
+            Self::Nft | Self::NftWithin | Self::Hashlimit | Self::HashlimitWithin => true,
+            Self::Weir(weir, _) => weir.keyed.is_some(),
+            _ => false,
         }
     }
 
@@ -81,11 +103,25 @@ impl Variant {
                 Box::new(program::Xdp::attach(site, "aggregate_limit", allowance)?)
             }
             Self::XdpLru => Box::new(program::Xdp::attach(site, "lru_limit", allowance)?),
+            Self::XdpLruWithin => Box::new(program::Xdp::attach(
+                site,
+                "lru_limit",
+                Allowance::EVERYTHING,
+            )?),
             Self::XdpHash => Box::new(program::Xdp::attach(site, "hash_limit", allowance)?),
             Self::NftDrop => Box::new(netfilter::Nft::set_up(site, "", "drop")?),
-            Self::Nft => Box::new(netfilter::Nft::limit(site, family, allowance)?),
+            Self::Nft => Box::new(netfilter::Nft::limit(
+                site,
+                family,
+                Drops::Above(allowance),
+            )?),
+            Self::NftWithin => Box::new(netfilter::Nft::limit(site, family, Drops::Within)?),
             Self::IptablesDrop => Box::new(netfilter::Iptables::set_up(site, "")?),
-            Self::Hashlimit => Box::new(netfilter::Iptables::hashlimit(site, allowance)?),
+            Self::Hashlimit => Box::new(netfilter::Iptables::hashlimit(
+                site,
+                Drops::Above(allowance),
+            )?),
+            Self::HashlimitWithin => Box::new(netfilter::Iptables::hashlimit(site, Drops::Within)?),
             Self::Weir(weir, weir_node) => Box::new(weir.start(site, allowance, weir_node)?),
         };
         Ok(installed)

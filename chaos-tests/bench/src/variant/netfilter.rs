@@ -19,6 +19,31 @@ const HASHLIMIT_BUCKETS: u32 = TABLE_ENTRIES;
 /// benchmark, so no source is added twice.
 const HASHLIMIT_MEMORY_MS: u32 = 3_600_000;
 
+/// The packets that a rule with a limit drops.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Drops {
+    /// Those above a limit.
+    Above(Allowance),
+    /// Those within a limit that no source of a large pool reaches. The work is that for packets that pass,
+    /// and the stack gets none.
+    Within,
+}
+
+impl Drops {
+    /// Returns the limit, and the rule's word for this kind of packets.
+    const fn limit(self, [above, within]: [&str; 2]) -> (Allowance, &str) {
+        const PLENTY: Allowance = Allowance {
+            packets: 1_000,
+            hourly: false,
+            burst: 1_000,
+        };
+        match self {
+            Self::Above(allowance) => (allowance, above),
+            Self::Within => (PLENTY, within),
+        }
+    }
+}
+
 /// An nftables rule at netdev ingress, the earliest hook of nftables.
 ///
 /// Its drops are the interface's received packets minus those that reached the network layer. The rule's own
@@ -30,15 +55,16 @@ pub(super) struct Nft {
 }
 
 impl Nft {
-    /// Drops packets above the limit of their source, with a dynamic set.
-    pub(super) fn limit(site: &Site, family: Family, allowance: Allowance) -> Result<Self> {
+    /// Limits each source, with a dynamic set.
+    pub(super) fn limit(site: &Site, family: Family, drops: Drops) -> Result<Self> {
+        let (allowance, side) = drops.limit(["over", ""]);
         let (kind, source) = match family {
             Family::V4 => ("ipv4_addr", "ip saddr"),
             Family::V6 => ("ipv6_addr", "ip6 saddr"),
         };
         let set = format!("set sources {{ type {kind}; size {TABLE_ENTRIES}; flags dynamic; }}");
         let rule = format!(
-            "udp dport {PORT} add @sources {{ {source} limit rate over {packets}/{period} \
+            "udp dport {PORT} add @sources {{ {source} limit rate {side} {packets}/{period} \
              burst {burst} packets }} drop",
             packets = allowance.packets,
             period = if allowance.hourly { "hour" } else { "second" },
@@ -81,11 +107,12 @@ impl Installed for Nft {
 pub(super) struct Iptables(Namespace);
 
 impl Iptables {
-    /// Drops packets above the limit of their source.
-    pub(super) fn hashlimit(site: &Site, allowance: Allowance) -> Result<Self> {
+    /// Limits each source.
+    pub(super) fn hashlimit(site: &Site, drops: Drops) -> Result<Self> {
+        let (allowance, side) = drops.limit(["above", "upto"]);
         let matches = format!(
             "-p udp --dport {PORT} -m hashlimit \
-             --hashlimit-name bench --hashlimit-mode srcip --hashlimit-above {packets}/{period} \
+             --hashlimit-name bench --hashlimit-mode srcip --hashlimit-{side} {packets}/{period} \
              --hashlimit-burst {burst} --hashlimit-htable-size {HASHLIMIT_BUCKETS} \
              --hashlimit-htable-max {TABLE_ENTRIES} --hashlimit-htable-expire {HASHLIMIT_MEMORY_MS} \
              --hashlimit-htable-gcinterval {HASHLIMIT_MEMORY_MS}",
