@@ -1,6 +1,6 @@
 //! The working state of a decision.
 
-use weir_abi::{Event, Prepayment, maps::RULES_PER_SERVICE};
+use weir_abi::{Event, maps::RULES_PER_SERVICE};
 use weir_bucket::KeyCharge;
 
 use crate::{
@@ -61,8 +61,6 @@ pub(crate) struct Match {
     pub(crate) over: u64,
     /// The charge to the bucket of a key.
     pub(crate) key: KeyCharge,
-    /// See [`Rule::prepayment`](weir_abi::Rule::prepayment); none for hot keys.
-    pub(crate) prepayment: Prepayment,
     /// The slot of the leased bucket.
     pub(crate) lease_slot: u32,
     pub(crate) keyed: bool,
@@ -72,6 +70,8 @@ pub(crate) struct Match {
     pub(crate) hot_alone: bool,
     pub(crate) shadow: bool,
     pub(crate) on_expiry: u8,
+    /// True if CPUs charge tokens of this limit in advance.
+    pub(crate) is_prepaid: bool,
     /// True if the leased bucket of the hot key refused in this step.
     pub(crate) refused_by_lease: bool,
     /// True if the answer comes from a leased bucket.
