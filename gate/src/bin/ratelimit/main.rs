@@ -16,6 +16,10 @@ use weir_gate::{
     ratelimit::{self, ServeError, Settings},
 };
 
+/// HTTP/2 allocates often for each call, and this allocator is faster than the C library's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The exit status for a server that cannot start.
 const FAILED: u8 = 1;
 /// The exit status for a bad variable.
