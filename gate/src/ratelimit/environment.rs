@@ -38,6 +38,9 @@ const RENAMING: [&str; 3] = [
     "DOG_STATSD_MOGRIFIER_",
 ];
 
+/// The variable and value by which Envoy Gateway asks for the names that the metrics have anyway.
+const USUAL_MAPPER: (&str, &str) = ("PROMETHEUS_MAPPER_YAML", "/etc/statsd-exporter/conf.yaml");
+
 /// All that the environment says.
 pub struct Environment {
     /// The settings of the server.
@@ -61,7 +64,8 @@ pub fn from_environment(
         let names = variables.names();
         names.filter(|name| beginnings.iter().any(|start| name.starts_with(start)))
     };
-    if let Some(name) = among(&RENAMING).next() {
+    let is_usual = |name: &&str| (*name, variables.text(name).unwrap_or_default()) == USUAL_MAPPER;
+    if let Some(name) = among(&RENAMING).find(|name| !is_usual(name)) {
         return Err(VariableError(format!(
             "{name}: metrics cannot be renamed, and dashboards would be empty; remove the variable \
              and rename them in the collector"
@@ -81,7 +85,10 @@ pub fn from_environment(
     Ok(Environment {
         settings,
         logs: logs(variables)?,
-        without_effect: among(&WITHOUT_EFFECT).map(str::to_owned).collect(),
+        without_effect: among(&WITHOUT_EFFECT)
+            .chain(among(&RENAMING))
+            .map(str::to_owned)
+            .collect(),
     })
 }
 

@@ -6,7 +6,10 @@
 use std::{
     future::poll_fn,
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::Poll,
     time::{Duration, Instant},
 };
@@ -40,8 +43,10 @@ pub(super) const MAX_REQUEST_BYTES: usize = 256 << 10;
 const MAX_CONNECTIONS: usize = 16_384;
 /// Maximum number of calls on a connection. Envoy opens another connection for more.
 const MAX_CALLS: u32 = 1_024;
-/// Maximum size of all unfinished requests on a connection. Beyond it the client has to wait.
+/// Maximum number of unread bytes on a connection. Beyond it the client has to wait.
 const MAX_BUFFERED_BYTES: u32 = 4 << 20;
+/// Maximum size of all partly read requests on a connection. Beyond it requests are refused.
+const MAX_PARTIAL_BYTES: usize = 16 << 20;
 /// Maximum size of a request's headers. Larger ones are refused.
 const MAX_HEADER_BYTES: u32 = 16 << 10;
 /// Time limit for the handshakes of a connection, and for the body of a request.
@@ -107,6 +112,7 @@ async fn connection(
         let _ = timeout(settings.max_age - early, closing.clone().begun()).await;
     }]);
     let mut grace = pin!(None);
+    let partial = &AtomicUsize::new(0);
     let (mut arrived, mut waiting) = (Vec::new(), FuturesUnordered::new());
     // Most calls end in their first poll, and leave their memory to the next one.
     let mut spare = None;
@@ -130,10 +136,13 @@ async fn connection(
             for (request, respond) in arrived.drain(..) {
                 let mut started = match spare.take() {
                     Some(mut spare) => {
-                        Pin::set(&mut spare, call(request, respond, service, closing));
+                        Pin::set(
+                            &mut spare,
+                            call(request, respond, service, closing, partial),
+                        );
                         spare
                     }
-                    None => Box::pin(call(request, respond, service, closing)),
+                    None => Box::pin(call(request, respond, service, closing, partial)),
                 };
                 match started.as_mut().poll(context) {
                     Poll::Ready(()) => spare = Some(started),
@@ -157,8 +166,14 @@ async fn call(
     mut respond: SendResponse<Bytes>,
     service: &Service,
     closing: &Closing,
+    partial: &AtomicUsize,
 ) {
-    let (head, body) = request.into_parts();
+    let (head, stream) = request.into_parts();
+    let body = Body {
+        stream,
+        partial,
+        own_part: 0,
+    };
     let answer = match head.uri.path() {
         SHOULD_RATE_LIMIT => should_rate_limit(body, service).await,
         HEALTH_CHECK => check_health(body, service).await,
@@ -182,7 +197,7 @@ async fn call(
     };
 }
 
-async fn should_rate_limit(body: RecvStream, service: &Service) -> Result<Bytes, Status> {
+async fn should_rate_limit(body: Body<'_>, service: &Service) -> Result<Bytes, Status> {
     let request = wire::request(receive(body).await?);
     let begun = Instant::now();
     let decided = service.decide(&request).await;
@@ -196,7 +211,7 @@ async fn should_rate_limit(body: RecvStream, service: &Service) -> Result<Bytes,
     }
 }
 
-async fn check_health(body: RecvStream, service: &Service) -> Result<Bytes, Status> {
+async fn check_health(body: Body<'_>, service: &Service) -> Result<Bytes, Status> {
     let asked: HealthCheckRequest = receive(body).await?;
     match serving_status(&asked.service, service.health()) {
         ServingStatus::ServiceUnknown => Err(Status::not_found("unknown service")),
@@ -242,8 +257,8 @@ fn health_message(status: ServingStatus) -> Bytes {
 }
 
 /// Reads the only message of a request.
-async fn receive<M: Message + Default>(mut body: RecvStream) -> Result<M, Status> {
-    let mut bytes = timeout(READ_TIMEOUT, read(&mut body))
+async fn receive<M: Message + Default>(mut body: Body<'_>) -> Result<M, Status> {
+    let mut bytes = timeout(READ_TIMEOUT, body.read())
         .await
         .map_err(|_| Status::deadline_exceeded("the request is incomplete"))??;
     match (bytes.try_get_u8(), bytes.try_get_u32()) {
@@ -255,24 +270,54 @@ async fn receive<M: Message + Default>(mut body: RecvStream) -> Result<M, Status
     }
 }
 
-/// Reads a body. Its bytes count against the window of the connection until the call ends.
-async fn read(body: &mut RecvStream) -> Result<Bytes, Status> {
-    let mut bytes = Bytes::new();
-    while let Some(chunk) = body.data().await {
-        let chunk = chunk.map_err(|error| Status::cancelled(error.to_string()))?;
-        if bytes.len() + chunk.len() > PREFIX_BYTES + MAX_REQUEST_BYTES {
-            let message = format!("the request is larger than {MAX_REQUEST_BYTES} bytes");
-            return Err(Status::resource_exhausted(message));
+/// The body of a request.
+struct Body<'c> {
+    stream: RecvStream,
+    /// The size of all partly read requests of the connection, and this one's part of it.
+    partial: &'c AtomicUsize,
+    own_part: usize,
+}
+
+impl Body<'_> {
+    async fn read(&mut self) -> Result<Bytes, Status> {
+        let mut bytes = Bytes::new();
+        while let Some(chunk) = self.stream.data().await {
+            let chunk = chunk.map_err(|error| Status::cancelled(error.to_string()))?;
+            if bytes.len() + chunk.len() > PREFIX_BYTES + MAX_REQUEST_BYTES {
+                let message = format!("the request is larger than {MAX_REQUEST_BYTES} bytes");
+                return Err(Status::resource_exhausted(message));
+            }
+            if !self.stream.is_end_stream() {
+                self.free_window(chunk.len())?;
+            }
+            if bytes.is_empty() {
+                bytes = chunk;
+            } else {
+                let mut joined = BytesMut::from(bytes);
+                joined.put(chunk);
+                bytes = joined.freeze();
+            }
         }
-        if bytes.is_empty() {
-            bytes = chunk;
-        } else {
-            let mut joined = BytesMut::from(bytes);
-            joined.put(chunk);
-            bytes = joined.freeze();
-        }
+        Ok(bytes)
     }
-    Ok(bytes)
+
+    /// Lets the client send more. Otherwise parts of requests could fill the window, and none could end.
+    fn free_window(&mut self, bytes: usize) -> Result<(), Status> {
+        self.own_part += bytes;
+        if self.partial.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_PARTIAL_BYTES {
+            return Err(Status::resource_exhausted(
+                "too many large requests at once",
+            ));
+        }
+        let released = self.stream.flow_control().release_capacity(bytes);
+        released.map_err(|error| Status::cancelled(error.to_string()))
+    }
+}
+
+impl Drop for Body<'_> {
+    fn drop(&mut self) {
+        self.partial.fetch_sub(self.own_part, Ordering::Relaxed);
+    }
 }
 
 fn framed(message: &impl Message) -> Bytes {

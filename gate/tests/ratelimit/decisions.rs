@@ -320,6 +320,12 @@ async fn large_requests_do_not_exhaust_a_connection() {
         let response = client.should_rate_limit(large.clone()).await.unwrap();
         assert_eq!(response.into_inner().statuses[0].limit_remaining, 99 - used);
     }
+    let at_once = (0..42).map(async |_| client.clone().should_rate_limit(large.clone()).await);
+    let answers = futures::future::try_join_all(at_once).await.unwrap();
+    let left = answers
+        .iter()
+        .map(|answer| answer.get_ref().statuses[0].limit_remaining);
+    assert_eq!(left.min(), Some(99 - 2 * 42));
 }
 
 #[tokio::test]

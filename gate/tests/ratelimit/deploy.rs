@@ -28,10 +28,8 @@ async fn the_commands_of_the_document_print_what_it_shows() {
         // Its addresses replace the document's, and its directory is the reader's.
         let server = Server::new(between(DOCUMENT, "```yaml\n", "```")[0]);
         let directory = server.directory();
-        for name in ["ratelimit", "ratelimit_config_check"] {
-            fs::create_dir_all(directory.join("bin")).unwrap();
-            symlink(PROGRAM, directory.join("bin").join(name)).unwrap();
-        }
+        fs::create_dir_all(directory.join("bin")).unwrap();
+        symlink(PROGRAM, directory.join("bin/ratelimit")).unwrap();
         let script = commands.iter().map(|line| format!("{}\n", &line[2..]));
         let script = (script.collect::<String>())
             .replace("localhost:8080", &server.http.to_string())
@@ -39,8 +37,13 @@ async fn the_commands_of_the_document_print_what_it_shows() {
         let addresses = server.variables.iter();
         let addresses =
             addresses.filter(|(name, _)| name.ends_with("HOST") || name.ends_with("PORT"));
-        let ran = Command::new("bash")
-            .args(["-ec", &format!("trap 'kill %1' ERR\n{script}wait")])
+        let ran = Command::new("timeout")
+            .args([
+                "90",
+                "bash",
+                "-ec",
+                &format!("trap 'kill %1' ERR\n{script}wait"),
+            ])
             .current_dir(directory)
             .env_clear()
             .env("PATH", format!("{}/bin:/usr/bin:/bin", directory.display()))

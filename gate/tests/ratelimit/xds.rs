@@ -141,6 +141,7 @@ fn like_envoy_gateway(address: SocketAddr) -> Server {
         .with("CONFIG_GRPC_XDS_NODE_ID", "envoy-ratelimit")
         .with("RUNTIME_IGNOREDOTFILES", true)
         .with("REDIS_SOCKET_TYPE", "tcp")
+        .with("PROMETHEUS_MAPPER_YAML", "/etc/statsd-exporter/conf.yaml")
 }
 
 #[tokio::test]
