@@ -144,7 +144,8 @@ fn at_every_access(
             assert_eq!(all, [allowed; 2], "at access {at}");
         }
         if at >= accesses {
-            assert!(accesses > 8, "{accesses}");
+            // The shortest decision finds a slot, reads it and charges it.
+            assert!(accesses >= 3, "{accesses}");
             return;
         }
         at += 1;

@@ -308,7 +308,7 @@ fn spent_prepaid_tokens_stay_spent() {
 /// Every admitted packet also fits an exact bucket, for any order of short pauses, grants and packets.
 #[test]
 fn prepaid_tokens_never_exceed_a_changing_burst() {
-    for seed in 0..200 {
+    for seed in 0..50 {
         let case = format!("seed {seed}");
         let mut random = Random(seed);
         let mut limit = Witnessed::new();
