@@ -8,6 +8,7 @@ mod alerts;
 mod check;
 mod dependencies;
 mod ebpf;
+mod old_kernel;
 mod output;
 mod package;
 mod programs;
@@ -39,6 +40,10 @@ enum Chore {
     ///
     /// Example: cargo xtask ebpf
     Ebpf,
+    /// Load the kernel programs on Linux 6.1 in QEMU, and count the verifier's instructions
+    ///
+    /// Example: cargo xtask old-kernel
+    OldKernel(old_kernel::Options),
     /// Watch a fleet share one budget and lose its leader
     ///
     /// Example: cargo xtask demo --nodes 3 --seconds 30
@@ -132,6 +137,7 @@ fn run(chore: Chore) -> Result<bool> {
     match chore {
         Chore::Setup => setup::run().map(|()| true),
         Chore::Ebpf => ebpf::run().map(|()| true),
+        Chore::OldKernel(options) => old_kernel::run(&options),
         Chore::Demo(forwarded) => lab("demo", forwarded),
         Chore::Fleet(forwarded) => lab("fleet", forwarded),
         Chore::Chaos(forwarded) => lab("chaos", forwarded),

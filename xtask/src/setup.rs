@@ -1,6 +1,8 @@
 //! Installs missing tools. This is fast if none is missing.
 
-use std::{collections::BTreeSet, path::PathBuf, process::Command, time::Instant};
+use std::{
+    collections::BTreeSet, env, ffi::OsString, path::PathBuf, process::Command, time::Instant,
+};
 
 use anyhow::{Context as _, Result, bail};
 
@@ -65,6 +67,11 @@ pub(crate) fn containers() -> Result<()> {
     packages(&CONTAINERS).context("cannot install packages for containers")
 }
 
+/// Updates the list of packages.
+pub(crate) fn update() -> Result<()> {
+    shell::run(&mut apt("update"))
+}
+
 fn packages(wanted: &[Package]) -> Result<()> {
     if shell::find("dpkg-query").is_none() || shell::find("apt-get").is_none() {
         bail!(
@@ -88,7 +95,7 @@ fn packages(wanted: &[Package]) -> Result<()> {
     }
     // The list of packages may be current enough; an update takes a while.
     if install(&missing).is_err() {
-        shell::run(&mut apt("update"))?;
+        update()?;
         install(&missing)?;
     }
     Ok(())
@@ -149,18 +156,54 @@ pub(crate) fn tools() -> PathBuf {
 /// Returns `promtool`, unpacked from Debian's package of Prometheus. Installing the package would start a
 /// server.
 pub(crate) fn promtool() -> Result<PathBuf> {
-    let directory = tools().join("prometheus");
-    let promtool = directory.join("usr/bin/promtool");
-    if promtool.exists() {
-        return Ok(promtool);
+    unpacked("prometheus", "usr/bin/promtool")
+}
+
+/// Returns QEMU, with a search path for the libraries that the system lacks. It is not installed, since that
+/// may remove other versions of its tools.
+pub(crate) fn emulator() -> Result<(PathBuf, OsString)> {
+    const PACKAGE: &str = "qemu-system-x86";
+    const PROGRAM: &str = "qemu-system-x86_64";
+    let directory = tools().join(PACKAGE);
+    let libraries = env::join_paths(
+        ["lib", "usr/lib"]
+            .map(|parent| directory.join(format!("{parent}/{}-linux-gnu", env::consts::ARCH))),
+    )?;
+    if let Some(installed) = shell::find(PROGRAM) {
+        return Ok((installed, libraries));
+    }
+    let program = unpack(directory, &format!("usr/bin/{PROGRAM}"), || {
+        let plan = shell::output(apt("install --simulate --no-install-recommends").arg(PACKAGE))?;
+        let names = plan
+            .lines()
+            .filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
+        Ok(names.map(str::to_owned).collect())
+    })?;
+    Ok((program, libraries))
+}
+
+/// Returns a file of a Debian package, which is unpacked among the tools instead of installed.
+pub(crate) fn unpacked(package: &str, file: &str) -> Result<PathBuf> {
+    unpack(tools().join(package), file, || Ok(vec![package.to_owned()]))
+}
+
+/// Returns a file in a directory. If it is missing, packages are downloaded and unpacked there.
+fn unpack(
+    directory: PathBuf,
+    file: &str,
+    packages: impl Fn() -> Result<Vec<String>>,
+) -> Result<PathBuf> {
+    let wanted = directory.join(file);
+    if wanted.exists() {
+        return Ok(wanted);
     }
     std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
     let download = || {
-        let mut command = apt("download prometheus");
-        shell::run(command.current_dir(&directory))
+        let mut command = apt("download");
+        shell::run(command.args(packages()?).current_dir(&directory))
     };
     if download().is_err() {
-        shell::run(&mut apt("update"))?;
+        update()?;
         download()?;
     }
     for file in std::fs::read_dir(&directory)? {
@@ -171,11 +214,8 @@ pub(crate) fn promtool() -> Result<PathBuf> {
             std::fs::remove_file(&path)?;
         }
     }
-    anyhow::ensure!(
-        promtool.exists(),
-        "the Debian package prometheus has no promtool"
-    );
-    Ok(promtool)
+    anyhow::ensure!(wanted.exists(), "the Debian packages have no {file}");
+    Ok(wanted)
 }
 
 fn is_root() -> Result<bool> {
