@@ -46,7 +46,7 @@ pub struct LimitSlot {
     /// The limit's revision.
     pub revision: u64,
     /// Upper bound of the [reserve](crate::reserve()) in units; 0 until a CPU charges tokens in
-    /// advance. Then it stays as long as the limit owns the slot. Older versions leave it zero.
+    /// advance. Then it stays as long as the limit owns the slot. Older versions never write it.
     pub max_reserve: u64,
     /// Zero.
     pub reserved: [u64; 4],

@@ -323,6 +323,13 @@ impl Follower {
         }
     }
 
+    /// Votes for the proposal at the given position, without stating that this host complies with it.
+    pub fn vote(&mut self, position: ProposalId, now: Nanos) {
+        if position == self.seen {
+            self.acknowledge(position, false, now);
+        }
+    }
+
     fn acknowledge(&mut self, position: ProposalId, holds: bool, now: Nanos) {
         let votes = self.register.position() == Some(position) && !self.abstains(now);
         if holds || votes {

@@ -122,7 +122,7 @@ impl HostLimits {
     }
 
     /// Saves the floors if a restart could restore more than the kernel holds. Returns false if it still could:
-    /// then nothing is acknowledged, and the next proposal tries again.
+    /// then the host only votes, and the next proposal tries again.
     pub(super) fn save_lower_floors(&mut self, host: &mut impl Host) -> bool {
         let Some(follower) = &self.follower else {
             return true;

@@ -251,9 +251,15 @@ impl HostLimits {
         }
         // Only complete proposals are acknowledged. The rest comes again with the next proposal.
         let is_all = installed.len() == grants.len() && has_keys && has_lowered && has_settled;
-        let acknowledge = acknowledge.filter(|_| is_all && self.save_lower_floors(host));
-        if let Some(follower) = &mut self.follower {
-            follower.installed(&[], acknowledge, now);
+        let Some(position) = acknowledge.filter(|_| is_all) else {
+            return;
+        };
+        let is_saved = self.save_lower_floors(host);
+        match &mut self.follower {
+            Some(follower) if is_saved => follower.installed(&[], Some(position), now),
+            // One full disk must not stop the commits of other hosts.
+            Some(follower) => follower.vote(position, now),
+            None => {}
         }
     }
 
