@@ -33,7 +33,7 @@ fn writers() -> [(&'static str, String); 4] {
         ("sh", "echo $VALUE > unfenced; cat unfenced".to_owned()),
         (
             "sh",
-            format!("echo $VALUE > state.new\n{}\ncat state", recipe("sh")),
+            format!("echo $VALUE > state.new\n{}\ncat state", recipe("shell")),
         ),
         ("/usr/bin/python3", sql),
         ("/usr/bin/python3", znode),
