@@ -45,7 +45,7 @@ pub struct LimitSlot {
     pub limit: u64,
     /// The limit's revision.
     pub revision: u64,
-    /// Upper bound of the [reserve](crate::reserve()) in units; 0 until a CPU charges tokens in
+    /// Upper bound of the reserve for prepaid tokens, in units; 0 until a CPU charges tokens in
     /// advance. Then it stays as long as the limit owns the slot. Older versions never write it.
     pub max_reserve: u64,
     /// Zero.
