@@ -29,6 +29,15 @@ async fn two_hosts() -> (ZooKeeperServer, Proxy, Locks, Locks) {
     (server, proxy, faulty, direct)
 }
 
+/// Returns a server with the lock's directory, a plain client of it, and a host.
+async fn host_and_other_client() -> (ZooKeeperServer, Client, Locks) {
+    let server = initialised().await;
+    let servers = server.connect_string();
+    make_path(&servers, DIRECTORY).await.expect("a path");
+    let client = Client::connect(&servers).await.expect("a client");
+    (server, client, locks(&servers, "two"))
+}
+
 async fn has_places(locks: &Locks, count: usize) {
     let what = format!("the lock has {count} places");
     until(&what, async || places(locks).await.len() == count).await;
@@ -155,13 +164,7 @@ async fn there_are_never_more_holders_than_slots() {
 /// kazoo #606. After the largest sequence number follows the smallest.
 #[tokio::test]
 async fn a_number_that_has_wrapped_waits_behind_the_largest() {
-    let (server, _proxy, _, two) = two_hosts().await;
-    make_path(&server.connect_string(), DIRECTORY)
-        .await
-        .expect("a path");
-    let client = Client::connect(&server.connect_string())
-        .await
-        .expect("a client");
+    let (_server, client, two) = host_and_other_client().await;
     let options = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
     for (holder, number) in [("holder", i32::MAX), ("newcomer", i32::MIN)] {
         let path = format!("{DIRECTORY}/{holder}-lock-{number}");
@@ -176,13 +179,7 @@ async fn a_number_that_has_wrapped_waits_behind_the_largest() {
 /// Netflix/curator #281. Curator sorts by what follows the last `lock-`, and kazoo by what follows `__lock__`.
 #[tokio::test]
 async fn places_of_other_clients_count_and_other_children_do_not() {
-    let (server, _proxy, _, locks) = two_hosts().await;
-    make_path(&server.connect_string(), DIRECTORY)
-        .await
-        .expect("a path");
-    let client = Client::connect(&server.connect_string())
-        .await
-        .expect("a client");
+    let (server, client, locks) = host_and_other_client().await;
     let options = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
     for name in [
         "_c_6f1c2b9e-0000-4000-8000-000000000001-lock-",

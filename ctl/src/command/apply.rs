@@ -1,6 +1,6 @@
 //! `weir apply`.
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 use tonic::Code;
 use weir_model::{
@@ -19,7 +19,7 @@ use crate::{
     author::author,
     cli::{Apply, Cli},
     client::ClientError,
-    number::span,
+    number::{millis, span},
     source::{MAX_FLEET_BYTES, Source},
     table::{Cell, Tone, output_has_colour},
     view::{Applied, Change},
@@ -31,7 +31,7 @@ pub(super) fn run(cli: &Cli, arguments: &Apply) -> anyhow::Result<ExitCode> {
         document: String::new(),
         dry_run: arguments.dry_run,
         expected_version: arguments.expected_version,
-        confirm_within_ms: arguments.confirm_within.map(milliseconds),
+        confirm_within_ms: arguments.confirm_within.map(millis),
         author: author(),
     };
     hand_over(cli, &arguments.file, request)
@@ -44,10 +44,6 @@ pub(super) fn diff(cli: &Cli, file: &Source) -> anyhow::Result<ExitCode> {
         ..v1::ApplyRequest::default()
     };
     hand_over(cli, file, request)
-}
-
-fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns true if the daemon answers, and shares its limits with no other host.

@@ -11,7 +11,7 @@ use super::{
     grid::{Pen, shifted, width_of},
 };
 use crate::{
-    number::span,
+    number::{millis, span},
     top::{screen::Screen, theme::Theme},
     view::Overview,
 };
@@ -53,8 +53,7 @@ fn state(screen: &Screen) -> String {
     let pace = if screen.is_paused {
         String::from("PAUSED")
     } else {
-        let interval = u64::try_from(screen.interval.as_millis()).unwrap_or(u64::MAX);
-        format!("every {}", span(interval))
+        format!("every {}", span(millis(screen.interval)))
     };
     format!("{name} {pace}")
 }
