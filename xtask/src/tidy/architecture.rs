@@ -21,8 +21,8 @@ weir-proto: weir-model
 weir-tls: weir-model
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
-weir-gate-core: weir-bucket
-weir-gate: weir-gate-core weir-proto weir-tls
+weir-gate-core: weir-bucket weir-model
+weir-gate: weir-gate-core weir-model weir-proto weir-tls
 weir-node: weir-abi weir-coord weir-coord-core weir-loader weir-model weir-proto weir-tls
 weir: weir-bucket weir-model weir-proto weir-tls
 weir-chaos: weir-bpf-builder weir-model weir-proto weir-sim
