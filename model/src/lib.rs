@@ -19,6 +19,7 @@ pub mod policy;
 pub mod prefetch;
 pub mod prefix;
 pub mod register;
+pub mod requests;
 pub mod rows;
 mod shared;
 pub mod time;

@@ -1,0 +1,127 @@
+//! Limits on requests.
+
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use core::{
+    num::{NonZeroU32, NonZeroU64},
+    time::Duration,
+};
+
+use super::route::Route;
+
+/// A limit on requests, or on a number in their answers.
+///
+/// Elastic limits are exceeded by at most 10 %. So the file's `excess` may be 10 % or more, and
+/// changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestLimit {
+    /// The name.
+    pub name: String,
+    /// True if the file lists no `routes`. Such a limit per address also counts unknown paths.
+    pub is_for_all_routes: bool,
+    /// The parts of a counter's key, in the order of the file. Empty means one counter for all.
+    pub per: Vec<Per>,
+    /// The numbers for clients whose plan is not in `plans`.
+    pub allowance: Allowance,
+    /// The numbers of each plan, of the same variant as `allowance`. `None` means unlimited.
+    pub plans: BTreeMap<String, Option<Allowance>>,
+    /// The number in the answer that a request costs. Never with [`Allowance::Concurrent`].
+    pub cost: Option<AnswerCost>,
+    /// True for `promise = "strict"`.
+    pub is_strict: bool,
+    /// The longest time for which a request is held. Only with [`Allowance::Rate`].
+    pub wait: Option<Duration>,
+    /// The time for which a persistent offender's packets are dropped. Only for address limits.
+    pub drop_for: Option<Duration>,
+}
+
+impl RequestLimit {
+    /// Returns true if the limit applies before authentication. Such a limit has no plans.
+    #[must_use]
+    pub fn is_address_limit(&self) -> bool {
+        self.per == [Per::Address]
+    }
+
+    /// Returns the numbers for a client with this plan; `None` if it is unlimited.
+    #[must_use]
+    pub fn allowance_for(&self, plan: Option<&str>) -> Option<Allowance> {
+        let of_plan = plan.and_then(|plan| self.plans.get(plan));
+        of_plan.copied().unwrap_or(Some(self.allowance))
+    }
+
+    /// Returns the amount that a request on `route` takes before it is forwarded.
+    #[must_use]
+    pub fn hits(&self, route: &Route) -> u32 {
+        match (&self.cost, self.allowance) {
+            (Some(cost), _) => cost.reserve.map_or(1, NonZeroU32::get),
+            (None, Allowance::Concurrent { .. }) => 1,
+            (None, _) => route.cost,
+        }
+    }
+}
+
+/// A part of a counter's key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Per {
+    /// The client's address; for IPv6 its /64.
+    Address,
+    /// The customer, or the address of a client that is none.
+    Customer,
+    /// The route.
+    Route,
+}
+
+/// The numbers of a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Allowance {
+    /// A token bucket.
+    Rate {
+        /// The period of the rate.
+        seconds: NonZeroU64,
+        /// The tokens that return in each period.
+        tokens: NonZeroU32,
+        /// The size of the bucket, at least 1.
+        burst: u32,
+    },
+    /// A window of UTC time.
+    Quota {
+        /// The window.
+        window: Window,
+        /// The amount that each window allows; may be 0.
+        quota: u32,
+    },
+    /// Requests in flight.
+    Concurrent {
+        /// Their highest number; may be 0.
+        slots: u32,
+    },
+}
+
+impl Allowance {
+    /// Returns the largest amount that is admitted at once.
+    #[must_use]
+    pub const fn capacity(self) -> u32 {
+        match self {
+            Self::Rate { burst, .. } => burst,
+            Self::Quota { quota, .. } => quota,
+            Self::Concurrent { slots } => slots,
+        }
+    }
+}
+
+/// The window of a quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Window {
+    /// Windows of this length, counted from the Unix epoch.
+    Seconds(NonZeroU64),
+    /// The months of the calendar.
+    CalendarMonth,
+}
+
+/// A cost that is known only from the answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AnswerCost {
+    /// The keys that lead to the number in the answer's JSON: `["usage", "total_tokens"]`.
+    pub response_json: Vec<String>,
+    /// The amount that is taken before the request, and settled after it.
+    pub reserve: Option<NonZeroU32>,
+}

@@ -1,0 +1,16 @@
+//! The `requests` document: routes, services, authentication and request limits.
+//!
+//! The types are plain data, checked and with all defaults filled in. Entries refer to each other
+//! by their position in [`Requests`].
+
+mod auth;
+mod document;
+mod limit;
+mod route;
+mod service;
+
+pub use auth::{ApiKey, Auth, Credential, Jwt};
+pub use document::Requests;
+pub use limit::{Allowance, AnswerCost, Per, RequestLimit, Window};
+pub use route::{Cors, HeaderPart, Priority, RequestHeaders, Route};
+pub use service::{Endpoint, Registry, RegistryFormat, Scheme, Service, Source};
