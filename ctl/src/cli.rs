@@ -166,7 +166,7 @@ pub(crate) enum Command {
                       are estimates from sampled packets. Management traffic passes before limits \
                       apply.")]
     Explain(Explain),
-    /// Create a development authority, and certificates for nodes and operators.
+    /// Create a development authority, and certificates for nodes, gates and operators.
     #[command(subcommand)]
     Cert(Cert),
     /// Show the traffic that a limits file would have limited, from the hosts' recorded demand.
@@ -180,6 +180,12 @@ pub(crate) enum Command {
     /// Enforce a limits file on this host alone, without ZooKeeper, until interrupted.
     #[command(after_help = "Example: sudo weir run --iface eth0 limits.toml")]
     Run(Run),
+    /// Run the API gateway of a requests file on this host, without root and ZooKeeper, until interrupted.
+    #[command(after_help = "Examples:\n  weir gate edge.toml\n  \
+                      weir gate edge.toml --listen [::]:8080\n  \
+                      WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with other gates\n\n\
+                      A changed file is in force within a second. If it has errors, the old one stays.")]
+    Gate(Gate),
     /// Print a shell script that completes commands and options.
     #[command(after_help = "Example: weir completions bash > /etc/bash_completion.d/weir")]
     Completions(Completions),
@@ -390,6 +396,19 @@ pub(crate) struct Run {
 }
 
 #[derive(Args, Debug)]
+pub(crate) struct Gate {
+    /// The requests file: routes, services, authentication and limits.
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// The address for HTTP [default: 127.0.0.1:8080].
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) listen: Option<String>,
+    /// A host file, for HTTPS, trusted proxies, peers, logs and metrics.
+    #[arg(long, value_name = "GATE_FILE")]
+    pub(crate) config: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
 pub(crate) struct Completions {
     /// The shell.
     #[arg(value_name = "SHELL")]
@@ -416,6 +435,12 @@ pub(crate) enum Cert {
                       [grpc] tls = { ca_file = \"…/ca.pem\", certificate_file = \"…/edge-1.pem\", key_file = \"…/edge-1.key\" }\n\
                       They belong to root and the daemon's group: chgrp weir, chmod 0640.")]
     Node(CertNode),
+    /// Create a gate's certificate: NAME.pem and NAME.key. Only other gates accept it.
+    #[command(after_help = "Example:\n  \
+                      weir cert gate edge-1-gate --id $(ssh edge-1 weir-node --identity) --ca-dir weir-ca\n\n\
+                      On the host, [peers.tls] in /etc/weir/gate.toml names the files. They belong to root \
+                      and the gate's group: chgrp weir-gate, chmod 0640.")]
+    Gate(CertNode),
     /// Create an operator's certificate with a role: NAME.pem and NAME.key.
     #[command(
         after_help = "Examples:\n  weir cert operator ada --role operate --ca-dir weir-ca\n  \

@@ -45,6 +45,9 @@ fn created_files_work_and_only_their_owner_can_read_them() {
     made(path, &["node", "edge-1", "--id", ID, "--days", "30"]);
     made(path, &["operator", "ada", "--role", "operate"]);
     made(path, &["operator", "prometheus", "--role", "read"]);
+    made(path, &["gate", "edge-1-gate", "--id", ID]);
+    let gate = credentials(path, "edge-1-gate").identity();
+    assert_eq!(gate.to_string(), format!("weir:gate:{ID}"));
     let node = credentials(path, "edge-1").identity();
     assert_eq!(node.node.unwrap().to_string(), ID);
     let role = |name| credentials(path, name).identity().role;
@@ -52,7 +55,7 @@ fn created_files_work_and_only_their_owner_can_read_them() {
     assert_eq!(role("prometheus"), Some(Role::Read));
     let files = fs::read_dir(path).unwrap().map(Result::unwrap);
     let modes = files.map(|file| file.metadata().unwrap().permissions().mode() & 0o7777);
-    assert_eq!(modes.collect::<Vec<_>>(), [0o600; 8]);
+    assert_eq!(modes.collect::<Vec<_>>(), [0o600; 10]);
 }
 
 #[test]

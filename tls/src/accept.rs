@@ -7,7 +7,7 @@ use std::{
     pin::Pin,
     sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use tokio::{
@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
-use crate::{Identity, Security, explain, subject};
+use crate::{Identity, Security, explain, refusal_log::Refusals, subject};
 
 /// Maximum number of open connections. New ones beyond it wait unaccepted, and clients retry.
 pub const MAX_CONNECTIONS: usize = 4_096;
@@ -34,8 +34,6 @@ pub const MAX_HANDSHAKES_PER_ADDRESS: usize = 64;
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Capacity for connections that wait for the server. Beyond it no connection is accepted.
 const READY_CAPACITY: usize = 64;
-/// Minimum time between two warnings about refused connections.
-const MIN_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, usually because file descriptors are used up.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -132,22 +130,6 @@ struct Acceptor {
     refusals: Refusals,
 }
 
-/// The time of the last warning about a refused connection.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Refusals(Arc<Mutex<Option<Instant>>>);
-
-impl Refusals {
-    /// Returns true if a warning may be logged now, and then counts it as logged.
-    pub(crate) fn is_due(&self) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_due = last.is_none_or(|last| last.elapsed() >= MIN_REPORT_INTERVAL);
-        if is_due {
-            *last = Some(Instant::now());
-        }
-        is_due
-    }
-}
-
 impl Acceptor {
     async fn run(self, listener: TcpListener) {
         loop {
@@ -182,13 +164,15 @@ impl Acceptor {
         };
         let acceptor = credentials.acceptor();
         let has_identities = credentials.has_identities();
+        let is_gate = credentials.identity().gate.is_some();
         let this = self.clone();
         tokio::spawn(async move {
             let _permit = permit;
             let handshake = timeout(this.bounds.handshake, acceptor.accept(stream));
             match handshake.await {
                 Ok(Ok(stream)) if has_identities => {
-                    this.accept_authenticated(stream, address, slot).await
+                    this.accept_authenticated(stream, address, slot, is_gate)
+                        .await
                 }
                 Ok(Ok(stream)) => {
                     let stream = Transport::Tls(Box::new(stream));
@@ -230,30 +214,29 @@ impl Acceptor {
         let _ = self.ready.send(Ok(connection)).await;
     }
 
-    /// Accepts a connection with a valid certificate if the certificate names an identity of Weir.
+    /// Accepts a connection with a valid certificate if the certificate names an identity of Weir, and
+    /// both ends or neither are gates.
     async fn accept_authenticated(
         &self,
         stream: TlsStream<TcpStream>,
         address: SocketAddr,
         slot: OwnedSemaphorePermit,
+        is_gate: bool,
     ) {
         let shown = stream.get_ref().1.peer_certificates();
         let Some(certificate) = shown.and_then(<[_]>::first) else {
             return;
         };
+        let name = subject::common_name(certificate).map(Arc::from);
         let identity = match Identity::of(certificate) {
-            Ok(identity) => identity,
-            Err(error) => {
-                warn!(%address, %error, "closed: the certificate names no identity of Weir");
-                return;
-            }
+            Ok(identity) if identity.gate.is_some() == is_gate => identity,
+            found => return self.refusals.log_foreign(address, name.as_deref(), found),
         };
         let most = self.bounds.per_certificate;
         let Some(permit) = self.certificates.take(certificate.to_vec(), most) else {
             warn!(%address, ?identity, most, "closed: too many connections with one certificate");
             return;
         };
-        let name = subject::common_name(certificate).map(Arc::from);
         let connection = Connection {
             stream: Transport::Tls(Box::new(stream)),
             peer: Peer {
@@ -418,7 +401,11 @@ mod tests {
 
     fn node() -> Security {
         let authority = Authority::create(DAY * 2).expect("an authority");
-        let issued = authority.issue(Subject::Node(NODE), "node", DAY);
+        holder(&authority, Subject::Node(NODE))
+    }
+
+    fn holder(authority: &Authority, subject: Subject) -> Security {
+        let issued = authority.issue(subject, "node", DAY);
         let issued = issued.expect("a certificate");
         let directory = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &str| {
@@ -531,6 +518,31 @@ mod tests {
         let again = connect(&endpoint, &security, Expected::Node(NODE)).await;
         assert!(again.is_ok(), "{again:?}");
         assert!(accepted.next().await.is_some());
+    }
+
+    #[tokio::test]
+    async fn gates_accept_only_gates_and_nodes_accept_none() {
+        let authority = Authority::create(DAY * 2).expect("an authority");
+        let [node, gate] = [Subject::Node, Subject::Gate].map(|of| holder(&authority, of(NODE)));
+        for (own, foreign) in [(&node, &gate), (&gate, &node)] {
+            let (listener, address) = bound().await;
+            let mut accepted = accept(listener, own.clone(), Bounds::default());
+            let open = async |security: &Security| {
+                let Security::Tls(credentials) = security else {
+                    panic!("it is TLS");
+                };
+                let connector = credentials.connector(Expected::AnyCertificate);
+                let stream = TcpStream::connect(address).await.expect("a connection");
+                let name = "weir".try_into().expect("a name");
+                let opened = connector.expect("a connector").connect(name, stream).await;
+                (opened.expect("a handshake"), credentials.identity())
+            };
+            // This is an end or a reset.
+            let _ = open(foreign).await.0.read_to_end(&mut Vec::new()).await;
+            let (_stream, identity) = open(own).await;
+            let first = accepted.next().await.expect("one").expect("accepted");
+            assert_eq!(first.peer.identity, Some(identity));
+        }
     }
 
     #[tokio::test]

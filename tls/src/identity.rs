@@ -1,5 +1,7 @@
 //! The identity in a certificate.
 
+use std::fmt;
+
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use weir_model::NodeId;
@@ -7,6 +9,7 @@ use weir_model::NodeId;
 /// Start of all URI names of Weir.
 const SCHEME: &str = "weir:";
 const NODE: &str = "weir:node:";
+const GATE: &str = "weir:gate:";
 const READ: &str = "weir:role:read";
 const OPERATE: &str = "weir:role:operate";
 
@@ -24,6 +27,8 @@ pub enum Role {
 pub struct Identity {
     /// The node, if it is one.
     pub node: Option<NodeId>,
+    /// The host, if the holder is its gate. A gate is no node and has no role.
+    pub gate: Option<NodeId>,
     /// Its role, if it has one.
     pub role: Option<Role>,
 }
@@ -36,15 +41,20 @@ pub enum IdentityError {
     Malformed(String),
     /// It has no name of Weir.
     #[error(
-        "it has no URI name `{NODE}UUID`, `{READ}` or `{OPERATE}`; `weir cert` creates such certificates"
+        "it has no URI name `{NODE}UUID`, `{GATE}UUID`, `{READ}` or `{OPERATE}`; `weir cert` creates such certificates"
     )]
     Nobody,
     /// It has an invalid name of Weir.
-    #[error("its URI name {0:?} is neither `{NODE}UUID` nor `{READ}` nor `{OPERATE}`")]
+    #[error(
+        "its URI name {0:?} is neither `{NODE}UUID` nor `{GATE}UUID` nor `{READ}` nor `{OPERATE}`"
+    )]
     Unknown(String),
     /// It names two nodes, which must not share a key.
     #[error("it names two nodes, {0} and {1}")]
     Ambiguous(NodeId, NodeId),
+    /// It names a gate, which parses hostile input, together with a node or a role.
+    #[error("it names a gate and also a node or a role; a gate needs a certificate of its own")]
+    GateWithRights,
 }
 
 impl Role {
@@ -63,6 +73,12 @@ impl Identity {
     #[must_use]
     pub fn uri_of(node: NodeId) -> String {
         format!("{NODE}{node}")
+    }
+
+    /// Returns the URI name of a host's gate.
+    #[must_use]
+    pub fn uri_of_gate(host: NodeId) -> String {
+        format!("{GATE}{host}")
     }
 
     /// Reads the names of a certificate. Does not check its signature.
@@ -84,9 +100,15 @@ impl Identity {
                 READ => identity.role = identity.role.max(Some(Role::Read)),
                 OPERATE => identity.role = Some(Role::Operate),
                 _ => {
-                    let id = name.strip_prefix(NODE).ok_or_else(unknown)?;
+                    let (holder, id) = match name.strip_prefix(GATE) {
+                        Some(id) => (&mut identity.gate, id),
+                        None => (
+                            &mut identity.node,
+                            name.strip_prefix(NODE).ok_or_else(unknown)?,
+                        ),
+                    };
                     let node = id.parse().map(NodeId).map_err(|_| unknown())?;
-                    if let Some(other) = identity.node.replace(node)
+                    if let Some(other) = holder.replace(node)
                         && other != node
                     {
                         return Err(IdentityError::Ambiguous(other, node));
@@ -96,6 +118,9 @@ impl Identity {
         }
         if identity == Self::default() {
             return Err(IdentityError::Nobody);
+        }
+        if identity.gate.is_some() && identity.may_read() {
+            return Err(IdentityError::GateWithRights);
         }
         Ok(identity)
     }
@@ -114,6 +139,19 @@ impl Identity {
     }
 }
 
+/// Shows the URI names.
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = [
+            self.node.map(Self::uri_of),
+            self.gate.map(Self::uri_of_gate),
+            self.role.map(|role| role.uri().to_owned()),
+        ];
+        let names: Vec<String> = names.into_iter().flatten().collect();
+        f.write_str(&names.join(" and "))
+    }
+}
+
 /// The expected peer of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected {
@@ -121,6 +159,10 @@ pub enum Expected {
     Node(NodeId),
     /// Any node of the fleet.
     AnyNode,
+    /// The gate of this host and no other.
+    Gate(NodeId),
+    /// Any gate of the fleet.
+    AnyGate,
     /// Any holder of a certificate of the authority.
     AnyCertificate,
 }
@@ -130,6 +172,12 @@ impl Expected {
     pub(crate) fn check(self, found: Identity) -> Result<(), String> {
         match (self, found.node) {
             (Self::AnyCertificate, _) | (Self::AnyNode, Some(_)) => Ok(()),
+            (Self::AnyGate, _) if found.gate.is_some() => Ok(()),
+            (Self::Gate(expected), _) if found.gate == Some(expected) => Ok(()),
+            (Self::AnyGate, _) => Err(format!("{found} answers where a gate was expected")),
+            (Self::Gate(expected), _) => Err(format!(
+                "{found} answers where {GATE}{expected} was expected"
+            )),
             (Self::Node(expected), Some(node)) if node == expected => Ok(()),
             (Self::Node(expected), Some(node)) => Err(format!(
                 "node {node} answers where node {expected} was expected"
@@ -161,6 +209,29 @@ mod tests {
         assert_eq!(operator, read(&[OPERATE, READ]).expect("the same"));
         assert!(operator.may_operate() && operator.node.is_none());
         assert!(!read(&[READ]).expect("a reader").may_operate());
+    }
+
+    #[test]
+    fn a_gate_has_no_right_and_is_no_node() {
+        let (host, other) = (NodeId::from_u128(7), NodeId::from_u128(8));
+        let uri = Identity::uri_of_gate(host);
+        let gate = read(&[&uri]).expect("a gate");
+        assert_eq!(gate.to_string(), format!("weir:gate:{ID}"));
+        assert!(!gate.may_read() && !gate.may_operate());
+        for name in [READ, OPERATE, &Identity::uri_of(host)] {
+            assert_eq!(read(&[&uri, name]), Err(IdentityError::GateWithRights));
+        }
+        let node = read(&[&Identity::uri_of(host)]).expect("a node");
+        for (expected, accepted) in [
+            (Expected::Gate(host), [true, false]),
+            (Expected::Gate(other), [false, false]),
+            (Expected::AnyGate, [true, false]),
+            (Expected::Node(host), [false, true]),
+            (Expected::AnyNode, [false, true]),
+        ] {
+            let found = [gate, node].map(|found| expected.check(found).is_ok());
+            assert_eq!(found, accepted, "{expected:?}");
+        }
     }
 
     #[test]

@@ -34,6 +34,8 @@ const AUTHORITY: &str = "Weir development authority";
 pub enum Subject {
     /// A daemon.
     Node(NodeId),
+    /// The gate of a host.
+    Gate(NodeId),
     /// An operator with a role.
     Operator(Role),
 }
@@ -128,13 +130,13 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
+        if !matches!(subject, Subject::Operator(_)) {
+            let usages = &mut params.extended_key_usages;
+            usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        }
         let uri = match subject {
-            Subject::Node(node) => {
-                params
-                    .extended_key_usages
-                    .push(ExtendedKeyUsagePurpose::ServerAuth);
-                Identity::uri_of(node)
-            }
+            Subject::Node(node) => Identity::uri_of(node),
+            Subject::Gate(host) => Identity::uri_of_gate(host),
             Subject::Operator(role) => role.uri().to_owned(),
         };
         params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri)?)];

@@ -1,9 +1,9 @@
 //! Mutual TLS between Weir's daemons, and between operators and daemons.
 //!
 //! All certificates come from the fleet's authority. Their URI names determine identity and role:
-//! `weir:node:UUID`, `weir:role:read` and `weir:role:operate`. Host names and the subject are for
-//! display only. Connections use TLS 1.3 without resumption, so every connection requires a
-//! certificate.
+//! `weir:node:UUID`, `weir:gate:UUID`, `weir:role:read` and `weir:role:operate`. Gates accept only
+//! gates, and nodes accept none. Host names and the subject are for display only. Connections use
+//! TLS 1.3 without resumption, so every connection requires a certificate.
 //!
 //! Files are reloaded when they change. New connections use the new content.
 
@@ -18,6 +18,7 @@ mod named;
 mod named_clients;
 mod private;
 mod refusal;
+mod refusal_log;
 mod rotation;
 mod secret;
 mod subject;

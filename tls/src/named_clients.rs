@@ -16,9 +16,9 @@ use tracing::warn;
 
 use crate::{
     TlsError, WatchedFiles,
-    accept::Refusals,
     credentials::{ALPN, certificates, key},
     named::authorities,
+    refusal_log::Refusals,
 };
 
 /// PEM files for such a port.

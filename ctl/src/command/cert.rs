@@ -18,7 +18,7 @@ use weir_tls::{
 };
 
 use super::print_json;
-use crate::cli::{Cert, CertCa, Cli, Signing};
+use crate::cli::{Cert, CertCa, CertNode, Cli, Signing};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// Mode of new files: keys and certificates.
@@ -39,15 +39,8 @@ struct CreatedFiles {
 pub(super) fn run(cli: &Cli, arguments: &Cert) -> anyhow::Result<ExitCode> {
     let made = match arguments {
         Cert::Ca(arguments) => authority(arguments)?,
-        Cert::Node(arguments) => {
-            let id = arguments.id.trim();
-            let node = id.parse().map(NodeId).map_err(|_| {
-                anyhow::anyhow!(
-                    "--id {id:?} is not a UUID; `weir-node --identity` prints it on the host"
-                )
-            })?;
-            issue(Subject::Node(node), &arguments.name, &arguments.signing)?
-        }
+        Cert::Node(arguments) => issue_for_host(Subject::Node, arguments)?,
+        Cert::Gate(arguments) => issue_for_host(Subject::Gate, arguments)?,
         Cert::Operator(arguments) => {
             let role = match arguments.role.as_str() {
                 "operate" => Role::Operate,
@@ -79,6 +72,17 @@ fn authority(arguments: &CertCa) -> anyhow::Result<CreatedFiles> {
         key,
         days: arguments.days,
     })
+}
+
+fn issue_for_host(
+    subject: fn(NodeId) -> Subject,
+    arguments: &CertNode,
+) -> anyhow::Result<CreatedFiles> {
+    let id = arguments.id.trim();
+    let host = id.parse().map(NodeId).map_err(|_| {
+        anyhow::anyhow!("--id {id:?} is not a UUID; `weir-node --identity` prints it on the host")
+    })?;
+    issue(subject(host), &arguments.name, &arguments.signing)
 }
 
 fn issue(subject: Subject, name: &str, signing: &Signing) -> anyhow::Result<CreatedFiles> {

@@ -56,7 +56,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Replay(arguments) => replay::run(&cli, arguments),
         Command::Completions(arguments) => Ok(manual::completions(arguments.shell)),
         Command::Manual(arguments) => manual::pages(&arguments.directory),
-        Command::Run(arguments) => Err(run::run(&cli, arguments)),
+        Command::Run(arguments) => Err(run::node(&cli, arguments)),
+        Command::Gate(arguments) => Err(run::gate(&cli, arguments)),
     }
 }
 

@@ -1,32 +1,17 @@
-//! `weir run`: starts the daemon for this host alone.
+//! `weir run` and `weir gate`: start a daemon for this host alone.
 
-use std::{
-    env, io,
-    os::unix::process::CommandExt as _,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
 
 use anyhow::anyhow;
 
 use crate::{
     address::Address,
-    cli::{Cli, Run},
+    cli::{Cli, Gate, Run},
 };
 
-const DAEMON: &str = "weir-node";
-
-/// Replaces this process by the daemon. Returns only if that fails.
-pub(super) fn run(cli: &Cli, arguments: &Run) -> anyhow::Error {
-    let beside = env::current_exe()
-        .ok()
-        .and_then(|path| Some(path.parent()?.join(DAEMON)));
-    let program = match &beside {
-        Some(path) if path.is_file() => path.clone(),
-        // A name without a directory is searched in PATH.
-        _ => PathBuf::from(DAEMON),
-    };
-    let mut command = Command::new(&program);
+/// Replaces this process by `weir-node`. Returns only if that fails.
+pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
+    let mut command = daemon("weir-node");
     command
         .args(["run", "--iface", &arguments.iface, "--limits"])
         .arg(&arguments.file);
@@ -42,19 +27,48 @@ pub(super) fn run(cli: &Cli, arguments: &Run) -> anyhow::Error {
     if let Address::Socket(socket) = &cli.address {
         command.arg("--admin-socket").arg(socket);
     }
+    replace(cli, &mut command)
+}
+
+/// Replaces this process by `weir-gate`. Returns only if that fails.
+pub(super) fn gate(cli: &Cli, arguments: &Gate) -> anyhow::Error {
+    let mut command = daemon("weir-gate");
+    command.args(["run", "--requests"]).arg(&arguments.file);
+    if let Some(address) = &arguments.listen {
+        command.args(["--listen", address]);
+    }
+    if let Some(file) = &arguments.config {
+        command.arg("--config").arg(file);
+    }
+    replace(cli, &mut command)
+}
+
+/// Returns the program beside this one, or else the one in PATH.
+fn daemon(name: &str) -> Command {
+    let beside = own_directory().map(|directory| directory.join(name));
+    Command::new(
+        beside
+            .filter(|path| path.is_file())
+            .unwrap_or_else(|| name.into()),
+    )
+}
+
+fn own_directory() -> Option<PathBuf> {
+    Some(env::current_exe().ok()?.parent()?.to_owned())
+}
+
+fn replace(cli: &Cli, command: &mut Command) -> anyhow::Error {
     if cli.json {
         command.arg("--json");
     }
-    failed(&program, beside.as_deref(), &command.exec())
-}
-
-fn failed(program: &Path, beside: Option<&Path>, error: &io::Error) -> anyhow::Error {
+    let error = command.exec();
+    let program = command.get_program().display();
     if error.kind() != io::ErrorKind::NotFound {
-        return anyhow!("cannot run {}: {error}", program.display());
+        return anyhow!("cannot run {program}: {error}");
     }
-    let place = beside.and_then(Path::parent).map_or_else(
+    let place = own_directory().map_or_else(
         || String::from("beside this command"),
         |directory| format!("in {}", directory.display()),
     );
-    anyhow!("{DAEMON} is neither {place} nor in PATH; install it beside this command")
+    anyhow!("{program} is neither {place} nor in PATH; install it beside this command")
 }

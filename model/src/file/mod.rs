@@ -11,6 +11,7 @@ mod compile;
 mod conflict;
 mod defaults;
 pub mod document;
+pub mod host;
 mod keyed;
 mod language;
 mod list;
@@ -45,6 +46,7 @@ pub use language::{
 pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, prefix_list};
 pub use outcome::{NamedList, Need, Outcome};
 pub use problem::{Diagnostic, Problem, Severity};
+pub use suggest::closest;
 pub use text::{NoText, decoded};
 
 use crate::policy::Policy;

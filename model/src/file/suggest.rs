@@ -3,10 +3,7 @@
 use std::{string::String, vec::Vec};
 
 /// Returns the candidate that is most similar to `word`, if any is similar enough.
-pub(super) fn closest<'c>(
-    word: &str,
-    candidates: impl IntoIterator<Item = &'c str>,
-) -> Option<&'c str> {
+pub fn closest<'c>(word: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
     // A third of the letters may differ: "rat" is corrected to "rate", "cat" is not.
     let most = (word.chars().count() / 3).max(1);
     candidates

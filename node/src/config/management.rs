@@ -14,8 +14,8 @@ use super::protocols::{self, TCP, UDP};
 const MAX_ENTRIES: usize = 32;
 /// Maximum number of ports, and of prefixes, in one entry.
 const MAX_PARTS: usize = 128;
-/// SSH, BGP, and BFD (RFC 5881, RFC 5883, RFC 7130).
-const ALWAYS_MANAGEMENT: [u16; 6] = [22, 179, 3784, 3785, 4784, 6784];
+/// SSH, BGP, BFD (RFC 5881, RFC 5883, RFC 7130), and the port between gates.
+const ALWAYS_MANAGEMENT: [u16; 7] = [22, 179, 3784, 3785, 4784, 6784, 7947];
 /// IGMP, ESP, AH, EIGRP, OSPF, PIM and VRRP: multicast groups, VPNs and routes fail without them.
 const ALWAYS_PROTOCOLS: [u8; 7] = [2, 50, 51, 88, 89, 103, 112];
 

@@ -341,7 +341,7 @@ fn bypasses_and_lock_outs_cause_warnings() {
         .iter()
         .map(|range| range.first)
         .collect();
-    assert_eq!(ports, [22, 179, 2181, 3784, 3785, 4784, 6784, 7946]);
+    assert_eq!(ports, [22, 179, 2181, 3784, 3785, 4784, 6784, 7946, 7947]);
     assert_eq!(
         warnings(&with("management = [{ ports = [22, 2181] }]")),
         [

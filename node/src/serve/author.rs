@@ -95,12 +95,18 @@ mod tests {
 
     fn operator() -> Option<Identity> {
         let role = Some(Role::Operate);
-        Some(Identity { role, node: None })
+        Some(Identity {
+            role,
+            ..Identity::default()
+        })
     }
 
     fn node() -> Option<Identity> {
         let node = Some(NodeId::from_u128(7));
-        Some(Identity { node, role: None })
+        Some(Identity {
+            node,
+            ..Identity::default()
+        })
     }
 
     #[test]
