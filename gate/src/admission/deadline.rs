@@ -1,0 +1,66 @@
+//! The time for which a client waits.
+
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName};
+
+const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+const ENVOY_TIMEOUT: HeaderName = HeaderName::from_static("x-envoy-expected-rq-timeout-ms");
+/// Maximum number of digits in `grpc-timeout`, by its specification.
+const MAX_GRPC_DIGITS: usize = 8;
+
+/// Returns the shorter of `grpc-timeout` and `x-envoy-expected-rq-timeout-ms`. Malformed values are
+/// ignored.
+#[must_use]
+pub fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
+    let text = |name| headers.get(name)?.to_str().ok();
+    let grpc = text(GRPC_TIMEOUT).and_then(grpc_timeout);
+    // For Envoy zero means no timeout.
+    let envoy = text(ENVOY_TIMEOUT).and_then(number).filter(|&ms| ms > 0);
+    grpc.into_iter()
+        .chain(envoy.map(Duration::from_millis))
+        .min()
+}
+
+fn grpc_timeout(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let amount = number(digits).filter(|_| digits.len() <= MAX_GRPC_DIGITS)?;
+    Some(match unit {
+        "H" => Duration::from_hours(amount),
+        "M" => Duration::from_mins(amount),
+        "S" => Duration::from_secs(amount),
+        "m" => Duration::from_millis(amount),
+        "u" => Duration::from_micros(amount),
+        "n" => Duration::from_nanos(amount),
+        _ => return None,
+    })
+}
+
+fn number(digits: &str) -> Option<u64> {
+    digits.parse().ok().filter(|_| !digits.starts_with('+'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortest_valid_timeout_counts() {
+        for (grpc, envoy, expected_ms) in [
+            ("2S", "", Some(2_000)),
+            ("1M", "150", Some(150)),
+            ("5000u", "150", Some(5)),
+            ("99999999H", "0", Some(99_999_999 * 3_600_000)),
+            ("999999999H", "-1", None),
+            ("+1S", "1.5", None),
+            ("1s", "soon", None),
+            ("S", "99999999999999999999999", None),
+            ("", "", None),
+        ] {
+            let headers = [(GRPC_TIMEOUT, grpc), (ENVOY_TIMEOUT, envoy)];
+            let headers = headers.map(|(name, value)| (name, value.parse().unwrap()));
+            let timeout = client_timeout(&headers.into_iter().collect());
+            assert_eq!(timeout, expected_ms.map(Duration::from_millis), "{grpc}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The figures of each limit on this gate.
+
+use std::{
+    fmt::Write as _,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use serde::Serialize;
+
+/// An event that is counted for a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    Admitted,
+    Delayed,
+    Refused,
+    TooManyKeys,
+    Unavailable,
+    CostRead,
+    CostEstimated,
+}
+
+/// The counts of one limit, by [`Event`].
+#[derive(Default)]
+pub(super) struct Counters([AtomicU64; Event::CostEstimated as usize + 1]);
+
+impl Counters {
+    pub(super) fn add(&self, event: Event, amount: u64) {
+        self.0[event as usize].fetch_add(amount, Relaxed);
+    }
+
+    pub(super) fn read(&self, limit: &str) -> LimitFigures {
+        let count = |event| self.0[event as usize].load(Relaxed);
+        LimitFigures {
+            limit: limit.to_owned(),
+            admitted: count(Event::Admitted),
+            delayed: count(Event::Delayed),
+            refused: count(Event::Refused),
+            too_many_keys: count(Event::TooManyKeys),
+            unavailable: count(Event::Unavailable),
+            cost_read: count(Event::CostRead),
+            cost_estimated: count(Event::CostEstimated),
+        }
+    }
+}
+
+/// The decisions of one limit on this gate, since a policy introduced its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct LimitFigures {
+    /// The limit's name.
+    pub limit: String,
+    /// Requests that were admitted at once.
+    pub admitted: u64,
+    /// Requests that were admitted after `wait`.
+    pub delayed: u64,
+    /// Requests over the limit.
+    pub refused: u64,
+    /// Requests with a new key above the bound of keys.
+    pub too_many_keys: u64,
+    /// Requests for which a strict limit had no owner or no disk.
+    pub unavailable: u64,
+    /// The sum of the costs that answers stated.
+    pub cost_read: u64,
+    /// The sum of the costs of answers that stated none, or were cut off.
+    pub cost_estimated: u64,
+}
+
+/// Appends the metrics. Names of limits need no escaping.
+pub(super) fn write_metrics(page: &mut String, limits: &[LimitFigures], waiting: usize) {
+    let family = |page: &mut String, name: &str, kind: &str, help: &str| {
+        let _ = writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    };
+    let name = "weir_request_limit_total";
+    family(page, name, "counter", "Decisions of request limits.");
+    for figures in limits {
+        let limit = &figures.limit;
+        for (verdict, count) in [
+            ("admitted", figures.admitted),
+            ("delayed", figures.delayed),
+            ("refused", figures.refused),
+            ("too_many_keys", figures.too_many_keys),
+            ("unavailable", figures.unavailable),
+        ] {
+            let _ = writeln!(
+                page,
+                "{name}{{limit=\"{limit}\",verdict=\"{verdict}\"}} {count}"
+            );
+        }
+    }
+    let name = "weir_answer_cost_total";
+    family(page, name, "counter", "Costs of answers.");
+    for figures in limits {
+        let limit = &figures.limit;
+        let costs = [
+            ("read", figures.cost_read),
+            ("estimated", figures.cost_estimated),
+        ];
+        for (source, cost) in costs.into_iter().filter(|&(_, cost)| cost > 0) {
+            let _ = writeln!(
+                page,
+                "{name}{{limit=\"{limit}\",source=\"{source}\"}} {cost}"
+            );
+        }
+    }
+    let name = "weir_requests_waiting";
+    family(page, name, "gauge", "Requests that limits hold with wait.");
+    let _ = writeln!(page, "{name} {waiting}");
+}

@@ -1,0 +1,42 @@
+//! The decision about a request: address limits, authentication, customer limits.
+//!
+//! [`Admission`] lives as long as the gate, and compiles the [`Rules`] of each policy.
+//! [`Rules::admit`] returns a [`Refusal`], or a [`Pass`] that lasts until the answer has ended.
+
+mod api_keys;
+mod authentication;
+mod cost;
+mod deadline;
+mod figures;
+mod identity;
+mod in_use;
+mod interim;
+mod jwt;
+mod limit;
+mod offenders;
+mod pass;
+mod refusal;
+mod rules;
+mod shared;
+mod standing;
+mod step;
+
+pub use self::{
+    deadline::client_timeout,
+    figures::LimitFigures,
+    identity::Identity,
+    offenders::Offender,
+    pass::Pass,
+    refusal::Refusal,
+    rules::{Arrival, Rules},
+    shared::Admission,
+};
+
+impl Admission {
+    /// Returns the rules of a policy. Figures and the keys of issuers continue from rules that are
+    /// still in use.
+    #[must_use]
+    pub fn compile(&self, requests: &weir_model::requests::Requests) -> Rules {
+        Rules::new(self, requests)
+    }
+}

@@ -1,0 +1,117 @@
+//! An admitted request, until its answer has ended.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderName, StatusCode};
+use weir_model::requests::HeaderPart;
+
+use super::{
+    identity::{Identity, fill},
+    refusal::Refusal,
+    standing,
+    step::Step,
+};
+
+/// The headers that a route sets, with the parts of each value.
+pub(super) type HeaderTemplates = Arc<[(HeaderName, Vec<HeaderPart>)]>;
+
+/// An admitted request. Keep it until the answer's body or the tunnel has ended: dropping it
+/// releases the slots of `concurrent`, and charges an answer that was cut off.
+#[derive(Default)]
+pub struct Pass(pub(super) Option<Box<Held>>);
+
+/// The things that a request has obtained so far.
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) identity: Option<Arc<Identity>>,
+    pub(super) templates: Option<HeaderTemplates>,
+    pub(super) address_step: Option<Step>,
+    pub(super) customer_step: Option<Step>,
+}
+
+impl Pass {
+    /// Returns the client, if the route authenticates.
+    #[must_use]
+    pub fn identity(&self) -> Option<&Identity> {
+        self.0.as_ref()?.identity.as_deref()
+    }
+
+    /// Sets the headers of the route's `request_headers`. Those with an empty value are left out.
+    pub fn set_request_headers(&self, headers: &mut HeaderMap) {
+        let templates = self.0.as_ref().and_then(|held| held.templates.as_deref());
+        for (name, parts) in templates.unwrap_or_default() {
+            if let Some(value) = fill(parts, self.identity()) {
+                headers.insert(name, value);
+            }
+        }
+    }
+
+    /// Gives the customer limits back, for a request that no service has received.
+    pub fn refund(&mut self) {
+        if let Some(held) = &mut self.0 {
+            held.refund();
+        }
+    }
+
+    /// Adds `RateLimit` and `RateLimit-Policy`.
+    pub fn write_rate_limit(&self, headers: &mut HeaderMap) {
+        let Some(held) = &self.0 else { return };
+        for (name, value) in standing::headers(held.steps().flat_map(Step::standings)) {
+            headers.append(name, value);
+        }
+    }
+
+    /// Takes the head of the answer, and adds the headers of [`Pass::write_rate_limit`] to it.
+    pub fn begin_answer(&mut self, status: StatusCode, headers: &mut HeaderMap) {
+        self.for_each_step(|step| step.begin_answer(status, headers));
+        self.write_rate_limit(headers);
+    }
+
+    /// Takes the next bytes of the answer's body.
+    pub fn read_answer(&mut self, bytes: &[u8]) {
+        self.for_each_step(|step| step.read_answer(bytes));
+    }
+
+    /// Charges the costs of a complete answer.
+    pub fn end_answer(&mut self) {
+        self.for_each_step(|step| step.settle(true));
+    }
+
+    fn for_each_step(&mut self, action: impl FnMut(&mut Step)) {
+        if let Some(held) = &mut self.0 {
+            held.steps_mut().for_each(action);
+        }
+    }
+}
+
+impl Held {
+    /// Completes a refusal with the client and the state of the limits, those of `refusing` included.
+    pub(super) fn refuse(&mut self, mut refusal: Refusal, refusing: Option<&Step>) -> Refusal {
+        let standings = self.steps().chain(refusing).flat_map(Step::standings);
+        refusal.headers.extend(standing::headers(standings));
+        refusal.identity = refusal.identity.or(self.identity.take());
+        self.refund();
+        refusal
+    }
+
+    fn refund(&mut self) {
+        if let Some(step) = self.customer_step.take() {
+            step.refund();
+        }
+        self.steps_mut().for_each(Step::refund_reserves);
+    }
+
+    fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.address_step.iter().chain(&self.customer_step)
+    }
+
+    fn steps_mut(&mut self) -> impl Iterator<Item = &mut Step> {
+        self.address_step.iter_mut().chain(&mut self.customer_step)
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.steps_mut().for_each(|step| step.settle(false));
+    }
+}

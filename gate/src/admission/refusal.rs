@@ -1,0 +1,41 @@
+//! The refusal of a request.
+
+use std::sync::Arc;
+
+use http::{HeaderName, HeaderValue, StatusCode};
+
+use super::identity::Identity;
+
+/// A refused request. The proxy writes the answer.
+#[derive(Clone, Debug)]
+pub struct Refusal {
+    /// 401, 403, 429 or 503.
+    pub status: StatusCode,
+    /// The label in metrics and logs.
+    pub reason: &'static str,
+    /// The name of the limit that refused.
+    pub limit: Option<Arc<str>>,
+    /// The client, if it was authenticated.
+    pub identity: Option<Arc<Identity>>,
+    /// Headers for the answer: `WWW-Authenticate`, `Retry-After`, `RateLimit`, `RateLimit-Policy`.
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl Refusal {
+    pub(super) const fn new(status: StatusCode, reason: &'static str) -> Self {
+        Self {
+            status,
+            reason,
+            limit: None,
+            identity: None,
+            headers: Vec::new(),
+        }
+    }
+
+    /// Adds a header, unless the value is invalid.
+    pub(super) fn with(mut self, name: HeaderName, value: impl TryInto<HeaderValue>) -> Self {
+        self.headers
+            .extend(value.try_into().map(|value| (name, value)));
+        self
+    }
+}

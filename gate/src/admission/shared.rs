@@ -1,0 +1,120 @@
+//! The state that outlasts policies.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use tokio::{runtime::Handle, sync::Semaphore, time::sleep};
+use weir_model::requests::{ApiKey, Jwt};
+
+use super::{
+    api_keys::ApiKeys,
+    figures::{self, Counters, LimitFigures},
+    in_use::InUse,
+    jwt::{Issuer, KeySource},
+    offenders::{Offender, Offenders},
+};
+use crate::counting::Counting;
+
+/// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
+const MAX_WAITING: usize = 10_000;
+
+/// A gate's API keys, keys of issuers and figures. Clones share them.
+#[derive(Clone)]
+pub struct Admission(Arc<Shared>);
+
+struct Shared {
+    counting: Counting,
+    runtime: Handle,
+    api_keys: ArcSwap<ApiKeys>,
+    issuers: InUse<KeySource, Issuer>,
+    counters: InUse<Arc<str>, Counters>,
+    offenders: Mutex<Offenders>,
+    waiting_room: Semaphore,
+}
+
+impl Admission {
+    /// Creates the state. The keys of issuers will be fetched on the current runtime.
+    ///
+    /// # Panics
+    ///
+    /// Outside a runtime of tokio.
+    #[must_use]
+    pub fn new(counting: Counting) -> Self {
+        Self(Arc::new(Shared {
+            counting,
+            runtime: Handle::current(),
+            api_keys: ArcSwap::default(),
+            issuers: InUse::default(),
+            counters: InUse::default(),
+            offenders: Mutex::default(),
+            waiting_room: Semaphore::new(MAX_WAITING),
+        }))
+    }
+
+    /// Replaces all API keys.
+    pub fn set_keys(&self, keys: Vec<ApiKey>) {
+        self.0.api_keys.store(Arc::new(keys.into_iter().collect()));
+    }
+
+    /// Takes the persistent offenders that were found since the last call.
+    #[must_use]
+    pub fn offenders(&self) -> Vec<Offender> {
+        self.lock_offenders().take()
+    }
+
+    /// Returns this gate's figures of each limit, sorted by name.
+    #[must_use]
+    pub fn figures(&self) -> Vec<LimitFigures> {
+        let limits = self.0.counters.all().into_iter();
+        limits
+            .map(|(name, counters)| counters.read(&name))
+            .collect()
+    }
+
+    /// Appends the metrics in the text format of Prometheus.
+    pub fn metrics(&self, page: &mut String) {
+        let waiting = MAX_WAITING - self.0.waiting_room.available_permits();
+        figures::write_metrics(page, &self.figures(), waiting);
+    }
+
+    pub(super) fn counting(&self) -> &Counting {
+        &self.0.counting
+    }
+
+    pub(super) fn api_keys(&self) -> arc_swap::Guard<Arc<ApiKeys>> {
+        self.0.api_keys.load()
+    }
+
+    pub(super) fn issuer(&self, jwt: &Jwt) -> Arc<Issuer> {
+        let source = KeySource::of(jwt);
+        let start = || Issuer::start(source.clone(), &self.0.runtime);
+        self.0.issuers.share(source.clone(), start)
+    }
+
+    pub(super) fn counters(&self, limit: &Arc<str>) -> Arc<Counters> {
+        self.0.counters.share(limit.clone(), Counters::default)
+    }
+
+    /// Forgets the issuers and limits of policies that are no longer in use.
+    pub(super) fn sweep(&self) {
+        self.0.issuers.sweep();
+        self.0.counters.sweep();
+    }
+
+    pub(super) fn lock_offenders(&self) -> MutexGuard<'_, Offenders> {
+        let offenders = self.0.offenders.lock();
+        offenders.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Holds a request. Returns false at once if [`MAX_WAITING`] others are held.
+    pub(super) async fn hold(&self, delay: Duration) -> bool {
+        let Ok(_place) = self.0.waiting_room.try_acquire() else {
+            return false;
+        };
+        sleep(delay).await;
+        true
+    }
+}

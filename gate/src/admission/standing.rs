@@ -1,0 +1,80 @@
+//! The headers `RateLimit` and `RateLimit-Policy`.
+
+use std::{fmt::Write as _, time::Duration};
+
+use http::{HeaderName, HeaderValue};
+use weir_model::requests::{Allowance, Window};
+
+const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
+const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+
+/// The state of one counter after a decision.
+pub(super) struct Standing<'a> {
+    /// The limit's name, which needs no escaping.
+    pub(super) limit: &'a str,
+    pub(super) allowance: Allowance,
+    pub(super) count: u64,
+    pub(super) reset: Duration,
+}
+
+impl Standing<'_> {
+    pub(super) fn remaining(&self) -> u64 {
+        u64::from(self.allowance.capacity()).saturating_sub(self.count)
+    }
+}
+
+/// Returns both headers with an item for each counter, or none without counters.
+pub(super) fn headers<'a>(
+    standings: impl Iterator<Item = Standing<'a>>,
+) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+    let (mut states, mut policies) = (String::new(), String::new());
+    for standing in standings {
+        let Standing {
+            limit,
+            allowance,
+            reset,
+            ..
+        } = standing;
+        let comma = if states.is_empty() { "" } else { ", " };
+        let _ = write!(states, "{comma}\"{limit}\";r={}", standing.remaining());
+        let _ = write!(policies, "{comma}\"{limit}\";q={}", allowance.capacity());
+        if let Some(seconds) = window_seconds(allowance) {
+            let _ = write!(policies, ";w={seconds}");
+        }
+        if matches!(allowance, Allowance::Concurrent { .. }) {
+            policies.push_str(";qu=\"concurrent-requests\"");
+        } else {
+            let _ = write!(states, ";t={}", whole_seconds(reset));
+        }
+    }
+    [(RATE_LIMIT, states), (RATE_LIMIT_POLICY, policies)]
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .filter_map(|(name, value)| Some((name, value.try_into().ok()?)))
+}
+
+/// Returns a time in seconds, rounded up.
+pub(super) fn whole_seconds(time: Duration) -> u64 {
+    time.as_secs() + u64::from(time.subsec_nanos() > 0)
+}
+
+/// Returns the time in which the whole capacity returns, if it is fixed.
+fn window_seconds(allowance: Allowance) -> Option<u64> {
+    match allowance {
+        Allowance::Rate {
+            seconds,
+            tokens,
+            burst,
+        } => Some(
+            seconds
+                .get()
+                .saturating_mul(burst.into())
+                .div_ceil(tokens.get().into()),
+        ),
+        Allowance::Quota {
+            window: Window::Seconds(seconds),
+            ..
+        } => Some(seconds.get()),
+        Allowance::Quota { .. } | Allowance::Concurrent { .. } => None,
+    }
+}
