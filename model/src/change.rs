@@ -63,7 +63,7 @@ pub fn changes(before: &Policy, after: &Policy) -> Vec<(String, Change)> {
 }
 
 /// Compares two lists of the same keys in the same order.
-fn differences<const N: usize>(
+pub(crate) fn differences<const N: usize>(
     before: [(&'static str, String); N],
     after: [(&'static str, String); N],
 ) -> Vec<FieldChange> {
@@ -139,7 +139,7 @@ pub(crate) fn decimal(value: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_string()
 }
 
-fn list<T: Display>(items: &[T]) -> String {
+pub(crate) fn list<T: Display>(items: &[T]) -> String {
     items
         .iter()
         .map(ToString::to_string)

@@ -40,6 +40,8 @@ pub(super) struct Notes<'t> {
     rewrites: Rewrites,
     /// True if the text comes from its author, so defaults have to be written into the stored document.
     is_draft: bool,
+    /// The mark around an unknown key in messages.
+    quote: char,
     need: RefCell<Option<Need>>,
     /// Paths of prefix lists, with the byte of the first occurrence.
     lists: RefCell<BTreeMap<String, usize>>,
@@ -83,6 +85,7 @@ impl<'t> Document<'t> {
                 found: RefCell::new(found),
                 rewrites: Rewrites::default(),
                 is_draft: false,
+                quote: '`',
                 need: RefCell::new(None),
                 lists: RefCell::new(BTreeMap::new()),
             },
@@ -93,6 +96,13 @@ impl<'t> Document<'t> {
     pub(super) fn draft(text: &'t str) -> Self {
         let mut document = Self::parse(text);
         document.notes.is_draft = true;
+        document
+    }
+
+    /// Parses a text whose messages put unknown keys in quotation marks.
+    pub(super) fn with_quoted_keys(text: &'t str) -> Self {
+        let mut document = Self::parse(text);
+        document.notes.quote = '"';
         document
     }
 
@@ -347,11 +357,12 @@ impl<'d> Table<'d> {
                 "" => String::new(),
                 name => format!(" in {name}"),
             };
-            let diagnostic = Diagnostic::new(format!("unknown key `{word}`{place}"));
+            let (quote, shown) = (self.notes.quote, word.escape_debug());
+            let diagnostic = Diagnostic::new(format!("unknown key {quote}{shown}{quote}{place}"));
             let meant = closest(word, keys());
             meant_keys.extend(meant);
             let diagnostic = match meant {
-                Some(meant) => diagnostic.suggest(format!("did you mean `{meant}`?")),
+                Some(meant) => diagnostic.suggest(format!("did you mean {quote}{meant}{quote}?")),
                 None => diagnostic.suggest(format!("known here: {}", self.known.join(", "))),
             };
             self.notes

@@ -5,7 +5,8 @@
 //! `keyed` compute its scale, budget and floor or return errors, and `policy` checks all limits
 //! together. No step stops at the first problem.
 //!
-//! The first step, [`quantity`] and [`Problem`] are also used for other TOML files.
+//! The first step, [`quantity`] and [`Problem`] are also used for other TOML files, such as the
+//! [`requests`] file.
 
 mod compile;
 mod conflict;
@@ -27,6 +28,7 @@ mod problem;
 pub mod quantity;
 mod reach;
 mod reading;
+pub mod requests;
 mod revision;
 mod rewrite;
 mod suggest;

@@ -126,7 +126,7 @@ impl Rate {
 
 /// Parses the period after the slash, and returns true with it if every version can read it. `text` is the
 /// whole rate.
-fn period(text: &str, every: &str) -> Result<(Duration, bool), Diagnostic> {
+pub(super) fn period(text: &str, every: &str) -> Result<(Duration, bool), Diagnostic> {
     let every = every.trim();
     let complain = || {
         Diagnostic::new(format!("\"{}\" is not a period", every.escape_debug()))
@@ -276,7 +276,7 @@ pub fn percentage(text: &str) -> Result<Reading<Fraction>, Diagnostic> {
 }
 
 /// Parses the number of an amount.
-fn number<'t>(text: &'t str, examples: &str) -> Result<Number<'t>, Diagnostic> {
+pub(super) fn number<'t>(text: &'t str, examples: &str) -> Result<Number<'t>, Diagnostic> {
     let complain = || {
         Diagnostic::new(format!("\"{}\" has no number", text.trim().escape_debug()))
             .suggest(format!("write {examples}"))
@@ -307,7 +307,7 @@ fn tokens(
     })
 }
 
-fn without_unit(text: &str) -> Diagnostic {
+pub(super) fn without_unit(text: &str) -> Diagnostic {
     Diagnostic::new(format!("\"{}\" has no unit", text.trim().escape_debug()))
 }
 
@@ -323,7 +323,7 @@ fn with_thousands(text: &str, number: &Number<'_>) -> Option<String> {
 }
 
 /// Warns that `10.000 packets` means ten, if the point may separate thousands.
-fn point_for_thousands(
+pub(super) fn point_for_thousands(
     text: &str,
     number: &Number<'_>,
     meaning: impl FnOnce() -> String,

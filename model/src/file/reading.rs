@@ -196,16 +196,32 @@ impl<'d> Value<'d> {
             self.store_as_list();
             return Some(Vec::from([self.clone()]));
         };
-        if elements.len() > most {
-            self.error(Diagnostic::new(format!(
-                "`{}` has {} entries, expected at most {most}",
-                self.key,
-                elements.len()
-            )));
+        let values = || elements.iter().map(|element| self.sibling(element));
+        self.has_at_most(elements.len(), most)
+            .then(|| values().collect())
+    }
+
+    /// Returns the entries of a table whose keys the author chooses, if there are at most `most`.
+    pub(super) fn entries(&self, most: usize) -> Option<Vec<(&'d str, Self)>> {
+        let Some(entries) = self.value.get_ref().as_table() else {
+            self.expected("a table, like { … }");
             return None;
+        };
+        let values = entries.iter();
+        let values = values.map(|(key, value)| (key.get_ref().as_ref(), self.sibling(value)));
+        self.has_at_most(entries.len(), most)
+            .then(|| values.collect())
+    }
+
+    /// Reports an error unless the number of entries is within its bound.
+    fn has_at_most(&self, found: usize, most: usize) -> bool {
+        if found > most {
+            let key = self.key;
+            self.error(Diagnostic::new(format!(
+                "`{key}` has {found} entries, expected at most {most}"
+            )));
         }
-        let elements = elements.iter().map(|element| self.sibling(element));
-        Some(elements.collect())
+        found <= most
     }
 }
 

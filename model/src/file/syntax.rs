@@ -124,7 +124,7 @@ fn amount<'d, T>(
     placed(value, |value| value.amount(read))
 }
 
-fn name(text: &str) -> Result<String, Diagnostic> {
+pub(super) fn name(text: &str) -> Result<String, Diagnostic> {
     let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if (1..=MAX_NAME_BYTES).contains(&text.len()) && text.bytes().all(allowed) {
         return Ok(text.to_owned());

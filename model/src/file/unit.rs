@@ -6,7 +6,7 @@ use super::{problem::Diagnostic, suggest::closest};
 use crate::policy::Cost;
 
 /// Prefixes of units. Those that every version can read come first.
-const PREFIXES: [(&str, u64); 14] = [
+pub(super) const PREFIXES: [(&str, u64); 14] = [
     ("", 1),
     ("k", 1_000),
     ("M", 1_000_000),

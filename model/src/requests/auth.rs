@@ -1,6 +1,6 @@
 //! Ways to authenticate a client.
 
-use alloc::{string::String, vec::Vec};
+use alloc::string::String;
 
 /// One way to authenticate. Customers of different entries are different customers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Auth {
 pub enum Credential {
     /// A token in `Authorization: Bearer`.
     Jwt(Jwt),
-    /// An [`ApiKey`].
+    /// An [`ApiKey`](super::ApiKey).
     ApiKeys {
         /// The header with the key, in lower case.
         header: String,
@@ -37,21 +37,4 @@ pub struct Jwt {
     pub customer_claim: String,
     /// The claim with the plan.
     pub plan_claim: Option<String>,
-}
-
-/// A stored API key. It is not part of any document.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ApiKey {
-    /// The SHA-256 of the key, as the client sends it.
-    pub hash: [u8; 32],
-    /// The name of the [`Auth`] that accepts it.
-    pub auth: String,
-    /// The customer's name.
-    pub customer: String,
-    /// The customer's plan.
-    pub plan: Option<String>,
-    /// The scopes that it grants.
-    pub scopes: Vec<String>,
-    /// The time of its creation, in seconds since the Unix epoch.
-    pub created_at_seconds: u64,
 }

@@ -1,7 +1,8 @@
 //! Limits on requests.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::{
+    fmt,
     num::{NonZeroU32, NonZeroU64},
     time::Duration,
 };
@@ -48,6 +49,28 @@ impl RequestLimit {
         of_plan.copied().unwrap_or(Some(self.allowance))
     }
 
+    /// Formats the numbers of the limit or of a plan as in a file, such as `20 requests/s`.
+    #[must_use]
+    pub fn describe(&self, allowance: Allowance) -> String {
+        let unit = self.unit();
+        match allowance {
+            Allowance::Rate {
+                seconds, tokens, ..
+            } => format!("{tokens} {unit}/{}", Window::Seconds(seconds)),
+            Allowance::Quota { window, quota } => format!("{quota} {unit}/{window}"),
+            Allowance::Concurrent { slots } => format!("{slots} {unit}"),
+        }
+    }
+
+    /// Returns the name of the things that the limit counts.
+    #[must_use]
+    pub const fn unit(&self) -> &'static str {
+        match self.cost {
+            Some(_) => "tokens",
+            None => "requests",
+        }
+    }
+
     /// Returns the amount that a request on `route` takes before it is forwarded.
     #[must_use]
     pub fn hits(&self, route: &Route) -> u32 {
@@ -68,6 +91,21 @@ pub enum Per {
     Customer,
     /// The route.
     Route,
+}
+
+impl Per {
+    /// All parts.
+    pub const ALL: [Self; 3] = [Self::Address, Self::Customer, Self::Route];
+
+    /// Returns the name in files.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Address => "address",
+            Self::Customer => "customer",
+            Self::Route => "route",
+        }
+    }
 }
 
 /// The numbers of a limit.
@@ -97,6 +135,16 @@ pub enum Allowance {
 }
 
 impl Allowance {
+    /// Returns the key that has these numbers in a file.
+    #[must_use]
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::Rate { .. } => "rate",
+            Self::Quota { .. } => "quota",
+            Self::Concurrent { .. } => "concurrent",
+        }
+    }
+
     /// Returns the largest amount that is admitted at once.
     #[must_use]
     pub const fn capacity(self) -> u32 {
@@ -115,6 +163,22 @@ pub enum Window {
     Seconds(NonZeroU64),
     /// The months of the calendar.
     CalendarMonth,
+}
+
+/// Formats the window as in a file: `s`, `15min`, `month`.
+impl fmt::Display for Window {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self::Seconds(seconds) = self else {
+            return f.write_str("month");
+        };
+        let mut units = [(86_400, "day"), (3_600, "h"), (60, "min")].into_iter();
+        let unit = units.find(|(length, _)| seconds.get().is_multiple_of(*length));
+        let (length, name) = unit.unwrap_or((1, "s"));
+        match seconds.get() / length {
+            1 => f.write_str(name),
+            count => write!(f, "{count}{name}"),
+        }
+    }
 }
 
 /// A cost that is known only from the answer.

@@ -4,13 +4,17 @@
 //! by their position in [`Requests`].
 
 mod auth;
+mod change;
 mod document;
+mod key;
 mod limit;
 mod route;
 mod service;
 
-pub use auth::{ApiKey, Auth, Credential, Jwt};
+pub use auth::{Auth, Credential, Jwt};
+pub use change::{EntryChange, changes};
 pub use document::Requests;
+pub use key::{ApiKey, KeyError, MAX_KEYS};
 pub use limit::{Allowance, AnswerCost, Per, RequestLimit, Window};
 pub use route::{Cors, HeaderPart, Priority, RequestHeaders, Route};
 pub use service::{Endpoint, Registry, RegistryFormat, Scheme, Service, Source};

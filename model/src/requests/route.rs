@@ -59,6 +59,21 @@ pub enum Priority {
     Critical,
 }
 
+impl Priority {
+    /// All priorities, highest first.
+    pub const ALL: [Self; 3] = [Self::Critical, Self::Normal, Self::Low];
+
+    /// Returns the name in files.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Low => "low",
+            Self::Normal => "normal",
+            Self::Critical => "critical",
+        }
+    }
+}
+
 /// Changes to the headers of a request. Names are valid, in lower case, and neither hop-by-hop
 /// headers nor `content-length`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -94,3 +94,14 @@ pub enum RegistryFormat {
     /// Dubbo by interface.
     Dubbo,
 }
+
+impl RegistryFormat {
+    /// Returns the name in files.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Curator => "curator",
+            Self::Dubbo => "dubbo",
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The level and the bounds of the requests language, and the scope of a file.
+
+/// The lowest [`LANGUAGE_LEVEL`](crate::file::LANGUAGE_LEVEL) that can read requests files.
+pub const LEVEL: u32 = 2;
+
+/// Maximum number of routes.
+pub(super) const MAX_ROUTES: usize = 10_000;
+/// Maximum number of routes that differ only in their methods.
+pub(super) const MAX_ROUTES_PER_PATH: usize = 16;
+/// Maximum number of services.
+pub(super) const MAX_SERVICES: usize = 5_000;
+/// Maximum number of `[[auth]]` entries.
+pub(super) const MAX_AUTHS: usize = 64;
+/// Maximum number of limits.
+pub(super) const MAX_LIMITS: usize = 5_000;
+/// Maximum number of limits that apply to one route. Each may cost a message for each request.
+pub(super) const MAX_LIMITS_PER_ROUTE: usize = 16;
+/// Maximum number of fixed endpoints of a service, of prefixes in `within`, and of plans of a limit.
+pub(super) const MAX_LONG_LIST: usize = 256;
+/// Maximum length of all other lists. Every route has a copy of the lists in `[defaults]`.
+pub(super) const MAX_LIST: usize = 32;
+/// Maximum length of a path, a URL or a header's value.
+pub(super) const MAX_TEXT_BYTES: usize = 1_024;
+
+/// The gates that enforce a requests file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The gates of a fleet, each beside a node.
+    Fleet,
+    /// One gate without a node. It has no registries.
+    OneHost,
+    /// Several gates without ZooKeeper. They have neither registries nor strict limits.
+    Peers,
+}

@@ -1,0 +1,393 @@
+//! The keys of one `[[limit]]`.
+
+use core::{num::NonZeroU32, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::{String, ToString},
+    vec::Vec,
+};
+
+use super::{
+    amount::{self, Counted, Rate},
+    language::{MAX_LIST, MAX_LONG_LIST, MAX_ROUTES, Scope},
+    names::{Entry, Names},
+    web,
+};
+use crate::{
+    file::{Diagnostic, Severity, Table, Value, quantity},
+    requests::{Allowance, AnswerCost, ApiKey, Per, RequestLimit},
+};
+
+const SHORTEST_WAIT: Duration = Duration::from_millis(1);
+const SHORTEST_DROP: Duration = Duration::from_secs(1);
+const LONGEST_TIME: Duration = Duration::from_secs(86_400);
+/// The excess that the counters keep, in percent.
+const KEPT_EXCESS_PERCENT: u64 = 10;
+
+/// A limit, its routes, and the values at which problems with them are reported.
+pub(super) struct LimitText<'d> {
+    pub(super) limit: RequestLimit,
+    /// The positions of its routes; `None` for all.
+    pub(super) routes: Option<BTreeSet<usize>>,
+    pub(super) wait: Option<Value<'d>>,
+}
+
+pub(super) fn read<'d>(
+    Entry { name, mut table }: Entry<'d>,
+    route_names: &Names<'_>,
+    scope: Scope,
+) -> Option<LimitText<'d>> {
+    let routes = table.optional_as("routes", |value| {
+        let value = value.not_empty("remove \"routes\" to count all routes together")?;
+        let names = value.list(MAX_ROUTES)?;
+        Some(
+            names
+                .iter()
+                .filter_map(|name| route_names.find(name))
+                .collect(),
+        )
+    });
+    let per = table.optional_as("per", |value| {
+        value.each(MAX_LIST, |part| {
+            part.one_of(&Per::ALL.map(|per| (per.name(), per)))
+        })
+    });
+    let keys = Keys::take(&mut table);
+    let numbers = keys.numbers(&table);
+    let is_strict = keys.is_strict(scope);
+    let cost = keys.cost();
+    let duration = |value: &Option<Value<'_>>, least| match value {
+        Some(value) => amount::duration(value, least..=LONGEST_TIME).map(Some),
+        None => Some(None),
+    };
+    let wait = duration(&keys.wait, SHORTEST_WAIT);
+    let drop_for = duration(&keys.drop_for, SHORTEST_DROP);
+    table.finish();
+    let (routes, (allowance, plans)) = (routes?, numbers?);
+    let limit = RequestLimit {
+        name: name?,
+        is_for_all_routes: routes.is_none(),
+        per: per?.unwrap_or_default(),
+        allowance,
+        plans,
+        cost: cost?,
+        is_strict: is_strict?,
+        wait: wait?,
+        drop_for: drop_for?,
+    };
+    keys.check_combination(&limit, scope);
+    let wait = keys.wait;
+    Some(LimitText {
+        limit,
+        routes,
+        wait,
+    })
+}
+
+/// The values of a limit that depend on each other.
+struct Keys<'d> {
+    /// `rate`, `quota` and `concurrent`, as far as they are present.
+    kinds: Vec<Value<'d>>,
+    burst: Option<Value<'d>>,
+    plans: Option<Value<'d>>,
+    cost: Option<Value<'d>>,
+    reserve: Option<Value<'d>>,
+    promise: Option<Value<'d>>,
+    excess: Option<Value<'d>>,
+    wait: Option<Value<'d>>,
+    drop_for: Option<Value<'d>>,
+}
+
+type Plans = BTreeMap<String, Option<Allowance>>;
+
+impl<'d> Keys<'d> {
+    fn take(table: &mut Table<'d>) -> Self {
+        let kinds = ["rate", "quota", "concurrent"].map(|key| table.optional(key));
+        Self {
+            kinds: kinds.into_iter().flatten().collect(),
+            burst: table.optional("burst"),
+            plans: table.optional("plans"),
+            cost: table.optional("cost"),
+            reserve: table.optional("reserve"),
+            promise: table.optional("promise"),
+            excess: table.optional("excess"),
+            wait: table.optional("wait"),
+            drop_for: table.optional("drop_for"),
+        }
+    }
+
+    const fn counted(&self) -> Counted {
+        match self.cost {
+            Some(_) => Counted::Cost,
+            None => Counted::Requests,
+        }
+    }
+
+    /// Reads a number that is at least 1. `meaning` explains why it has no period.
+    fn positive(&self, value: &Value<'_>, meaning: &str) -> Option<NonZeroU32> {
+        let count = value.amount(|text| amount::count(text, self.counted(), meaning))?;
+        if count == 0 {
+            value.error(Diagnostic::new(format!(
+                "\"{}\" is 0, expected at least 1",
+                value.key()
+            )));
+        }
+        NonZeroU32::new(count)
+    }
+
+    fn numbers(&self, table: &Table<'_>) -> Option<(Allowance, Plans)> {
+        let [kind] = self.kinds.as_slice() else {
+            let error =
+                Diagnostic::new("a limit has one of \"rate\", \"quota\" and \"concurrent\"");
+            match self.kinds.iter().max_by_key(|kind| kind.line()) {
+                Some(last) => last.key_error(error),
+                None => table.error(error),
+            }
+            return None;
+        };
+        let mut allowance = self.allowance(kind.key(), kind);
+        let burst = self.burst.as_ref();
+        let burst = burst.map(|value| self.positive(value, "a burst is a number, not a rate"));
+        let mut plans = self
+            .plans
+            .as_ref()
+            .map_or(Some(Plans::new()), |plans| self.plans(kind.key(), plans));
+        if let (Some(burst), Some(allowance), Some(plans)) = (burst, &mut allowance, &mut plans) {
+            let (burst, base) = (burst?.get(), *allowance);
+            for allowance in plans.values_mut().flatten().chain([allowance]) {
+                scale_burst(allowance, burst, base);
+            }
+        }
+        allowance.zip(plans)
+    }
+
+    /// Reads the numbers of the limit or of a plan. A burst is one second of the rate.
+    fn allowance(&self, kind: &str, value: &Value<'_>) -> Option<Allowance> {
+        let counted = self.counted();
+        Some(match kind {
+            "rate" => {
+                let Rate { tokens, seconds } = value.amount(|text| amount::rate(text, counted))?;
+                let burst = u32::try_from(u64::from(tokens.get()) / seconds)
+                    .ok()?
+                    .max(1);
+                Allowance::Rate {
+                    seconds,
+                    tokens,
+                    burst,
+                }
+            }
+            "quota" => {
+                let (window, quota) = value.amount(|text| amount::quota(text, counted))?;
+                Allowance::Quota { window, quota }
+            }
+            _ => {
+                let meaning = "\"concurrent\" counts requests in flight";
+                let slots = value.amount(|text| amount::count(text, counted, meaning))?;
+                Allowance::Concurrent { slots }
+            }
+        })
+    }
+
+    fn plans(&self, kind: &str, value: &Value<'_>) -> Option<Plans> {
+        let plans = value
+            .entries(MAX_LONG_LIST)?
+            .into_iter()
+            .filter_map(|(plan, value)| {
+                if !ApiKey::is_name(plan) {
+                    value.error(web::is_not(plan, "the name of a plan"));
+                }
+                let allowance = match value.is_string() && amount::is_unlimited(value.string()?) {
+                    true => None,
+                    false => Some(self.allowance(kind, &value)?),
+                };
+                Some((plan.to_string(), allowance))
+            });
+        Some(plans.collect())
+    }
+
+    fn cost(&self) -> Option<Option<AnswerCost>> {
+        let Some(cost) = &self.cost else {
+            return Some(None);
+        };
+        if cost.is_number() {
+            let error = Diagnostic::new("the cost in a limit is a number from the answer");
+            cost.error(error.suggest("write a fixed cost in [[route]]"));
+            return None;
+        }
+        let mut table = cost.table()?;
+        let path = table.required("response_json", "\"usage.total_tokens\"");
+        table.misplaced(&[("reserve", "[[limit]]")]);
+        table.finish();
+        let reserve = self.reserve.as_ref();
+        let reserve =
+            reserve.map(|value| self.positive(value, "a reserve is taken for each request"));
+        Some(Some(AnswerCost {
+            response_json: path?.parsed(json_path)?,
+            reserve: reserve.map_or(Some(None), |reserve| reserve.map(Some))?,
+        }))
+    }
+
+    fn is_strict(&self, scope: Scope) -> Option<bool> {
+        if let Some(excess) = &self.excess
+            && excess
+                .amount(quantity::percentage)
+                .is_some_and(|part| part.of(100) < KEPT_EXCESS_PERCENT)
+        {
+            excess.error(
+                Diagnostic::new(format!(
+                    "an elastic limit may be exceeded by {KEPT_EXCESS_PERCENT}%"
+                ))
+                .suggest("write at least that, or promise = \"strict\""),
+            );
+        }
+        let Some(promise) = &self.promise else {
+            return Some(false);
+        };
+        let is_strict = promise.one_of(&[("elastic", false), ("strict", true)])?;
+        if is_strict && scope == Scope::Peers {
+            promise.error(
+                Diagnostic::new("without ZooKeeper limits are elastic")
+                    .suggest("remove promise = \"strict\""),
+            );
+        }
+        Some(is_strict)
+    }
+
+    /// Reports keys that have no meaning in this limit, and consequences that are easily missed.
+    fn check_combination(&self, limit: &RequestLimit, scope: Scope) {
+        let is_rate = matches!(limit.allowance, Allowance::Rate { .. });
+        let is_concurrent = matches!(limit.allowance, Allowance::Concurrent { .. });
+        let is_address = limit.is_address_limit();
+        for (value, is_allowed, message) in [
+            (
+                &self.burst,
+                is_rate,
+                "only a limit with \"rate\" has a burst",
+            ),
+            (
+                &self.wait,
+                is_rate,
+                "only a limit with \"rate\" can hold requests",
+            ),
+            (
+                &self.drop_for,
+                is_address,
+                "only limits per address can drop packets",
+            ),
+            (
+                &self.plans,
+                !is_address,
+                "a limit per address applies before the plan is known",
+            ),
+            (
+                &self.cost,
+                !is_concurrent,
+                "\"concurrent\" counts requests in flight, not costs",
+            ),
+            (
+                &self.reserve,
+                self.cost.is_some(),
+                "only a limit with \"cost\" has a reserve",
+            ),
+            (
+                &self.excess,
+                !limit.is_strict,
+                "a strict limit has no excess",
+            ),
+        ] {
+            if let Some(value) = value.as_ref().filter(|_| !is_allowed) {
+                value.key_error(Diagnostic::new(message));
+            }
+        }
+        if let Some(value) = self
+            .drop_for
+            .as_ref()
+            .filter(|_| is_address && scope != Scope::Fleet)
+        {
+            value.warning(Diagnostic::new(
+                "without a fleet no packets are dropped; offenders get 429",
+            ));
+        }
+        if let Some((cost, value)) = limit.cost.as_ref().zip(self.cost.as_ref()) {
+            match cost.reserve.zip(self.reserve.as_ref()) {
+                Some((reserve, value)) => check_reserve(limit, reserve.get(), value),
+                None if is_concurrent => {}
+                None => value.remark(
+                    if limit.is_strict {
+                        Severity::Warning
+                    } else {
+                        Severity::Note
+                    },
+                    Diagnostic::new(format!(
+                        "the cost is known only at the end, so answers in flight can exceed the {}",
+                        if is_rate { "rate" } else { "quota" }
+                    ))
+                    .suggest("`reserve = \"4k tokens\"` takes that much before each request"),
+                ),
+            }
+        }
+    }
+}
+
+fn check_reserve(limit: &RequestLimit, reserve: u32, value: &Value<'_>) {
+    if let Some((severity, shortfall)) = shortfall(limit, reserve) {
+        let message = format!("each request reserves {reserve}, but {shortfall}");
+        value.remark(severity, Diagnostic::new(message));
+    }
+}
+
+/// Describes why a limit never admits `hits`: an error, or a warning if it affects only a plan. A limit
+/// of 0 refuses on purpose.
+pub(super) fn shortfall(limit: &RequestLimit, hits: u32) -> Option<(Severity, String)> {
+    let describe = |allowance: &Allowance| {
+        let (name, most) = (&limit.name, allowance.capacity());
+        (1..hits)
+            .contains(&most)
+            .then(|| format!("limit \"{name}\" admits at most {most} at once"))
+    };
+    let of_plan = |(plan, allowance): (&String, &Option<Allowance>)| {
+        let text = describe(allowance.as_ref()?)?;
+        Some((
+            Severity::Warning,
+            format!("{text} with the plan \"{plan}\""),
+        ))
+    };
+    let own = describe(&limit.allowance).map(|text| (Severity::Error, text));
+    own.or_else(|| limit.plans.iter().find_map(of_plan))
+}
+
+/// Gives a rate the burst that has the same ratio to it as `base_burst` to the rate of `base`.
+fn scale_burst(allowance: &mut Allowance, base_burst: u32, base: Allowance) {
+    if let Allowance::Rate {
+        seconds,
+        tokens,
+        burst,
+    } = allowance
+        && let Allowance::Rate {
+            seconds: base_seconds,
+            tokens: base_tokens,
+            ..
+        } = base
+    {
+        let product =
+            |tokens: NonZeroU32, seconds: u64| u128::from(tokens.get()) * u128::from(seconds);
+        let scaled = u128::from(base_burst) * product(*tokens, base_seconds.get())
+            / product(base_tokens, seconds.get());
+        *burst = u32::try_from(scaled).unwrap_or(u32::MAX).max(1);
+    }
+}
+
+/// Parses `usage.total_tokens`, also after the `$.` or `.` of other tools.
+fn json_path(text: &str) -> Result<Vec<String>, Diagnostic> {
+    let path = web::bounded(text)?;
+    let path = path
+        .strip_prefix("$.")
+        .or(path.strip_prefix('.'))
+        .unwrap_or(path);
+    let is_key = |key: &str| !key.is_empty() && !key.contains(['[', ']', '*', '/', '"', '\\']);
+    if path.split('.').all(is_key) {
+        return Ok(path.split('.').map(ToString::to_string).collect());
+    }
+    Err(web::is_not(text, "a list of keys").suggest("write it like \"usage.total_tokens\""))
+}

@@ -1,0 +1,20 @@
+//! The language of requests files: it turns text into [`Requests`](crate::requests::Requests), or
+//! reports all problems at once.
+//!
+//! `root` reads the names of all entries first, so that an error in one entry causes none in those
+//! that refer to it. Each kind of entry has a file of its own, and `consistency` compares entries.
+
+mod amount;
+mod auth;
+mod consistency;
+mod headers;
+mod language;
+mod limit;
+mod names;
+mod root;
+mod route;
+mod service;
+mod web;
+
+pub use language::{LEVEL, Scope};
+pub use root::{check, is_requests_file, parse};

@@ -1,0 +1,86 @@
+//! The whole file.
+
+use std::{string::ToString, vec::Vec};
+
+use super::{
+    auth, consistency,
+    language::{MAX_AUTHS, MAX_LIMITS, MAX_ROUTES, MAX_SERVICES, Scope},
+    limit,
+    names::Names,
+    route::RouteReader,
+    service,
+};
+use crate::{
+    file::{Diagnostic, Document, LANGUAGE_VERSION, Outcome, Problem, Table},
+    requests::Requests,
+};
+
+/// Keys that only a requests file has, with the plurals that people write by mistake.
+const OWN_KEYS: [&str; 5] = ["route", "routes", "service", "services", "auth"];
+
+/// Returns true if a text is a requests file, valid or not, rather than a limits file.
+#[must_use]
+pub fn is_requests_file(text: &str) -> bool {
+    // Most limits files need not be parsed.
+    OWN_KEYS.iter().any(|key| text.contains(key)) && {
+        let document = Document::parse(text);
+        OWN_KEYS.iter().any(|key| document.has(key))
+    }
+}
+
+/// Parses a requests file.
+///
+/// # Errors
+///
+/// Returns every problem that prevents its use, in the order of the file.
+pub fn parse(text: &str, scope: Scope) -> Result<Requests, Vec<Problem>> {
+    check(text, scope).into_result()
+}
+
+/// Parses a requests file, and returns warnings too.
+#[must_use]
+pub fn check(text: &str, scope: Scope) -> Outcome<Requests> {
+    let document = Document::with_quoted_keys(text);
+    let requests = read(document.root(), scope);
+    document.finish(requests)
+}
+
+fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
+    if let Some(version) = root.required("version", &LANGUAGE_VERSION.to_string()) {
+        let _checked = version.integer(LANGUAGE_VERSION..=LANGUAGE_VERSION);
+    }
+    let defaults = root.table_or_empty("defaults");
+    let auths = Names::read(&mut root, "auth", MAX_AUTHS);
+    let services = Names::read(&mut root, "service", MAX_SERVICES);
+    let routes = Names::read(&mut root, "route", MAX_ROUTES);
+    let limits = Names::read(&mut root, "limit", MAX_LIMITS);
+    if root.is_whole() && routes.as_ref().is_some_and(|(names, _)| names.is_empty()) {
+        root.warning(Diagnostic::new(
+            "the file has no [[route]]: every request would get 404",
+        ));
+    }
+    root.misplaced(&[("host", "[defaults]"), ("fleet", "the limits file")]);
+    root.finish();
+    let ((auth_names, auths), (service_names, services)) = (auths?, services?);
+    let ((route_names, routes), (_, limits)) = (routes?, limits?);
+
+    let auths: Vec<_> = auths.into_iter().map(auth::read).collect();
+    let services = services.into_iter();
+    let services: Vec<_> = services.map(|entry| service::read(entry, scope)).collect();
+    let reader = RouteReader::new(defaults?, &service_names, &auth_names);
+    let mut routes: Vec<_> = routes.into_iter().map(|entry| reader.read(entry)).collect();
+    let limits = limits.into_iter();
+    let limits = limits.map(|entry| limit::read(entry, &route_names, scope));
+    let limits: Vec<_> = limits.collect();
+    consistency::check_matches(&routes);
+    consistency::attach_limits(&mut routes, &limits)?;
+
+    let routes = routes.into_iter().map(|text| Some(text?.route));
+    let limits = limits.into_iter().map(|text| Some(text?.limit));
+    Some(Requests {
+        routes: routes.collect::<Option<_>>()?,
+        services: services.into_iter().collect::<Option<_>>()?,
+        auths: auths.into_iter().collect::<Option<_>>()?,
+        limits: limits.collect::<Option<_>>()?,
+    })
+}

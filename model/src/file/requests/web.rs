@@ -1,0 +1,271 @@
+//! Hosts, paths, URLs and the names of headers.
+
+use core::net::{IpAddr, Ipv6Addr};
+use std::{
+    format,
+    string::{String, ToString},
+    vec::Vec,
+};
+
+use super::language::MAX_TEXT_BYTES;
+use crate::{
+    file::{Diagnostic, suggest::closest},
+    requests::{Endpoint, Scheme},
+};
+
+/// Maximum length of a name in DNS.
+const MAX_HOST_BYTES: usize = 253;
+const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+
+/// Returns an error that quotes the text, or its beginning.
+pub(super) fn is_not(text: &str, expected: &str) -> Diagnostic {
+    const MAX_QUOTED_BYTES: usize = 100;
+    let start = &text[..text.floor_char_boundary(MAX_QUOTED_BYTES)];
+    let rest = if start.len() < text.len() { "…" } else { "" };
+    Diagnostic::new(format!(
+        "\"{}{rest}\" is not {expected}",
+        start.escape_debug()
+    ))
+}
+
+/// Returns a text without surrounding blanks, if it is neither empty nor too long.
+pub(super) fn bounded(text: &str) -> Result<&str, Diagnostic> {
+    let text = text.trim();
+    if (1..=MAX_TEXT_BYTES).contains(&text.len()) && !text.contains(char::is_control) {
+        return Ok(text);
+    }
+    Err(is_not(
+        text,
+        &format!("a text of 1 to {MAX_TEXT_BYTES} bytes without control characters"),
+    ))
+}
+
+/// Parses the host of a route.
+pub(super) fn host(text: &str) -> Result<String, Diagnostic> {
+    let text = bounded(text)?;
+    if text.contains('*') {
+        return Err(Diagnostic::new("a host has no patterns")
+            .suggest("list the hosts, or remove \"host\" to serve all"));
+    }
+    if let Ok(address) = text.parse::<Ipv6Addr>() {
+        return Ok(format!("[{address}]"));
+    }
+    let after_scheme = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let bare = after_scheme.split('/').next().unwrap_or_default();
+    let (host, port) = authority(bare)?;
+    let host = bracketed(host);
+    if port.is_some() || bare != text {
+        let diagnostic = Diagnostic::new("a host has no scheme, port or path");
+        return Err(diagnostic.suggest(format!("write \"{host}\"")));
+    }
+    Ok(host)
+}
+
+fn bracketed(host: String) -> String {
+    if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host
+    }
+}
+
+/// Parses `HOST` or `HOST:PORT`. The host is returned in lower case and without brackets.
+fn authority(text: &str) -> Result<(String, Option<u16>), Diagnostic> {
+    if text.contains('@') {
+        // The text may contain a password, so it is not quoted.
+        return Err(Diagnostic::new(
+            "a URL must not contain a user or a password",
+        ));
+    }
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !port.contains(']') => (host, Some(port)),
+        _ => (text, None),
+    };
+    let in_brackets = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'));
+    let host = match in_brackets.map(str::parse::<Ipv6Addr>) {
+        Some(Ok(address)) => address.to_string(),
+        _ => host_name(host)?,
+    };
+    let port = port.map(|port| {
+        let number = port.parse().ok().filter(|port| *port > 0);
+        number.ok_or_else(|| is_not(port, "a port from 1 to 65535"))
+    });
+    Ok((host, port.transpose()?))
+}
+
+fn host_name(text: &str) -> Result<String, Diagnostic> {
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_letter);
+    if name.len() <= MAX_HOST_BYTES && name.split('.').all(is_label) {
+        return Ok(name.to_ascii_lowercase());
+    }
+    Err(is_not(text, "a host").suggest(match text.is_ascii() {
+        true => "write it like \"api.example.net\", \"192.0.2.1\" or \"[2001:db8::1]\"",
+        false => "write an international name as DNS has it, with \"xn--\"",
+    }))
+}
+
+/// Parses a URL into its server and the rest.
+fn url(text: &str) -> Result<(Endpoint, &str), Diagnostic> {
+    let text = bounded(text)?;
+    let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
+    let (server, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (host, port) = authority(server)?;
+    let schemes = [Scheme::Http, Scheme::Https, Scheme::H2c].into_iter();
+    let scheme = { schemes }.find(|known| known.name().eq_ignore_ascii_case(scheme));
+    let scheme = scheme.ok_or_else(|| {
+        is_not(text, "a URL with http://, https:// or h2c://")
+            .suggest(format!("write \"http://{server}\" or \"https://{server}\""))
+    })?;
+    let port = port.unwrap_or(default_port(scheme));
+    Ok((Endpoint { scheme, host, port }, rest))
+}
+
+const fn default_port(scheme: Scheme) -> u16 {
+    match scheme {
+        Scheme::Https => 443,
+        Scheme::Http | Scheme::H2c => 80,
+    }
+}
+
+/// Parses a URL without a path.
+pub(super) fn endpoint(text: &str) -> Result<Endpoint, Diagnostic> {
+    match url(text)? {
+        (endpoint, "" | "/") => Ok(endpoint),
+        (_, path) => {
+            let server = text.trim().strip_suffix(path).unwrap_or(text);
+            Err(Diagnostic::new("this URL must not have a path")
+                .suggest(format!("write \"{server}\"")))
+        }
+    }
+}
+
+/// Parses an origin, and returns it as browsers send it.
+pub(super) fn origin(text: &str) -> Result<String, Diagnostic> {
+    if text.contains('*') {
+        return Err(Diagnostic::new("an origin has no patterns")
+            .suggest("list the origins, or write `origins = \"*\"` for all"));
+    }
+    let Endpoint { scheme, host, port } = endpoint(text)?;
+    let origin = format!("{}://{}", scheme.name(), bracketed(host));
+    Ok(match port == default_port(scheme) {
+        true => origin,
+        false => format!("{origin}:{port}"),
+    })
+}
+
+/// Parses the URL from which an issuer's keys come. Nobody on the way may be able to change them.
+pub(super) fn secure_url(text: &str) -> Result<String, Diagnostic> {
+    let (Endpoint { scheme, host, .. }, rest) = url(text)?;
+    if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(is_not(text, "a URL").suggest("percent-encode blanks and other letters"));
+    }
+    let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    if scheme == Scheme::Https || scheme == Scheme::Http && is_loopback {
+        return Ok(text.trim().to_string());
+    }
+    Err(
+        Diagnostic::new("keys that arrive without TLS could be forged")
+            .suggest("write a URL with https://"),
+    )
+}
+
+/// Parses a prefix of paths, and returns it in the form that the gate gives the paths of requests.
+pub(super) fn path(text: &str) -> Result<String, Diagnostic> {
+    let text = bounded(text)?;
+    let segments: Vec<&str> = text.split('/').filter(|part| !part.is_empty()).collect();
+    let is_pattern =
+        |part: &&str| part.starts_with(':') || part.contains(['*', '{', '^', '[', '<']);
+    if let Some(first) = segments.iter().position(is_pattern) {
+        let meant = segments[..first].join("/");
+        return Err(Diagnostic::new("a path is a prefix and has no patterns")
+            .suggest(format!("write \"/{meant}\"")));
+    }
+    if let Some((path, _)) = text.split_once(['?', '#']) {
+        return Err(Diagnostic::new("a path has no query").suggest(format!("write \"{path}\"")));
+    }
+    if !text.starts_with('/') {
+        let meant = url(text).map_or_else(|_| format!("/{text}"), |(_, path)| path.to_string());
+        return Err(
+            Diagnostic::new("a path begins with a slash").suggest(format!("write \"{meant}\""))
+        );
+    }
+    let segments: Option<Vec<String>> = segments.into_iter().map(segment).collect();
+    let segments = segments.ok_or_else(|| {
+        is_not(text, "a path that a request can have").suggest(
+            "remove \".\", \"..\", \";\", \"\\\" and encoded slashes; write \"%\" as \"%25\"",
+        )
+    })?;
+    Ok(format!("/{}", segments.join("/")))
+}
+
+/// Returns a segment with unreserved characters decoded, and those encoded that a URL cannot have.
+fn segment(text: &str) -> Option<String> {
+    let mut segment = String::with_capacity(text.len());
+    let mut bytes = text.bytes();
+    while let Some(written) = bytes.next() {
+        let mut digit = || char::from(bytes.next()?).to_digit(16);
+        let byte = match written {
+            b'%' => u8::try_from(digit()? * 16 + digit()?).ok()?,
+            byte => byte,
+        };
+        if b"/\\\0".contains(&byte) || written == b';' {
+            return None;
+        }
+        let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+        if is_unreserved || b"!$&'()+,=:@".contains(&written) {
+            segment.push(byte.into());
+        } else {
+            segment += &format!("%{byte:02X}");
+        }
+    }
+    (segment != "." && segment != "..").then_some(segment)
+}
+
+/// Parses the path and query of a request that the gate sends.
+pub(super) fn request_target(text: &str) -> Result<String, Diagnostic> {
+    let text = bounded(text)?;
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\`".contains(&byte);
+    if text.starts_with('/') && text.bytes().all(is_allowed) {
+        return Ok(text.to_string());
+    }
+    Err(is_not(text, "a path").suggest("write it like \"/healthz\""))
+}
+
+fn is_token(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'+-.^_`|~".contains(&byte);
+    text.bytes().all(is_allowed)
+}
+
+/// Parses a method, and returns it in upper case.
+pub(super) fn method(text: &str) -> Result<String, Diagnostic> {
+    let method = bounded(text)?.to_ascii_uppercase();
+    if matches!(method.as_str(), "CONNECT" | "TRACE") {
+        return Err(Diagnostic::new(format!(
+            "the gate answers {method} with 405"
+        )));
+    }
+    if !is_token(&method) || matches!(method.as_str(), "ANY" | "ALL") {
+        return Err(is_not(text, "a method")
+            .suggest("write a list like [\"GET\", \"POST\"], or remove \"methods\" to allow all"));
+    }
+    // Other methods exist, such as those of WebDAV, but none is this close to a common one.
+    match closest(&method, METHODS) {
+        Some(meant) if meant != method => {
+            Err(is_not(text, "a method").suggest(format!("did you mean \"{meant}\"?")))
+        }
+        _ => Ok(method),
+    }
+}
+
+/// Parses the name of a header, and returns it in lower case.
+pub(super) fn header_name(text: &str) -> Result<String, Diagnostic> {
+    let name = bounded(text)?;
+    if is_token(name) {
+        return Ok(name.to_ascii_lowercase());
+    }
+    Err(is_not(text, "the name of a header").suggest("write it like \"x-customer\""))
+}
