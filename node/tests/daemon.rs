@@ -49,7 +49,7 @@ fn all_problems_of_a_node_file_are_reported() {
     let path = host.path("bad.toml");
     fs::write(
         &path,
-        "flet = \"x\"\ninterfaces = []\n[timing]\ntick = \"5 parsecs\"\n",
+        "flet = \"x\"\ninterfaces = [0]\n[timing]\ntick = \"5 parsecs\"\n",
     )
     .unwrap();
     let ended = host.run(&["--config", path.to_str().unwrap(), "--check"]);

@@ -158,7 +158,8 @@ pub struct LiveRecord {
     pub address: String,
     /// The daemon's version.
     pub version: String,
-    /// Its weight in a max-min division, at least 1.
+    /// Its weight in a max-min division; 0 for a node without interfaces. Leaders of older versions read
+    /// that as 1.
     pub weight: u32,
     /// The kernel's boot id. Pinned maps survive a restart of the daemon but not a reboot.
     pub boot_id: String,
@@ -166,6 +167,14 @@ pub struct LiveRecord {
     /// levels.
     #[serde(default)]
     pub reads: u32,
+}
+
+impl LiveRecord {
+    /// Returns false for a node without interfaces, which gets neither shares nor floors.
+    #[must_use]
+    pub const fn limits_packets(&self) -> bool {
+        self.weight > 0
+    }
 }
 
 /// A registered daemon.

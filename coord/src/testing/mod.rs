@@ -1,6 +1,7 @@
-//! Test support: real ZooKeeper servers, and an unreliable network in front of them.
+//! Test support: real ZooKeeper servers, an unreliable network in front of them, and nodes that use them.
 
 mod ensemble;
+mod nodes;
 mod proxy;
 mod server;
 
@@ -9,8 +10,9 @@ use std::time::Duration;
 use zookeeper_client::{Acls, Client, CreateMode};
 
 pub use ensemble::Ensemble;
+pub use nodes::{Node, program, wait_until};
 pub use proxy::{Fault, Proxy, request};
-pub use server::{Options, ZooKeeperServer};
+pub use server::{Options, ZooKeeperServer, free_port};
 
 /// A session timeout that suffices for the first answer of a new server on a busy machine.
 const SLOW_MACHINE: Duration = Duration::from_secs(60);

@@ -281,7 +281,12 @@ impl Drop for ZooKeeperServer {
     }
 }
 
-pub(super) fn free_port() -> io::Result<u16> {
+/// Returns a loopback port that is free now.
+///
+/// # Errors
+///
+/// If there is none.
+pub fn free_port() -> io::Result<u16> {
     Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
         .local_addr()?
         .port())

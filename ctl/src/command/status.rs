@@ -146,6 +146,15 @@ fn policy(status: &Status) -> String {
 }
 
 fn interfaces(status: &Status) -> String {
+    let is_this = |member: &&Member| member.node.node == status.node.node;
+    if status
+        .members
+        .iter()
+        .find(is_this)
+        .is_some_and(|this| this.has_no_interfaces)
+    {
+        return String::from("none: this host limits no packets");
+    }
     let interfaces = status.interfaces.iter().map(|interface| {
         let state = if interface.enforced {
             &interface.mode
@@ -179,6 +188,7 @@ fn members(members: &[Member], has_colour: bool) -> Table {
             if member.is_leader { "leader" } else { "" }.into(),
             match member.on_floor {
                 true => Cell::new("floor", Tone::Bad),
+                false if member.has_no_interfaces => "none".into(),
                 false => "granted".into(),
             },
             member.policy_version.to_string().into(),

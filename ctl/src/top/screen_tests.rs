@@ -87,6 +87,7 @@ pub(in crate::top) fn fleet() -> Overview {
         live: number != 3,
         is_leader: number == 2,
         on_floor: number == 3,
+        has_no_interfaces: false,
         last_report_ms: (number != 3).then_some(80),
         policy_version: 3,
     };

@@ -52,6 +52,9 @@ pub(crate) struct Member {
     pub(crate) live: bool,
     pub(crate) is_leader: bool,
     pub(crate) on_floor: bool,
+    /// True if it takes no part in packet limits; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_no_interfaces: bool,
     pub(crate) last_report_ms: Option<u64>,
     pub(crate) policy_version: u64,
 }
@@ -123,6 +126,7 @@ impl From<v1::Member> for Member {
             live: member.live,
             is_leader: member.is_leader,
             on_floor: member.on_floor,
+            has_no_interfaces: member.has_no_interfaces,
             last_report_ms: member.last_report_ms,
             policy_version: member.policy_version,
         }

@@ -32,6 +32,7 @@ impl Feed {
             live: number != 17,
             is_leader: number == 2,
             on_floor: number == 17,
+            has_no_interfaces: false,
             last_report_ms: (number != 17).then_some(80),
             policy_version: 12,
             lists: Vec::new(),

@@ -61,7 +61,7 @@ pub const MIN_TICKS_IN_LEASE: u32 = 5;
 pub struct NodeConfig {
     /// The name of the fleet, `[a-z0-9-]{1,63}`.
     pub fleet: String,
-    /// The interfaces with limits: at least one, without duplicates.
+    /// The interfaces with limits, without duplicates. A member of a fleet may have none.
     pub interfaces: Vec<String>,
     /// The directory for state that survives a reboot.
     pub state_dir: PathBuf,

@@ -46,7 +46,7 @@ enum Kind {
 pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> Option<NodeConfig> {
     let kind = coordinator_kind(&mut root);
     let fleet = fleet(&mut root, kind, overrides);
-    let interfaces = interfaces(&mut root, overrides);
+    let interfaces = interfaces(&mut root, kind, overrides);
     let state_dir = path(
         root.optional("state_dir"),
         overrides.state_dir.as_ref(),
@@ -156,7 +156,11 @@ fn check_name(text: &str, allowed: fn(u8) -> bool, what: &str) -> Result<String,
     })
 }
 
-fn interfaces(root: &mut Table<'_>, overrides: &Overrides) -> Option<Vec<String>> {
+fn interfaces(
+    root: &mut Table<'_>,
+    kind: Option<Kind>,
+    overrides: &Overrides,
+) -> Option<Vec<String>> {
     if !overrides.interfaces.is_empty() {
         let _replaced = root.optional("interfaces");
         let names = overrides.interfaces.iter();
@@ -166,9 +170,9 @@ fn interfaces(root: &mut Table<'_>, overrides: &Overrides) -> Option<Vec<String>
     }
     let value = root.required("interfaces", "[\"eth0\"]")?;
     let elements = value.list(MAX_INTERFACES)?;
-    if elements.is_empty() {
+    if elements.is_empty() && kind == Some(Kind::Embedded) {
         value.error(
-            Diagnostic::new("`interfaces` is empty, expected at least one")
+            Diagnostic::new("`interfaces` is empty, but a host alone needs at least one")
                 .suggest("write it like [\"eth0\"]; `ip link` lists them"),
         );
     }

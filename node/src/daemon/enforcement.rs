@@ -39,23 +39,31 @@ pub struct Enforcement {
 }
 
 impl Enforcement {
-    /// Takes over the limits that the kernel enforces, or the policy from before a reboot.
-    pub fn new(node: NodeId, dataplane: Dataplane, state_file: StateFile) -> Self {
+    /// Takes over the limits that the kernel enforces, or the policy from before a reboot. A host without
+    /// interfaces has no `dataplane`: it follows the protocol, and holds nothing.
+    pub fn new(node: NodeId, dataplane: Option<Dataplane>, state_file: StateFile) -> Self {
         Self::within(Scope::Fleet, node, dataplane, state_file)
     }
 
     /// As [`Self::new`], for a host that shares its limits with no other.
-    pub fn alone(node: NodeId, dataplane: Dataplane, mut state_file: StateFile) -> Self {
+    pub fn alone(node: NodeId, dataplane: Option<Dataplane>, mut state_file: StateFile) -> Self {
         state_file.set_alone();
         Self::within(Scope::OneHost, node, dataplane, state_file)
     }
 
-    fn within(scope: Scope, node: NodeId, dataplane: Dataplane, state_file: StateFile) -> Self {
+    fn within(
+        scope: Scope,
+        node: NodeId,
+        dataplane: Option<Dataplane>,
+        state_file: StateFile,
+    ) -> Self {
         let config = HostConfig {
             node,
             rules: broken::rules(),
             continues_as_member: state_file.is_member()
-                && dataplane.active_policy() != PolicyVersion(0),
+                && dataplane
+                    .as_ref()
+                    .is_some_and(|maps| maps.active_policy() != PolicyVersion(0)),
         };
         let saved = state_file.policy();
         let saved = saved.and_then(|(version, text)| parse(scope, version, &text));
@@ -92,9 +100,9 @@ impl Enforcement {
         &self.host.state_file.lists
     }
 
-    /// Returns the kernel's maps.
-    pub const fn dataplane(&self) -> &Dataplane {
-        &self.host.dataplane
+    /// Returns the kernel's maps; `None` on a host without interfaces.
+    pub const fn dataplane(&self) -> Option<&Dataplane> {
+        self.host.dataplane.as_ref()
     }
 
     /// Returns what the kernel holds of a limit. If that cannot be read, returns the whole budget.
@@ -224,12 +232,16 @@ impl Enforcement {
             ..
         } = &mut self.host;
         let policy = self.limits.policy().map(|active| &active.policy);
-        observation.tick(dataplane, policy, weir_loader::now());
+        if let Some(dataplane) = dataplane {
+            observation.tick(dataplane, policy, weir_loader::now());
+        }
     }
 
     /// Stops the sampling of packets, since nobody will process them.
     pub fn stop_sampling(&mut self) {
-        self.host.observation.stop(&mut self.host.dataplane);
+        if let Some(dataplane) = &mut self.host.dataplane {
+            self.host.observation.stop(dataplane);
+        }
     }
 
     /// Returns the results of packet sampling.
@@ -258,7 +270,7 @@ impl Enforcement {
             ..
         } = &mut self.host;
         let policy = self.limits.policy().map(|active| &active.policy);
-        let counters = policy.map(|policy| {
+        let counters = policy.zip(dataplane.as_ref()).map(|(policy, dataplane)| {
             let count = |limits: &[LimitId]| dataplane.count_all(limits);
             rates.read(policy, &hot, now, count)
         });
@@ -278,8 +290,9 @@ impl Enforcement {
         self.host.rates.of(limit)
     }
 
-    /// Returns true if all shared limits have an active grant; `None` if there are no shared limits.
+    /// Returns true if all shared limits have an active grant; `None` if this host enforces none.
     pub fn has_grants(&self, now: Nanos) -> Option<bool> {
+        self.dataplane()?;
         let mut held = self.follower()?.held().peekable();
         held.peek()?;
         Some(held.all(|grant| now < grant.expires && grant.expires != Nanos::NEVER))

@@ -13,7 +13,8 @@ use weir_proto::admin::v1;
 use super::{
     lists::Lists,
     observation::{self, DroppedPacket, prefix_of},
-    view::{View, is_endless, millis},
+    sums::is_endless,
+    view::{View, millis},
 };
 
 /// Maximum number of sampled drops in a reply.
@@ -38,7 +39,10 @@ impl View<'_> {
             .take(MAX_DROPS_IN_REPLY)
             .map(|dropped| self.to_reply(dropped, now))
             .collect();
-        let totals = self.enforcement.dataplane().totals();
+        let totals = self
+            .enforcement
+            .dataplane()
+            .and_then(|maps| maps.totals().ok());
         let unmatched = self.unmatched();
         v1::ExplainReply {
             node: Some(self.this_node()),
@@ -72,8 +76,12 @@ impl View<'_> {
     }
 
     fn explain_limit(&self, limit: &Limit, source: IpAddr, now: Nanos) -> v1::ExplainedLimit {
-        let exempt =
-            reason_for_no_effect(limit, source, self.enforcement.lists()).unwrap_or_default();
+        let exempt = match self.enforcement.dataplane() {
+            Some(_) => {
+                reason_for_no_effect(limit, source, self.enforcement.lists()).unwrap_or_default()
+            }
+            None => String::from("this host has no interfaces with packet limits"),
+        };
         let seen = self.enforcement.observation();
         let traffic = seen.of(limit, source, now).filter(|_| exempt.is_empty());
         // The grant takes time to read, and does not matter for limits that do not apply.
@@ -81,7 +89,12 @@ impl View<'_> {
         let allowance = match &hot {
             _ if !exempt.is_empty() => Allowance::of_policy(limit),
             None => self.allowance(limit, now),
-            Some(hot) if self.enforcement.dataplane().has_unleased_share() => {
+            Some(hot)
+                if self
+                    .enforcement
+                    .dataplane()
+                    .is_some_and(|maps| maps.has_unleased_share()) =>
+            {
                 self.allowance(hot, now).with_share(limit)
             }
             Some(hot) => self.allowance(hot, now),
@@ -119,7 +132,7 @@ impl View<'_> {
     pub(super) fn hot_limit(&self, limit: &Limit, key: Prefix) -> Option<Limit> {
         limit.per?;
         let hot = HotKey::new(limit, key);
-        let is_hot = self.enforcement.dataplane().is_hot(hot.id);
+        let is_hot = self.enforcement.dataplane()?.is_hot(hot.id);
         is_hot.then(|| self.policy().hot_limit(&hot))?
     }
 
@@ -128,7 +141,8 @@ impl View<'_> {
         if limit.per.is_some() {
             return of_policy;
         }
-        let Ok(Some(held)) = self.enforcement.dataplane().held(limit.id) else {
+        let Some(Ok(Some(held))) = self.enforcement.dataplane().map(|maps| maps.held(limit.id))
+        else {
             return of_policy;
         };
         let unspent = Some(limit.scale.tokens(held.unspent));

@@ -32,7 +32,11 @@ impl View<'_> {
     }
 
     fn hot_here(&self, limit: &Limit) -> (u32, Option<v1::HotSource>) {
-        let keys = self.enforcement.dataplane().hot_keys();
+        let keys = self
+            .enforcement
+            .dataplane()
+            .into_iter()
+            .flat_map(|maps| maps.hot_keys());
         let keys = keys.filter(|key| key.limit == limit.id);
         // The list is sorted, heaviest first.
         let seen = self.heaviest(limit, MAX_TOP_SOURCES, weir_loader::now());

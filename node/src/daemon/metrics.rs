@@ -61,8 +61,8 @@ pub(super) struct Snapshot {
     /// The grants of limits with a lease.
     held: HashMap<LimitId, Grant>,
     at: Nanos,
-    key_slots: u32,
-    key_load: f64,
+    /// The slots of the table of keys, and the part in use; `None` without interfaces.
+    key_table: Option<(u32, f64)>,
     leader: Option<LeaderView>,
     status: v1::StatusReply,
     /// Each interface's name and mode, and true if limits are enforced there.
@@ -91,13 +91,12 @@ impl Snapshot {
         let interfaces = attachments.states();
         Self {
             policy: view.policy().clone(),
-            counters: dataplane.counters().ok(),
+            counters: dataplane.and_then(|maps| maps.counters().ok()),
             held: leased
                 .map(|limit| (limit.id, enforcement.held_of(limit)))
                 .collect(),
             at: weir_loader::now(),
-            key_slots: dataplane.key_slots(),
-            key_load: dataplane.key_load(),
+            key_table: dataplane.map(|maps| (maps.key_slots(), maps.key_load())),
             status: view.status_with(leader.as_ref()),
             leader,
             interfaces: interfaces
@@ -118,8 +117,10 @@ impl Snapshot {
         if let Some(counters) = &self.counters {
             self.packets(counters, &mut text);
         }
-        self.table(&mut text);
-        self.grants(&mut text);
+        if let Some(key_table) = self.key_table {
+            Self::table(key_table, &mut text);
+            self.grants(&mut text);
+        }
         self.fleet(&mut text);
         self.protocol(&mut text);
         let mut attached = text.family(
@@ -196,16 +197,12 @@ impl Snapshot {
         counted.filter_map(|counted| Some((self.policy.limit(counted.limit)?, counted)))
     }
 
-    fn table(&self, text: &mut Exposition) {
-        text.gauge(
-            "weir_table_slots",
-            "Slots of the table of keys.",
-            self.key_slots,
-        );
+    fn table((slots, load): (u32, f64), text: &mut Exposition) {
+        text.gauge("weir_table_slots", "Slots of the table of keys.", slots);
         text.gauge(
             "weir_table_load_ratio",
             "Estimated part of the slots of the table of keys that are in use.",
-            self.key_load,
+            load,
         );
     }
 

@@ -18,6 +18,7 @@ mod outages;
 mod overview;
 mod rates;
 mod state_file;
+mod sums;
 mod thread_time;
 mod ticks;
 mod traffic_history;
@@ -361,12 +362,19 @@ impl Daemon {
     }
 
     /// Returns an error while this host is not ready. Missing interfaces do not count: limits hold on the
-    /// others. A host alone grants itself its share.
+    /// others. A host alone grants itself its share. A host without interfaces only has to be a member.
     fn readiness(&self) -> Result<(), &'static str> {
         if self.attachments.detached().is_some() {
             return Err(
                 "the program was removed from an interface; the next start attaches it again\n",
             );
+        }
+        if let (None, Some(fleet)) = (self.enforcement.dataplane(), self.coordination.fleet()) {
+            let mut members = fleet.members().iter();
+            let is_member = members.any(|member| member.node == self.node_info.node);
+            return is_member
+                .then_some(())
+                .ok_or("the host is not a member of its fleet\n");
         }
         let Some(active) = self.enforcement.policy() else {
             return Err("no policy is active\n");

@@ -8,7 +8,8 @@ use weir_proto::admin::v1;
 
 use super::{
     coordination::LeaderView,
-    view::{MAX_TOP_SOURCES, Sums, View, limit_row},
+    sums::{Sums, limit_row},
+    view::{MAX_TOP_SOURCES, View},
 };
 
 impl View<'_> {

@@ -93,8 +93,10 @@ impl TrafficHistory {
             .map(|limit| limit.id)
             .collect();
         // Errors of this call are logged elsewhere.
-        let counted = enforcement.dataplane().count_all(&ids).unwrap_or_default();
-        for (limit, counted) in followed[turn].iter().zip(counted) {
+        let counted = enforcement
+            .dataplane()
+            .and_then(|maps| maps.count_all(&ids).ok());
+        for (limit, counted) in followed[turn].iter().zip(counted.unwrap_or_default()) {
             let Some(counted) = counted else {
                 continue;
             };

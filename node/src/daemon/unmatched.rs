@@ -21,7 +21,9 @@ impl View<'_> {
     /// Finds the limits whose counters are all zero.
     pub(super) fn unmatched(&self) -> Unmatched {
         let dataplane = self.enforcement.dataplane();
-        let counters = dataplane.counters().unwrap_or_default();
+        let counters = dataplane
+            .and_then(|maps| maps.counters().ok())
+            .unwrap_or_default();
         let never = counters.limits.iter().filter(|limit| {
             let counted = &limit.counters;
             let packets = [

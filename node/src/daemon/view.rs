@@ -11,10 +11,7 @@ use weir_coord_core::{
     record::MemberRecord,
 };
 use weir_model::{
-    Limit, LimitId, Nanos, NodeId, Policy, Term,
-    message::ListReport,
-    policy::{Mode, OnExpiry},
-    prefix::Prefix,
+    Limit, LimitId, Nanos, NodeId, Policy, Term, message::ListReport, prefix::Prefix,
 };
 use weir_proto::admin::v1;
 
@@ -22,6 +19,7 @@ use super::{
     clock::HostClock,
     coordination::{Coordination, LeaderView, MEMBER_REPORT_TIMEOUT},
     enforcement::Enforcement,
+    sums::{Sums, is_endless, limit_row, limit_status},
     traffic_history::TrafficHistory,
 };
 use crate::config::ManagementEntry;
@@ -63,11 +61,6 @@ const MAX_PENDING_ROWS: usize = 100_000;
 /// Maximum number of sources for a limit in a reply.
 pub(super) const MAX_TOP_SOURCES: usize = 100;
 
-/// Returns true if the lease has no end: the node never had a grant, or the limit is local.
-pub(super) fn is_endless(lease_left: Duration) -> bool {
-    lease_left > Duration::from_secs(86_400)
-}
-
 impl View<'_> {
     fn empty_policy() -> &'static Policy {
         static EMPTY: std::sync::OnceLock<Policy> = std::sync::OnceLock::new();
@@ -82,6 +75,22 @@ impl View<'_> {
         }
     }
 
+    /// Returns the limits that this host enforces.
+    fn enforced_limits(&self) -> &[Limit] {
+        let dataplane = self.enforcement.dataplane();
+        dataplane.map_or(&[], |_| &self.policy().limits)
+    }
+
+    /// Returns true if a node is registered without interfaces.
+    fn has_no_interfaces(&self, node: NodeId) -> bool {
+        let mut live = self
+            .coordination
+            .fleet()
+            .into_iter()
+            .flat_map(|fleet| fleet.live());
+        live.any(|live| live.record.node == node && !live.record.limits_packets())
+    }
+
     /// Returns the leader's data, if this node leads.
     pub(super) fn leader(&self) -> Option<LeaderView> {
         self.coordination.leader_view(self.clock.steady())
@@ -90,7 +99,7 @@ impl View<'_> {
     /// Returns this node's own data, in the form of a leader's.
     pub(super) fn local_view(&self) -> LeaderView {
         let now = weir_loader::now();
-        let limits = self.policy().limits.iter().map(|limit| {
+        let limits = self.enforced_limits().iter().map(|limit| {
             // Other grants follow from the policy, and take time to read.
             let held = if limit.is_leased() {
                 self.enforcement.held_of(limit)
@@ -267,6 +276,7 @@ impl View<'_> {
             last_report_ms: member.report_age.map(millis),
             policy_version: member.policy.unwrap_or_default().0,
             lists: self.lists(&member.lists),
+            has_no_interfaces: self.has_no_interfaces(node),
         }
     }
 
@@ -307,6 +317,7 @@ impl View<'_> {
             is_leader: leader == Some(member.node),
             on_floor: is_this && self.limits_on_local_floor() > 0,
             last_report_ms: None,
+            has_no_interfaces: self.has_no_interfaces(member.node),
             policy_version: if is_this {
                 self.enforcement.policy_version().0
             } else {
@@ -356,8 +367,7 @@ impl View<'_> {
     /// Returns the number of strict limits for which this host is on its floor.
     pub(super) fn limits_on_local_floor(&self) -> usize {
         let now = weir_loader::now();
-        self.policy()
-            .limits
+        self.enforced_limits()
             .iter()
             .filter(|limit| limit.is_leased())
             .filter(|limit| {
@@ -518,75 +528,6 @@ impl View<'_> {
             on_floor,
             per: limit.per.map(Into::into),
         }
-    }
-}
-
-/// Rates over the fleet, in tokens per second.
-#[derive(Default)]
-pub(super) struct Sums {
-    offered: f64,
-    admitted: f64,
-    dropped: f64,
-    nodes: u32,
-    pub(super) on_floor: u32,
-    pub(super) failing_open: u32,
-}
-
-impl Sums {
-    /// Adds a member's values, which are as old as `heard`.
-    fn add(&mut self, limit: &Limit, share: &ShareView, heard: Duration) {
-        let per_second = |rate| limit.scale.tokens_per_second(rate);
-        self.offered += per_second(share.rates.offered);
-        self.admitted += per_second(share.rates.admitted);
-        self.dropped += per_second(share.rates.dropped);
-        self.nodes += 1;
-        if limit.is_leased() {
-            let left = share.held.lease_left;
-            self.on_floor += u32::from(left.is_zero() || is_endless(left));
-            self.failing_open += u32::from(fails_open(limit, left.saturating_sub(heard)));
-        }
-    }
-}
-
-/// Returns true if a node with this much of its lease left lets all packets of the limit pass.
-pub(super) fn fails_open(limit: &Limit, lease_left: Duration) -> bool {
-    limit.is_leased()
-        && limit.on_expiry == OnExpiry::Open
-        && limit.mode == Mode::Enforce
-        && lease_left.is_zero()
-}
-
-pub(super) fn limit_row(limit: &Limit, sums: &Sums) -> v1::LimitRow {
-    v1::LimitRow {
-        name: limit.name.clone(),
-        promise: v1::Promise::from(limit.promise).into(),
-        mode: v1::Mode::from(limit.mode).into(),
-        unit: v1::Unit::from(limit.cost).into(),
-        rate: limit.scale.tokens_per_second(limit.budget.rate),
-        burst: limit.scale.tokens(limit.budget.burst),
-        offered: sums.offered,
-        admitted: sums.admitted,
-        dropped: sums.dropped,
-        nodes: sums.nodes,
-        per: limit.per.map(Into::into),
-        ..v1::LimitRow::default()
-    }
-}
-
-fn limit_status(limit: &Limit, sums: &Sums, is_over_budget: bool) -> v1::LimitStatus {
-    v1::LimitStatus {
-        name: limit.name.clone(),
-        promise: v1::Promise::from(limit.promise).into(),
-        unit: v1::Unit::from(limit.cost).into(),
-        budget: limit.scale.tokens_per_second(limit.budget.rate),
-        promise_kept: !is_over_budget && sums.failing_open == 0,
-        pending: Vec::new(),
-        nodes_on_floor: sums.on_floor,
-        offered_rate: sums.offered,
-        admitted_rate: sums.admitted,
-        per: limit.per.map(Into::into),
-        nodes_failing_open: sums.failing_open,
-        ..v1::LimitStatus::default()
     }
 }
 

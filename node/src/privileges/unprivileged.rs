@@ -120,6 +120,25 @@ impl Unprivileged {
     ///
     /// All except [`PrivilegeError::CannotBecome`]. The process must end then.
     pub fn drop_privileges(&self) -> Result<(), PrivilegeError> {
+        let is_bounding_set_empty = self.drop_capabilities()?;
+        let refusal = proof::verify_load_is_refused()?;
+        info!(
+            user = self.name(),
+            uid = self.uid(),
+            gid = getegid().as_raw(),
+            is_bounding_set_empty,
+            load = %refusal,
+            "privileges dropped: no capability is left, and the kernel refused to load a program"
+        );
+        Ok(())
+    }
+
+    /// As [`Self::drop_privileges`], without any call of `bpf`. Returns true if the bounding set is empty too.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::drop_privileges`].
+    pub fn drop_capabilities(&self) -> Result<bool, PrivilegeError> {
         capabilities::check_single_thread()?;
         capabilities::clear_bounding()?;
         if capabilities::can_change_groups() {
@@ -131,17 +150,7 @@ impl Unprivileged {
             setresuid(user, user, user).map_err(refused("changing the user"))?;
         }
         capabilities::clear_other_sets()?;
-        let is_bounding_set_empty = capabilities::verify()?;
-        let refusal = proof::verify_load_is_refused()?;
-        info!(
-            user = self.name(),
-            uid = self.uid(),
-            gid = getegid().as_raw(),
-            is_bounding_set_empty,
-            load = %refusal,
-            "privileges dropped: no capability is left, and the kernel refused to load a program"
-        );
-        Ok(())
+        capabilities::verify()
     }
 
     /// Returns the name of the user.

@@ -144,7 +144,7 @@ async fn enforce(
         }
     };
     let attachments = Attachments::new(dataplane.interfaces().to_vec());
-    let enforcement = Enforcement::alone(node, dataplane, state_file);
+    let enforcement = Enforcement::alone(node, Some(dataplane), state_file);
     if enforcement.policy().is_none() {
         bail!("the kernel refused this policy; see above");
     }

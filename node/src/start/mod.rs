@@ -20,6 +20,7 @@ use weir_coord::{
     zookeeper,
 };
 use weir_coord_core::{record::LiveRecord, timing::Timing};
+use weir_loader::Dataplane;
 use weir_model::file;
 
 pub use alone::{Alone, alone};
@@ -55,10 +56,17 @@ const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 pub fn serve(config: &NodeConfig) -> anyhow::Result<()> {
     signals::block()?;
     descriptors::raise();
-    weir_loader::preflight()?;
+    let limits_packets = !config.interfaces.is_empty();
+    if limits_packets {
+        weir_loader::preflight()?;
+    }
     let user = Unprivileged::choose(config.node.user.as_ref())?;
     let resources = OpenedResources::new(config, &user)?;
-    user.drop_privileges()?;
+    if limits_packets {
+        user.drop_privileges()?;
+    } else {
+        user.drop_capabilities()?;
+    }
     let daemon = run(config.clone(), resources);
     // The daemon gets its own task, because waking the runtime's main future takes a system call each time.
     let ended = runtime()?.block_on(async { tokio::spawn(daemon).await });
@@ -71,6 +79,10 @@ pub fn serve(config: &NodeConfig) -> anyhow::Result<()> {
 ///
 /// If a daemon is running, or something cannot be removed.
 pub fn detach(config: &NodeConfig) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !config.interfaces.is_empty(),
+        "`interfaces` is empty; name the interfaces that have the program with --interface"
+    );
     let group = weir_loader::present_group(&config.xdp.bpffs, &config.interfaces);
     let interfaces = weir_loader::detach(&config.xdp.bpffs, &group)?;
     if interfaces.is_empty() {
@@ -101,7 +113,8 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
         unlink: _unlink,
         dataplane,
     } = resources;
-    let attachments = Attachments::new(dataplane.interfaces().to_vec());
+    let interfaces = dataplane.iter().flat_map(Dataplane::interfaces);
+    let attachments = Attachments::new(interfaces.cloned().collect());
     let known_term = state_file.term();
     let start = match config.coordinator {
         Coordinator::ZooKeeper(_) => Enforcement::new,
@@ -177,7 +190,10 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
         inbound,
         requests,
     };
-    info!(node = %config.node.id, interfaces = config.interfaces.join(", "), "enforcing");
+    match config.interfaces.join(", ").as_str() {
+        "" => info!(node = %config.node.id, "running without packet limits"),
+        interfaces => info!(node = %config.node.id, interfaces, "enforcing"),
+    }
     let ended = daemon.run(&mut inputs, stop).await;
     // Dropping the last handle closes the ZooKeeper session, so that another node can lead at once.
     drop(daemon);
@@ -189,9 +205,13 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     if let Some(traces) = traces {
         traces.stop().await;
     }
-    info!(
-        "stopped; the kernel continues with the last grants, then with floors (a host alone: with its limits)"
-    );
+    if config.interfaces.is_empty() {
+        info!("stopped");
+    } else {
+        info!(
+            "stopped; the kernel continues with the last grants, then with floors (a host alone: with its limits)"
+        );
+    }
     Ok(ended?)
 }
 
@@ -228,7 +248,11 @@ fn live(config: &NodeConfig, grpc: &GrpcSettings) -> LiveRecord {
         name: config.node.name.clone(),
         address: grpc.advertise.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        weight: config.node.weight,
+        weight: if config.interfaces.is_empty() {
+            0
+        } else {
+            config.node.weight
+        },
         boot_id: fs::read_to_string(BOOT_ID)
             .unwrap_or_default()
             .trim()

@@ -37,7 +37,8 @@ pub(super) struct OpenedResources {
     pub(super) sockets: Sockets,
     /// Remove the local sockets at the end.
     pub(super) unlink: Vec<sockets::Unlink>,
-    pub(super) dataplane: Dataplane,
+    /// `None` without interfaces.
+    pub(super) dataplane: Option<Dataplane>,
 }
 
 impl OpenedResources {
@@ -53,8 +54,12 @@ impl OpenedResources {
         let unlink = [Some(&config.admin_socket), locks.as_ref()];
         let unlink = unlink.into_iter().flatten();
         let unlink = unlink.map(|path| sockets::Unlink::on_drop(path)).collect();
-        let policy = user.run_as_user(|| state_file.expanded_policy(scope(config)))?;
-        let dataplane = weir_loader::load(&load_options(config, policy))?;
+        let dataplane = if config.interfaces.is_empty() {
+            None
+        } else {
+            let policy = user.run_as_user(|| state_file.expanded_policy(scope(config)))?;
+            Some(weir_loader::load(&load_options(config, policy))?)
+        };
         Ok(Self {
             state_file,
             ensemble,

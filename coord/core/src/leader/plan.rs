@@ -161,7 +161,7 @@ impl Leader {
                 node,
                 slot: member.slot,
                 weight: member.record.weight,
-                role: if self.roster.removals.contains_key(&node) {
+                role: if self.roster.gets_nothing(node) {
                     Role::Leaves
                 } else if self.roster.gets_no_share(node) {
                     Role::Idles

@@ -29,12 +29,17 @@ use super::{
     state::{Command, Leader, StepDown, coordinated},
 };
 use crate::{
-    record::{MemberRecord, ReservedFloor, StoreOutcome},
+    record::{LiveNode, MemberRecord, ReservedFloor, StoreOutcome},
     rules::Mutation,
     slots::Cached,
 };
 
 impl Leader {
+    /// Sets the registered daemons. Those without interfaces give up their shares and floors.
+    pub fn set_live(&mut self, live: &[LiveNode]) {
+        self.roster.set_live(live);
+    }
+
     /// Continues with each node that is joining or whose floors are changing.
     pub(super) fn admit(&mut self) {
         self.review_floors();
@@ -117,6 +122,7 @@ impl Leader {
         for (node, admission) in &mut self.roster.admissions {
             if admission.stage == AdmissionStage::Waiting {
                 let wanted = coordinated(&self.policies.active)
+                    .filter(|_| !self.roster.without_interfaces.contains(node))
                     .map(|limit| (limit.id, limit.scale, limit.floor));
                 admission.record.floors = merged(self.book.reserved(*node), wanted);
             }
@@ -144,14 +150,15 @@ impl Leader {
     /// Returns the floors that the roster should reserve for a member, if they differ. Larger
     /// floors go through all stages; smaller ones only have to be written.
     fn due_floors(&self, node: NodeId) -> Option<(Vec<ReservedFloor>, AdmissionStage)> {
-        let wanted =
-            coordinated(&self.policies.active).map(|limit| (limit.id, limit.scale, limit.floor));
+        let floor_of = |limit: &Limit| self.roster.wanted_floor(node, limit);
+        let wanted = coordinated(&self.policies.active)
+            .map(|limit| (limit.id, limit.scale, floor_of(limit)));
         let slot = self.roster.members.get(&node)?.slot;
         let leased_limits = &self.planner.leased_limits.0;
         let is_larger = leased_limits.iter().any(|leased| {
             let (reserved, _) = self.book.floors(slot, leased.slot);
             let named = leased.named(&self.policies.active);
-            named.is_some_and(|limit| !limit.floor.fits(reserved))
+            named.is_some_and(|limit| !floor_of(limit).fits(reserved))
         });
         if is_larger {
             return Some((
@@ -161,7 +168,7 @@ impl Leader {
         }
         let is_smaller = leased_limits.iter().any(|leased| {
             let (reserved, spendable) = self.book.floors(slot, leased.slot);
-            let floor = leased.named(&self.policies.active).map(|limit| limit.floor);
+            let floor = leased.named(&self.policies.active).map(floor_of);
             floor.is_some_and(|floor| reserved != floor && spendable.fits(floor))
         });
         is_smaller.then(|| {
@@ -169,7 +176,7 @@ impl Leader {
                 let found = self.book.limit_slot(limit);
                 let floors = found.map(|limit| self.book.floors(slot, limit));
                 let (_, spendable) = floors.unwrap_or_default();
-                let wanted = self.policies.active.limit(limit).map(|limit| limit.floor);
+                let wanted = self.policies.active.limit(limit).map(floor_of);
                 // A limit that is not active keeps its floor, since it may be activated again.
                 let least = wanted.map_or(reserved, |wanted| wanted.max(spendable).min(reserved));
                 (limit, scale, least)

@@ -59,6 +59,9 @@ impl Leader {
     }
 
     fn shares(&self, member: &Member, now: Nanos) -> Vec<ShareView> {
+        if self.roster.without_interfaces.contains(&member.record.node) {
+            return Vec::new();
+        }
         let is_recent = member
             .last_report
             .is_some_and(|last| now - last.at <= self.timing.max_report_age());
@@ -94,7 +97,7 @@ pub struct MemberView {
     pub report_age: Option<Duration>,
     /// The policy that it enforces.
     pub policy: Option<PolicyVersion>,
-    /// The grant and the traffic of each limit.
+    /// The grant and the traffic of each limit; empty for a member without interfaces.
     pub limits: Vec<ShareView>,
     /// The state of the prefix lists on the member.
     pub lists: Vec<ListReport>,

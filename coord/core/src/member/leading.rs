@@ -49,6 +49,7 @@ impl Member {
         if let Some(period) = self.period {
             leader.set_period(period);
         }
+        leader.set_live(&self.live);
         self.leader = Some(leader);
         self.outputs.push_back(Output::AcceptNodes(true));
         self.outputs.push_back(Output::Follow(None));

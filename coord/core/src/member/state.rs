@@ -200,6 +200,9 @@ impl Member {
 
     /// Sets the registered daemons.
     pub fn set_live(&mut self, live: Vec<LiveNode>) {
+        if let Some(leader) = &mut self.leader {
+            leader.set_live(&live);
+        }
         self.live = live;
     }
 

@@ -19,7 +19,8 @@ use crate::daemon::{observation::Observation, rates::LocalRates, state_file::Sta
 /// The kernel's maps and the state file, with what the daemon reads from the kernel.
 pub(super) struct LocalHost {
     pub(super) node: NodeId,
-    pub(super) dataplane: Dataplane,
+    /// `None` without interfaces. Such a host accepts every policy and grant, and uses none.
+    pub(super) dataplane: Option<Dataplane>,
     pub(super) state_file: StateFile,
     pub(super) rates: LocalRates,
     pub(super) observation: Observation,
@@ -42,7 +43,7 @@ fn kernel_expiry(expires: Nanos) -> Nanos {
 }
 
 impl LocalHost {
-    pub(super) fn new(node: NodeId, dataplane: Dataplane, state_file: StateFile) -> Self {
+    pub(super) fn new(node: NodeId, dataplane: Option<Dataplane>, state_file: StateFile) -> Self {
         Self {
             node,
             dataplane,
@@ -57,7 +58,7 @@ impl LocalHost {
 
     /// Applies the changed prefix lists of the active policy.
     pub(super) fn follow_lists(&mut self, active: &PolicyDocument) {
-        if !self.state_file.lists.check_files(&active.policy) {
+        if self.dataplane.is_none() || !self.state_file.lists.check_files(&active.policy) {
             return;
         }
         if let Err(error) = self.load(active) {
@@ -68,16 +69,19 @@ impl LocalHost {
     /// Removes the limits of another fleet.
     pub(super) fn remove_limits(&mut self) -> Result<(), DataplaneError> {
         self.prepared = None;
-        self.dataplane
-            .activate(&Policy::default(), PolicyVersion(0))
+        let remove = |maps: &mut Dataplane| maps.activate(&Policy::default(), PolicyVersion(0));
+        self.dataplane.as_mut().map_or(Ok(()), remove)
     }
 
     /// Writes a policy to the kernel with the prefixes of its lists, and activates it.
     fn load(&mut self, document: &PolicyDocument) -> Result<(), DataplaneError> {
         self.prepared = None;
+        let Some(dataplane) = &mut self.dataplane else {
+            return Ok(());
+        };
         let lists = &mut self.state_file.lists;
         lists.load_policy(&document.policy, |whole| {
-            self.dataplane.activate(whole, document.version)
+            dataplane.activate(whole, document.version)
         })
     }
 
@@ -97,7 +101,8 @@ impl LocalHost {
 
 impl Host for LocalHost {
     fn held(&self, limit: &Limit) -> Grant {
-        match self.dataplane.held(limit.id) {
+        let held = self.dataplane.as_ref().map(|maps| maps.held(limit.id));
+        match held.unwrap_or(Ok(None)) {
             Ok(Some(held)) => Grant {
                 limit: limit.id,
                 amount: held.amount,
@@ -113,6 +118,9 @@ impl Host for LocalHost {
     }
 
     fn install(&mut self, grants: &[Grant]) -> Option<Vec<Grant>> {
+        let Some(dataplane) = &mut self.dataplane else {
+            return Some(grants.to_vec());
+        };
         let requests: Vec<GrantRequest> = grants
             .iter()
             .map(|grant| GrantRequest {
@@ -122,7 +130,7 @@ impl Host for LocalHost {
                 expires: kernel_expiry(grant.expires),
             })
             .collect();
-        let outcomes = match self.dataplane.install(&requests) {
+        let outcomes = match dataplane.install(&requests) {
             Ok(outcomes) => outcomes,
             Err(error) => {
                 error!(%error, "could not install the grants, or only some of them");
@@ -140,11 +148,17 @@ impl Host for LocalHost {
     }
 
     fn hot_keys(&self) -> Vec<HotKey> {
-        self.dataplane.hot_keys().collect()
+        self.dataplane
+            .iter()
+            .flat_map(Dataplane::hot_keys)
+            .collect()
     }
 
     fn set_hot_keys(&mut self, hot: &[HotKey]) -> bool {
-        let set = self.dataplane.set_hot_keys(hot);
+        let set = self
+            .dataplane
+            .as_mut()
+            .map_or(Ok(()), |maps| maps.set_hot_keys(hot));
         if let Err(error) = &set {
             error!(%error, "could not set the hot keys; will retry");
         }
@@ -152,13 +166,18 @@ impl Host for LocalHost {
     }
 
     fn has_unleased_share(&self) -> bool {
-        self.dataplane.has_unleased_share()
+        self.dataplane
+            .as_ref()
+            .is_some_and(Dataplane::has_unleased_share)
     }
 
     fn set_unleased_share(&mut self, has_share: bool, active: Option<&PolicyDocument>) -> bool {
         // The prepared policy was compiled for the former value.
         self.prepared = None;
-        self.dataplane.set_unleased_share(has_share);
+        let Some(dataplane) = &mut self.dataplane else {
+            return true;
+        };
+        dataplane.set_unleased_share(has_share);
         let Some(active) = active else {
             return true;
         };
@@ -169,7 +188,9 @@ impl Host for LocalHost {
             }
             Err(error) => {
                 error!(%error, has_share, "could not change this host's share for keyed limits");
-                self.dataplane.set_unleased_share(!has_share);
+                if let Some(dataplane) = &mut self.dataplane {
+                    dataplane.set_unleased_share(!has_share);
+                }
                 false
             }
         }
@@ -181,7 +202,7 @@ impl Host for LocalHost {
             text,
             policy,
         } = next;
-        if !self.state_file.lists.are_known(policy) {
+        if self.dataplane.is_some() && !self.state_file.lists.are_known(policy) {
             return Preparation::Postponed;
         }
         if let Err(error) = self.state_file.reserve_space(*version, text) {
@@ -189,10 +210,14 @@ impl Host for LocalHost {
             return Preparation::Postponed;
         }
         self.prepared = None;
-        let is_next = *version > self.dataplane.active_policy();
+        let active = self.dataplane.as_ref().map(Dataplane::active_policy);
+        let is_next = active.is_some_and(|active| *version > active);
         let preparing = is_next.then(|| self.trace(*version).prepare());
+        let Some(dataplane) = &mut self.dataplane else {
+            return Preparation::Done;
+        };
         let lists = &mut self.state_file.lists;
-        let prepared = lists.load_policy(policy, |whole| self.dataplane.prepare(whole, *version));
+        let prepared = lists.load_policy(policy, |whole| dataplane.prepare(whole, *version));
         drop(preparing);
         match prepared {
             Ok(prepared) => {
@@ -219,8 +244,11 @@ impl Host for LocalHost {
             prepared.version == *version && prepared.text == document.text
         };
         let prepared = self.prepared.take();
-        let activated = match prepared.filter(|(prepared, _)| is_this(prepared)) {
-            Some((_, prepared)) => self.dataplane.activate_prepared(policy, prepared),
+        let activated = match prepared
+            .filter(|(prepared, _)| is_this(prepared))
+            .zip(self.dataplane.as_mut())
+        {
+            Some(((_, prepared), dataplane)) => dataplane.activate_prepared(policy, prepared),
             None => self.load(document),
         };
         drop(activating);

@@ -6,7 +6,7 @@
 use tracing::{error, info};
 use weir_coord_core::{follower::Grant, host::Host};
 use weir_loader::KernelGrant;
-use weir_model::{Amount, LimitId, Nanos, file::Scope};
+use weir_model::{Amount, Nanos, file::Scope};
 
 use super::Enforcement;
 
@@ -16,10 +16,13 @@ impl Enforcement {
         if self.scope == Scope::OneHost || !self.host.state_file.was_alone() {
             return true;
         }
-        let limits: Vec<LimitId> = self.host.dataplane.limits().collect();
+        let limits = self
+            .dataplane()
+            .into_iter()
+            .flat_map(|maps| maps.limits().map(|limit| (limit, maps.held(limit))));
         let mut leased = Vec::new();
-        for limit in limits {
-            let held = match self.host.dataplane.held(limit) {
+        for (limit, held) in limits {
+            let held = match held {
                 Ok(held) => held,
                 Err(error) => {
                     error!(%error, %limit, "could not read the limit's grant from the kernel; will retry");

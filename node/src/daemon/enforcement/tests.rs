@@ -60,7 +60,7 @@ fn on_host(test: impl FnOnce(&Path, Enforcement) + Send) {
             let state_file = StateFile::open(&directory.join("state"), NODE, "test").unwrap();
             test(
                 directory,
-                Enforcement::new(NODE, dataplane.unwrap(), state_file),
+                Enforcement::new(NODE, Some(dataplane.unwrap()), state_file),
             );
         });
         if let Err(panic) = on_host.join() {
@@ -185,7 +185,12 @@ fn a_prepared_policy_survives_a_failure_to_prepare_another() {
         // Sources are written last, and only the third document has any.
         let pins = directory.join("bpf/weir").join(GROUP);
         let layout = std::fs::read_dir(pins).unwrap().next().unwrap().unwrap();
-        enforcement.host.dataplane.refuse_sources(&layout.path());
+        enforcement
+            .host
+            .dataplane
+            .as_mut()
+            .unwrap()
+            .refuse_sources(&layout.path());
         prepare(&mut enforcement, PolicyVersion(2), &second);
         assert_eq!(enforcement.follower().unwrap().prepared(), PolicyVersion(2));
         prepare(&mut enforcement, PolicyVersion(3), &third);
@@ -193,12 +198,12 @@ fn a_prepared_policy_survives_a_failure_to_prepare_another() {
 
         perform(&mut enforcement, Command::ActivatePolicy(PolicyVersion(2)));
         assert_eq!(enforcement.policy_version(), PolicyVersion(2));
-        let known: Vec<LimitId> = enforcement.host.dataplane.limits().collect();
+        let known: Vec<LimitId> = enforcement.dataplane().unwrap().limits().collect();
         assert_eq!(known, [LimitId::of("two")]);
         // The limit has no grant, so its packets are dropped, and others pass.
         let passes = |network: u8| {
             let frame = udp_to([198, 18, network, 1]);
-            enforcement.host.dataplane.run_frame(&frame).unwrap()
+            enforcement.dataplane().unwrap().run_frame(&frame).unwrap()
         };
         assert!(!passes(2), "the active policy's limit applies");
         assert!(passes(1), "the previous policy's limit does not");
@@ -218,7 +223,7 @@ fn non_members_enforce_no_unleased_share() {
                     rate = \"40 packets/s\"\n";
         let frame = udp_to([198, 18, 1, 1]);
         let passes =
-            |enforcement: &Enforcement| enforcement.host.dataplane.run_frame(&frame).unwrap();
+            |enforcement: &Enforcement| enforcement.dataplane().unwrap().run_frame(&frame).unwrap();
         activate(&mut enforcement, PolicyVersion(1), text);
         start_incarnation(&mut enforcement, 1);
         assert!(!passes(&enforcement), "it is not a member yet");
@@ -359,12 +364,12 @@ fn a_limit_follows_its_list() {
         // The limit has no grant, so it drops every packet that it matches.
         let passes = |enforcement: &Enforcement| {
             let frame = udp_to([198, 18, 1, 1]);
-            enforcement.host.dataplane.run_frame(&frame).unwrap()
+            enforcement.dataplane().unwrap().run_frame(&frame).unwrap()
         };
         assert!(!passes(&enforcement));
-        assert!(!enforcement.host.dataplane.has_unleased_share());
+        assert!(!enforcement.dataplane().unwrap().has_unleased_share());
         become_member(&mut enforcement);
-        assert!(enforcement.host.dataplane.has_unleased_share() && !passes(&enforcement));
+        assert!(enforcement.dataplane().unwrap().has_unleased_share() && !passes(&enforcement));
 
         std::fs::write(&list, "198.18.0.10\n").unwrap();
         let begin = std::time::Instant::now();
@@ -403,7 +408,11 @@ fn a_host_gives_up_its_limits_before_it_joins_a_fleet() {
             let dataplane = alone.host.dataplane;
             let mut joining = Enforcement::new(NODE, dataplane, state_file(fleet));
             let held = |joining: &Enforcement, name| {
-                let held = joining.dataplane().held(LimitId::of(name)).unwrap();
+                let held = joining
+                    .dataplane()
+                    .unwrap()
+                    .held(LimitId::of(name))
+                    .unwrap();
                 // An expired grant leaves the floor.
                 held.map(|held| match held.expires > weir_loader::now() {
                     true => (held.amount, held.floor),
@@ -420,7 +429,7 @@ fn a_host_gives_up_its_limits_before_it_joins_a_fleet() {
                 assert!(held(&joining, "here").is_some_and(|held| held.0 != Amount::ZERO));
             } else {
                 assert_eq!(
-                    joining.dataplane().limits().count(),
+                    joining.dataplane().unwrap().limits().count(),
                     0,
                     "the policy belonged to another fleet"
                 );

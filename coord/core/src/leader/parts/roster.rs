@@ -1,12 +1,12 @@
 //! The members, and the nodes that are joining or leaving.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use weir_model::{Generation, Incarnation, Nanos, NodeId};
+use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId};
 
 use super::member::Member;
-use crate::record::MemberRecord;
+use crate::record::{LiveNode, MemberRecord};
 
 /// A member that is being removed.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -57,9 +57,40 @@ pub(crate) struct Roster {
     pub(crate) removals: BTreeMap<NodeId, Removal>,
     /// Members removed in this term. An outdated listing of the roster does not restore them.
     pub(crate) removed: BTreeMap<NodeId, RemovedMember>,
+    /// Members and registered nodes whose latest registration in this term had no interfaces.
+    pub(crate) without_interfaces: BTreeSet<NodeId>,
 }
 
 impl Roster {
+    /// Records which of the registered nodes have interfaces.
+    pub(crate) fn set_live(&mut self, live: &[LiveNode]) {
+        let members = &mut self.members;
+        self.without_interfaces
+            .retain(|node| members.contains_key(node));
+        for LiveNode { record, .. } in live {
+            let has_changed = match record.limits_packets() {
+                true => self.without_interfaces.remove(&record.node),
+                false => self.without_interfaces.insert(record.node),
+            };
+            if has_changed && let Some(member) = members.get_mut(&record.node) {
+                member.needs_review.0 = true;
+            }
+        }
+    }
+
+    /// Returns the floor of a limit that the roster should reserve for a node.
+    pub(crate) fn wanted_floor(&self, node: NodeId, limit: &Limit) -> Amount {
+        match self.without_interfaces.contains(&node) {
+            true => Amount::ZERO,
+            false => limit.floor,
+        }
+    }
+
+    /// Returns true if a member gets neither a share nor floors: it is being removed, or has no interfaces.
+    pub(crate) fn gets_nothing(&self, node: NodeId) -> bool {
+        self.removals.contains_key(&node) || self.without_interfaces.contains(&node)
+    }
+
     /// Returns true if floors are reserved that no register contains yet.
     pub(crate) fn has_unproposed_floors(&self) -> bool {
         let mut admissions = self.admissions.values();
@@ -148,9 +179,9 @@ impl Roster {
         }
     }
 
-    /// Returns true if a member gets no share: it is drained or is being removed.
+    /// Returns true if a member gets no share: it is drained, or [gets nothing](Self::gets_nothing).
     pub(crate) fn gets_no_share(&self, node: NodeId) -> bool {
         let is_drained = |member: &super::member::Member| member.record.is_drained;
-        self.removals.contains_key(&node) || self.members.get(&node).is_some_and(is_drained)
+        self.gets_nothing(node) || self.members.get(&node).is_some_and(is_drained)
     }
 }

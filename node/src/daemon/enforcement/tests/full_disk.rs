@@ -220,9 +220,9 @@ fn a_reboot_ends_the_saved_membership_even_if_the_disk_fills() {
         fill_disk(directory);
         let first = Enforcement::new(NODE, enforcement.host.dataplane, state_file);
         assert_eq!(first.policy_version(), FIRST);
-        assert!(!first.dataplane().has_unleased_share());
+        assert!(!first.dataplane().unwrap().has_unleased_share());
         empty_disk(directory);
         let second = Enforcement::new(NODE, first.host.dataplane, reopen(directory));
-        assert!(!second.dataplane().has_unleased_share());
+        assert!(!second.dataplane().unwrap().has_unleased_share());
     });
 }
