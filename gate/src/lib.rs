@@ -4,3 +4,4 @@ pub mod admission;
 pub mod counting;
 mod peers;
 pub mod ratelimit;
+pub mod throttle;

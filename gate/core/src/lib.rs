@@ -20,6 +20,7 @@ mod owners;
 mod peer;
 mod recent;
 mod table;
+pub mod throttle;
 mod time;
 mod window;
 

@@ -1,0 +1,26 @@
+//! The throttle of one service at one gate.
+//!
+//! An adaptive limit bounds the requests in flight, and the others wait in a queue. During an overload
+//! the queue is short, and the requests with the lowest [`Level`] are refused.
+//!
+//! | part | file | after |
+//! | --- | --- | --- |
+//! | limit | `limit.rs`, `window.rs` | Netflix's Gradient2; slow start of TCP (RFC 5681) |
+//! | overload | `overload.rs` | Maurer, "Fail at Scale" (ACM Queue, 2015) |
+//! | levels | `level.rs` | Zhou et al., "Overload Control for Scaling WeChat Microservices" (SoCC 2018) |
+//! | fairness | `usage.rs`, `queue.rs` | Zhang, "VirtualClock" (SIGCOMM 1990) |
+
+mod level;
+mod limit;
+mod overload;
+mod queue;
+mod request;
+mod state;
+mod usage;
+mod window;
+
+pub use level::Level;
+pub use limit::{MAX_LIMIT, MIN_LIMIT};
+pub use queue::{MAX_QUEUED, Ticket};
+pub use request::{Outcome, Reason, Request};
+pub use state::{Arrival, Status, Throttle};
