@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+pub mod balancing;
 mod bucket;
 mod counter;
 mod deciding;
@@ -19,6 +20,7 @@ mod message;
 mod owners;
 mod peer;
 mod recent;
+pub mod routing;
 mod table;
 pub mod throttle;
 mod time;

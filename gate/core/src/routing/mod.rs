@@ -1,0 +1,7 @@
+//! The route of a request: paths in their normal form, and the table of routes.
+
+mod path;
+mod table;
+
+pub use path::{PathError, normalize_path, strip_prefix};
+pub use table::{Match, Table, host_name};

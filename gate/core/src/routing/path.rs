@@ -1,0 +1,125 @@
+//! Paths in the one form that both the routes and the services get.
+
+use alloc::{borrow::Cow, string::String, vec::Vec};
+
+use thiserror::Error;
+
+/// The reason why servers could disagree about the meaning of a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum PathError {
+    /// The path is empty, or `*`.
+    #[error("the path does not begin with a slash")]
+    Relative,
+    /// Some servers read these characters as the end of a segment, or of the path.
+    #[error("the path contains a backslash, %2F, %5C or %00")]
+    HiddenSeparator,
+    /// An escape is incomplete.
+    #[error("the path contains a % without two hexadecimal digits")]
+    Escape,
+    /// The path has more `..` than segments before them.
+    #[error("the path leads above the root")]
+    AboveRoot,
+    /// Java servers read `..;` as `..`, and others as a name.
+    #[error("the path contains \".;\" or \"..;\"")]
+    DotsWithParameters,
+}
+
+/// Resolves `.` and `..`, merges slashes, and decodes letters, digits and `-._~`. Other escapes stay
+/// as they are, and so does a final slash.
+///
+/// # Errors
+///
+/// [`PathError`], if the path is ambiguous.
+pub fn normalize_path(path: &str) -> Result<Cow<'_, str>, PathError> {
+    let relative = path.strip_prefix('/').ok_or(PathError::Relative)?;
+    let is_plain = |pair| !matches!(pair, (_, b'%' | b'\\') | (b'/', b'/' | b'.'));
+    if path.bytes().zip(relative.bytes()).all(is_plain) {
+        return Ok(Cow::Borrowed(path));
+    }
+    let decoded = decode_unreserved(relative)?;
+    let mut normal = String::with_capacity(path.len());
+    let mut has_final_slash = false;
+    for segment in decoded.split('/') {
+        has_final_slash = matches!(segment, "" | "." | "..");
+        if segment == ".." {
+            normal.truncate(normal.rfind('/').ok_or(PathError::AboveRoot)?);
+        } else if !has_final_slash {
+            if matches!(*name_of(segment), [b'.'] | [b'.', b'.']) {
+                return Err(PathError::DotsWithParameters);
+            }
+            normal.extend(["/", segment]);
+        }
+    }
+    if has_final_slash {
+        normal.push('/');
+    }
+    Ok(Cow::Owned(normal))
+}
+
+/// Returns a normal path without the segments of `prefix`, with which it begins.
+#[must_use]
+pub fn strip_prefix<'a>(path: &'a str, prefix: &str) -> &'a str {
+    let mut left = names(prefix).count();
+    let mut rest = path;
+    while left > 0 {
+        let Some(end) = rest.get(1..).and_then(|segments| segments.find('/')) else {
+            return "/";
+        };
+        left -= usize::from(!name_of(&rest[1..=end]).is_empty());
+        rest = &rest[end + 1..];
+    }
+    rest
+}
+
+/// Returns the segments as the most tolerant server reads them, so that no spelling of a path
+/// escapes its route.
+pub(super) fn names(path: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    path.split('/').map(name_of).filter(|name| !name.is_empty())
+}
+
+/// Returns a segment without escapes and `;parameters`.
+fn name_of(segment: &str) -> Cow<'_, [u8]> {
+    let mut rest = segment.as_bytes();
+    if !rest.iter().any(|byte| matches!(byte, b'%' | b';')) {
+        return Cow::Borrowed(rest);
+    }
+    let mut name = Vec::with_capacity(rest.len());
+    while let Some(&first) = rest.first() {
+        let (byte, length) = unescape(rest).map_or((first, 1), |byte| (byte, 3));
+        if byte == b';' {
+            break;
+        }
+        name.push(byte);
+        rest = &rest[length..];
+    }
+    Cow::Owned(name)
+}
+
+fn decode_unreserved(mut rest: &str) -> Result<String, PathError> {
+    if rest.contains('\\') {
+        return Err(PathError::HiddenSeparator);
+    }
+    let mut decoded = String::with_capacity(rest.len());
+    while let Some(start) = rest.find('%') {
+        let byte = unescape(&rest.as_bytes()[start..]).ok_or(PathError::Escape)?;
+        if matches!(byte, b'/' | b'\\' | 0) {
+            return Err(PathError::HiddenSeparator);
+        } else if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            decoded.push_str(&rest[..start]);
+            decoded.push(byte.into());
+        } else {
+            decoded.push_str(&rest[..start + 3]);
+        }
+        rest = &rest[start + 3..];
+    }
+    Ok(decoded + rest)
+}
+
+/// Returns the byte of the escape with which `text` begins.
+fn unescape(text: &[u8]) -> Option<u8> {
+    let [b'%', high, low, ..] = *text else {
+        return None;
+    };
+    let digit = |byte| char::from(byte).to_digit(16);
+    u8::try_from(digit(high)? * 16 + digit(low)?).ok()
+}

@@ -1,0 +1,4 @@
+//! The pure parts of the proxy.
+
+mod balancing;
+mod routing;

@@ -1,0 +1,192 @@
+//! Paths and the table of routes.
+
+use proptest::prelude::*;
+use weir_gate_core::routing::{Match, PathError, Table, normalize_path, strip_prefix};
+use weir_model::requests::{Requests, Route};
+
+/// Builds a table from rows of hosts, path and methods.
+fn table(rows: &[(&str, &str, &str)]) -> Table {
+    let words = |text: &str| text.split_whitespace().map(String::from).collect();
+    let route = |&(hosts, path, methods): &(&str, &str, &str)| Route {
+        name: String::new(),
+        hosts: words(hosts),
+        path: path.into(),
+        methods: words(methods),
+        service: 0,
+        auth: Vec::new(),
+        scopes: Vec::new(),
+        limits: Vec::new(),
+        cost: 1,
+        timeout: Route::DEFAULT_TIMEOUT,
+        max_body_bytes: None,
+        priority: Default::default(),
+        strip_prefix: None,
+        request_headers: Default::default(),
+        cors: None,
+    };
+    Table::new(&Requests {
+        routes: rows.iter().map(route).collect(),
+        ..Requests::default()
+    })
+}
+
+/// Checks rows of `METHOD host/path` and the position of its route, or the status.
+#[track_caller]
+fn expect(table: &Table, rows: &[(&str, usize)]) {
+    for &(request, expected) in rows {
+        let (method, target) = request.split_once(' ').expect("a method");
+        let (host, path) = target.split_at(target.find('/').expect("a path"));
+        let found = match normalize_path(path).map(|path| table.find(host, method, &path)) {
+            Ok(Match::Route(index)) => index,
+            Ok(Match::MethodNotAllowed { .. }) => 405,
+            Ok(Match::NotFound) => 404,
+            Err(_) => 400,
+        };
+        assert_eq!(found, expected, "{request}");
+    }
+}
+
+#[test]
+fn paths_are_normalized_or_refused() {
+    use PathError::{AboveRoot, DotsWithParameters, Escape, HiddenSeparator, Relative};
+    for (path, expected) in [
+        ("/", Ok("/")),
+        ("/v1/orders/", Ok("/v1/orders/")),
+        ("/v1/orders/../admin", Ok("/v1/admin")),
+        ("/v1/orders/%2e%2E/admin", Ok("/v1/admin")),
+        ("//v1//admin", Ok("/v1/admin")),
+        ("/a/./b/.", Ok("/a/b/")),
+        ("/a/..", Ok("/")),
+        ("/.well-known/...", Ok("/.well-known/...")),
+        ("/%65xport%20%c3%a4", Ok("/export%20%c3%a4")),
+        ("/%252e%252e/a", Ok("/%252e%252e/a")),
+        ("/a%2Fb", Err(HiddenSeparator)),
+        ("/a%5cb", Err(HiddenSeparator)),
+        ("/a%00", Err(HiddenSeparator)),
+        ("/a\\b", Err(HiddenSeparator)),
+        ("/%zz", Err(Escape)),
+        ("/%%32%65", Err(Escape)),
+        ("/a%2", Err(Escape)),
+        ("/a/../..", Err(AboveRoot)),
+        ("/v1/orders/..;/admin", Err(DotsWithParameters)),
+        ("/v1/%2e%2e%3Bx/admin", Err(DotsWithParameters)),
+        ("/v1/.;x/admin", Err(DotsWithParameters)),
+        ("*", Err(Relative)),
+        ("", Err(Relative)),
+    ] {
+        assert_eq!(normalize_path(path), expected.map(Into::into), "{path}");
+    }
+}
+
+#[test]
+fn no_spelling_escapes_the_longest_route() {
+    let table = table(&[
+        ("", "/v1/orders", ""),
+        ("", "/v1/orders/export", "GET HEAD"),
+        ("", "/v1/orders/all:purge", ""),
+    ]);
+    let rows = [
+        ("GET a/v1/orders/%65xport", 1),
+        ("GET a/v1/orders/export;a=1", 1),
+        ("GET a/v1;a/orders/;b/export/", 1),
+        ("GET a/v1/orders/all%3apurge", 2),
+        ("POST a/v1/orders/export", 405),
+        ("GET a/v1/ordersX", 404),
+        ("GET a/V1/orders", 404),
+    ];
+    expect(&table, &rows);
+}
+
+#[test]
+fn prefixes_match_as_in_the_gateway_api() {
+    let table = table(&[
+        ("", "/", ""),
+        ("", "/v2", ""),
+        ("", "/match/prefix", ""),
+        ("", "/match/prefix/one", ""),
+        ("", "/match", ""),
+    ]);
+    let rows = [
+        ("GET a/", 0),
+        ("GET a/example", 0),
+        ("GET a/v2", 1),
+        ("GET a/v2/", 1),
+        ("GET a/v2/example", 1),
+        ("GET a/v2example", 0),
+        ("GET a/foo/v2/example", 0),
+        ("GET a/match/prefix/one/any", 3),
+        ("GET a/match/prefix/any", 2),
+        ("GET a/match/any", 4),
+    ];
+    expect(&table, &rows);
+}
+
+#[test]
+fn methods_match_as_in_the_gateway_api_but_never_select_a_shorter_path() {
+    let table = table(&[
+        ("", "/", "POST"),
+        ("", "/", "GET HEAD"),
+        ("", "/path1", "GET HEAD"),
+        ("", "/path5", ""),
+        ("", "/path5", "DELETE"),
+        ("", "/", "PATCH"),
+    ]);
+    let rows = [
+        ("POST a/", 0),
+        ("GET a/", 1),
+        ("HEAD a/", 1),
+        ("PUT a/", 405),
+        ("GET a/path1", 2),
+        ("POST a/path1", 405),
+        ("PATCH a/path5", 3),
+        ("DELETE a/path5", 4),
+        ("PATCH a/other", 5),
+    ];
+    expect(&table, &rows);
+}
+
+#[test]
+fn hosts_match_without_case_port_and_final_dot() {
+    let table = table(&[
+        ("example.com example.net [::1]", "/", ""),
+        ("example.com", "/v2", ""),
+        ("", "/v2", ""),
+        ("", "/v2/status", ""),
+    ]);
+    let rows = [
+        ("GET Example.COM.:8443/", 0),
+        ("GET example.net/a", 0),
+        ("GET [::1]/", 0),
+        ("GET [::1]:80/", 0),
+        ("GET example.com/v2", 1),
+        ("GET example.org/v2", 2),
+        ("GET example.com/v2/status", 3),
+        ("GET example.org/", 404),
+        ("GET www.example.com/", 404),
+    ];
+    expect(&table, &rows);
+}
+
+#[test]
+fn prefixes_are_stripped_by_segment() {
+    for (path, expected) in [
+        ("/v1/a", "/"),
+        ("/v1/a/", "/"),
+        ("/v1/a/b/c/", "/b/c/"),
+        ("/v1;x/;y/a;z/b", "/b"),
+    ] {
+        assert_eq!(strip_prefix(path, "/v1/a"), expected, "{path}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_normal_path_stays_as_it_is(path in "/(/|\\.|%2e|%25|%3b|%|;|2|e|ä){0,12}") {
+        if let Ok(normal) = normalize_path(&path) {
+            prop_assert_eq!(normalize_path(&normal), Ok(normal.clone()));
+            prop_assert!(!normal.contains("//"));
+            prop_assert!(normal.split('/').all(|segment| segment != ".." && segment != "."));
+            prop_assert!(strip_prefix(&normal, "/e").starts_with('/'));
+        }
+    }
+}
