@@ -3,5 +3,8 @@
 pub mod admission;
 pub mod counting;
 mod peers;
+mod prometheus;
+pub mod proxy;
 pub mod ratelimit;
+mod system_tls;
 pub mod throttle;

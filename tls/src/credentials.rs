@@ -28,7 +28,7 @@ use crate::{
 /// Protocol of connections between daemons.
 pub(crate) const ALPN: &[u8] = b"h2";
 /// Additional protocol for clients without a certificate: browsers and scrapers of metrics.
-const ALPN_HTTP: &[u8] = b"http/1.1";
+pub(crate) const ALPN_HTTP: &[u8] = b"http/1.1";
 /// Mode bits that let every user read or write a file.
 const WORLD_ACCESS: u32 = 0o006;
 

@@ -21,6 +21,7 @@ mod refusal;
 mod refusal_log;
 mod rotation;
 mod secret;
+mod sites;
 mod subject;
 mod verify;
 
@@ -38,6 +39,7 @@ pub use private::PrivateLink;
 pub use refusal::explain;
 pub use rotation::{FILE_CHECK_INTERVAL, WatchedFiles};
 pub use secret::SecretFile;
+pub use sites::Sites;
 
 /// Security of connections between hosts.
 #[derive(Clone, Debug, Default)]

@@ -32,8 +32,8 @@ struct State<T> {
 }
 
 /// Properties that tell a file from its earlier version.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Stamp {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
     modified: Option<SystemTime>,
     length: u64,
     inode: u64,
@@ -113,7 +113,7 @@ impl<T> fmt::Debug for WatchedFiles<T> {
     }
 }
 
-fn stamps(files: &[PathBuf]) -> Vec<Option<Stamp>> {
+pub(crate) fn stamps(files: &[PathBuf]) -> Vec<Option<Stamp>> {
     let stamp = |path: &PathBuf| {
         let found = fs::metadata(path).ok()?;
         Some(Stamp {

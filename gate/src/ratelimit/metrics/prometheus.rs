@@ -1,15 +1,17 @@
 //! Metrics in the text format of Prometheus, with the names of the reference server.
 
-use std::{collections::BTreeMap, fmt::Display};
+use std::collections::BTreeMap;
 
 use super::{CACHED_HITS, Event, HIT_NAMES, Snapshot, TIME_BOUNDS, names::is_counter};
+use crate::prometheus::Page;
 
 const METHOD: (&str, &str) = ("grpc_method", "ShouldRateLimit");
 const RESPONSE_TIME: &str = "ratelimit_service_response_time_seconds";
 
 /// Formats all metrics. `in_milliseconds` changes the unit of response times, but not their name.
 pub(in crate::ratelimit) fn format(snapshot: &Snapshot, in_milliseconds: bool) -> String {
-    let mut page = Page::default();
+    let mut text = String::new();
+    let mut page = Page(&mut text);
     page.hits(snapshot);
     let name = "ratelimit_service_rate_limit_domain_not_found";
     page.family(name, "counter", "Requests for an unknown domain.");
@@ -30,13 +32,10 @@ pub(in crate::ratelimit) fn format(snapshot: &Snapshot, in_milliseconds: bool) -
             page.sample(metric.name, metric.label.as_slice(), metric.value);
         }
     }
-    page.0
+    text
 }
 
-#[derive(Default)]
-struct Page(String);
-
-impl Page {
+impl Page<'_> {
     fn hits(&mut self, snapshot: &Snapshot) {
         // Like the reference server, this takes labels from the dotted name, and adds up deeper levels.
         let mut series = BTreeMap::<Vec<(&str, &str)>, [u64; HIT_NAMES.len()]>::new();
@@ -107,21 +106,5 @@ impl Page {
         }
         self.sample(&format!("{RESPONSE_TIME}_sum"), &[METHOD], sum);
         self.sample(&format!("{RESPONSE_TIME}_count"), &[METHOD], calls);
-    }
-
-    fn family(&mut self, name: &str, kind: &str, help: &str) {
-        self.0 += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
-    }
-
-    /// Adds a line. Values of labels have no line breaks, since names are sanitized.
-    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
-        let labels = labels.iter().map(|(label, text)| {
-            let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-            format!("{label}=\"{text}\"")
-        });
-        self.0 += &match labels.collect::<Vec<_>>().join(",").as_str() {
-            "" => format!("{name} {value}\n"),
-            labels => format!("{name}{{{labels}}} {value}\n"),
-        };
     }
 }

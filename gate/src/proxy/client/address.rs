@@ -1,0 +1,97 @@
+//! The address of a client, also behind trusted proxies.
+
+use std::net::{IpAddr, SocketAddr};
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use weir_model::prefix::Prefix;
+
+/// The other end of a connection: the socket's peer, or the source in the PROXY protocol.
+pub(in crate::proxy) struct Peer {
+    pub(in crate::proxy) address: IpAddr,
+    /// The address as the value of a header.
+    pub(in crate::proxy) text: HeaderValue,
+    /// True if its headers may name the client.
+    pub(in crate::proxy) is_trusted: bool,
+    /// True if it is the client, and packets from it carry its address.
+    pub(in crate::proxy) is_direct: bool,
+    pub(in crate::proxy) is_tls: bool,
+}
+
+pub(super) fn is_trusted(proxies: &[Prefix], address: IpAddr) -> bool {
+    let covers = |prefix: &Prefix| Prefix::containing(address, prefix.length()) == Some(*prefix);
+    proxies.iter().any(covers)
+}
+
+pub(in crate::proxy) fn to_header(address: IpAddr) -> HeaderValue {
+    HeaderValue::try_from(address.to_string()).unwrap_or(HeaderValue::from_static("unknown"))
+}
+
+/// Returns the last address that is no trusted proxy: of `peer`, and before it those in the header
+/// `name`. The search ends at an unreadable entry, since no trusted proxy wrote those before it.
+pub(in crate::proxy) fn client(
+    peer: IpAddr,
+    headers: &HeaderMap,
+    name: &HeaderName,
+    proxies: &[Prefix],
+) -> IpAddr {
+    let lines = headers.get_all(name).into_iter().rev();
+    let mut entries = lines.flat_map(|line| line.as_bytes().rsplit(|&byte| byte == b','));
+    let mut client = peer;
+    while is_trusted(proxies, client)
+        && let Some(earlier) = entries.next().and_then(parse_entry)
+    {
+        client = earlier.to_canonical();
+    }
+    client
+}
+
+/// Parses an address with or without a port, or an element of `Forwarded`.
+fn parse_entry(entry: &[u8]) -> Option<IpAddr> {
+    let entry = str::from_utf8(entry).ok()?;
+    let mut pairs = entry.split(';').filter_map(|pair| pair.split_once('='));
+    let named = pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case("for"));
+    let text = named
+        .map_or(entry, |(_, value)| value)
+        .trim()
+        .trim_matches('"');
+    let with_port = || text.parse().ok().as_ref().map(SocketAddr::ip);
+    text.trim_matches(['[', ']'])
+        .parse()
+        .ok()
+        .or_else(with_port)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_client_is_the_last_address_that_is_no_trusted_proxy() {
+        let proxies = ["198.51.100.0/24".parse().unwrap()];
+        let name = HeaderName::from_static("x-forwarded-for");
+        for (peer, lines, expected) in [
+            ("192.0.2.1", "203.0.113.9", "192.0.2.1"),
+            ("198.51.100.1", "203.0.113.9, 192.0.2.99", "192.0.2.99"),
+            (
+                "198.51.100.1",
+                "203.0.113.9\n192.0.2.99,198.51.100.2",
+                "192.0.2.99",
+            ),
+            ("198.51.100.1", "ä, ::ffff:192.0.2.99", "192.0.2.99"),
+            ("198.51.100.1", "192.0.2.99:4711", "192.0.2.99"),
+            (
+                "198.51.100.1",
+                "for=a, by=b;For=\"[2001:db8::1]:47\"",
+                "2001:db8::1",
+            ),
+            ("198.51.100.1", "203.0.113.9, unknown", "198.51.100.1"),
+            ("198.51.100.1", "198.51.100.2", "198.51.100.2"),
+            ("198.51.100.1", "", "198.51.100.1"),
+        ] {
+            let header = |line: &str| (name.clone(), line.parse().unwrap());
+            let headers = lines.lines().map(header).collect();
+            let found = client(peer.parse().unwrap(), &headers, &name, &proxies);
+            assert_eq!(found.to_string(), expected, "{lines}");
+        }
+    }
+}

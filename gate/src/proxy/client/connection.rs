@@ -1,0 +1,87 @@
+//! The start of a connection: the PROXY protocol, TLS, and the version of HTTP.
+
+use std::{io, net::SocketAddr, rc::Rc};
+
+use tokio::net::TcpStream;
+
+use super::{
+    address::{self, Peer},
+    http1, http2,
+    proxy_protocol::{self, Header},
+    stream::{ClientStream, Transport},
+};
+use crate::proxy::{
+    settings::Settings,
+    watch::{Phase, Watch},
+    worker::Worker,
+};
+
+/// The first line of HTTP/2.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
+
+/// Serves a connection until it ends.
+pub(in crate::proxy) async fn serve(
+    worker: Rc<Worker>,
+    socket: std::net::TcpStream,
+    from: SocketAddr,
+    is_tls: bool,
+) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let watch = worker.watches.add(Phase::Idle);
+    let stream = ClientStream::new(TcpStream::from_std(socket)?, watch.clone());
+    // Each stage is boxed, so that a connection has only the memory of its present one.
+    let opened = watch
+        .guard(Box::pin(open(&worker, &watch, stream, from, is_tls)).as_mut())
+        .await;
+    let (peer, transport, is_http2) = opened.ok_or(io::ErrorKind::TimedOut)??;
+    if is_http2 {
+        Box::pin(http2::serve(worker, peer, watch, transport)).await;
+    } else {
+        let mut served = Box::pin(http1::serve(worker, peer, watch.clone(), transport));
+        watch.guard(served.as_mut()).await;
+    }
+    Ok(())
+}
+
+/// Completes the handshakes. The last result is true for HTTP/2.
+async fn open(
+    worker: &Worker,
+    watch: &Watch,
+    mut stream: ClientStream,
+    from: SocketAddr,
+    is_tls: bool,
+) -> io::Result<(Peer, Box<dyn Transport>, bool)> {
+    let header = stream.peek(proxy_protocol::parse).await?;
+    let peer = identify(&worker.shared.settings, from, header, is_tls);
+    let peer = peer.ok_or(io::ErrorKind::InvalidData)?;
+    if let Some(acceptor) = worker.shared.tls.as_ref().filter(|_| is_tls) {
+        let secured = acceptor.accept(stream).await?;
+        watch.enter(Phase::Idle);
+        let is_http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2");
+        return Ok((peer, Box::new(secured), is_http2));
+    }
+    let is_http2 = stream.peek(|start| {
+        let is_known = start.len() >= PREFACE.len() || !PREFACE.starts_with(start);
+        is_known.then(|| (start.starts_with(PREFACE), 0))
+    });
+    let is_http2 = is_http2.await?;
+    Ok((peer, Box::new(stream), is_http2))
+}
+
+/// Returns `None` if the header of the PROXY protocol is missing, or not allowed.
+fn identify(settings: &Settings, from: SocketAddr, header: Header, is_tls: bool) -> Option<Peer> {
+    let is_trusted = |peer| address::is_trusted(&settings.trusted_proxies, peer);
+    let from = from.ip().to_canonical();
+    let address = match (header, settings.proxy_protocol && is_trusted(from)) {
+        (Header::Absent, false) => from,
+        (Header::Valid(source), true) => source.unwrap_or(from).to_canonical(),
+        _ => return None,
+    };
+    Some(Peer {
+        address,
+        text: address::to_header(address),
+        is_trusted: is_trusted(address),
+        is_direct: !is_trusted(from),
+        is_tls,
+    })
+}

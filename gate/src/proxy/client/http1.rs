@@ -1,0 +1,86 @@
+//! A client's connection with HTTP/1.
+
+use std::{
+    cell::Cell,
+    convert::Infallible,
+    future::{pending, poll_fn},
+    io,
+    rc::Rc,
+};
+
+use bytes::Bytes;
+use hyper::{server::conn::http1::Builder, service::service_fn};
+use hyper_util::rt::TokioIo;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy, copy_bidirectional, sink},
+    time::timeout,
+};
+
+use super::{address::Peer, stream::Transport};
+use crate::proxy::{
+    exchange::{
+        answer::Tunnel,
+        head::MAX_READ_HEAD_BYTES,
+        request::{self, DISCARD_TIMEOUT, MAX_DISCARDED_BYTES},
+        state::Client,
+    },
+    watch::{Phase, Watch},
+    worker::Worker,
+};
+
+pub(super) async fn serve(
+    worker: Rc<Worker>,
+    peer: Peer,
+    watch: Rc<Watch>,
+    transport: Box<dyn Transport>,
+) -> io::Result<()> {
+    let client = Rc::new(Client { worker, peer });
+    let tunnel = Rc::new(Cell::new(None));
+    let service = service_fn(|request| {
+        let (client, watch, tunnel) = (client.clone(), watch.clone(), tunnel.clone());
+        Box::pin(async move {
+            let mut response = request::handle(client, watch, request).await;
+            tunnel.set(response.body_mut().take_tunnel());
+            Ok::<_, Infallible>(response)
+        })
+    });
+    let mut connection = Builder::new()
+        .header_read_timeout(None)
+        .max_buf_size(MAX_READ_HEAD_BYTES)
+        // One buffer for head and body costs less than a list of them.
+        .writev(false)
+        .serve_connection(TokioIo::new(transport), service);
+    // hyper has answered a malformed head itself when it returns that error.
+    let _ = poll_fn(|cx| connection.poll_without_shutdown(cx)).await;
+    let parts = connection.into_parts();
+    let (transport, early) = (parts.io.into_inner(), parts.read_buf);
+    match tunnel.take() {
+        Some(tunnel) => {
+            watch.enter(Phase::Tunnel);
+            relay(transport, early, tunnel).await
+        }
+        None => timeout(DISCARD_TIMEOUT, close(transport)).await?,
+    }
+}
+
+/// Copies bytes both ways. `early` followed the request before the service agreed.
+async fn relay(
+    mut client: Box<dyn Transport>,
+    early: Bytes,
+    tunnel: Box<Tunnel>,
+) -> io::Result<()> {
+    let mut service = TokioIo::new(tunnel.upgraded);
+    service.write_all(&early).await?;
+    copy_bidirectional(&mut client, &mut service).await?;
+    Ok(())
+}
+
+/// Waits until the client closes. A close with unread bytes is a reset, which may destroy the answer.
+async fn close(mut transport: Box<dyn Transport>) -> io::Result<()> {
+    transport.shutdown().await?;
+    let mut rest = transport.take(MAX_DISCARDED_BYTES);
+    if copy(&mut rest, &mut sink()).await? == MAX_DISCARDED_BYTES {
+        pending::<()>().await;
+    }
+    Ok(())
+}

@@ -1,0 +1,8 @@
+//! The side of clients: their connections and their addresses.
+
+pub(super) mod address;
+pub(super) mod connection;
+mod http1;
+mod http2;
+mod proxy_protocol;
+mod stream;

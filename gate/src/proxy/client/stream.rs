@@ -1,0 +1,123 @@
+//! A client's socket, which reports its progress and can take bytes back.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Bytes, BytesMut};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf},
+    net::TcpStream,
+};
+
+use crate::proxy::watch::{Phase, Watch};
+
+/// The size of a read while the protocol is unknown.
+const FIRST_READ_BYTES: usize = 2_048;
+
+/// A connection, with or without TLS.
+pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Transport for T {}
+
+pub(super) struct ClientStream {
+    socket: TcpStream,
+    /// Bytes that the next reads return first.
+    unread: Bytes,
+    watch: Rc<Watch>,
+}
+
+impl ClientStream {
+    pub(super) fn new(socket: TcpStream, watch: Rc<Watch>) -> Self {
+        Self {
+            socket,
+            unread: Bytes::new(),
+            watch,
+        }
+    }
+
+    /// Reads until `decide` returns a result, and the number of bytes that it has used. The other
+    /// bytes stay unread.
+    pub(super) async fn peek<T>(
+        &mut self,
+        decide: impl Fn(&[u8]) -> Option<(T, usize)>,
+    ) -> io::Result<T> {
+        let mut seen = BytesMut::from(std::mem::take(&mut self.unread));
+        loop {
+            if let Some((result, used)) = decide(&seen) {
+                self.unread = seen.freeze().slice(used..);
+                return Ok(result);
+            }
+            if seen.is_empty() {
+                self.watch.enter(Phase::Idle);
+            }
+            seen.reserve(FIRST_READ_BYTES);
+            if self.read_buf(&mut seen).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+
+    fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if written.is_ready() {
+            self.watch.note_progress();
+        }
+        written
+    }
+}
+
+impl AsyncRead for ClientStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.unread.is_empty() {
+            ready!(Pin::new(&mut self.socket).poll_read(cx, buffer))?;
+        } else {
+            let length = self.unread.len().min(buffer.remaining());
+            buffer.put_slice(&self.unread.split_to(length));
+        }
+        match self.watch.phase() {
+            Phase::Idle => self.watch.enter(Phase::Head),
+            Phase::Tunnel => self.watch.note_progress(),
+            _ => {}
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for ClientStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.socket).poll_write(cx, bytes);
+        self.note(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.socket).poll_write_vectored(cx, slices);
+        self.note(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,137 @@
+//! The checks of a request's head that hyper does not make.
+
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version,
+    header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING, UPGRADE},
+    request::Parts,
+};
+
+use super::refusal::Refusal;
+
+/// The longest path with its query. A longer one gets 414.
+const MAX_URI_BYTES: usize = 8 << 10;
+/// The largest sum of the headers' lines. More gets 431.
+const MAX_HEADER_BYTES: usize = 16 << 10;
+/// Maximum number of headers. More get 431.
+const MAX_HEADERS: usize = 100;
+/// The most that hyper reads of a head. Above it, hyper answers 431 without a body.
+pub(in crate::proxy) const MAX_READ_HEAD_BYTES: usize = 128 << 10;
+/// The length of `: ` and the line break.
+const LINE_OVERHEAD_BYTES: usize = 4;
+/// The `Allow` of a refusal that belongs to no route.
+const COMMON_METHODS: &str = "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT";
+
+/// Checks sizes, framing and method, and returns the host.
+pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
+    let (headers, target) = (&head.headers, head.uri.path_and_query());
+    if target.is_some_and(|target| target.as_str().len() > MAX_URI_BYTES) {
+        return Err(Refusal::new(StatusCode::URI_TOO_LONG, "uri_too_long"));
+    }
+    let (mut bytes, mut hosts, mut lengths, mut codings) = (0, 0, 0, 0);
+    let mut is_chunked = true;
+    for (name, value) in headers {
+        bytes += name.as_str().len() + value.len() + LINE_OVERHEAD_BYTES;
+        match *name {
+            HOST => hosts += 1,
+            CONTENT_LENGTH => lengths += 1,
+            TRANSFER_ENCODING => {
+                codings += 1;
+                is_chunked = value.as_bytes().eq_ignore_ascii_case(b"chunked");
+            }
+            _ => {}
+        }
+    }
+    if codings > 1 || !is_chunked || lengths > 1 {
+        return Err(Refusal::malformed(
+            "a body has one Content-Length, or is only chunked",
+        ));
+    }
+    if bytes > MAX_HEADER_BYTES || headers.len() > MAX_HEADERS {
+        let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+        return Err(Refusal::new(status, "headers_too_large"));
+    }
+    check_method(head.method.as_str())?;
+    let host = match (headers.get(HOST), head.uri.authority()) {
+        _ if hosts > 1 => None,
+        (Some(host), Some(authority)) => {
+            let is_same = host
+                .as_bytes()
+                .eq_ignore_ascii_case(authority.as_str().as_bytes());
+            is_same.then(|| host.clone())
+        }
+        (Some(host), None) => Some(host.clone()),
+        (None, Some(authority)) if head.version == Version::HTTP_2 => {
+            authority.as_str().parse().ok()
+        }
+        (None, _) => None,
+    };
+    host.filter(|host| is_host(host.as_bytes()))
+        .ok_or_else(|| Refusal::malformed("a request needs one valid Host, equal to its target's"))
+}
+
+/// Refuses the methods that would open a tunnel, or mirror credentials.
+pub(super) fn check_method(method: &str) -> Result<(), Refusal> {
+    if ["CONNECT", "TRACE"]
+        .iter()
+        .any(|name| name.eq_ignore_ascii_case(method))
+    {
+        return Err(Refusal::not_allowed(COMMON_METHODS));
+    }
+    Ok(())
+}
+
+/// Returns true for a name or an address, with or without a port.
+fn is_host(host: &[u8]) -> bool {
+    let length = match host {
+        [b'[', rest @ ..] => {
+            let is_address = |byte: &&u8| byte.is_ascii_hexdigit() || b":.".contains(byte);
+            let inner = rest.iter().take_while(is_address).count();
+            if rest.get(inner) == Some(&b']') {
+                inner + 2
+            } else {
+                0
+            }
+        }
+        _ => {
+            let is_name =
+                |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+            host.iter().take_while(is_name).count()
+        }
+    };
+    match host.split_at(length) {
+        ([], _) => false,
+        (_, [b':', port @ ..]) => port.iter().all(u8::is_ascii_digit),
+        (_, rest) => rest.is_empty(),
+    }
+}
+
+/// Returns true for gRPC, but not for gRPC-Web, which is ordinary HTTP.
+pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+    let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
+    matches!(rest, Some([] | [b'+' | b';', ..]))
+}
+
+pub(super) fn is_websocket(head: &Parts) -> bool {
+    has_token(&head.headers, &UPGRADE, "websocket")
+        && has_token(&head.headers, &CONNECTION, "upgrade")
+        && head.method == Method::GET
+        && head.version == Version::HTTP_11
+}
+
+pub(super) fn has_token(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+    tokens(headers, name).any(|token| token.eq_ignore_ascii_case(wanted.as_bytes()))
+}
+
+/// Returns the elements of a header that is a list.
+pub(super) fn tokens<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let lines = headers.get_all(name).into_iter();
+    lines.flat_map(|line| {
+        line.as_bytes()
+            .split(|&byte| byte == b',')
+            .map(<[u8]>::trim_ascii)
+    })
+}

@@ -1,0 +1,11 @@
+//! One request, from its head to the end of its answer. `request` has the order of the steps.
+
+pub(super) mod answer;
+mod authorize;
+mod cors;
+mod forward;
+pub(super) mod head;
+mod headers;
+pub(super) mod refusal;
+pub(super) mod request;
+pub(super) mod state;

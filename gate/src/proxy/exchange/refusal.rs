@@ -1,0 +1,155 @@
+//! The gate's refusals, as `application/problem+json` or as a status of gRPC.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use serde::Serialize;
+
+use crate::{
+    admission,
+    proxy::{report::figures::Verdict, upstream::upload::UploadError},
+};
+
+/// An answer that the gate gives in place of a service.
+#[derive(Debug)]
+pub(in crate::proxy) struct Refusal {
+    pub(in crate::proxy) status: StatusCode,
+    /// The label in metrics and logs.
+    pub(in crate::proxy) reason: &'static str,
+    /// The cause in words, where the status does not tell it.
+    pub(in crate::proxy) detail: Option<String>,
+    pub(super) limit: Option<Arc<str>>,
+    headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+#[derive(Serialize)]
+struct Problem<'a> {
+    status: u16,
+    title: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    detail: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit: Option<&'a str>,
+}
+
+impl Refusal {
+    pub(super) const fn new(status: StatusCode, reason: &'static str) -> Self {
+        Self {
+            status,
+            reason,
+            detail: None,
+            limit: None,
+            headers: Vec::new(),
+        }
+    }
+
+    pub(super) fn malformed(detail: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "malformed").because(detail)
+    }
+
+    pub(super) const fn not_found() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "no_route")
+    }
+
+    pub(super) fn not_allowed(methods: &str) -> Self {
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, "method").with(header::ALLOW, methods)
+    }
+
+    pub(super) fn unavailable(reason: &'static str, retry_after_seconds: u32) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+            .with(header::RETRY_AFTER, retry_after_seconds)
+    }
+
+    pub(super) const fn timeout() -> Self {
+        Self::new(StatusCode::GATEWAY_TIMEOUT, "timeout")
+    }
+
+    pub(super) fn because(mut self, detail: impl ToString) -> Self {
+        self.detail = Some(detail.to_string());
+        self
+    }
+
+    /// Ends a connection with HTTP/1 after the answer.
+    pub(super) fn closing(self) -> Self {
+        self.with(header::CONNECTION, "close")
+    }
+
+    fn with(mut self, name: HeaderName, value: impl TryInto<HeaderValue>) -> Self {
+        self.headers
+            .extend(value.try_into().ok().map(|value| (name, value)));
+        self
+    }
+
+    pub(super) const fn verdict(&self) -> Verdict {
+        match self.status {
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => Verdict::Failed(self.reason),
+            _ => Verdict::Refused(self.reason),
+        }
+    }
+
+    pub(super) fn into_response(self, is_grpc: bool) -> Response<Bytes> {
+        let title = self.status.canonical_reason().unwrap_or_default();
+        let mut response = Response::new(Bytes::new());
+        let content_type = if let Some(code) = grpc_code(self.status).filter(|_| is_grpc) {
+            let message = match &self.limit {
+                Some(limit) => format!("{title}: limit {limit}"),
+                None => title.to_owned(),
+            };
+            let headers = response.headers_mut();
+            headers.insert("grpc-status", code.into());
+            headers.extend(
+                message
+                    .parse()
+                    .map(|text| (HeaderName::from_static("grpc-message"), text)),
+            );
+            "application/grpc"
+        } else {
+            let problem = Problem {
+                status: self.status.as_u16(),
+                title,
+                detail: self.detail.as_deref(),
+                limit: self.limit.as_deref(),
+            };
+            *response.body_mut() = serde_json::to_vec(&problem).unwrap_or_default().into();
+            *response.status_mut() = self.status;
+            "application/problem+json"
+        };
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+        headers.extend(self.headers);
+        response
+    }
+}
+
+/// Returns the status of gRPC. A malformed request has none.
+const fn grpc_code(status: StatusCode) -> Option<u16> {
+    Some(match status.as_u16() {
+        401 => 16,
+        403 => 7,
+        404 | 405 => 12,
+        413 | 414 | 429 | 431 => 8,
+        502 | 503 => 14,
+        504 => 4,
+        _ => return None,
+    })
+}
+
+impl From<admission::Refusal> for Refusal {
+    fn from(refusal: admission::Refusal) -> Self {
+        Self {
+            limit: refusal.limit,
+            headers: refusal.headers,
+            ..Self::new(refusal.status, refusal.reason)
+        }
+    }
+}
+
+impl From<UploadError> for Refusal {
+    fn from(error: UploadError) -> Self {
+        match error {
+            UploadError::TooLarge => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),
+            UploadError::Malformed => Self::malformed(error),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! The state of one request. It counts the request at the head of its answer, and logs it at the end.
+
+use std::{net::IpAddr, rc::Rc, sync::Arc, time::Instant};
+
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri,
+    header::{CONNECTION, ORIGIN},
+    request::Parts,
+};
+use weir_gate_core::routing::{Match, host_name};
+use weir_model::requests::Route;
+
+use super::{
+    cors,
+    headers::{self, X_REQUEST_ID},
+    refusal::Refusal,
+};
+use crate::{
+    admission::{self, Arrival, Identity, Pass},
+    proxy::{
+        client::address::{self, Peer},
+        policy::Policy,
+        report::{figures::Verdict, line::Line},
+        watch::{Phase, Watch},
+        worker::Worker,
+    },
+};
+
+/// The status in the log for a request whose client left before the answer, as in nginx.
+const CLIENT_LEFT: u16 = 499;
+
+/// A client's connection.
+pub(in crate::proxy) struct Client {
+    pub(in crate::proxy) worker: Rc<Worker>,
+    pub(in crate::proxy) peer: Peer,
+}
+
+pub(super) struct Exchange {
+    pub(super) client: Rc<Client>,
+    pub(super) watch: Rc<Watch>,
+    /// The policy at the arrival, which stays for the whole request.
+    pub(super) policy: Option<Arc<Policy>>,
+    /// The position of the route. After 405 it is that of a route with the same path.
+    pub(super) route: Option<usize>,
+    pub(super) begun: Instant,
+    /// The client's address, after trusted proxies.
+    pub(super) address: IpAddr,
+    pub(super) id: HeaderValue,
+    origin: Option<HeaderValue>,
+    pub(super) pass: Pass,
+    /// The bytes of the answer's body so far.
+    pub(super) bytes: u64,
+    is_answered: bool,
+    line: Option<Line>,
+}
+
+impl Exchange {
+    /// Begins a request. A trusted proxy names its client in `client_header`, if that is given.
+    pub(super) fn begin(
+        client: Rc<Client>,
+        watch: Rc<Watch>,
+        head: &Parts,
+        client_header: Option<&HeaderName>,
+    ) -> Self {
+        watch.enter(Phase::Deciding);
+        let (shared, peer) = (&client.worker.shared, &client.peer);
+        let trusted = peer.is_trusted.then_some(&head.headers);
+        let address = trusted.map_or(peer.address, |headers| {
+            let name = client_header.unwrap_or(&shared.settings.client_header);
+            address::client(
+                peer.address,
+                headers,
+                name,
+                &shared.settings.trusted_proxies,
+            )
+        });
+        let id = headers::request_id(trusted);
+        let line = shared.access_log.as_ref().map(|_| {
+            let mut line = Line::begin();
+            line.add("request_id", id.to_str().ok());
+            line.add("address", address);
+            line
+        });
+        Self {
+            policy: shared.gateway.policy(),
+            route: None,
+            begun: Instant::now(),
+            address,
+            id,
+            origin: head.headers.get(ORIGIN).cloned(),
+            pass: Pass::default(),
+            bytes: 0,
+            is_answered: false,
+            line,
+            client,
+            watch,
+        }
+    }
+
+    /// Adds a field to the line in the access log.
+    pub(super) fn log(&mut self, key: &'static str, value: impl serde::Serialize) {
+        if let Some(line) = &mut self.line {
+            line.add(key, value);
+        }
+    }
+
+    /// Logs what a request asks for, without its query. A request with a malformed head has no host.
+    pub(super) fn log_target(&mut self, method: &Method, host: &str, uri: &Uri) {
+        if let Some(line) = &mut self.line {
+            line.add("method", method.as_str());
+            line.add("host", host_name(host));
+            line.add("path", uri.path());
+        }
+    }
+
+    pub(super) fn policy(&self) -> Result<Arc<Policy>, Refusal> {
+        let missing = || Refusal::unavailable("no_policy", 1).because("the gate has no policy yet");
+        self.policy.clone().ok_or_else(missing)
+    }
+
+    pub(super) fn route(&self) -> Option<&Route> {
+        Some(&self.policy.as_ref()?.requests.routes[self.route?])
+    }
+
+    /// Notes the result of the look-up, and returns the position of the route.
+    pub(super) fn take_route(&mut self, found: Match<'_>) -> Result<usize, Refusal> {
+        match found {
+            Match::Route(index) => Ok(*self.route.insert(index)),
+            Match::NotFound => Err(Refusal::not_found()),
+            Match::MethodNotAllowed { routes } => {
+                self.route = routes.first().map(|(index, _)| *index);
+                let methods = routes.iter().flat_map(|(_, methods)| methods);
+                let mut methods = Vec::from_iter(methods.map(String::as_str));
+                methods.sort_unstable();
+                Err(Refusal::not_allowed(&methods.join(", ")))
+            }
+        }
+    }
+
+    pub(super) fn arrival<'a>(
+        &self,
+        route: Option<usize>,
+        headers: &'a mut HeaderMap,
+    ) -> Arrival<'a> {
+        Arrival {
+            route,
+            client: self.address,
+            is_direct: self.client.peer.is_direct,
+            headers,
+        }
+    }
+
+    /// Notes the decision of authentication and limits.
+    pub(super) fn take_decision(
+        &mut self,
+        decision: Result<Pass, admission::Refusal>,
+    ) -> Result<(), Refusal> {
+        let identity = match &decision {
+            Ok(pass) => pass.identity(),
+            Err(refusal) => refusal.identity.as_deref(),
+        };
+        if let Some(Identity {
+            auth,
+            customer,
+            plan,
+            ..
+        }) = identity
+        {
+            self.log("auth", &**auth);
+            self.log("customer", &**customer);
+            plan.iter().for_each(|plan| self.log("plan", &**plan));
+        }
+        self.pass = decision?;
+        Ok(())
+    }
+
+    /// Adds the gate's headers to the head of the answer, and counts the request.
+    pub(super) fn answer(&mut self, status: StatusCode, verdict: Verdict, headers: &mut HeaderMap) {
+        self.pass.begin_answer(status, headers);
+        if let Some(cors) = self.route().and_then(|route| route.cors.as_ref()) {
+            cors::permit(cors, self.origin.as_ref(), headers);
+        }
+        headers.insert(
+            &X_REQUEST_ID,
+            std::mem::replace(&mut self.id, HeaderValue::from_static("")),
+        );
+        if self.client.worker.is_draining.get() && status != StatusCode::SWITCHING_PROTOCOLS {
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        self.is_answered = true;
+        self.watch.enter(Phase::Downloading);
+        self.count(status.as_u16(), verdict);
+    }
+
+    fn count(&mut self, status: u16, verdict: Verdict) {
+        let routed = self.policy.as_deref().zip(self.route);
+        let unrouted = || &self.client.worker.shared.gateway.figures().unrouted;
+        let figures = routed.map_or_else(unrouted, |(policy, index)| &policy.figures[index]);
+        figures.count(verdict, self.begun.elapsed());
+        let Some(line) = &mut self.line else { return };
+        if let Some((policy, index)) = routed {
+            line.add("route", &policy.requests.routes[index].name);
+        }
+        line.add("status", status);
+        if let Verdict::Refused(reason) | Verdict::Failed(reason) = verdict {
+            line.add("reason", reason);
+        }
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        if self.is_answered {
+            self.watch.enter(Phase::Idle);
+        } else {
+            self.count(CLIENT_LEFT, Verdict::Failed("cancelled"));
+        }
+        if let Some((line, log)) = self
+            .line
+            .as_mut()
+            .zip(self.client.worker.shared.access_log.as_ref())
+        {
+            line.add("duration_ms", self.begun.elapsed().as_micros() as f64 / 1e3);
+            line.add("bytes", self.bytes);
+            log.write(line);
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The state that all workers share: the policy in force, and the endpoints of services.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use arc_swap::ArcSwapOption;
+use weir_model::requests::{Endpoint, Requests, Source};
+
+use super::{
+    policy::Policy,
+    report::{figures::GateFigures, metrics, snapshot::Snapshot},
+    upstream::service::Service,
+};
+use crate::{admission::Admission, counting::Counting, throttle::Throttles};
+
+/// A handle to a gate's policy. Clones share it.
+#[derive(Clone)]
+pub struct Gateway(Arc<State>);
+
+struct State {
+    policy: ArcSwapOption<Policy>,
+    /// The services of the policy, and those whose endpoints arrived before their policy. Its lock
+    /// also orders changes of the policy.
+    services: Mutex<BTreeMap<String, Arc<Service>>>,
+    admission: Admission,
+    throttles: Throttles,
+    figures: Arc<GateFigures>,
+}
+
+impl Gateway {
+    /// Returns a gateway without a policy, which answers 503.
+    ///
+    /// # Panics
+    ///
+    /// Outside a runtime of tokio.
+    #[must_use]
+    pub fn new(counting: Counting) -> Self {
+        Self(Arc::new(State {
+            policy: ArcSwapOption::empty(),
+            services: Mutex::default(),
+            admission: Admission::new(counting.clone()),
+            throttles: Throttles::new(counting),
+            figures: Arc::default(),
+        }))
+    }
+
+    /// Puts a policy in force for new requests. Endpoints that stay keep their health and their
+    /// connections, and routes that stay keep their figures.
+    pub fn set_policy(&self, version: u64, requests: Arc<Requests>) {
+        let mut known = self.services();
+        let mut before = std::mem::take(&mut *known);
+        let services = requests.services.iter().map(|declared| {
+            let service = before.remove(&declared.name);
+            let service = service.unwrap_or_else(|| Service::new(&declared.name));
+            service.set_fixed(match &declared.source {
+                Source::Endpoints(endpoints) => Some(endpoints),
+                Source::Registry(_) => None,
+            });
+            known.insert(declared.name.clone(), service.clone());
+            service
+        });
+        let services = services.collect();
+        self.0.throttles.set_policy(&requests);
+        let rules = self.0.admission.compile(&requests);
+        let previous = self.policy();
+        let throttles = &self.0.throttles;
+        let policy = Policy::new(
+            version,
+            requests,
+            rules,
+            services,
+            throttles,
+            previous.as_deref(),
+        );
+        self.0.policy.store(Some(Arc::new(policy)));
+    }
+
+    /// Replaces the endpoints that a service's registry lists. Requests at the others are completed.
+    pub fn set_endpoints(&self, service: &str, endpoints: Vec<Endpoint>) {
+        let mut known = self.services();
+        let entry = known.entry(service.to_owned());
+        entry
+            .or_insert_with(|| Service::new(service))
+            .set_registered(endpoints);
+    }
+
+    /// Returns the version of the policy in force, if there is one.
+    #[must_use]
+    pub fn policy_version(&self) -> Option<u64> {
+        self.policy().map(|policy| policy.version)
+    }
+
+    /// Returns the authentication and the limits.
+    #[must_use]
+    pub fn admission(&self) -> &Admission {
+        &self.0.admission
+    }
+
+    /// Returns the throttles of the services.
+    #[must_use]
+    pub fn throttles(&self) -> &Throttles {
+        &self.0.throttles
+    }
+
+    /// Returns the metrics of requests, services, limits and throttles in the text format of
+    /// Prometheus.
+    #[must_use]
+    pub fn metrics(&self) -> String {
+        let mut page = metrics::format(&self.snapshot());
+        self.0.admission.metrics(&mut page);
+        self.0.throttles.write_metrics(&mut page);
+        page
+    }
+
+    /// Returns the present state of routes and services.
+    #[must_use]
+    pub fn snapshot(&self) -> Snapshot {
+        Snapshot::new(self.policy().as_deref(), &self.0.figures, &self.0.throttles)
+    }
+
+    pub(super) fn policy(&self) -> Option<Arc<Policy>> {
+        self.0.policy.load_full()
+    }
+
+    pub(super) fn figures(&self) -> &Arc<GateFigures> {
+        &self.0.figures
+    }
+
+    fn services(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Service>>> {
+        self.0
+            .services
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,23 @@
+//! The proxy: it accepts HTTP, decides about each request, and forwards it to a service.
+//!
+//! `server` gives each connection to a `worker`, which has one core. `client` speaks with the client,
+//! `exchange` takes one request from its head to the end of its answer, and `upstream` speaks with
+//! services. [`Gateway`] has the policy that all workers share.
+
+mod client;
+mod exchange;
+mod gateway;
+mod policy;
+mod report;
+mod server;
+mod settings;
+mod upstream;
+mod watch;
+mod worker;
+
+pub use self::{
+    gateway::Gateway,
+    report::snapshot::{EndpointSnapshot, RouteSnapshot, ServiceSnapshot, Snapshot},
+    server::serve,
+    settings::{Bounds, Listeners, Settings, StartError},
+};

@@ -1,0 +1,67 @@
+//! The counters of routes and of the whole gate.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+/// The upper bounds of the histogram of durations, in microseconds.
+pub(super) const DURATION_BOUNDS: [u64; 13] = [
+    500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
+    5_000_000, 15_000_000,
+];
+
+/// The treatment of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::proxy) enum Verdict {
+    /// It got the answer that it asked for, with any status.
+    Admitted,
+    /// The gate did not let it pass, for this reason.
+    Refused(&'static str),
+    /// It passed, but got no answer from the service, for this reason.
+    Failed(&'static str),
+}
+
+/// The requests of one route.
+#[derive(Default)]
+pub(in crate::proxy) struct RouteFigures {
+    pub(super) admitted: AtomicU64,
+    /// The other verdicts. Reasons are constants, which bounds the map.
+    others: Mutex<BTreeMap<Verdict, u64>>,
+    /// The requests for each of [`DURATION_BOUNDS`], and the slower ones.
+    pub(super) durations: [AtomicU64; DURATION_BOUNDS.len() + 1],
+    pub(super) total_micros: AtomicU64,
+}
+
+impl RouteFigures {
+    /// Counts a request, with the time to the head of its answer.
+    pub(in crate::proxy) fn count(&self, verdict: Verdict, duration: Duration) {
+        if verdict == Verdict::Admitted {
+            self.admitted.fetch_add(1, Relaxed);
+        } else {
+            *self.others().entry(verdict).or_default() += 1;
+        }
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let bucket = DURATION_BOUNDS.partition_point(|&bound| bound < micros);
+        self.durations[bucket].fetch_add(1, Relaxed);
+        self.total_micros.fetch_add(micros, Relaxed);
+    }
+
+    pub(super) fn others(&self) -> MutexGuard<'_, BTreeMap<Verdict, u64>> {
+        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The counters that belong to no route.
+#[derive(Default)]
+pub(in crate::proxy) struct GateFigures {
+    pub(in crate::proxy) unrouted: RouteFigures,
+    /// New connections that were closed, because all others were busy at the bound.
+    pub(in crate::proxy) dropped_connections: AtomicU64,
+    /// Lines of the access log that could not be written.
+    pub(super) lost_lines: AtomicU64,
+}

@@ -1,0 +1,216 @@
+//! One worker's connections to endpoints.
+//!
+//! Nothing tells a pool that an endpoint has left: its requests end, and its connections expire.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
+
+use http::Request;
+use tokio::{sync::OnceCell, task::spawn_local, time::timeout};
+
+use super::{
+    link::{Http1, Http2, MAX_STREAMS, Sent},
+    service::Target,
+    upload::Upload,
+};
+use crate::proxy::watch::SWEEP_INTERVAL;
+
+/// The time after which an unused connection is closed. Node.js closes its side after 5 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The age after which a connection to a name gets no more requests, so that the name is resolved
+/// again.
+const MAX_NAMED_AGE: Duration = Duration::from_secs(30);
+/// Maximum number of unused connections to one endpoint. Further ones are closed.
+const MAX_IDLE_CONNECTIONS: usize = 1_024;
+/// The time for the rest of a request's body after the end of its answer. Then it is cut off.
+const LATE_BODY_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(in crate::proxy) struct Pools {
+    by_target: RefCell<BTreeMap<u64, Pool>>,
+    /// The time that the sweeps have counted.
+    now: Cell<Duration>,
+}
+
+#[derive(Default)]
+struct Pool {
+    /// The unused connections with HTTP/1.1, the latest last.
+    idle: Vec<Pooled<Http1>>,
+    /// The connections with HTTP/2. Each request holds a reference, also while it connects.
+    shared: Vec<Rc<Pooled<OnceCell<Option<Http2>>>>>,
+}
+
+struct Pooled<T> {
+    link: T,
+    used_at: Cell<Duration>,
+    retires_at: Duration,
+}
+
+impl<T> Pooled<T> {
+    fn new(link: T, target: &Target, now: Duration) -> Self {
+        Self {
+            link,
+            used_at: Cell::new(now),
+            retires_at: if target.is_named {
+                now + MAX_NAMED_AGE
+            } else {
+                Duration::MAX
+            },
+        }
+    }
+
+    fn is_current(&self, now: Duration) -> bool {
+        now < self.retires_at.min(self.used_at.get() + IDLE_TIMEOUT)
+    }
+}
+
+impl Pools {
+    /// Closes the connections that have expired.
+    pub(in crate::proxy) fn sweep(&self) {
+        self.now.update(|now| now + SWEEP_INTERVAL);
+        let now = self.now.get();
+        self.by_target.borrow_mut().retain(|_, pool| {
+            for busy in pool
+                .shared
+                .iter()
+                .filter(|shared| Rc::strong_count(shared) > 1)
+            {
+                busy.used_at.set(now);
+            }
+            pool.idle.retain(|idle| idle.is_current(now));
+            pool.shared.retain(|shared| shared.is_current(now));
+            !pool.idle.is_empty() || !pool.shared.is_empty()
+        });
+    }
+
+    /// Returns a connection for one request, or `None` if the endpoint is unreachable.
+    pub(in crate::proxy) async fn lease(
+        &self,
+        target: &Arc<Target>,
+        is_http2: bool,
+    ) -> Option<Lease> {
+        let load = Load::begin(target.clone());
+        // Connecting is boxed, so that the future of the common request stays small.
+        let (connection, is_reused) = if is_http2 {
+            let shared = self.share(target);
+            let is_reused = shared.link.initialized();
+            if !is_reused {
+                Box::pin(shared.link.get_or_init(|| Http2::connect(target)))
+                    .await
+                    .as_ref()?;
+            }
+            (Connection::Shared(shared), is_reused)
+        } else if let Some(idle) = self.take_idle(target) {
+            (Connection::Own(idle), true)
+        } else {
+            let link = Box::pin(Http1::connect(target)).await?;
+            (
+                Connection::Own(Pooled::new(link, target, self.now.get())),
+                false,
+            )
+        };
+        Some(Lease {
+            connection,
+            is_reused,
+            load,
+        })
+    }
+
+    /// Takes a connection back whose answer is complete.
+    pub(in crate::proxy) fn release(self: &Rc<Self>, lease: Lease) {
+        let (Connection::Own(mut own), id) = (lease.connection, lease.load.0.id) else {
+            return;
+        };
+        if own.link.sender.is_ready() {
+            self.keep(id, own);
+        } else if !own.link.sender.is_closed() {
+            let pools = self.clone();
+            spawn_local(async move {
+                if let Ok(Ok(())) = timeout(LATE_BODY_TIMEOUT, own.link.sender.ready()).await {
+                    pools.keep(id, own);
+                }
+            });
+        }
+    }
+
+    fn keep(&self, target: u64, own: Pooled<Http1>) {
+        own.used_at.set(self.now.get());
+        let mut pools = self.by_target.borrow_mut();
+        let idle = &mut pools.entry(target).or_default().idle;
+        if idle.len() < MAX_IDLE_CONNECTIONS && own.is_current(self.now.get()) {
+            idle.push(own);
+        }
+    }
+
+    fn take_idle(&self, target: &Target) -> Option<Pooled<Http1>> {
+        let mut pools = self.by_target.borrow_mut();
+        let idle = &mut pools.get_mut(&target.id)?.idle;
+        std::iter::from_fn(|| idle.pop()).find(|own| own.link.sender.is_ready())
+    }
+
+    fn share(&self, target: &Target) -> Rc<Pooled<OnceCell<Option<Http2>>>> {
+        let mut pools = self.by_target.borrow_mut();
+        let all = &mut pools.entry(target.id).or_default().shared;
+        let is_open = |link: &Option<Http2>| link.as_ref().is_some_and(|link| !link.0.is_closed());
+        all.retain(|shared| shared.link.get().is_none_or(is_open));
+        let has_room = |shared: &Rc<_>| Rc::strong_count(shared) <= MAX_STREAMS as usize;
+        let free = all.iter().position(has_room);
+        let index = free.unwrap_or_else(|| {
+            all.push(Rc::new(Pooled::new(
+                OnceCell::new(),
+                target,
+                self.now.get(),
+            )));
+            all.len() - 1
+        });
+        all[index].used_at.set(self.now.get());
+        all[index].clone()
+    }
+}
+
+/// A connection for one request. Dropping it, in place of [`Pools::release`], cancels the request.
+pub(in crate::proxy) struct Lease {
+    connection: Connection,
+    /// True if the endpoint may have closed the connection while it was unused.
+    pub(in crate::proxy) is_reused: bool,
+    load: Load,
+}
+
+enum Connection {
+    Own(Pooled<Http1>),
+    Shared(Rc<Pooled<OnceCell<Option<Http2>>>>),
+}
+
+impl Lease {
+    /// Sends a request, and returns the head of its answer.
+    pub(in crate::proxy) async fn send(&mut self, request: Request<Upload>) -> Sent {
+        match &mut self.connection {
+            Connection::Own(own) => own.link.send(request).await,
+            Connection::Shared(shared) => match shared.link.get() {
+                Some(Some(link)) => link.send(request, self.load.0.endpoint.scheme).await,
+                _ => unreachable!("a lease is made after its connection"),
+            },
+        }
+    }
+}
+
+/// A request in flight at an endpoint.
+struct Load(Arc<Target>);
+
+impl Load {
+    fn begin(target: Arc<Target>) -> Self {
+        target.health.begin_request();
+        Self(target)
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.0.health.end_request();
+    }
+}

@@ -1,0 +1,165 @@
+//! Time limits without timers. A connection or stream only notes its phase; one sweep over all of
+//! them ends those that have stayed in a phase for too long.
+
+use std::{
+    cell::{Cell, RefCell},
+    future::poll_fn,
+    pin::Pin,
+    rc::{Rc, Weak},
+    task::{Poll, Waker},
+    time::Duration,
+};
+
+use super::settings::Bounds;
+
+/// The interval of [`Watches::sweep`], and so the precision of the limits.
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The event for which a connection or an HTTP/2 stream waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The first byte of a request.
+    Idle,
+    /// The rest of a handshake, or of a request's head.
+    Head,
+    /// The head of the answer. The route's timeout bounds this phase.
+    Deciding,
+    /// The next part of the request's body, before the answer has begun.
+    Uploading,
+    /// The client's reading of the answer.
+    Downloading,
+    /// The next part of the answer, on a route with this timeout.
+    Streaming(Duration),
+    /// Bytes of a WebSocket.
+    Tunnel,
+    /// The end of a connection with HTTP/2, whose streams have watches of their own.
+    Multiplexing {
+        has_streams: bool,
+        /// True after GOAWAY.
+        is_leaving: bool,
+    },
+}
+
+impl Phase {
+    fn limit(self, bounds: &Bounds, is_draining: bool) -> Duration {
+        match self {
+            Self::Idle if is_draining => bounds.drain_idle,
+            Self::Idle => bounds.idle,
+            Self::Head => bounds.head,
+            Self::Deciding => Duration::MAX,
+            Self::Uploading | Self::Downloading => bounds.stall,
+            Self::Streaming(timeout) => bounds.stall.max(timeout),
+            Self::Tunnel => bounds.tunnel_idle,
+            Self::Multiplexing {
+                has_streams,
+                is_leaving,
+            } => match (has_streams, is_leaving) {
+                (_, false) if is_draining => Duration::ZERO,
+                (true, _) => Duration::MAX,
+                (false, false) => bounds.idle,
+                (false, true) => bounds.drain_idle,
+            },
+        }
+    }
+
+    fn has_no_request(self) -> bool {
+        match self {
+            Self::Multiplexing { has_streams, .. } => !has_streams,
+            other => matches!(other, Self::Idle | Self::Head),
+        }
+    }
+}
+
+/// The phase of one connection or stream.
+pub(super) struct Watch {
+    phase: Cell<Phase>,
+    /// The number of sweeps since the last progress.
+    age: Cell<u32>,
+    is_expired: Cell<bool>,
+    waker: RefCell<Waker>,
+}
+
+impl Watch {
+    pub(super) fn phase(&self) -> Phase {
+        self.phase.get()
+    }
+
+    /// Begins a phase, unless it is the present one.
+    pub(super) fn enter(&self, phase: Phase) {
+        if self.phase.replace(phase) != phase {
+            self.age.set(0);
+        }
+    }
+
+    /// Begins `next` if the phase is `present`.
+    pub(super) fn advance(&self, present: Phase, next: Phase) {
+        if self.phase() == present {
+            self.enter(next);
+        }
+    }
+
+    /// Notes that bytes have moved. This extends neither a head, nor HTTP/2 without streams.
+    pub(super) fn note_progress(&self) {
+        if !matches!(self.phase(), Phase::Head | Phase::Multiplexing { .. }) {
+            self.age.set(0);
+        }
+    }
+
+    /// Ends the present [`Self::guard`], or the next one.
+    pub(super) fn expire(&self) {
+        self.is_expired.set(true);
+        self.waker.borrow().wake_by_ref();
+    }
+
+    /// Runs `work`. Returns `None` if the watch expires first.
+    pub(super) async fn guard<F: Future>(&self, mut work: Pin<&mut F>) -> Option<F::Output> {
+        poll_fn(|cx| {
+            if self.is_expired.take() {
+                return Poll::Ready(None);
+            }
+            self.waker.borrow_mut().clone_from(cx.waker());
+            work.as_mut().poll(cx).map(Some)
+        })
+        .await
+    }
+}
+
+/// The watches of one worker, oldest first.
+#[derive(Default)]
+pub(super) struct Watches(RefCell<Vec<Weak<Watch>>>);
+
+impl Watches {
+    pub(super) fn add(&self, phase: Phase) -> Rc<Watch> {
+        let watch = Rc::new(Watch {
+            phase: Cell::new(phase),
+            age: Cell::new(0),
+            is_expired: Cell::new(false),
+            waker: RefCell::new(Waker::noop().clone()),
+        });
+        self.0.borrow_mut().push(Rc::downgrade(&watch));
+        watch
+    }
+
+    /// Expires the watches that have passed their limit, and forgets those that have ended.
+    pub(super) fn sweep(&self, bounds: &Bounds, is_draining: bool) {
+        self.0.borrow_mut().retain(|watch| {
+            let Some(watch) = watch.upgrade() else {
+                return false;
+            };
+            let age = watch.age.replace(watch.age.get().saturating_add(1));
+            if SWEEP_INTERVAL * age >= watch.phase().limit(bounds, is_draining) {
+                watch.expire();
+            }
+            true
+        });
+    }
+
+    /// Expires the connection that has been without a request longest. Returns false if all are busy.
+    pub(super) fn expire_longest_idle(&self) -> bool {
+        let all = self.0.borrow();
+        let open = all.iter().rev().filter_map(Weak::upgrade);
+        let idle = open.filter(|watch| watch.phase().has_no_request() && !watch.is_expired.get());
+        let longest = idle.max_by_key(|watch| watch.age.get());
+        longest.inspect(|watch| watch.expire()).is_some()
+    }
+}

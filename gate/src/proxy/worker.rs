@@ -1,0 +1,50 @@
+//! The state of one core. Nothing in it is locked, and a connection stays on its core.
+
+use std::{cell::Cell, rc::Rc};
+
+use tokio_rustls::TlsAcceptor;
+
+use super::{
+    gateway::Gateway, report::access_log::AccessLog, settings::Settings, upstream::pool::Pools,
+    watch::Watches,
+};
+
+/// The parts that all workers get from the start of the proxy.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) gateway: Gateway,
+    pub(super) settings: Settings,
+    pub(super) tls: Option<TlsAcceptor>,
+    /// The port to which redirects lead, if it is known.
+    pub(super) https_port: Option<u16>,
+    pub(super) access_log: Option<AccessLog>,
+}
+
+/// The state that the connections of one core share.
+pub(super) struct Worker {
+    pub(super) shared: Shared,
+    pub(super) watches: Watches,
+    pub(super) pools: Rc<Pools>,
+    pub(super) is_draining: Cell<bool>,
+}
+
+impl Worker {
+    pub(super) fn new(shared: Shared) -> Rc<Self> {
+        Rc::new(Self {
+            shared,
+            watches: Watches::default(),
+            pools: Rc::default(),
+            is_draining: Cell::new(false),
+        })
+    }
+
+    /// Does the periodic work.
+    pub(super) fn sweep(&self) {
+        let bounds = &self.shared.settings.bounds;
+        self.watches.sweep(bounds, self.is_draining.get());
+        self.pools.sweep();
+        if let Some(log) = &self.shared.access_log {
+            log.flush();
+        }
+    }
+}
