@@ -3,17 +3,17 @@
 mod client;
 mod envoy;
 mod process;
+mod programs;
 mod scenarios;
 mod servers;
 mod speed;
 
-use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
+use std::{process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
-use serde::Serialize;
 
-use crate::{scenarios::Check, speed::Row};
+use crate::{programs::Programs, speed::Report};
 
 /// Measure the rate limit service: speed beside its rivals, accuracy, failures, memory
 ///
@@ -44,33 +44,6 @@ enum Part {
     Envoy,
     /// Memory for a million keys
     Memory,
-}
-
-/// The programs under test. The chore builds or installs them, and sets the variables.
-#[derive(Clone, Debug, clap::Args)]
-struct Programs {
-    /// The program `ratelimit`
-    #[arg(long, env = "WEIR_RATELIMIT")]
-    ratelimit: PathBuf,
-    /// The program `envoy`
-    #[arg(long, env = "WEIR_ENVOY")]
-    envoy: PathBuf,
-    /// The rival `throttlecrab-server`
-    #[arg(long, env = "WEIR_THROTTLECRAB")]
-    throttlecrab: Option<PathBuf>,
-    /// The rival `limitador-server`; the chore looks for it in PATH
-    #[arg(long, env = "WEIR_LIMITADOR")]
-    limitador: Option<PathBuf>,
-}
-
-#[derive(Debug, Default, Serialize)]
-struct Report {
-    rows: Vec<Row>,
-    /// Weir's decisions for each CPU second, divided by each rival's: the lowest of all numbers of keys.
-    ratio: BTreeMap<&'static str, f64>,
-    /// Rivals that are not installed.
-    missing: Vec<&'static str>,
-    checks: Vec<Check>,
 }
 
 #[tokio::main(flavor = "current_thread")]

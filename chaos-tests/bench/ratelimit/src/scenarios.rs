@@ -13,9 +13,9 @@ use serde::Serialize;
 use tokio::{time::sleep, try_join};
 
 use crate::{
-    Programs,
     client::paced,
     envoy::Envoy,
+    programs::Programs,
     servers::{Limit, Servers, WIDE},
     speed::flood,
 };

@@ -2,6 +2,7 @@
 
 use std::{
     cell::Cell,
+    collections::BTreeMap,
     fmt,
     time::{Duration, Instant},
 };
@@ -12,9 +13,9 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::{
-    Programs, Report,
     client::{Connection, LAST_ANSWERS, paced},
     process::{Cpus, Process},
+    programs::Programs,
     scenarios::Check,
     servers::{Servers, WIDE, message},
 };
@@ -60,6 +61,17 @@ impl fmt::Display for Row {
             self.paced_cpu_us_per_decision, self.p99_ms
         )
     }
+}
+
+/// All results of a run.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Report {
+    pub(crate) rows: Vec<Row>,
+    /// Weir's decisions for each CPU second, divided by each rival's: the lowest of all numbers of keys.
+    pub(crate) ratio: BTreeMap<&'static str, f64>,
+    /// Rivals that are not installed.
+    pub(crate) missing: Vec<&'static str>,
+    pub(crate) checks: Vec<Check>,
 }
 
 /// Adds the rows, the ratios and their checks to the report.

@@ -3,7 +3,10 @@
 use alloc::{collections::BTreeSet, string::String};
 use core::{iter, time::Duration};
 
-use super::{Entry, Limit, Rate};
+use super::{
+    entry::Entry,
+    limit::{Limit, Rate},
+};
 
 /// The limit that applies to a descriptor.
 #[derive(Debug)]

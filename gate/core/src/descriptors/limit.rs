@@ -7,7 +7,7 @@ use core::{
     ops::Range,
 };
 
-use super::Entry;
+use super::entry::Entry;
 
 /// The unit of a window, with its number in Envoy's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,12 +10,14 @@
 
 mod answer;
 mod document;
+mod entry;
 mod limit;
 mod request;
 mod tree;
 
 pub use answer::{Count, Hits, Selection, Status, is_over, tightest};
 pub use document::{Document, DocumentError, LimitRule, Located, Position, Problem, Rule};
+pub use entry::Entry;
 pub use limit::{Limit, Rate, Unit};
-pub use request::{Descriptor, Entry, MAX_DESCRIPTORS, Override, Request, RequestError};
+pub use request::{Descriptor, MAX_DESCRIPTORS, Override, Request, RequestError};
 pub use tree::Limits;

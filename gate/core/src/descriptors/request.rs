@@ -5,7 +5,10 @@ use core::num::NonZeroU32;
 
 use thiserror::Error;
 
-use super::{Rate, Unit};
+use super::{
+    entry::Entry,
+    limit::{Rate, Unit},
+};
 
 /// Maximum number of descriptors in a request. A request with more is refused.
 pub const MAX_DESCRIPTORS: usize = 1_024;
@@ -32,15 +35,6 @@ pub struct Descriptor {
     pub hits_addend: Option<u64>,
     /// True if the hits are subtracted.
     pub is_negative_hits: bool,
-}
-
-/// One attribute.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Entry {
-    /// Its name.
-    pub key: String,
-    /// Its value.
-    pub value: String,
 }
 
 /// A limit that comes with a descriptor.

@@ -3,8 +3,11 @@
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 
 use super::{
-    Document, DocumentError, Entry, Limit, LimitRule, Problem, Rate, Request, Rule, Selection,
-    Unit, answer, limit::Step,
+    answer::{self, Selection},
+    document::{Document, DocumentError, LimitRule, Problem, Rule},
+    entry::Entry,
+    limit::{Limit, Rate, Step, Unit},
+    request::Request,
 };
 
 /// Maximum length of the paths of all rules together. A larger configuration is refused.

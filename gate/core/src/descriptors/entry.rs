@@ -1,0 +1,12 @@
+//! An attribute of a request.
+
+use alloc::string::String;
+
+/// One attribute.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Entry {
+    /// Its name.
+    pub key: String,
+    /// Its value.
+    pub value: String,
+}
