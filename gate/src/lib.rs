@@ -1,10 +1,14 @@
-//! Request limits with sockets and clocks, around the engine of `weir-gate-core`.
+//! The gate: a proxy and request limits with sockets and clocks, around the engine of `weir-gate-core`.
 
+mod admin;
 pub mod admission;
+pub mod config;
 pub mod counting;
 mod peers;
+pub mod process;
 mod prometheus;
 pub mod proxy;
 pub mod ratelimit;
+mod serving;
 mod system_tls;
 pub mod throttle;

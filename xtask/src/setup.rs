@@ -16,7 +16,7 @@ use crate::{output, shell};
 /// A Debian package and its purpose.
 type Package = (&'static str, &'static str);
 
-const PACKAGES: [Package; 23] = [
+const PACKAGES: [Package; 24] = [
     ("rustc-web", "compiles kernel programs"),
     (
         "libstd-rust-web-dev-bpf",
@@ -42,6 +42,7 @@ const PACKAGES: [Package; 23] = [
     ("libcurator-recipes-java", "locks of Java services"),
     ("python3-kazoo", "locks of Python services"),
     ("python3-pip", "downloads Envoy and Caddy"),
+    ("systemd", "checks units, and passes sockets to a gate"),
     ("curl", "a client of the rate limit service in its document"),
 ];
 

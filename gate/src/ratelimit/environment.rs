@@ -5,12 +5,14 @@ use std::{path::PathBuf, time::Duration};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::metadata::MetadataMap;
 use tracing::Level;
+use weir_model::file::closest;
 use weir_tls::{NamedClientFiles, NamedClients, NamedServerFiles, NamedServers, is_certifiable};
 
 use super::{
-    Backoff, Grpc, HeaderNames, Options, Settings, Sink, Source, Statsd, Xds,
-    files::Directory,
+    files::directory::Directory,
     logs::Logs,
+    service::{HeaderNames, Options},
+    settings::{Backoff, Grpc, Settings, Sink, Source, Statsd, Xds},
     variables::{Result, VariableError, Variables},
 };
 use crate::counting::{self, Mode, PeerTlsFiles};
@@ -41,6 +43,29 @@ const RENAMING: [&str; 3] = [
 /// The variable and value by which Envoy Gateway asks for the names that the metrics have anyway.
 const USUAL_MAPPER: (&str, &str) = ("PROMETHEUS_MAPPER_YAML", "/etc/statsd-exporter/conf.yaml");
 
+/// Weir's own variables. The last four belong to the command `weir`.
+const OWN: [&str; 13] = [
+    "WEIR_PEERS",
+    "WEIR_PEERS_LISTEN",
+    "WEIR_PEERS_SECRET",
+    "WEIR_PEERS_TIMEOUT",
+    "WEIR_PEERS_TLS_CACERT",
+    "WEIR_PEERS_TLS_CERT",
+    "WEIR_PEERS_TLS_KEY",
+    "WEIR_MAX_KEYS",
+    "WEIR_STOP_DELAY",
+    "WEIR_ADDRESS",
+    "WEIR_CA",
+    "WEIR_CERTIFICATE",
+    "WEIR_KEY",
+];
+/// Parts of the names that Kubernetes sets for each service, also for one called `weir-peers`.
+const OF_KUBERNETES: [&str; 2] = ["_SERVICE_", "_PORT"];
+
+/// The warning for a server that has an address for peers, but no peers.
+pub(crate) const LISTEN_WITHOUT_PEERS: &str =
+    "WEIR_PEERS_LISTEN has no effect without WEIR_PEERS: this server counts alone";
+
 /// All that the environment says.
 pub struct Environment {
     /// The settings of the server.
@@ -49,6 +74,44 @@ pub struct Environment {
     pub logs: Logs,
     /// The names of the reference server's variables that are set, but have no effect.
     pub without_effect: Vec<String>,
+    /// Warnings about Weir's own variables.
+    pub warnings: Vec<String>,
+}
+
+/// The variables that `weir-gate` reads too. Its host file has its addresses and files.
+#[derive(Clone)]
+pub struct GateEnvironment {
+    /// The answers of the rate limit service.
+    pub options: Options,
+    /// The certificates and ages of its connections.
+    pub grpc: Grpc,
+    /// The counters, and the other gates.
+    pub counting: counting::Settings,
+    /// The time from failing health checks to closing the ports.
+    pub stop_delay: Duration,
+    /// The settings of the log.
+    pub logs: Logs,
+    /// Warnings about misspelt variables.
+    pub warnings: Vec<String>,
+}
+
+/// Reads the variables of `weir-gate`, given as names and values.
+///
+/// # Errors
+///
+/// The first variable that cannot be used.
+pub fn gate_from_environment(
+    variables: impl IntoIterator<Item = (String, String)>,
+) -> Result<GateEnvironment> {
+    let variables = &Variables(variables.into_iter().collect());
+    Ok(GateEnvironment {
+        options: options(variables)?,
+        grpc: grpc(variables)?,
+        counting: counting(variables)?,
+        stop_delay: variables.duration("WEIR_STOP_DELAY", Duration::ZERO)?,
+        logs: logs(variables, Level::INFO)?,
+        warnings: misspelt(variables).collect(),
+    })
 }
 
 /// Reads variables, given as names and values, and the certificates that they name.
@@ -82,13 +145,29 @@ pub fn from_environment(
         sink: sink(variables)?,
         stop_delay: variables.duration("WEIR_STOP_DELAY", seconds(1))?,
     };
+    let is_alone = settings.counting.peers.is_empty() && settings.counting.listen.is_some();
+    let unused = is_alone.then(|| LISTEN_WITHOUT_PEERS.to_owned());
     Ok(Environment {
         settings,
-        logs: logs(variables)?,
+        logs: logs(variables, Level::WARN)?,
+        warnings: misspelt(variables).chain(unused).collect(),
         without_effect: among(&WITHOUT_EFFECT)
             .chain(among(&RENAMING))
             .map(str::to_owned)
             .collect(),
+    })
+}
+
+/// Returns a warning for each unknown variable that begins with `WEIR_`.
+fn misspelt(variables: &Variables) -> impl Iterator<Item = String> {
+    let unknown = variables.names().filter(|name| {
+        name.to_ascii_uppercase().starts_with("WEIR_")
+            && !OWN.contains(name)
+            && !OF_KUBERNETES.iter().any(|part| name.contains(part))
+    });
+    unknown.map(|name| match closest(name, OWN) {
+        Some(meant) => format!("unknown variable {name}; did you mean {meant}?"),
+        None => format!("unknown variable {name}; it has no effect"),
     })
 }
 
@@ -317,7 +396,7 @@ fn sink(variables: &Variables) -> Result<Option<Sink>> {
     })
 }
 
-fn logs(variables: &Variables) -> Result<Logs> {
+fn logs(variables: &Variables, default: Level) -> Result<Logs> {
     let levels = "trace, debug, info, warn or error";
     let level = variables.parsed("LOG_LEVEL", levels, |text| {
         match text.to_ascii_lowercase().as_str() {
@@ -334,7 +413,7 @@ fn logs(variables: &Variables) -> Result<Logs> {
         (is_json || text.eq_ignore_ascii_case("text")).then_some(is_json)
     })?;
     Ok(Logs {
-        level: level.unwrap_or(Level::WARN),
+        level: level.unwrap_or(default),
         is_json: is_json.unwrap_or(false),
     })
 }

@@ -28,14 +28,14 @@ use tracing::debug;
 use weir_gate_core::descriptors::RequestError;
 
 use super::{
-    Grpc, Service,
-    listen::{Closing, Listener, Stream},
-    service::Health,
+    service::{Health, Service},
+    settings::Grpc,
     wire::{
         self,
         health::{HealthCheckRequest, HealthCheckResponse, ServingStatus},
     },
 };
+use crate::serving::listen::{Closing, Listener, Stream};
 
 /// Maximum size of a request. A larger one is refused.
 pub(super) const MAX_REQUEST_BYTES: usize = 256 << 10;

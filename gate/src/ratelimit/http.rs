@@ -1,35 +1,26 @@
 //! The HTTP ports: health and `/json`, debugging, and Prometheus.
 
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use http::{HeaderValue, Method, Request, StatusCode, header::CONTENT_TYPE};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{task::spawn_blocking, time::timeout};
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use tokio::time::timeout;
 
 use super::{
-    Service,
-    grpc::MAX_REQUEST_BYTES,
-    json,
-    listen::{Closing, Listener, Stream},
-    metrics::prometheus,
-    wire::ratelimit::Code,
+    grpc::MAX_REQUEST_BYTES, json, metrics::prometheus, service::Service, wire::ratelimit::Code,
+};
+use crate::serving::{
+    listen::{Closing, Listener},
+    pages::{
+        self, MAX_READERS, PROMETHEUS_TEXT, READ_TIMEOUT, Response, TEXT, long_page, response,
+    },
 };
 
 /// Maximum number of connections for `/json`. Further ones wait.
 const MAX_CLIENTS: usize = 4_096;
-/// Maximum number of connections on the other ports, whose pages are expensive. Further ones wait.
-const MAX_READERS: usize = 32;
-/// Time limit for the head of the next request, and for its body. Then the connection is closed.
-const READ_TIMEOUT: Duration = Duration::from_secs(75);
 
-const TEXT: &str = "text/plain; charset=utf-8";
-const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const DEBUG_PAGES: &str = "/rlconfig: the limits in force\n/stats: all metrics\n";
-
-type Response = http::Response<Full<Bytes>>;
 
 /// The pages of a port.
 #[derive(Clone, Debug)]
@@ -53,26 +44,11 @@ pub(super) async fn serve(
         Pages::Public => MAX_CLIENTS,
         Pages::Debug | Pages::Prometheus { .. } => MAX_READERS,
     };
-    let connection = |stream| connection(stream, pages.clone(), service.clone(), closing.clone());
-    listener.serve(most, closing.clone(), connection).await;
-}
-
-async fn connection(stream: Stream, pages: Pages, service: Arc<Service>, closing: Closing) {
-    let answer = service_fn(|request| async {
-        Ok::<_, Infallible>(answer(request, &pages, &service).await)
-    });
-    let mut connection = pin!(
-        http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(READ_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), answer)
-    );
-    // An error only concerns the client that caused it.
-    tokio::select! {
-        _ = &mut connection => return,
-        () = closing.begun() => connection.as_mut().graceful_shutdown(),
-    }
-    let _ = connection.await;
+    let answer = move |request| {
+        let (pages, service) = (pages.clone(), service.clone());
+        async move { answer(request, &pages, &service).await }
+    };
+    pages::serve(listener, most, closing, answer).await;
 }
 
 async fn answer(request: Request<Incoming>, pages: &Pages, service: &Arc<Service>) -> Response {
@@ -134,25 +110,4 @@ fn stats(service: &Service) -> String {
     let all = snapshot.counters().into_iter().chain(snapshot.gauges());
     all.map(|(name, value)| format!("{name}: {value}\n"))
         .collect()
-}
-
-/// Formats a page on another thread, so that no call waits for it.
-async fn long_page(
-    service: &Arc<Service>,
-    content_type: &'static str,
-    page: impl FnOnce(&Service) -> String + Send + 'static,
-) -> Response {
-    let service = service.clone();
-    match spawn_blocking(move || page(&service)).await {
-        Ok(page) => response(StatusCode::OK, content_type, page),
-        Err(error) => response(StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string()),
-    }
-}
-
-fn response(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response {
-    let mut response = Response::new(Full::new(body.into()));
-    *response.status_mut() = status;
-    let content_type = HeaderValue::from_static(content_type);
-    response.headers_mut().insert(CONTENT_TYPE, content_type);
-    response
 }

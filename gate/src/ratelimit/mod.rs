@@ -3,13 +3,13 @@
 //! [`Service`] decides about requests and knows no socket and no variable. [`serve`] runs it with the
 //! ports, limits and metrics of [`Settings`], which [`from_environment`] reads.
 
+mod embedded;
 mod environment;
 pub mod files;
 mod forms;
 mod grpc;
 mod http;
 mod json;
-mod listen;
 mod load_error;
 pub mod logs;
 mod metadata;
@@ -21,12 +21,12 @@ mod variables;
 pub mod wire;
 mod xds;
 
-pub use environment::{Environment, from_environment};
+pub(crate) use embedded::Embedded;
+pub(crate) use environment::LISTEN_WITHOUT_PEERS;
+pub use environment::{Environment, GateEnvironment, from_environment, gate_from_environment};
 pub use load_error::LoadError;
 pub use server::{ServeError, serve};
 pub use service::{HeaderNames, Options, Service};
 pub use settings::{Address, Backoff, Grpc, Settings, Sink, Source, Statsd, Xds};
 pub use variables::VariableError;
-
-/// The limits of all domains, with metadata as Envoy's messages have it.
-pub type Limits = weir_gate_core::descriptors::Limits<prost_types::Struct>;
+pub use wire::Limits;

@@ -11,13 +11,17 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    Address, Service, Settings, Sink, Source, files, grpc,
+    files, grpc,
     http::{self, Pages},
-    listen::{Closing, Listener},
     metrics::statsd,
+    service::Service,
+    settings::{Address, Settings, Sink, Source},
     xds,
 };
-use crate::counting::{Counting, StartError};
+use crate::{
+    counting::{Counting, StartError},
+    serving::listen::{Closing, Listener},
+};
 
 /// Time limit for answering the last calls. Then their connections are closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +55,7 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     let service = Arc::new(Service::new(settings.options.clone(), counting.clone()));
     let mut source = JoinSet::new();
     match settings.source.clone() {
-        Source::Files { directory, link } => files::follow(directory, link, &service),
+        Source::Files { directory, link } => files::watch::follow(directory, link, &service),
         Source::Xds(xds) => drop(source.spawn(xds::follow(*xds, service.clone()))),
     }
     let (served, has_served) = oneshot::channel::<()>();
@@ -145,7 +149,7 @@ async fn open_ports(
 }
 
 async fn open(purpose: &'static str, address: &Address) -> Result<Listener, ServeError> {
-    let opened = Listener::tcp(address).await;
+    let opened = Listener::tcp(&address.host, address.port).await;
     opened.map_err(|source| ServeError::Listen {
         purpose,
         address: address.to_string(),

@@ -8,10 +8,14 @@ use tracing::{error, info, warn};
 use weir_gate_core::descriptors::{self, Count, Request, RequestError, Selection, Status};
 
 use super::{
-    Limits, LoadError, metadata,
-    metrics::{Event, HitCounters, Metrics, Snapshot},
+    load_error::LoadError,
+    metadata,
+    metrics::{
+        counters::{HitCounters, Metrics},
+        snapshot::{Event, Snapshot},
+    },
     wire::{
-        self,
+        self, Limits,
         ratelimit::{HeaderValue, RateLimitResponse},
     },
 };
@@ -213,6 +217,10 @@ impl Service {
     fn in_force(&self) -> Option<Arc<InForce>> {
         let lock = self.in_force.read();
         lock.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn has_limits(&self) -> bool {
+        self.in_force().is_some()
     }
 
     /// Returns one line for each limit in force.

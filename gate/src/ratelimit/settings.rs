@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 use tonic::metadata::MetadataMap;
 use weir_tls::{NamedClients, NamedServers};
 
-use super::{Options, files::Directory};
+use super::{files::directory::Directory, service::Options};
 use crate::counting;
 
-/// All settings of [`serve`](super::serve).
+/// All settings of a server.
 #[derive(Clone)]
 pub struct Settings {
     /// The answers.

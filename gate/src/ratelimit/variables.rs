@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use thiserror::Error;
 
-use super::{Address, forms};
+use super::{forms, settings::Address};
 
 /// A variable that cannot be used. The message names it.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

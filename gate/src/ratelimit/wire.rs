@@ -7,6 +7,9 @@ use weir_gate_core::descriptors::{
     Descriptor, Document, Entry, LimitRule, Override, Request, Rule, Status, Unit,
 };
 
+/// The limits of all domains, with metadata as Envoy's messages have it.
+pub type Limits = weir_gate_core::descriptors::Limits<prost_types::Struct>;
+
 /// Envoy's rate limit service.
 #[allow(missing_docs, clippy::all, reason = "generated")]
 pub mod ratelimit {

@@ -14,16 +14,18 @@ use tonic::{
 use tracing::{info, warn};
 
 use super::{
-    Backoff, Limits, LoadError, Service, Xds,
-    listen::Stream,
+    load_error::LoadError,
+    service::Service,
+    settings::{Backoff, Xds},
     wire::{
-        self,
+        self, Limits,
         discovery::{
             DiscoveryRequest, ErrorDetail, Node, RateLimitConfig, TYPE_URL,
             aggregated_discovery_service_client::AggregatedDiscoveryServiceClient,
         },
     },
 };
+use crate::serving::listen::Stream;
 
 /// Time limit for a connection with its handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

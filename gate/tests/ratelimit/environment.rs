@@ -132,3 +132,19 @@ async fn variables_without_effect_are_logged_once_without_values() {
         "{message}"
     );
 }
+
+#[test]
+fn misspelt_and_useless_variables_of_weir_get_a_warning() {
+    let warnings = |variables| read(variables).unwrap().warnings.join("\n");
+    for (variables, expected) in [
+        ("WEIR_PEER=a:1", "WEIR_PEER; did you mean WEIR_PEERS?"),
+        ("weir_max_keys=9", "did you mean WEIR_MAX_KEYS?"),
+        ("WEIR_COLOUR=blue", "WEIR_COLOUR; it has no effect"),
+        ("WEIR_PEERS_LISTEN=127.0.0.1:1", "without WEIR_PEERS"),
+    ] {
+        assert!(warnings(variables).contains(expected), "{variables}");
+    }
+    let usual = "WEIR_PEERS=a:1 WEIR_PEERS_LISTEN=127.0.0.1:1 WEIR_ADDRESS=unix:/a \
+                 WEIR_PEERS_SERVICE_HOST=192.0.2.1 WEIR_PEERS_PORT_7947_TCP=tcp://192.0.2.1:7947";
+    assert_eq!(warnings(usual), "");
+}

@@ -110,6 +110,30 @@ async fn five_a_day_are_exact_and_a_killed_owner_costs_one_limit() {
 }
 
 #[tokio::test]
+async fn refusals_without_asking_the_owner_have_a_metric_of_their_own() {
+    in_one_window(DAY_S, async || {
+        let mut servers = linked(prepare(2)).await;
+        assert_eq!(admitted(&servers, "five=a", 6).await, 5);
+        let owner = take_owner(&mut servers).await;
+        let name = |kind| format!("ratelimit.service.rate_limit.edge.five.{kind}");
+        let [over, cached] = ["over_limit", "over_limit_with_local_cache"].map(name);
+        let before = servers[0].metric(&over).await;
+        let mut refused = 0;
+        until("a refusal is repeated from memory", async || {
+            assert_eq!(admitted(&servers, "five=a", 1).await, 0);
+            refused += 1;
+            servers[0].metric(&cached).await > 0
+        })
+        .await;
+        // As in the reference server, these hits are also over the limit.
+        assert_eq!(servers[0].metric(&over).await, before + refused);
+        assert_eq!(admitted(std::slice::from_ref(&owner), "five=a", 3).await, 0);
+        assert_eq!(owner.metric(&cached).await, 0);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_rolling_restart_loses_no_count_and_refuses_nothing() {
     const KEYS: usize = 200;
     /// Requests for each key before the restarts, and the most that are sent during one.

@@ -8,6 +8,7 @@ use std::{
     string::{String, ToString as _},
 };
 
+pub use super::network::prefix;
 use super::{document::Value, problem::Diagnostic};
 
 /// Reads an address and port of this host. Suggestions show the `usual` port.

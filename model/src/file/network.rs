@@ -68,7 +68,11 @@ impl<'d> Value<'d> {
 }
 
 /// Parses `192.0.2.0/24`, the same with a netmask, or an address alone.
-pub(super) fn prefix(text: &str) -> Result<Prefix, Diagnostic> {
+///
+/// # Errors
+///
+/// If the text has another form.
+pub fn prefix(text: &str) -> Result<Prefix, Diagnostic> {
     let text = text.trim();
     let (address, length) = match text.split_once('/') {
         Some((address, length)) => (address, Some(length)),

@@ -3,16 +3,13 @@
 
 mod check;
 
-use std::{env, fmt::Display, io, num::NonZero, path::Path, process::ExitCode, thread};
+use std::{env, fmt::Display, io, path::Path, process::ExitCode};
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use tokio::{
-    runtime::{Builder, Runtime},
-    signal::unix::{SignalKind, signal},
-};
+use tokio::signal::unix::{SignalKind, signal};
 use tracing::warn;
 use weir_gate::{
     counting::StartError,
+    process::system,
     ratelimit::{self, ServeError, Settings},
 };
 
@@ -31,11 +28,7 @@ fn main() -> ExitCode {
     if Path::new(&program).ends_with(check::NAME) || arguments.len() > 0 {
         return check::run();
     }
-    let variables = env::vars_os().map(|(name, value)| {
-        let [name, value] = [name, value].map(|text| text.to_string_lossy().into_owned());
-        (name, value)
-    });
-    let environment = match ratelimit::from_environment(variables) {
+    let environment = match ratelimit::from_environment(system::as_text(env::vars_os())) {
         Ok(environment) => environment,
         Err(error) => return fail(WRONG_USAGE, error),
     };
@@ -44,7 +37,10 @@ fn main() -> ExitCode {
         let names = environment.without_effect.join(", ");
         warn!("these variables have no effect and can be removed: {names}");
     }
-    allow_all_files();
+    for warning in &environment.warnings {
+        warn!("{warning}");
+    }
+    system::allow_all_files();
     match serve(environment.settings) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(ServeError::Counting(error @ StartError::Peer(_)))) => {
@@ -58,19 +54,9 @@ fn main() -> ExitCode {
     }
 }
 
-/// Raises the limit on open files as far as allowed, as Go programs do. Each thread of each Envoy has a
-/// connection.
-fn allow_all_files() {
-    let limits = getrlimit(Resource::RLIMIT_NOFILE);
-    if let Err(error) = limits.and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most))
-    {
-        warn!(%error, "cannot raise the limit on open files");
-    }
-}
-
 /// Serves until a signal. The outer error is one of threads or signals.
 fn serve(settings: Settings) -> io::Result<Result<(), ServeError>> {
-    let runtime = runtime()?;
+    let runtime = system::runtime()?;
     let served = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -87,14 +73,6 @@ fn serve(settings: Settings) -> io::Result<Result<(), ServeError>> {
     // A name lookup that hangs must not delay the exit.
     runtime.shutdown_background();
     served
-}
-
-fn runtime() -> io::Result<Runtime> {
-    let mut builder = match thread::available_parallelism().map_or(1, NonZero::get) {
-        1 => Builder::new_current_thread(),
-        _ => Builder::new_multi_thread(),
-    };
-    builder.enable_all().build()
 }
 
 fn fail(status: u8, message: impl Display) -> ExitCode {

@@ -11,8 +11,8 @@ use std::{
 
 use tracing::warn;
 
-use super::{Directory, Listed};
-use crate::ratelimit::{LoadError, Service};
+use super::directory::{Directory, Listed};
+use crate::ratelimit::{load_error::LoadError, service::Service};
 
 /// Time between two looks at the files.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Event, HIT_NAMES, Snapshot};
+use super::snapshot::{Event, HIT_NAMES, Snapshot};
 use crate::counting::Metric;
 
 const SERVICE: &str = "ratelimit.service";
@@ -36,7 +36,7 @@ fn address_length(text: &str) -> Option<usize> {
     Some(text.len() - rest.len())
 }
 
-pub(super) fn is_counter(metric: &Metric) -> bool {
+fn is_counter(metric: &Metric) -> bool {
     metric.name.ends_with("_total")
 }
 

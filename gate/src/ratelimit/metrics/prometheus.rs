@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{CACHED_HITS, Event, HIT_NAMES, Snapshot, TIME_BOUNDS, names::is_counter};
+use super::snapshot::{CACHED_HITS, Event, HIT_NAMES, Snapshot, TIME_BOUNDS};
 use crate::prometheus::Page;
 
 const METHOD: (&str, &str) = ("grpc_method", "ShouldRateLimit");
@@ -20,18 +20,7 @@ pub(in crate::ratelimit) fn format(snapshot: &Snapshot, in_milliseconds: bool) -
     }
     page.events(snapshot);
     page.times(snapshot, if in_milliseconds { 1e3 } else { 1e6 });
-    for family in snapshot.counting.chunk_by(|a, b| a.name == b.name) {
-        let first = &family[0];
-        let kind = if is_counter(first) {
-            "counter"
-        } else {
-            "gauge"
-        };
-        page.family(first.name, kind, first.help);
-        for metric in family {
-            page.sample(metric.name, metric.label.as_slice(), metric.value);
-        }
-    }
+    page.counting(&snapshot.counting);
     text
 }
 

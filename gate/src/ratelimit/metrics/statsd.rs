@@ -17,10 +17,13 @@ use tokio::{
 use tracing::warn;
 
 use super::{
-    Snapshot, TIME_BUCKETS, Times,
     names::{METHOD, sanitized},
+    snapshot::{Snapshot, TIME_BUCKETS, Times},
 };
-use crate::ratelimit::{Address, Service, Statsd};
+use crate::ratelimit::{
+    service::Service,
+    settings::{Address, Statsd},
+};
 
 /// Time limit for one flush. Its increments are then sent with the next one.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);

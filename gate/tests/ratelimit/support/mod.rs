@@ -20,6 +20,7 @@ pub(crate) use self::{
     authority::Authority,
     envoy::{Envoy, EnvoyConfig, header_action, route},
     http::{Reply, http},
+    process::Process,
     server::{PROGRAM, Server, limits, request},
 };
 

@@ -13,13 +13,13 @@ use nix::{
 };
 
 /// A process that is killed when it is dropped. A failed test prints its log.
-pub(super) struct Process {
+pub(crate) struct Process {
     child: Child,
     log: PathBuf,
 }
 
 impl Process {
-    pub(super) fn spawn(command: &mut Command, log: &Path) -> Self {
+    pub(crate) fn spawn(command: &mut Command, log: &Path) -> Self {
         let file = File::create(log).unwrap();
         let command = command.stdin(Stdio::null());
         let command = command.stdout(file.try_clone().unwrap()).stderr(file);
@@ -29,15 +29,15 @@ impl Process {
         }
     }
 
-    pub(super) fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
-    pub(super) fn exit_status(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
-    pub(super) fn signal(&mut self, signal: Signal) {
+    pub(crate) fn signal(&mut self, signal: Signal) {
         assert_eq!(self.exit_status(), None, "the process has ended");
         kill(Pid::from_raw(self.child.id().cast_signed()), signal).unwrap();
     }

@@ -19,7 +19,7 @@ use weir_gate::ratelimit::wire::ratelimit::{
     rate_limit_service_client::RateLimitServiceClient,
 };
 
-use super::{DEADLINE, free_address, http, http::statistic, process::Process, until};
+use super::{DEADLINE, Process, free_address, http, http::statistic, until};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_ratelimit");
 

@@ -2,7 +2,7 @@
 
 use std::{
     fs, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     os::unix::{fs::FileTypeExt as _, net},
     path::{Path, PathBuf},
     time::Duration,
@@ -18,61 +18,54 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::Address;
-
 /// Number of connections that the kernel holds until they are accepted.
-const BACKLOG: u32 = 1_024;
+const BACKLOG: u32 = 4_096;
 /// The pause after a failed accept, usually because file descriptors are used up.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A connection of any kind.
-pub(super) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
-pub(super) type Stream = Box<dyn Transport>;
+pub(crate) type Stream = Box<dyn Transport>;
 
 /// The signal to close ports and connections.
 #[derive(Clone)]
-pub(super) struct Closing(pub watch::Receiver<bool>);
+pub(crate) struct Closing(pub watch::Receiver<bool>);
 
 impl Closing {
-    pub(super) async fn begun(mut self) {
+    pub(crate) async fn begun(mut self) {
         // A dropped sender closes them as well.
         let _ = self.0.wait_for(|is_closing| *is_closing).await;
     }
 }
 
 /// An open port or Unix socket.
-pub(super) enum Listener {
+pub(crate) enum Listener {
     Tcp(TcpListener),
-    Unix(UnixListener, PathBuf),
+    /// With a path, the socket is removed when it closes.
+    Unix(UnixListener, Option<PathBuf>),
 }
 
 impl Listener {
     /// Opens a port. As in Go, 0.0.0.0 includes IPv6 if the host has it.
-    pub(super) async fn tcp(address: &Address) -> io::Result<Self> {
-        let is_any = address.host.parse() == Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        if is_any && let Ok(listener) = both_families(address.port) {
+    pub(crate) async fn tcp(host: &str, port: u16) -> io::Result<Self> {
+        let is_any = host.parse() == Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        if is_any && let Ok(listener) = bind_tcp((Ipv6Addr::UNSPECIFIED, port).into()) {
             return Ok(Self::Tcp(listener));
         }
-        let listener = TcpListener::bind((address.host.as_str(), address.port)).await?;
-        Ok(Self::Tcp(listener))
+        Ok(Self::Tcp(TcpListener::bind((host, port)).await?))
     }
 
-    /// Opens a Unix socket. It replaces one that a killed server has left.
-    pub(super) fn unix(path: &Path) -> io::Result<Self> {
-        let is_socket = fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
-        let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
-        if is_socket && net::UnixStream::connect(path).is_err_and(is_refused) {
-            fs::remove_file(path)?;
-        }
-        Ok(Self::Unix(UnixListener::bind(path)?, path.to_owned()))
+    /// Opens a Unix socket.
+    pub(crate) fn unix(path: &Path) -> io::Result<Self> {
+        Ok(Self::Unix(bind_unix(path)?, Some(path.to_owned())))
     }
 
     /// Runs a task for each connection. Beyond `most` connections, new ones wait. After `closing` it
     /// closes the port, and returns when all tasks have ended.
-    pub(super) async fn serve<F>(self, most: usize, closing: Closing, serve: impl Fn(Stream) -> F)
+    pub(crate) async fn serve<F>(self, most: usize, closing: Closing, serve: impl Fn(Stream) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -112,17 +105,33 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        if let Self::Unix(_, path) = self {
+        if let Self::Unix(_, Some(path)) = self {
             // The next start removes it otherwise.
             let _ = fs::remove_file(path);
         }
     }
 }
 
-fn both_families(port: u16) -> io::Result<TcpListener> {
-    let socket = TcpSocket::new_v6()?;
-    setsockopt(&socket, Ipv6V6Only, &false)?;
+/// Opens a port. `[::]` includes IPv4.
+pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        let socket = TcpSocket::new_v6()?;
+        setsockopt(&socket, Ipv6V6Only, &false)?;
+        socket
+    };
     socket.set_reuseaddr(true)?;
-    socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
+    socket.bind(address)?;
     socket.listen(BACKLOG)
+}
+
+/// Opens a Unix socket. It replaces one that an ended server has left.
+pub(crate) fn bind_unix(path: &Path) -> io::Result<UnixListener> {
+    let is_socket = fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
+    let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    if is_socket && net::UnixStream::connect(path).is_err_and(is_refused) {
+        fs::remove_file(path)?;
+    }
+    UnixListener::bind(path)
 }

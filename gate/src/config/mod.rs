@@ -1,0 +1,7 @@
+//! The host file of a gate, `gate.toml`.
+
+mod read;
+mod settings;
+
+pub use read::check;
+pub use settings::{Config, DEFAULT_PATH, PEERS_PORT, Port, RateLimit, SocketAddress};

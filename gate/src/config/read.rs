@@ -1,0 +1,278 @@
+//! Reads a host file key by key.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use http::HeaderName;
+use weir_model::{
+    file::{
+        Diagnostic, Document, Outcome, Table, Value,
+        host::{self, absolute_path},
+        quantity,
+    },
+    prefix::Prefix,
+};
+
+use super::settings::{
+    Config, DEFAULT_ADMIN, DEFAULT_NODE_SOCKET, DEFAULT_STATE_DIR, PEERS_PORT, Port, RateLimit,
+    SocketAddress,
+};
+use crate::{counting::PeerTlsFiles, proxy};
+
+/// Maximum number of addresses in one `listen`.
+const MAX_ADDRESSES: usize = 16;
+/// Maximum number of prefixes in `trusted_proxies`.
+const MAX_TRUSTED_PROXIES: usize = 1_024;
+/// Maximum number of entries in `members`. There are no more partitions.
+const MAX_MEMBERS: usize = weir_gate_core::PARTITIONS;
+/// Maximum value of `max_connections`.
+const MAX_CONNECTIONS: u64 = 10_000_000;
+/// Maximum value of `workers`.
+const MAX_WORKERS: u64 = 1_024;
+/// Longest path of a Unix socket: `sun_path` without the terminating zero.
+const SOCKET_PATH_BYTES: usize = 107;
+
+/// Parses a host file, and returns every problem. An empty text has all defaults.
+#[must_use]
+pub fn check(text: &str) -> Outcome<Config> {
+    let document = Document::parse(text);
+    let config = read(document.root());
+    document.finish(Some(config))
+}
+
+/// A key with an error keeps its default, since the document then returns no value.
+fn read(mut root: Table<'_>) -> Config {
+    let state_dir = root.optional("state_dir").and_then(absolute_path);
+    let mut config = Config {
+        requests: root.optional("requests").and_then(absolute_path),
+        state_dir: state_dir.unwrap_or_else(|| DEFAULT_STATE_DIR.into()),
+        node_socket: DEFAULT_NODE_SOCKET.into(),
+        http: Vec::new(),
+        https: Vec::new(),
+        proxy: proxy::Settings::default(),
+        peers_listen: None,
+        advertise: None,
+        members: Vec::new(),
+        peers_tls: None,
+        ratelimit: None,
+        admin: Port::Default(DEFAULT_ADMIN),
+    };
+    set(&mut config.proxy.workers, &mut root, "workers", |value| {
+        value.integer(1..=MAX_WORKERS)?.try_into().ok()
+    });
+    type Reader = fn(&mut Table<'_>, &mut Config);
+    let tables: [(_, Reader); 9] = [
+        ("http", http),
+        ("https", https),
+        ("client", client),
+        ("timeouts", timeouts),
+        ("peers", peers),
+        ("node", node),
+        ("ratelimit", ratelimit),
+        ("log", log),
+        ("admin", admin),
+    ];
+    for (name, read) in tables {
+        if let Some(mut table) = root.table(name) {
+            read(&mut table, &mut config);
+            table.finish();
+        }
+    }
+    let elsewhere = ["defaults", "route", "service", "auth", "limit"];
+    root.misplaced(&elsewhere.map(|key| (key, "the requests file")));
+    root.finish();
+    config
+}
+
+/// Replaces a default if the table has the key.
+fn set<'d, T>(
+    place: &mut T,
+    table: &mut Table<'d>,
+    key: &'static str,
+    read: impl FnOnce(Value<'d>) -> Option<T>,
+) {
+    if let Some(value) = table.optional(key).and_then(read) {
+        *place = value;
+    }
+}
+
+/// Reads a list, or one element alone.
+fn list<T>(
+    value: &Value<'_>,
+    most: usize,
+    parse: impl Fn(&str) -> Result<T, Diagnostic>,
+) -> Vec<T> {
+    let elements = value.list(most).unwrap_or_default().into_iter();
+    elements.filter_map(|value| value.parsed(&parse)).collect()
+}
+
+fn addresses(table: &mut Table<'_>, port: u16) -> Vec<SocketAddr> {
+    let value = table.required("listen", &format!("\"[::]:{port}\""));
+    let parse = |text: &str| host::socket_address(text, port);
+    value.map_or_else(Vec::new, |value| list(&value, MAX_ADDRESSES, parse))
+}
+
+fn http(table: &mut Table<'_>, config: &mut Config) {
+    config.http = addresses(table, 80);
+    set(&mut config.proxy.redirect, table, "redirect", |value| {
+        value.boolean()
+    });
+}
+
+fn https(table: &mut Table<'_>, config: &mut Config) {
+    config.https = addresses(table, 443);
+    let certificates = table.required("certificates", "\"/etc/weir/certificates\"");
+    config.proxy.certificates = certificates.and_then(absolute_path);
+}
+
+fn client(table: &mut Table<'_>, config: &mut Config) {
+    let proxy = &mut config.proxy;
+    let trusted = table.optional("trusted_proxies");
+    if let Some(value) = &trusted {
+        proxy.trusted_proxies = list(value, MAX_TRUSTED_PROXIES, host::prefix);
+        let is_everything = |prefix: &Prefix| prefix.length() == 0;
+        if proxy.trusted_proxies.iter().any(is_everything) {
+            value.warning(
+                Diagnostic::new("every client is trusted, and can choose its address for limits")
+                    .suggest("list the prefixes of your proxies only"),
+            );
+        }
+    }
+    set(&mut proxy.client_header, table, "header", |value| {
+        value.parsed(header_name)
+    });
+    set(
+        &mut proxy.proxy_protocol,
+        table,
+        "proxy_protocol",
+        |value| {
+            let is_on = value.boolean()?;
+            if is_on && trusted.is_none() {
+                value.error(
+                    Diagnostic::new(
+                        "only trusted proxies may send the PROXY protocol, and there are none",
+                    )
+                    .suggest("add `trusted_proxies = [\"198.51.100.0/24\"]`"),
+                );
+            }
+            Some(is_on)
+        },
+    );
+    set(
+        &mut proxy.bounds.max_connections,
+        table,
+        "max_connections",
+        |value| value.integer(1..=MAX_CONNECTIONS)?.try_into().ok(),
+    );
+}
+
+fn header_name(text: &str) -> Result<HeaderName, Diagnostic> {
+    text.trim().parse().map_err(|_| {
+        let found = text.escape_debug();
+        Diagnostic::new(format!("\"{found}\" is not the name of a header"))
+            .suggest("write it like \"x-forwarded-for\"")
+    })
+}
+
+fn timeouts(table: &mut Table<'_>, config: &mut Config) {
+    let bounds = &mut config.proxy.bounds;
+    for (key, time) in [
+        ("head", &mut bounds.head),
+        ("idle", &mut bounds.idle),
+        ("stall", &mut bounds.stall),
+        ("tunnel_idle", &mut bounds.tunnel_idle),
+        ("drain", &mut bounds.drain),
+        ("drain_idle", &mut bounds.drain_idle),
+        ("check_interval", &mut bounds.check_interval),
+    ] {
+        set(time, table, key, |value| value.parsed(quantity::duration));
+    }
+}
+
+fn peers(table: &mut Table<'_>, config: &mut Config) {
+    let listen = table.optional("listen");
+    let address = |text| host::socket_address(text, PEERS_PORT);
+    config.peers_listen = listen.and_then(|value| value.parsed(address));
+    let port = config.peers_listen.map_or(PEERS_PORT, |own| own.port());
+    let reachable = |text: &str| host::reachable(text, port);
+    if let Some(value) = table.optional("members") {
+        config.members = list(&value, MAX_MEMBERS, reachable);
+    }
+    if let Some(value) = table.optional("advertise") {
+        config.advertise = value.parsed(reachable);
+        if !config.members.is_empty() {
+            value.key_error(
+                Diagnostic::new(
+                    "`advertise` is for a fleet, and `members` is for gates without one",
+                )
+                .suggest("remove one of them"),
+            );
+        }
+    }
+    config.peers_tls = table.table("tls").and_then(peers_tls);
+}
+
+fn peers_tls(mut table: Table<'_>) -> Option<PeerTlsFiles> {
+    let mut file = |key, example| table.required(key, example).and_then(absolute_path);
+    let ca = file("ca_file", "\"/etc/weir/ca.pem\"");
+    let certificate = file("certificate_file", "\"/etc/weir/gate.pem\"");
+    let key = file("key_file", "\"/etc/weir/gate.key\"");
+    table.finish();
+    Some(PeerTlsFiles {
+        ca: ca?,
+        certificate: certificate?,
+        key: key?,
+    })
+}
+
+fn node(table: &mut Table<'_>, config: &mut Config) {
+    set(&mut config.node_socket, table, "socket", |value| {
+        value.parsed(socket_path)
+    });
+}
+
+fn ratelimit(table: &mut Table<'_>, config: &mut Config) {
+    let listen = table.required("listen", "\"unix:/run/weir-gate/ratelimit.sock\"");
+    let listen = listen.and_then(|value| {
+        value.parsed(|text| match text.trim() {
+            path if path.starts_with("unix:") || path.starts_with('/') => {
+                socket_path(path).map(SocketAddress::Unix)
+            }
+            address => host::socket_address(address, 8081).map(SocketAddress::Tcp),
+        })
+    });
+    let files = table.required("files", "\"/etc/weir/ratelimit\"");
+    let both = listen.zip(files.and_then(absolute_path));
+    config.ratelimit = both.map(|(listen, files)| RateLimit { listen, files });
+}
+
+/// Parses `/PATH`, `unix:/PATH` or `unix:///PATH`.
+fn socket_path(text: &str) -> Result<PathBuf, Diagnostic> {
+    let prefixes = ["unix://", "unix:"].into_iter();
+    let path = prefixes
+        .filter_map(|prefix| text.strip_prefix(prefix))
+        .next();
+    let path = path.unwrap_or(text);
+    if path.starts_with('/') && path.len() <= SOCKET_PATH_BYTES {
+        return Ok(path.into());
+    }
+    Err(Diagnostic::new(format!(
+        "\"{}\" is not the absolute path of a socket, with at most {SOCKET_PATH_BYTES} bytes",
+        path.escape_debug()
+    )))
+}
+
+fn log(table: &mut Table<'_>, config: &mut Config) {
+    config.proxy.access_log = table
+        .optional("access")
+        .and_then(|value| match value.string()? {
+            standard_output @ "-" => Some(standard_output.into()),
+            _ => absolute_path(value),
+        });
+}
+
+fn admin(table: &mut Table<'_>, config: &mut Config) {
+    let address = |text: &str| host::socket_address(text, DEFAULT_ADMIN.port()).map(Port::Given);
+    set(&mut config.admin, table, "listen", |value| {
+        value.parsed(address)
+    });
+}

@@ -1,0 +1,82 @@
+//! The content of a host file, and its defaults.
+
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+};
+
+use crate::{counting::PeerTlsFiles, proxy};
+
+/// The host file that `weir-gate` reads by default.
+pub const DEFAULT_PATH: &str = "/etc/weir/gate.toml";
+/// The usual port between gates.
+pub const PEERS_PORT: u16 = 7947;
+pub(super) const DEFAULT_NODE_SOCKET: &str = "/run/weir/gate.sock";
+pub(super) const DEFAULT_STATE_DIR: &str = "/var/lib/weir-gate";
+pub(super) const DEFAULT_ADMIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9601);
+
+/// A checked host file.
+#[derive(Clone)]
+pub struct Config {
+    /// The requests file of a gate without a fleet.
+    pub requests: Option<PathBuf>,
+    /// The directory for counters that outlast the process.
+    pub state_dir: PathBuf,
+    /// The socket of this host's node.
+    pub node_socket: PathBuf,
+    /// The addresses for HTTP.
+    pub http: Vec<SocketAddr>,
+    /// The addresses for HTTPS.
+    pub https: Vec<SocketAddr>,
+    /// The settings of the proxy.
+    pub proxy: proxy::Settings,
+    /// The address for other gates.
+    pub peers_listen: Option<SocketAddr>,
+    /// The address at which other gates of a fleet reach this one.
+    pub advertise: Option<String>,
+    /// All gates, if there is no fleet.
+    pub members: Vec<String>,
+    /// The certificates for other gates.
+    pub peers_tls: Option<PeerTlsFiles>,
+    /// Envoy's rate limit service.
+    pub ratelimit: Option<RateLimit>,
+    /// The address for metrics and health.
+    pub admin: Port,
+}
+
+/// An address with a default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// The gate does not start without it.
+    Given(SocketAddr),
+    /// The gate starts without it if it is in use, since gates on one host share the default.
+    Default(SocketAddr),
+}
+
+/// `[ratelimit]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RateLimit {
+    /// The address for Envoy.
+    pub listen: SocketAddress,
+    /// The directory of limits files.
+    pub files: PathBuf,
+}
+
+/// The address of a port or of a Unix socket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SocketAddress {
+    /// A port.
+    Tcp(SocketAddr),
+    /// A Unix socket.
+    Unix(PathBuf),
+}
+
+impl fmt::Display for SocketAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => address.fmt(f),
+            Self::Unix(path) => write!(f, "unix:{}", path.display()),
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Errors of a start.
+
+use std::io;
+
+use thiserror::Error;
+
+use crate::{config::SocketAddress, counting, proxy};
+
+/// The reason why a gate cannot start.
+#[derive(Debug, Error)]
+pub enum StartError {
+    /// The boot clock differs from the host's, on which leases end.
+    #[error(
+        "the boot clock has an offset of {0} in this time namespace, so leases would end at the \
+         wrong time; start the gate in the host's time namespace"
+    )]
+    TimeNamespace(String),
+    /// A port or a Unix socket cannot be opened.
+    #[error("cannot listen for {purpose} on {address}: {source}{advice}")]
+    Listen {
+        /// The purpose of the socket.
+        purpose: &'static str,
+        /// Its address.
+        address: SocketAddress,
+        /// The system's error.
+        source: io::Error,
+        /// The likely cause after a semicolon, or nothing.
+        advice: String,
+    },
+    /// The counters cannot start.
+    #[error(transparent)]
+    Counting(#[from] counting::StartError),
+    /// The proxy cannot start.
+    #[error(transparent)]
+    Proxy(#[from] proxy::StartError),
+    /// The process of a reload would serve worse than the one before it.
+    #[error("the new process did not become ready: {0}")]
+    NotReady(&'static str),
+    /// The system refuses a thread, a signal handler or a file descriptor.
+    #[error("cannot start: {0}")]
+    System(#[from] io::Error),
+}

@@ -1,0 +1,17 @@
+//! The life of `weir-gate`: its files are checked into a [`Plan`], which [`run`] carries out until a signal.
+
+mod error;
+mod plan;
+mod ports;
+mod reload;
+mod requests_file;
+mod run;
+mod sockets;
+pub mod system;
+mod systemd;
+
+pub use error::StartError;
+pub use plan::{Arguments, Plan};
+pub use ports::Addresses;
+pub use reload::Inheritance;
+pub use run::run;

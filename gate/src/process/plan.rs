@@ -1,0 +1,144 @@
+//! Command line, variables and files, checked together. `--check` ends after this step.
+
+use std::{
+    fmt::Display,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+};
+
+use weir_model::file::requests::Scope;
+use weir_tls::{Credentials, TlsFiles};
+
+use super::{requests_file::RequestsFile, system::read_checked};
+use crate::{
+    config::{self, Config},
+    ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
+};
+
+/// The address of a gate with a requests file, if nothing else names one.
+const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
+
+/// The command line. It has priority over variables, and they have priority over the host file.
+#[derive(Clone, Debug, Default)]
+pub struct Arguments {
+    /// The host file. Without `requests` the default is [`config::DEFAULT_PATH`].
+    pub config: Option<PathBuf>,
+    /// The requests file of a gate without a fleet.
+    pub requests: Option<PathBuf>,
+    /// The address for HTTP.
+    pub listen: Option<SocketAddr>,
+}
+
+/// All that a gate needs to start.
+pub struct Plan {
+    pub(super) config: Config,
+    pub(super) environment: GateEnvironment,
+    pub(super) requests: Option<RequestsFile>,
+}
+
+impl Plan {
+    /// Reads all files, and adds a line to `problems` for each error and warning. Returns `None` after an
+    /// error.
+    pub fn read(
+        arguments: Arguments,
+        mut environment: GateEnvironment,
+        problems: &mut Vec<String>,
+    ) -> Option<Self> {
+        let warnings = environment.warnings.drain(..);
+        problems.extend(warnings.map(|warning| format!("warning: {warning}")));
+        let mut config = match (arguments.config, &arguments.requests) {
+            (Some(path), _) => read_checked(&path, config::check, problems),
+            (None, None) => read_checked(config::DEFAULT_PATH.as_ref(), config::check, problems),
+            (None, Some(_)) => config::check("").value,
+        }?;
+        config.requests = arguments.requests.or(config.requests);
+        if let Some(address) = arguments.listen {
+            config.http = vec![address];
+        } else if config.requests.is_some() && config.http.is_empty() && config.https.is_empty() {
+            config.http = vec![DEFAULT_HTTP];
+        }
+        let counting = &mut environment.counting;
+        if counting.peers.is_empty() {
+            counting.peers = config.members.clone();
+        }
+        let is_alone = counting.peers.is_empty();
+        if is_alone && config.requests.is_some() && counting.listen.is_some() {
+            problems.push(format!("warning: {LISTEN_WITHOUT_PEERS}"));
+        }
+        counting.listen = counting.listen.or(config.peers_listen);
+        counting.tls = counting.tls.take().or(config.peers_tls.clone());
+        let scope = if is_alone {
+            Scope::OneHost
+        } else {
+            Scope::Peers
+        };
+        let requests = config.requests.clone();
+        let requests = requests.map(|path| RequestsFile::read(path, scope, problems));
+        let is_broken = requests.as_ref().is_some_and(Option::is_none);
+        let plan = Self {
+            config,
+            environment,
+            requests: requests.flatten(),
+        };
+        let errors = plan.errors_of_other_files(problems);
+        let is_valid = errors.is_empty() && !is_broken;
+        problems.extend(errors.iter().map(|error| format!("error: {error}")));
+        is_valid.then_some(plan)
+    }
+
+    /// Returns true if the gate gets its policy and its partitions from a node.
+    pub(super) fn is_in_fleet(&self) -> bool {
+        self.config.requests.is_none() && self.environment.counting.peers.is_empty()
+    }
+
+    pub(super) fn serves_http(&self) -> bool {
+        !self.config.http.is_empty() || !self.config.https.is_empty()
+    }
+
+    fn errors_of_other_files(&self, problems: &mut Vec<String>) -> Vec<String> {
+        let mut errors = Vec::new();
+        let mut add = |error: &dyn Display| errors.push(error.to_string());
+        if self.serves_http() && self.config.requests.is_none() && !self.is_in_fleet() {
+            add(
+                &"gates with a list of members have no fleet that sends routes; \
+                  add `requests = \"/etc/weir/edge.toml\"` to the host file",
+            );
+        }
+        if let Err(error) = self.config.proxy.check() {
+            add(&error);
+        }
+        if let Some(service) = &self.config.ratelimit {
+            match Embedded::check(service.files.clone()) {
+                Ok(found) => problems.extend(found.iter().map(|one| format!("warning: {one}"))),
+                Err(error) => add(&error),
+            }
+        }
+        if let Err(error) = self.check_certificate() {
+            add(&error);
+        }
+        errors
+    }
+
+    fn check_certificate(&self) -> Result<(), Box<dyn std::error::Error>> {
+        let Some(files) = self.environment.counting.tls.clone() else {
+            return Ok(());
+        };
+        let path = files.certificate.display().to_string();
+        let files = TlsFiles {
+            ca: Some(files.ca),
+            certificate: files.certificate,
+            key: files.key,
+        };
+        if !self.is_in_fleet() {
+            return Ok(Credentials::load_unnamed(files).map(drop)?);
+        }
+        match Credentials::load(files)?.identity() {
+            identity if identity.gate.is_some() => Ok(()),
+            identity => Err(format!(
+                "{path} names {identity}, expected weir:gate:UUID; `weir cert gate` creates such \
+                 certificates"
+            )
+            .into()),
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! A reload: the program starts again beside the running process, with the same sockets.
+//!
+//! The new process gets the sockets as file descriptors, whose numbers stand in variables. Its standard
+//! input is a socket, to which it writes one byte when it serves. The two processes may be different
+//! versions, so these names and forms must stay.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    io::{self, IsTerminal as _},
+    os::{
+        fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
+        unix::net,
+    },
+    path::PathBuf,
+    process::{self, Command},
+    time::Duration,
+};
+
+use nix::{
+    fcntl::{FcntlArg, FdFlag, fcntl},
+    sys::socket::{getsockopt, sockopt::AcceptConn},
+    unistd::{dup, write},
+};
+use tokio::{io::AsyncReadExt as _, net::UnixStream, process::Child, time::timeout};
+
+use super::{
+    sockets::{Socket, Sockets},
+    systemd::Systemd,
+};
+
+/// The sockets that a gate has opened, and those from systemd: numbers with commas.
+const SOCKETS: [(&str, bool); 2] = [
+    ("WEIR_RELOAD_SOCKETS", false),
+    ("WEIR_RELOAD_SYSTEMD_SOCKETS", true),
+];
+/// `true` if the old process is ready, so that the new one has to become ready as well.
+const WAS_READY: &str = "WEIR_RELOAD_WAS_READY";
+/// The first file descriptor from systemd, as in `sd_listen_fds(3)`.
+const FIRST_OF_SYSTEMD: RawFd = 3;
+/// Time limit for the start of the new process. Then it is killed, and the old one goes on.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// All that a process gets from systemd, or from the process before it.
+pub struct Inheritance {
+    pub(super) sockets: Sockets,
+    pub(super) systemd: Systemd,
+    pub(super) predecessor: Option<Predecessor>,
+    /// The program and its arguments.
+    command: (PathBuf, Vec<OsString>),
+}
+
+/// The process that has started this one for a reload.
+#[derive(Clone, Copy)]
+pub(super) struct Predecessor {
+    pub was_ready: bool,
+}
+
+impl Predecessor {
+    /// Tells it that this process serves.
+    pub(super) fn release(self) {
+        // This fails if it has ended.
+        let _ = write(io::stdin(), b"\n");
+    }
+}
+
+impl Inheritance {
+    /// Takes over the sockets that `variables` name, and removes the variables of a reload. A reload runs
+    /// `program` with `arguments`.
+    ///
+    /// # Errors
+    ///
+    /// If a file descriptor is no listening socket.
+    ///
+    /// # Safety
+    ///
+    /// Call it once, before the process opens anything: the file descriptors must have no other owner.
+    pub unsafe fn take(
+        variables: &mut BTreeMap<String, String>,
+        program: PathBuf,
+        arguments: Vec<OsString>,
+    ) -> io::Result<Self> {
+        let mut numbers = BTreeMap::<RawFd, bool>::new();
+        let number = |name| variables.get(name)?.parse::<RawFd>().ok();
+        if number("LISTEN_PID") == Some(process::id().cast_signed()) {
+            let all = (FIRST_OF_SYSTEMD..).zip(0..number("LISTEN_FDS").unwrap_or(0));
+            numbers.extend(all.map(|(number, _)| (number, true)));
+        }
+        for (name, is_from_systemd) in SOCKETS {
+            let list = variables.remove(name).unwrap_or_default();
+            let all = list.split(',').flat_map(str::parse::<u16>);
+            numbers.extend(all.map(|number| (number.into(), is_from_systemd)));
+        }
+        let mut sockets = Sockets::default();
+        for (number, is_from_systemd) in numbers {
+            // SAFETY: it is only passed to a system call, which refuses a closed descriptor.
+            if getsockopt(&unsafe { BorrowedFd::borrow_raw(number) }, AcceptConn) != Ok(true) {
+                let message =
+                    format!("the inherited file descriptor {number} is no listening socket");
+                return Err(io::Error::other(message));
+            }
+            // SAFETY: it is open, and has no other owner by the caller's promise.
+            let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
+            fcntl(&descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
+            sockets
+                .unused
+                .push(Socket::new(descriptor, is_from_systemd)?);
+        }
+        let was_ready = variables.remove(WAS_READY).map(|text| text == "true");
+        Ok(Self {
+            sockets,
+            systemd: Systemd(variables.remove("NOTIFY_SOCKET")),
+            predecessor: was_ready.map(|was_ready| Predecessor { was_ready }),
+            command: (program, arguments),
+        })
+    }
+
+    /// Returns true if SIGHUP means that a terminal has closed. A new process would stay behind unseen.
+    pub(super) fn has_terminal() -> bool {
+        io::stdin().is_terminal() || io::stderr().is_terminal()
+    }
+
+    /// Starts a new process, and returns its id when it serves. Dropping the future kills it.
+    pub(super) async fn start_successor(&self, is_ready: bool) -> io::Result<u32> {
+        if process::id() == 1 {
+            return Err(io::Error::other(
+                "a container ends with its first process; restart the container instead",
+            ));
+        }
+        let (own, other) = net::UnixStream::pair()?;
+        own.set_nonblocking(true)?;
+        let mut own = UnixStream::from_std(own)?;
+        let mut child = Starting(Some(self.spawn(other, is_ready)?));
+        match timeout(START_TIMEOUT, own.read_u8()).await {
+            Ok(Ok(_)) => Ok(child.0.take().and_then(|child| child.id()).unwrap_or(0)),
+            Ok(Err(_)) => Err(io::Error::other("the new process has ended")),
+            Err(_) => Err(io::Error::other(format!(
+                "the new process does not serve after {START_TIMEOUT:?}"
+            ))),
+        }
+    }
+
+    fn spawn(&self, input: net::UnixStream, is_ready: bool) -> io::Result<Child> {
+        let (program, arguments) = &self.command;
+        let mut command = Command::new(program);
+        command.args(arguments).stdin(OwnedFd::from(input));
+        command.env(WAS_READY, is_ready.to_string());
+        // Unlike the originals, these copies stay open in the new process.
+        let mut copies = Vec::new();
+        for (name, is_from_systemd) in SOCKETS {
+            let (all, mut numbers) = (self.sockets.used.iter(), Vec::new());
+            for socket in all.filter(|socket| socket.is_from_systemd == is_from_systemd) {
+                let copy = dup(&socket.descriptor)?;
+                numbers.push(copy.as_raw_fd().to_string());
+                copies.push(copy);
+            }
+            command.env(name, numbers.join(","));
+        }
+        let spawned = tokio::process::Command::from(command).spawn();
+        spawned.map_err(|error| io::Error::other(format!("{}: {error}", program.display())))
+    }
+}
+
+/// A new process that does not serve yet. It is killed when this is dropped.
+struct Starting(Option<Child>);
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        if let Some(child) = &mut self.0 {
+            // This fails if it has ended.
+            let _ = child.start_kill();
+        }
+    }
+}

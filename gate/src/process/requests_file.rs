@@ -1,0 +1,83 @@
+//! The requests file of a gate without a fleet. Polling works on every file system, and through the links
+//! that Kubernetes swaps.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    thread,
+    time::Duration,
+};
+
+use tracing::{error, info, warn};
+use weir_model::{
+    file::requests::{self, Scope},
+    requests::Requests,
+};
+
+use super::system::read_checked;
+use crate::proxy::Gateway;
+
+/// Time between two looks at the file. A change counts when the next look finds no further one, so that a
+/// half-written file is not read.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Properties that change with a file's content; `None` if it is missing.
+type Stamp = Option<(u64, u64, i64, i64)>;
+
+/// A file with its last valid content.
+pub(super) struct RequestsFile {
+    pub path: PathBuf,
+    scope: Scope,
+    stamp: Stamp,
+    requests: Requests,
+}
+
+impl RequestsFile {
+    /// Reads the file, and adds a line to `problems` for each error and warning.
+    pub(super) fn read(path: PathBuf, scope: Scope, problems: &mut Vec<String>) -> Option<Self> {
+        Some(Self {
+            stamp: stamp(&path),
+            requests: read_checked(&path, |text| requests::check(text, scope), problems)?,
+            path,
+            scope,
+        })
+    }
+
+    /// Puts the content in force as version 1, and starts a thread that follows changes.
+    pub(super) fn follow(self, gateway: Gateway) {
+        gateway.set_policy(1, Arc::new(self.requests));
+        thread::spawn(move || {
+            let (mut read, mut last) = (self.stamp, self.stamp);
+            loop {
+                thread::sleep(POLL_INTERVAL);
+                let now = stamp(&self.path);
+                if now == last && now != read {
+                    read = now;
+                    load(&self.path, self.scope, &gateway);
+                }
+                last = now;
+            }
+        });
+    }
+}
+
+fn load(path: &Path, scope: Scope, gateway: &Gateway) {
+    let (mut problems, name) = (Vec::new(), path.display());
+    let file = RequestsFile::read(path.to_owned(), scope, &mut problems);
+    problems.iter().for_each(|problem| warn!("{problem}"));
+    let version = gateway.policy_version().unwrap_or(0);
+    match file {
+        Some(file) => {
+            gateway.set_policy(version + 1, Arc::new(file.requests));
+            info!("{name} has changed; version {} is in force", version + 1);
+        }
+        None => error!("{name} cannot be used; version {version} stays in force"),
+    }
+}
+
+fn stamp(path: &Path) -> Stamp {
+    let found = fs::metadata(path).ok()?;
+    Some((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
+}

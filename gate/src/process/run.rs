@@ -1,0 +1,276 @@
+//! Start, reload and stop.
+
+use std::{io, sync::Arc, time::Duration};
+
+use futures::FutureExt as _;
+use nix::{
+    sys::signal::{Signal as Number, kill},
+    unistd::Pid,
+};
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    sync::watch,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tracing::{error, info, warn};
+
+use super::{
+    error::StartError,
+    plan::Plan,
+    ports::{Addresses, Ports},
+    reload::{Inheritance, Predecessor},
+    system,
+};
+use crate::{
+    admin::{self, Parts},
+    counting::Counting,
+    proxy::{self, Gateway},
+    ratelimit::Embedded,
+    serving::listen::{Closing, Listener},
+};
+
+/// Maximum time for which connections wait until a starting gate is ready. Then it answers as it can.
+const START_PATIENCE: Duration = Duration::from_secs(3);
+/// Maximum time for the new process of a reload to become ready. Then it ends, and the old one goes on.
+const RELOAD_PATIENCE: Duration = Duration::from_secs(15);
+/// Time between two looks at the readiness of a starting gate.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Time that the proxy gets beyond its own bound for draining. Then the process ends.
+const DRAIN_MARGIN: Duration = Duration::from_millis(500);
+
+/// Runs a gate until it is stopped or replaced. It calls `announce` when it begins to serve.
+///
+/// # Errors
+///
+/// If it cannot start.
+pub fn run(
+    plan: Plan,
+    inheritance: Inheritance,
+    announce: impl FnOnce(&Addresses),
+) -> Result<(), StartError> {
+    if let Some(offset) = system::boot_clock_offset() {
+        return Err(StartError::TimeNamespace(offset));
+    }
+    system::allow_all_files();
+    let runtime = system::runtime()?;
+    let result = runtime.block_on(serve(plan, inheritance, announce));
+    // A name lookup that hangs must not delay the exit.
+    runtime.shutdown_background();
+    result
+}
+
+async fn serve(
+    mut plan: Plan,
+    mut inheritance: Inheritance,
+    announce: impl FnOnce(&Addresses),
+) -> Result<(), StartError> {
+    let mut signals = Signals::new()?;
+    let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
+    if let Some(listener) = ports.peers.take() {
+        // The counters open this port themselves.
+        plan.environment.counting.listen = Some(listener.local_addr()?);
+        let own = crate::config::SocketAddress::Tcp(listener.local_addr()?);
+        inheritance.sockets.used.retain(|one| one.address != own);
+    }
+    let parts = Arc::new(start_parts(&mut plan).await?);
+    let addresses = ports.addresses.clone();
+    let (mut clients, mut operators) = (Servers::new(), Servers::new());
+    let admin = ports.admin.take();
+    let started = tokio::select! {
+        () = signals.stop() => None,
+        ready = become_ready(&parts, inheritance.predecessor) => Some(ready),
+    };
+    let started = started.map(|ready| ready.and_then(|()| clients.start(ports, &plan, &parts)));
+    if !matches!(started, Some(Ok(()))) {
+        parts.counting.shutdown().await;
+        return started.unwrap_or(Ok(()));
+    }
+    if let Some(listener) = admin {
+        operators.spawn(|closing| admin::serve(listener, parts.clone(), closing));
+    }
+    announce(&addresses);
+    match inheritance.predecessor {
+        Some(predecessor) => predecessor.release(),
+        None => inheritance.systemd.notify("READY=1"),
+    }
+    let drain = plan.config.proxy.bounds.drain + DRAIN_MARGIN;
+    if serve_until_replaced(&inheritance, &parts, &mut signals).await {
+        drop(inheritance);
+        tokio::join!(
+            operators.drain(drain),
+            clients.drain(drain),
+            parts.counting.shutdown()
+        );
+    } else {
+        info!("stopping");
+        inheritance.systemd.notify("STOPPING=1");
+        parts.announce_stop();
+        sleep(plan.environment.stop_delay).await;
+        drop(inheritance);
+        clients.drain(drain).await;
+        parts.counting.shutdown().await;
+    }
+    Ok(())
+}
+
+/// Starts the counters and the sources of limits. No port accepts clients yet.
+async fn start_parts(plan: &mut Plan) -> Result<Parts, StartError> {
+    let counting = Counting::start(plan.environment.counting.clone()).await?;
+    let gateway = Gateway::new(counting.clone());
+    if let Some(file) = plan.requests.take() {
+        file.follow(gateway.clone());
+    }
+    let ratelimit = match plan.config.ratelimit.clone() {
+        Some(service) => {
+            let options = plan.environment.options.clone();
+            Some(Embedded::start(service.files, options, counting.clone()).await)
+        }
+        None => None,
+    };
+    Ok(Parts {
+        counting,
+        gateway,
+        serves_http: plan.serves_http(),
+        ratelimit,
+        is_stopping: false.into(),
+    })
+}
+
+/// Waits until the gate is ready. It fails only if it would replace a process that is ready.
+async fn become_ready(parts: &Parts, predecessor: Option<Predecessor>) -> Result<(), StartError> {
+    let must = predecessor.is_some_and(|predecessor| predecessor.was_ready);
+    let ready = async {
+        while parts.obstacle().is_some() {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let _ = timeout(
+        if must {
+            RELOAD_PATIENCE
+        } else {
+            START_PATIENCE
+        },
+        ready,
+    )
+    .await;
+    match parts.obstacle() {
+        Some(reason) if must => return Err(StartError::NotReady(reason)),
+        Some(reason) => warn!("not ready yet: {reason}"),
+        None => {}
+    }
+    Ok(())
+}
+
+/// Returns true when a new process serves, and false after a signal to stop.
+async fn serve_until_replaced(
+    inheritance: &Inheritance,
+    parts: &Parts,
+    signals: &mut Signals,
+) -> bool {
+    let systemd = &inheritance.systemd;
+    while signals.is_next_a_reload().await {
+        info!("reloading");
+        systemd.notify("RELOADING=1");
+        let started = tokio::select! {
+            () = signals.stop() => return false,
+            started = inheritance.start_successor(parts.obstacle().is_none()) => started,
+        };
+        match started {
+            Ok(pid) => {
+                systemd.notify(&format!("MAINPID={pid}\nREADY=1"));
+                info!(pid, "the new process serves; draining");
+                // Files may have changed after it has read them.
+                if signals.hangup.recv().now_or_never().is_some() {
+                    let _ = kill(Pid::from_raw(pid.cast_signed()), Number::SIGHUP);
+                }
+                return true;
+            }
+            Err(error) => {
+                error!("cannot reload: {error}; this process goes on");
+                systemd.notify("READY=1");
+            }
+        }
+    }
+    false
+}
+
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+    has_terminal: bool,
+}
+
+impl Signals {
+    fn new() -> io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+            has_terminal: Inheritance::has_terminal(),
+        })
+    }
+
+    async fn stop(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
+    /// Waits for any signal.
+    async fn is_next_a_reload(&mut self) -> bool {
+        tokio::select! {
+            _ = self.terminate.recv() => false,
+            _ = self.interrupt.recv() => false,
+            _ = self.hangup.recv() => !self.has_terminal,
+        }
+    }
+}
+
+/// Servers that close their ports together.
+struct Servers {
+    close: watch::Sender<bool>,
+    tasks: JoinSet<()>,
+}
+
+impl Servers {
+    fn new() -> Self {
+        Self {
+            close: watch::Sender::new(false),
+            tasks: JoinSet::new(),
+        }
+    }
+
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, serve: impl FnOnce(Closing) -> F) {
+        self.tasks.spawn(serve(Closing(self.close.subscribe())));
+    }
+
+    /// Begins to accept clients.
+    fn start(&mut self, ports: Ports, plan: &Plan, parts: &Parts) -> Result<(), StartError> {
+        if parts.serves_http {
+            let stop = Closing(self.close.subscribe()).begun();
+            let (settings, gateway) = (plan.config.proxy.clone(), parts.gateway.clone());
+            self.tasks
+                .spawn(proxy::serve(ports.proxy, settings, gateway, stop)?);
+        }
+        if let Some((listener, service)) = ports.ratelimit.zip(parts.ratelimit.clone()) {
+            let settings = plan.environment.grpc.clone();
+            self.spawn(|closing| service.serve(listener, settings, closing));
+        }
+        for listener in ports.spare {
+            self.spawn(|closing| Listener::serve(listener, 1, closing, |_| async {}));
+        }
+        Ok(())
+    }
+
+    /// Closes the ports, and waits until all requests are answered.
+    async fn drain(&mut self, most: Duration) {
+        self.close.send_replace(true);
+        let ended = async { while self.tasks.join_next().await.is_some() {} };
+        if timeout(most, ended).await.is_err() {
+            warn!("closing connections that did not end in time");
+        }
+    }
+}

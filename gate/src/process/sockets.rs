@@ -1,0 +1,127 @@
+//! The listening sockets of a process. They come from systemd, from the process before a reload, or are
+//! new. Their addresses identify them.
+
+use std::{
+    fs, io,
+    net::{SocketAddr, TcpListener},
+    os::{
+        fd::OwnedFd,
+        unix::{fs::MetadataExt as _, net::UnixListener},
+    },
+};
+
+use nix::unistd::{Uid, User};
+
+use super::error::StartError;
+use crate::{
+    config::SocketAddress,
+    serving::listen::{bind_tcp, bind_unix},
+};
+
+/// A listening socket.
+pub(super) struct Socket {
+    pub descriptor: OwnedFd,
+    pub address: SocketAddress,
+    /// True if systemd has opened it. The gate could not open it again.
+    pub is_from_systemd: bool,
+}
+
+impl Socket {
+    pub(super) fn new(descriptor: OwnedFd, is_from_systemd: bool) -> io::Result<Self> {
+        let address = match TcpListener::from(descriptor.try_clone()?).local_addr() {
+            Ok(address) => SocketAddress::Tcp(address),
+            Err(_) => {
+                let address = UnixListener::from(descriptor.try_clone()?).local_addr()?;
+                SocketAddress::Unix(address.as_pathname().map(Into::into).unwrap_or_default())
+            }
+        };
+        Ok(Self {
+            descriptor,
+            address,
+            is_from_systemd,
+        })
+    }
+
+    fn bind(address: &SocketAddress) -> io::Result<Self> {
+        let descriptor = match address {
+            SocketAddress::Tcp(address) => bind_tcp(*address)?.into_std()?.into(),
+            SocketAddress::Unix(path) => bind_unix(path)?.into_std()?.into(),
+        };
+        Self::new(descriptor, false)
+    }
+
+    fn try_clone(&self) -> io::Result<Self> {
+        Self::new(self.descriptor.try_clone()?, self.is_from_systemd)
+    }
+
+    fn serves(&self, wanted: &SocketAddress) -> bool {
+        let (SocketAddress::Tcp(own), SocketAddress::Tcp(wanted)) = (&self.address, wanted) else {
+            return self.address == *wanted;
+        };
+        // `ListenStream=80` stands for both families.
+        let is_any = |address: &SocketAddr| self.is_from_systemd && address.ip().is_unspecified();
+        (own.ip() == wanted.ip() || is_any(own) && is_any(wanted))
+            && (own.port() == wanted.port() || wanted.port() == 0 && !self.is_from_systemd)
+    }
+}
+
+/// All sockets. It keeps a copy of each one in use for the next reload, so ports close only after it is
+/// dropped.
+#[derive(Default)]
+pub(super) struct Sockets {
+    pub unused: Vec<Socket>,
+    pub used: Vec<Socket>,
+}
+
+impl Sockets {
+    /// Returns true if an inherited socket has this address.
+    pub(super) fn has(&self, address: &SocketAddress) -> bool {
+        self.unused.iter().any(|socket| socket.serves(address))
+    }
+
+    /// Returns the inherited socket with this address, or else a new one.
+    pub(super) fn open(
+        &mut self,
+        purpose: &'static str,
+        address: SocketAddress,
+    ) -> Result<Socket, StartError> {
+        let inherited = self.unused.iter().position(|one| one.serves(&address));
+        let socket = match inherited {
+            Some(index) => self.unused.remove(index),
+            None => Socket::bind(&address).map_err(|source| StartError::Listen {
+                purpose,
+                advice: advice(&address, &source).unwrap_or_default(),
+                address,
+                source,
+            })?,
+        };
+        self.used.push(socket.try_clone()?);
+        Ok(socket)
+    }
+
+    /// Closes the inherited sockets that nothing uses. Those from systemd stay open, and are returned.
+    pub(super) fn close_unused(&mut self) -> io::Result<Vec<Socket>> {
+        self.unused.retain(|socket| socket.is_from_systemd);
+        let copies = self.unused.iter().map(Socket::try_clone).collect();
+        self.used.append(&mut self.unused);
+        copies
+    }
+}
+
+fn advice(address: &SocketAddress, error: &io::Error) -> Option<String> {
+    match (address, error.kind()) {
+        (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) => {
+            Some("; choose a port from 1024 on, or list this one in weir-gate.socket".to_owned())
+        }
+        (SocketAddress::Tcp(_), io::ErrorKind::AddrInUse) => {
+            Some("; another program has it, choose another port".to_owned())
+        }
+        (SocketAddress::Tcp(_), _) => None,
+        (SocketAddress::Unix(path), _) => {
+            let owner = Uid::from_raw(fs::metadata(path).ok()?.uid());
+            let user = User::from_uid(owner).ok().flatten();
+            let name = user.map_or_else(|| owner.to_string(), |user| user.name);
+            Some(format!("; the file exists and belongs to the user {name}"))
+        }
+    }
+}

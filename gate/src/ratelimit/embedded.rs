@@ -1,0 +1,68 @@
+//! The service as a part of `weir-gate`: on the gate's counters, with limits from a directory.
+
+use std::{path::PathBuf, sync::Arc};
+
+use super::{
+    files::{directory::Directory, watch},
+    grpc,
+    load_error::LoadError,
+    metrics::prometheus,
+    service::{Options, Service},
+    settings::Grpc,
+};
+use crate::{
+    counting::Counting,
+    serving::listen::{Closing, Listener},
+};
+
+/// A handle to the service.
+#[derive(Clone)]
+pub(crate) struct Embedded(Arc<Service>);
+
+impl Embedded {
+    /// Begins to follow the files, and returns when they were read once.
+    pub(crate) async fn start(files: PathBuf, options: Options, counting: Counting) -> Self {
+        let service = Arc::new(Service::new(options, counting));
+        watch::follow(directory(files), None, &service);
+        // The service owns the sender.
+        let _ = service
+            .watch_health()
+            .wait_for(|health| health.has_news)
+            .await;
+        Self(service)
+    }
+
+    /// Reads the files, and returns their warnings.
+    pub(crate) fn check(files: PathBuf) -> Result<Vec<LoadError>, LoadError> {
+        Ok(directory(files).load()?.warnings)
+    }
+
+    /// Returns true once valid files were read.
+    pub(crate) fn has_limits(&self) -> bool {
+        self.0.has_limits()
+    }
+
+    /// Serves until `closing`, and then until all calls are answered.
+    pub(crate) async fn serve(self, listener: Listener, settings: Grpc, closing: Closing) {
+        grpc::serve(listener, settings, self.0, closing).await;
+    }
+
+    /// Fails all further health checks.
+    pub(crate) fn announce_stop(&self) {
+        self.0.announce_stop();
+    }
+
+    /// Returns its metrics and those of the counters, for Prometheus.
+    pub(crate) fn metrics(&self) -> String {
+        prometheus::format(&self.0.snapshot(), false)
+    }
+}
+
+const fn directory(path: PathBuf) -> Directory {
+    Directory {
+        path,
+        // Editors keep copies there.
+        ignores_dot_files: true,
+        merges_domains: false,
+    }
+}

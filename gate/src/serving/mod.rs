@@ -1,0 +1,4 @@
+//! Ports for Envoy and for operators. The proxy has its own.
+
+pub(crate) mod listen;
+pub(crate) mod pages;

@@ -1,0 +1,181 @@
+//! `weir-gate --check`, and the host files and units in `deploy/`.
+
+use std::{fs, process::Command, time::Duration};
+
+use weir_gate::config::{self, Port, SocketAddress};
+use weir_model::NodeId;
+use weir_tls::issue::{Authority, Subject};
+
+use crate::support::{Gate, PROGRAM};
+
+const EXAMPLE: &str = include_str!("../../../deploy/examples/gate.toml");
+const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
+
+/// Returns the exit code and all output of `--check` for a host file. `DIR` stands for its directory.
+fn check(gate: &Gate, host_file: &str) -> (i32, String) {
+    let directory = gate.directory().display().to_string();
+    gate.write("gate.toml", &host_file.replace("DIR", &directory));
+    let output = gate.command(&[]).arg("--check").output().unwrap();
+    let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+    (
+        output.status.code().unwrap(),
+        text.replace(&directory, "DIR"),
+    )
+}
+
+#[test]
+fn the_example_is_valid_and_shows_the_defaults() {
+    let read = |text: &str| {
+        let outcome = config::check(text);
+        assert_eq!(outcome.problems, []);
+        outcome.value.unwrap()
+    };
+    let is_default = |line: &str| line.contains(" = ") && !line.contains("unset");
+    let uncommented = EXAMPLE.lines().map(|line| match line.strip_prefix("# ") {
+        Some(rest) if is_default(rest) => format!("{rest}\n"),
+        _ => format!("{line}\n"),
+    });
+    let (short, long) = (read(EXAMPLE), read(&uncommented.collect::<String>()));
+    assert_eq!(format!("{:?}", short.proxy), format!("{:?}", long.proxy));
+    assert_eq!(short.state_dir, long.state_dir);
+    assert_eq!(short.node_socket, long.node_socket);
+    assert!(matches!((short.admin, long.admin), (Port::Default(a), Port::Given(b)) if a == b));
+    assert!(short.proxy.redirect && short.peers_tls.is_some());
+    let socket = include_str!("../../../deploy/systemd/weir-gate.socket");
+    let SocketAddress::Unix(path) = short.ratelimit.unwrap().listen else {
+        panic!("expected a Unix socket");
+    };
+    let ports = [short.http[0], short.https[0]].map(|address| address.port().to_string());
+    for address in ports.into_iter().chain([path.display().to_string()]) {
+        assert!(socket.contains(&format!("ListenStream={address}\n")));
+    }
+    let other = read("timeouts.idle = \"2m\"\npeers.members = [\"a\", \"2001:db8::1\", \"b:1\"]");
+    assert_eq!(other.proxy.bounds.idle, Duration::from_secs(120));
+    assert_eq!(other.members, ["a:7947", "[2001:db8::1]:7947", "b:1"]);
+}
+
+#[test]
+fn the_other_examples_are_valid() {
+    for arguments in [
+        "--requests examples/edge.toml",
+        "--requests compose/config/edge.toml --config compose/config/gate.toml",
+    ] {
+        let mut command = Command::new(PROGRAM);
+        command.arg("--check").args(arguments.split(' '));
+        let output = command.current_dir(DEPLOY).env_clear().output().unwrap();
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
+fn errors_have_a_place_and_a_suggestion() {
+    let gate = Gate::new("version = 1");
+    let limit = "[[limit]]\nname = \"a\"\nrate = \"1 requests/s\"\npromise = \"strict\"";
+    gate.write("strict.toml", &format!("version = 1\n{limit}"));
+    gate.write("ratelimit/edge.yaml", "domain: edge\ndescriptor: []");
+    let authority = Authority::create(Duration::from_secs(600)).unwrap();
+    let node = Subject::Node(NodeId::from_u128(1));
+    let node = authority
+        .issue(node, "node", Duration::from_secs(60))
+        .unwrap();
+    gate.write("ca.pem", authority.certificate());
+    gate.write("node.pem", &(node.certificate + &node.key));
+    for (text, expected) in [
+        (
+            "[htpp]",
+            &["gate.toml:1:2: error: unknown key `htpp`", "`http`?"][..],
+        ),
+        (
+            "[http]\nlisten = \"192.0.2.1\"\n[admin]\nlisten = 9601",
+            &[":2:10: error", "\"192.0.2.1:80\"", ":4:10: error"],
+        ),
+        ("[https]\nlisten = \"[::]:443\"", &["has no `certificates`"]),
+        ("[[route]]", &["write it in the requests file"]),
+        ("state_dir = \"state\"", &["not an absolute path"]),
+        (
+            "client.trusted_proxies = [\"192.0.2.1/24\"]",
+            &["192.0.2.0/24"],
+        ),
+        ("client.proxy_protocol = true", &["add `trusted_proxies"]),
+        ("client.header = \"x forwarded\"", &["name of a header"]),
+        ("timeouts.idle = \"soon\"", &[":1:17: error"]),
+        (
+            "node.socket = \"unix:gate.sock\"",
+            &["absolute path of a socket"],
+        ),
+        (
+            "[peers]\nmembers = [\"a\"]\nadvertise = \"a\"",
+            &["remove one"],
+        ),
+        (
+            "peers.members = [\"a\"]\nhttp.listen = \"[::]:80\"",
+            &["add `requests"],
+        ),
+        (
+            "peers.members = [\"a\"]\nrequests = \"DIR/strict.toml\"",
+            &["strict.toml:5:", "without ZooKeeper limits are elastic"],
+        ),
+        (
+            "requests = \"DIR/none.toml\"",
+            &["none.toml: error: cannot read"],
+        ),
+        ("requests = \"/dev/zero\"", &["larger than 16 MiB"]),
+        (
+            "https = { listen = \"[::]:443\", certificates = \"DIR/none\" }",
+            &["DIR/none"],
+        ),
+        (
+            "ratelimit = { listen = \"[::]:8081\", files = \"DIR/ratelimit\" }",
+            &["edge.yaml:2:1"],
+        ),
+        (
+            "[peers.tls]\nca_file = \"DIR/ca.pem\"\ncertificate_file = \"DIR/node.pem\"\n\
+             key_file = \"DIR/node.pem\"",
+            &["names weir:node:", "`weir cert gate`"],
+        ),
+    ] {
+        let (code, output) = check(&gate, text);
+        let has_all = expected.iter().all(|part| output.contains(part));
+        assert!(code == 1 && has_all, "{text}\n{output}");
+        assert!(output.contains("\"valid\":false"), "{output}");
+    }
+}
+
+#[test]
+fn warnings_do_not_fail_the_check() {
+    let gate = Gate::new("version = 1")
+        .with("WEIR_PEER", "a:1")
+        .with("WEIR_PEERS_LISTEN", "127.0.0.1:7947");
+    let text = "requests = \"DIR/edge.toml\"\nclient.trusted_proxies = [\"::/0\", \"127.0.0.1\"]";
+    let (code, output) = check(&gate, text);
+    assert_eq!(code, 0, "{output}");
+    for warning in [
+        "did you mean WEIR_PEERS?",
+        "no effect without WEIR_PEERS",
+        "every client is trusted",
+    ] {
+        assert!(output.contains(warning), "{output}");
+    }
+}
+
+#[test]
+fn systemd_accepts_the_units() {
+    let directory = tempfile::tempdir().unwrap();
+    let paths = ["weir-gate.service", "weir-gate.socket"].map(|unit| {
+        let text = fs::read_to_string(format!("{DEPLOY}/systemd/{unit}")).unwrap();
+        let path = directory.path().join(unit);
+        fs::write(&path, text.replace("/usr/bin/weir-gate", PROGRAM)).unwrap();
+        path
+    });
+    let mut command = Command::new("systemd-analyze");
+    let output = command.args(["verify", "--man=no"]).args(paths).output();
+    let output = output.unwrap();
+    let complaints = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && !complaints.contains("weir-gate"),
+        "{complaints}"
+    );
+}

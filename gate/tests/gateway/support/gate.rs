@@ -1,0 +1,261 @@
+//! The program `weir-gate` with files and ports of its own.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::{Command, ExitStatus},
+};
+
+use http::Request;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{
+    client::{Body, Client, Reply, get},
+    ratelimit::{Process, free_address, until},
+};
+
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_weir-gate");
+
+/// A gate without a fleet, as `weir gate` starts it. It keeps its addresses when it starts again.
+pub(crate) struct Gate {
+    pub http: SocketAddr,
+    pub admin: SocketAddr,
+    /// The keys of its host file, such as `http.listen`, with their values as TOML.
+    settings: BTreeMap<String, String>,
+    /// Its whole environment.
+    variables: BTreeMap<String, String>,
+    process: Option<Process>,
+    directory: TempDir,
+}
+
+impl Gate {
+    /// Prepares a gate with a requests file, which is `edge.toml` in its directory.
+    pub(crate) fn new(requests: &str) -> Self {
+        let gate = Self {
+            http: free_address(),
+            admin: free_address(),
+            settings: BTreeMap::new(),
+            variables: BTreeMap::new(),
+            process: None,
+            directory: tempfile::tempdir().unwrap(),
+        };
+        gate.write("edge.toml", requests);
+        let (http, admin, directory) = (gate.http, gate.admin, gate.directory().to_owned());
+        gate.set_text("http.listen", http)
+            .set_text("admin.listen", admin)
+            .set_text("requests", directory.join("edge.toml").display())
+            .with("XDG_RUNTIME_DIR", directory.display())
+            // A busy machine must not look like a lost owner.
+            .with("WEIR_PEERS_TIMEOUT", "10s")
+    }
+
+    /// Prepares gates that share their counters.
+    pub(crate) fn several<const N: usize>(requests: &str) -> [Self; N] {
+        let members = [(); N].map(|()| free_address().to_string());
+        members.each_ref().map(|address| {
+            Self::new(requests)
+                .set_text("peers.listen", address)
+                .set("peers.members", format!("{members:?}"))
+        })
+    }
+
+    /// Starts gates from [`Gate::several`], and waits until each has a link to all others.
+    pub(crate) async fn start_all<const N: usize>(mut gates: [Self; N]) -> [Self; N] {
+        gates.iter_mut().for_each(Self::spawn);
+        for gate in &mut gates {
+            gate.serving().await;
+        }
+        for gate in &gates {
+            let others = N as f64 - 1.0;
+            gate.metric_reaches("weir_peers_reachable", others).await;
+        }
+        gates
+    }
+
+    /// Sets a key of the host file to a TOML value: `set("http.redirect", true)`.
+    pub(crate) fn set(mut self, key: &str, value: impl ToString) -> Self {
+        self.settings.insert(key.to_owned(), value.to_string());
+        let lines = self.settings.iter();
+        let lines = lines.map(|(key, value)| format!("{key} = {value}\n"));
+        self.write("gate.toml", &lines.collect::<String>());
+        self
+    }
+
+    /// Sets a key of the host file to a string.
+    pub(crate) fn set_text(self, key: &str, text: impl ToString) -> Self {
+        self.set(key, format!("{:?}", text.to_string()))
+    }
+
+    /// Sets a variable.
+    pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Self {
+        self.variables.insert(name.to_owned(), value.to_string());
+        self
+    }
+
+    /// Returns a directory for files of the test.
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Replaces a file below its directory in one step, and returns the path.
+    pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
+        let (next, path) = (self.directory().join("next"), self.directory().join(name));
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&next, text).unwrap();
+        fs::rename(next, &path).unwrap();
+        path
+    }
+
+    /// Replaces the requests file, and waits until it is in force.
+    pub(crate) async fn apply(&self, requests: &str) {
+        const VERSION: &str = "weir_requests_version";
+        let before = self.metric(VERSION).await;
+        self.write("edge.toml", requests);
+        self.metric_reaches(VERSION, before + 1.0).await;
+    }
+
+    /// Returns its command, after a program that starts it, if there is one.
+    pub(crate) fn command(&self, wrapper: &[&str]) -> Command {
+        let words = [wrapper, &[PROGRAM, "--json", "--config"]].concat();
+        let mut command = Command::new(words[0]);
+        let host_file = self.directory().join("gate.toml");
+        command.args(&words[1..]).arg(host_file);
+        command.env_clear().envs(&self.variables);
+        command
+    }
+
+    /// Starts the process, and does not wait.
+    pub(crate) fn spawn(&mut self) {
+        self.spawn_as(self.command(&[]));
+    }
+
+    /// Starts the process with a changed [`Gate::command`], and does not wait.
+    pub(crate) fn spawn_as(&mut self, mut command: Command) {
+        self.end();
+        let log = self.directory().join("gate.log");
+        self.process = Some(Process::spawn(&mut command, &log));
+    }
+
+    /// Waits until it serves.
+    pub(crate) async fn serving(&mut self) {
+        until("the gate serves", async || {
+            assert_eq!(self.process().exit_status(), None, "the gate has ended");
+            !self.announcements().is_empty()
+        })
+        .await;
+    }
+
+    /// Starts the process, and waits until it serves.
+    pub(crate) async fn start(mut self) -> Self {
+        self.spawn();
+        self.serving().await;
+        self
+    }
+
+    /// Sends a signal to the newest process that serves.
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill(*self.pids().last().unwrap(), signal).unwrap();
+    }
+
+    /// Reloads it as systemd does, and waits until the new process has taken over.
+    pub(crate) async fn reload(&self) {
+        let count = || self.log().matches("the new process serves").count();
+        let before = count();
+        self.signal(Signal::SIGHUP);
+        until("a new process serves", async || count() > before).await;
+    }
+
+    /// Waits for the end of the first process.
+    pub(crate) async fn ended(&mut self) -> ExitStatus {
+        let process = self.process();
+        until("the gate ends", async || process.exit_status().is_some()).await;
+        process.exit_status().unwrap()
+    }
+
+    /// Returns its standard output and standard error.
+    pub(crate) fn log(&self) -> String {
+        self.process.as_ref().map(Process::log).unwrap_or_default()
+    }
+
+    /// Waits until the log has a text.
+    pub(crate) async fn logs(&self, text: &str) {
+        let what = format!("the log has {text:?}");
+        until(&what, async || self.log().contains(text)).await;
+    }
+
+    /// Sends a request with HTTP/1.1 on a new connection.
+    pub(crate) async fn send(&self, request: Request<Body>) -> Reply {
+        Client::http1(self.http).await.send(request).await
+    }
+
+    pub(crate) async fn get(&self, target: &str, headers: &[(&str, &str)]) -> Reply {
+        self.send(get(target, headers)).await
+    }
+
+    /// Returns a page of the admin port.
+    pub(crate) async fn page(&self, path: &str) -> Reply {
+        Client::http1(self.admin).await.send(get(path, &[])).await
+    }
+
+    /// Returns the sum of the series with a name and, if any follow in braces, these labels:
+    /// `weir_requests_total{route="all"}`.
+    pub(crate) async fn metric(&self, selector: &str) -> f64 {
+        let parts = |series: &str| -> Vec<String> {
+            let parts = series.trim_end_matches('}').split(['{', ',']);
+            parts.map(str::to_owned).collect()
+        };
+        let (wanted, page) = (parts(selector), self.page("/metrics").await.body);
+        let samples = page.lines().filter_map(|line| line.rsplit_once(' '));
+        samples
+            .filter(|(series, _)| wanted.iter().all(|part| parts(series).contains(part)))
+            .map(|(_, value)| value.parse::<f64>().unwrap())
+            .sum()
+    }
+
+    /// Waits until a metric has reached a value.
+    pub(crate) async fn metric_reaches(&self, selector: &str, value: f64) {
+        let what = format!("{selector} is {value}");
+        until(&what, async || self.metric(selector).await >= value).await;
+    }
+
+    /// Returns the line that each process prints when it begins to serve.
+    pub(crate) fn announcements(&self) -> Vec<Value> {
+        let log = self.log();
+        let lines = log.lines().filter_map(|line| line.parse::<Value>().ok());
+        lines.filter(|line| line["pid"].is_i64()).collect()
+    }
+
+    fn pids(&self) -> Vec<Pid> {
+        let pid = |line: &Value| Pid::from_raw(line["pid"].as_i64().unwrap() as i32);
+        self.announcements().iter().map(pid).collect()
+    }
+
+    fn process(&mut self) -> &mut Process {
+        self.process.as_mut().expect("the gate was started")
+    }
+
+    /// Kills the process, and those of reloads that still run.
+    fn end(&mut self) {
+        let directory = self.directory().display().to_string();
+        for pid in self.pids().into_iter().skip(1) {
+            let words = fs::read_to_string(format!("/proc/{pid}/cmdline"));
+            if words.is_ok_and(|words| words.contains(&directory)) {
+                let _ = kill(pid, Signal::SIGKILL);
+            }
+        }
+        self.process = None;
+    }
+}
+
+impl Drop for Gate {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
