@@ -464,3 +464,81 @@ tests:
               summary: "eu: ticks on a take 99ms"
               description: "That is half of their period or more. Packets are decided at full speed; shares follow the traffic later, and a host whose ticks take longer than its lease falls to its floors."
               runbook: "docs/runbook.md#ticks-are-slow"
+
+  - name: "WeirGateDown"
+    interval: 10s
+    input_series:
+      - { series: 'up{job="weir-gate",fleet="eu",instance="a"}', values: "1x5 0x30" }
+      - { series: 'up{job="weir",fleet="eu",instance="a"}', values: "0x35" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirGateDown, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirGateDown
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a }
+            exp_annotations:
+              summary: "eu: the gate on a does not answer"
+              description: "Requests that arrive at this host fail. Other gates count its keys."
+              runbook: "docs/runbook.md#a-gate-is-not-ready"
+
+  - name: "WeirGateNotReady"
+    interval: 10s
+    input_series:
+      - { series: 'weir_gate_ready{fleet="eu",instance="a"}', values: "1x5 0x30" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirGateNotReady, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirGateNotReady
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a }
+            exp_annotations:
+              summary: "eu: the gate on a is not ready"
+              description: "It lacks a policy or a lease, and refuses some or all requests. Its /readyz says why."
+              runbook: "docs/runbook.md#a-gate-is-not-ready"
+
+  - name: "WeirServiceWithoutEndpoint"
+    interval: 10s
+    input_series:
+      - { series: 'weir_upstream_healthy{service="orders",fleet="eu",instance="a"}', values: "2x5 0x30" }
+      - { series: 'weir_upstream_healthy{service="shop",fleet="eu",instance="a"}', values: "1x35" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirServiceWithoutEndpoint, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirServiceWithoutEndpoint
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a, service: orders }
+            exp_annotations:
+              summary: "eu: orders has no healthy endpoint at a"
+              description: "All its endpoints fail their checks, or its registry lists none."
+              runbook: "docs/runbook.md#a-service-has-no-endpoint"
+
+  - name: "WeirRequestsUndecided"
+    interval: 10s
+    input_series:
+      - { series: 'weir_request_limit_total{limit="api",verdict="unavailable",fleet="eu",instance="a"}', values: "0x5 5+5x30" }
+      - { series: 'weir_request_limit_total{limit="web",verdict="refused",fleet="eu",instance="a"}', values: "0+5x35" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirRequestsUndecided, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirRequestsUndecided
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a, limit: api }
+            exp_annotations:
+              summary: "eu: api refuses requests on a without counting them"
+              description: "The limit is strict and its keys have no owner or no disk, or it has reached its bound of keys."
+              runbook: "docs/runbook.md#requests-cannot-be-counted"
+
+  - name: "WeirServiceThrottled"
+    interval: 10s
+    input_series:
+      - { series: 'weir_throttle_level{service="orders",fleet="eu",instance="a"}', values: "0x5 9x60" }
+    alert_rule_test:
+      - { eval_time: 5m30s, alertname: WeirServiceThrottled, exp_alerts: [] }
+      - eval_time: 6m30s
+        alertname: WeirServiceThrottled
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, service: orders }
+            exp_annotations:
+              summary: "eu: orders is overloaded"
+              description: "Gates refuse the requests that it cannot take, those of low priority first."
+              runbook: "docs/runbook.md#a-service-is-throttled"

@@ -1,7 +1,7 @@
 # What to be woken for (severity: page), and what can wait for the morning (severity: ticket).
 # `runbook` names the section of docs/runbook.md that says what to do. `promtool test rules alerts.test.yml` tests them all.
 #
-# The scrape job is named `weir`. Several fleets in one Prometheus: give each its targets a label `fleet`, as prometheus.yml
+# The scrape jobs are `weir` and `weir-gate`. Several fleets in one Prometheus: give each its targets a label `fleet`, as prometheus.yml
 # beside this file does. Every expression is by fleet, so that no limit is taken for one of the same name in another fleet, and
 # each fleet needs a leader of its own. Without the label there is one fleet, whose name is empty. A lone host, with the embedded
 # coordinator, is a fleet of its own: let its label be the host's name, or what is said of a limit does not say on which of them.
@@ -146,3 +146,45 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}ticks on {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           description: "That is half of their period or more. Packets are decided at full speed; shares follow the traffic later, and a host whose ticks take longer than its lease falls to its floors."
           runbook: "docs/runbook.md#ticks-are-slow"
+
+      # Gates.
+      - alert: WeirGateDown
+        expr: min by (fleet, instance) (up{job="weir-gate"}) == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} does not answer"
+          description: "Requests that arrive at this host fail. Other gates count its keys."
+          runbook: "docs/runbook.md#a-gate-is-not-ready"
+      - alert: WeirGateNotReady
+        expr: min by (fleet, instance) (weir_gate_ready) == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} is not ready"
+          description: "It lacks a policy or a lease, and refuses some or all requests. Its /readyz says why."
+          runbook: "docs/runbook.md#a-gate-is-not-ready"
+      - alert: WeirServiceWithoutEndpoint
+        expr: max by (fleet, instance, service) (weir_upstream_healthy) == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.service }} has no healthy endpoint at {{ $labels.instance }}"
+          description: "All its endpoints fail their checks, or its registry lists none."
+          runbook: "docs/runbook.md#a-service-has-no-endpoint"
+      - alert: WeirRequestsUndecided
+        expr: sum by (fleet, instance, limit) (rate(weir_request_limit_total{verdict=~"unavailable|too_many_keys"}[1m])) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.limit }} refuses requests on {{ $labels.instance }} without counting them"
+          description: "The limit is strict and its keys have no owner or no disk, or it has reached its bound of keys."
+          runbook: "docs/runbook.md#requests-cannot-be-counted"
+      - alert: WeirServiceThrottled
+        expr: max by (fleet, service) (weir_throttle_level) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.service }} is overloaded"
+          description: "Gates refuse the requests that it cannot take, those of low priority first."
+          runbook: "docs/runbook.md#a-service-is-throttled"

@@ -1,4 +1,4 @@
-# For deploy/compose. A fleet of your own needs the `rule_files` and a job like this one, named `weir` too.
+# For deploy/compose. A fleet of your own needs the `rule_files` and jobs like these, with the same names.
 global:
   scrape_interval: 1s
   evaluation_interval: 1s
@@ -15,4 +15,12 @@ scrape_configs:
       - targets: ["198.19.53.22:9600"]
         labels: { fleet: compose, host: node2 }
       - targets: ["198.19.53.23:9600"]
+        labels: { fleet: compose, host: node3 }
+  - job_name: weir-gate
+    static_configs:
+      - targets: ["198.19.53.21:9601"]
+        labels: { fleet: compose, host: node1 }
+      - targets: ["198.19.53.22:9601"]
+        labels: { fleet: compose, host: node2 }
+      - targets: ["198.19.53.23:9601"]
         labels: { fleet: compose, host: node3 }
