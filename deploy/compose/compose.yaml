@@ -1,11 +1,12 @@
-# A fleet of three hosts, its ZooKeeper of three servers, and Prometheus, as containers on a network
-# without a way out.
+# A fleet of three hosts, its ZooKeeper of three servers, a backend and Prometheus, as containers on
+# a network without a way out.
 # README.md beside this file says how to make the images and what to try.
 #
-# A host is two containers. hostN stays: it holds the network namespace, so eth0 and the XDP program
+# A host is three containers. hostN stays: it holds the network namespace, so eth0 and the XDP program
 # on it, and the bpffs with the pins. nodeN is the daemon in it, which may end and start again while
 # the kernel goes on enforcing. In one container both would end together, and the next would let
-# every packet pass until its daemon has attached.
+# every packet pass until its daemon has attached. gateN is its API gateway; it shares the
+# directory of sockets with the daemon.
 #
 # Accepted by Docker Compose 2 and by docker-compose 1.29.
 
@@ -48,8 +49,9 @@ x-node: &node
     dockerfile: deploy/container/Dockerfile
   # Nothing waits for ZooKeeper to be up, since a node starts without it.
   restart: always
-  # Its group is the socket's, which needs no CHOWN then.
+  # Its groups are those of the sockets, which need no CHOWN then.
   user: "root:weir"
+  group_add: [weir-gate]
   # NET_ADMIN attaches XDP to eth0. SYS_ADMIN stands for BPF and PERFMON, which Docker 20.10 does
   # not know; its seccomp filter allows bpf(2) to whoever has it.
   cap_drop: [ALL]
@@ -57,7 +59,6 @@ x-node: &node
   # Docker's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf.
   security_opt: [no-new-privileges, "apparmor=unconfined", "label=disable"]
   read_only: true
-  tmpfs: ["/run/weir:mode=0755,size=1m"]
   healthcheck:
     test: ["CMD", "bash", "-ec", "exec 3<>/dev/tcp/127.0.0.1/9600; printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3; read -r _ code _ <&3; [[ $$code == 200 ]]"]
     interval: 2s
@@ -65,6 +66,20 @@ x-node: &node
     retries: 3
     start_period: 5s
   logging: *logging
+
+x-gate: &gate
+  image: weir:0.1.0
+  entrypoint: ["weir-gate"]
+  restart: always
+  user: weir-gate
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+  read_only: true
+  stop_grace_period: 45s
+  logging: *logging
+
+x-sockets: &sockets
+  driver_opts: { type: tmpfs, device: tmpfs, o: "mode=0755,size=1m" }
 
 # The kernel's file system of pins, mounted while any container uses it.
 x-bpffs: &bpffs
@@ -112,9 +127,19 @@ services:
     volumes:
       - ./config/node.toml:/etc/weir/node.toml:ro
       - ./config/limits.toml:/etc/weir/limits.toml:ro
+      - ./config/edge.toml:/etc/weir/edge.toml:ro
       - ./config/machine-id/node1:/etc/machine-id:ro
       - bpf1:/sys/fs/bpf
       - state1:/var/lib/weir
+      - sockets1:/run/weir
+
+  gate1:
+    <<: *gate
+    network_mode: service:host1
+    volumes:
+      - ./config/gate.toml:/etc/weir/gate.toml:ro
+      - sockets1:/run/weir
+      - counters1:/var/lib/weir-gate
 
   host2:
     <<: *host
@@ -130,9 +155,19 @@ services:
     volumes:
       - ./config/node.toml:/etc/weir/node.toml:ro
       - ./config/limits.toml:/etc/weir/limits.toml:ro
+      - ./config/edge.toml:/etc/weir/edge.toml:ro
       - ./config/machine-id/node2:/etc/machine-id:ro
       - bpf2:/sys/fs/bpf
       - state2:/var/lib/weir
+      - sockets2:/run/weir
+
+  gate2:
+    <<: *gate
+    network_mode: service:host2
+    volumes:
+      - ./config/gate.toml:/etc/weir/gate.toml:ro
+      - sockets2:/run/weir
+      - counters2:/var/lib/weir-gate
 
   host3:
     <<: *host
@@ -148,9 +183,30 @@ services:
     volumes:
       - ./config/node.toml:/etc/weir/node.toml:ro
       - ./config/limits.toml:/etc/weir/limits.toml:ro
+      - ./config/edge.toml:/etc/weir/edge.toml:ro
       - ./config/machine-id/node3:/etc/machine-id:ro
       - bpf3:/sys/fs/bpf
       - state3:/var/lib/weir
+      - sockets3:/run/weir
+
+  gate3:
+    <<: *gate
+    network_mode: service:host3
+    volumes:
+      - ./config/gate.toml:/etc/weir/gate.toml:ro
+      - sockets3:/run/weir
+      - counters3:/var/lib/weir-gate
+
+  # The service behind the gates: Prometheus' image has a web server, so no other image is needed.
+  backend:
+    image: weir-prometheus:2.42
+    entrypoint: ["prometheus", "--config.file=/dev/null", "--storage.tsdb.path=/tmp/empty"]
+    restart: always
+    cap_drop: [ALL]
+    security_opt: [no-new-privileges]
+    networks:
+      fleet: { ipv4_address: 198.19.53.40 }
+    logging: *logging
 
   # Asks every host for its metrics once a second; `docker-compose exec prometheus promtool query …`
   prometheus:
@@ -202,6 +258,20 @@ services:
       fleet: { ipv4_address: 198.19.53.100 }
     logging: *logging
 
+  # Another one: `docker-compose run --rm requests node1 node2 node3`
+  requests:
+    image: weir:0.1.0
+    profiles: [traffic]
+    entrypoint: ["bash", "/requests.sh"]
+    cap_drop: [ALL]
+    security_opt: [no-new-privileges]
+    read_only: true
+    volumes:
+      - ./requests.sh:/requests.sh:ro
+    networks:
+      fleet: { ipv4_address: 198.19.53.101 }
+    logging: *logging
+
 networks:
   outside: {}
   fleet:
@@ -218,6 +288,12 @@ volumes:
   bpf1: *bpffs
   bpf2: *bpffs
   bpf3: *bpffs
+  sockets1: *sockets
+  sockets2: *sockets
+  sockets3: *sockets
+  counters1:
+  counters2:
+  counters3:
   state1:
   state2:
   state3:

@@ -59,12 +59,14 @@ RUN LLVM_PREFIX=/usr/lib/llvm-22 cargo install bpf-linker --version 0.13.0 \
       --no-default-features --features llvm-22
 WORKDIR /weir
 COPY . .
-RUN cargo build --release --locked -p weir-node -p weir
+RUN cargo build --release --locked -p weir-node -p weir-gate -p weir
 
 FROM ${DEBIAN} AS node
 RUN apt-get update \
- && apt-get install -y --no-install-recommends iproute2 \
+ && apt-get install -y --no-install-recommends ca-certificates iproute2 \
  && rm -rf /var/lib/apt/lists/* \
- && useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin weir
-COPY --from=builder /weir/target/release/weir-node /weir/target/release/weir /usr/bin/
+ && useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin weir \
+ && useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin weir-gate \
+ && install -d -m 0700 -o weir-gate -g weir-gate /var/lib/weir-gate
+COPY --from=builder /weir/target/release/weir-node /weir/target/release/weir-gate /weir/target/release/weir /usr/bin/
 ENTRYPOINT ["/usr/bin/weir-node"]

@@ -3,7 +3,7 @@
 # machine's apt uses, with binaries that are built here. Needs root, debootstrap and docker.
 #
 #   deploy/container/from-debian.sh                  build the binaries, make the images
-#   deploy/container/from-debian.sh --binaries DIR   take weir-node and weir from DIR
+#   deploy/container/from-debian.sh --binaries DIR   take weir-node, weir-gate and weir from DIR
 #   deploy/container/from-debian.sh --ratelimit      make only the image of the rate limit service
 #
 # Images that this very script has made are kept, but for the binaries: remove them for newer packages.
@@ -20,8 +20,8 @@ readonly PROMETHEUS_IMAGE=weir-prometheus:2.42
 
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 binaries=
-programs=(weir-node weir)
-packages=(-p weir-node -p weir)
+programs=(weir-node weir-gate weir)
+packages=(-p weir-node -p weir-gate -p weir)
 
 usage() {
     sed -n '2,/^$/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
@@ -144,9 +144,12 @@ fi
 if ! is_current "$HOST_IMAGE"; then
     minimal_debian "$work/host"
     step "$HOST_IMAGE"
-    install_packages "$work/host" iproute2
-    inside "$work/host" useradd --system --user-group --no-create-home --home-dir /nonexistent \
-        --shell /usr/sbin/nologin weir
+    install_packages "$work/host" ca-certificates iproute2
+    for user in weir weir-gate; do
+        inside "$work/host" useradd --system --user-group --no-create-home --home-dir /nonexistent \
+            --shell /usr/sbin/nologin "$user"
+    done
+    inside "$work/host" install -d -m 0700 -o weir-gate -g weir-gate /var/lib/weir-gate
     import_image "$work/host" "$HOST_IMAGE"
 fi
 
@@ -170,13 +173,13 @@ fi
 
 step "$NODE_IMAGE"
 mkdir "$work/node"
-install -m 0755 "$binaries/weir-node" "$binaries/weir" "$work/node/"
+install -m 0755 "${programs[@]/#/$binaries/}" "$work/node/"
 docker build --quiet --tag "$NODE_IMAGE" --file - "$work/node" <<DOCKERFILE
 FROM $HOST_IMAGE
-COPY weir-node weir /usr/bin/
+COPY ${programs[*]} /usr/bin/
 ENTRYPOINT ["/usr/bin/weir-node"]
 DOCKERFILE
-for binary in weir-node weir; do
+for binary in "${programs[@]}"; do
     docker run --rm --network none --entrypoint "/usr/bin/$binary" "$NODE_IMAGE" --version ||
         fail "$binary does not run on Debian $SUITE: build it on $SUITE, or use the Dockerfile"
 done

@@ -16,7 +16,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "weir.fish"),
 ];
 /// Packaged programs.
-const PROGRAMS: [&str; 2] = ["weir-node", "weir"];
+const PROGRAMS: [&str; 3] = ["weir-node", "weir-gate", "weir"];
 /// Subcommand of cargo that builds the package.
 const PACKAGER: &str = "cargo-deb";
 const PACKAGER_VERSION: &str = "3.8.0";
@@ -33,7 +33,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     setup::run()?;
     setup::program(PACKAGER, PACKAGER_VERSION)?;
-    let mut build = shell::cargo("build --package weir-node --package weir");
+    let mut build = shell::cargo("build --package weir-node --package weir-gate --package weir");
     let mut package = shell::cargo("deb --package weir-node --no-build --quiet");
     if options.development {
         package.args(["--profile", "dev", "--strip", "--fast"]);

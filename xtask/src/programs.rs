@@ -7,8 +7,7 @@ use anyhow::{Context as _, Result};
 use crate::{against, output, package, setup, shell};
 
 /// Builds all programs of a fleet.
-const BUILD: &str =
-    "build --package weir-node --package weir --package weir-chaos --package weir-bench";
+const BUILD: &str = "build --package weir-node --package weir-gate --package weir --package weir-chaos --package weir-bench";
 
 /// Installs missing tools, builds the programs of a fleet, and replaces this process with one of them. Returns
 /// only on failure.

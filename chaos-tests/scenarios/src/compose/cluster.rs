@@ -83,6 +83,22 @@ impl<'a> Cluster<'a> {
             .map(drop)
     }
 
+    /// Applies the requests file, and waits until all gates are ready.
+    pub(super) fn apply_requests(&self) -> Result<()> {
+        self.exec("node1", &["weir", "apply", "/etc/weir/edge.toml"])?;
+        clock::wait_for("three ready gates", FORMING, || {
+            (self.query("weir_gate_ready == 1").ok()? == NODES.len()).then_some(())
+        })
+        .with_context(|| self.logs())
+    }
+
+    /// Sends one request to each of these hosts, and returns the number of answers with 200.
+    pub(super) fn admitted_requests(&self, hosts: &[&str]) -> Result<usize> {
+        let mut compose = self.compose();
+        let statuses = command::run(compose.args(["run", "--rm", "-T", "requests"]).args(hosts))?;
+        Ok(statuses.matches(" 200").count())
+    }
+
     /// Returns the network namespaces of the three hosts.
     pub(super) fn hosts(&self) -> Result<Vec<Namespace>> {
         HOSTS

@@ -52,6 +52,7 @@ pub(crate) fn test(repository: &Path, binaries: &Path, files: &Path) -> Result<V
     let cluster = progress::step("up", || Cluster::up(&engine, repository))?;
     progress::step("apply", || cluster.apply())?;
     let mut findings = progress::step("flood", || flood(&cluster, &budget(repository)?))?;
+    findings.push(progress::step("requests", || requests(&cluster))?);
     findings.extend(progress::step("metrics", || metrics(&cluster, repository))?);
     progress::step("down", || {
         drop(cluster);
@@ -92,6 +93,15 @@ fn flood(cluster: &Cluster<'_>, budget: &Budget) -> Result<Vec<Finding>> {
         Finding::new(format!("utilisation, {what}"), used, (least, 1.01), "of 1")
     }));
     Ok(findings)
+}
+
+/// Sends more requests than the quota of `edge.toml`, spread over all gates.
+fn requests(cluster: &Cluster<'_>) -> Result<Finding> {
+    const QUOTA: f64 = 10.0;
+    cluster.apply_requests()?;
+    let admitted = cluster.admitted_requests(&NODES.repeat(4))? as f64;
+    let what = "admitted by three gates, of 12";
+    Ok(Finding::new(what, admitted, (QUOTA, QUOTA), "requests"))
 }
 
 /// Injects the faults. Returns the judged intervals, each with its minimum utilisation.

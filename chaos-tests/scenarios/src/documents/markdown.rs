@@ -1,7 +1,7 @@
 //! Parser for files and commands in a document, without I/O.
 
 /// Programs whose commands are also checked within sentences.
-const PROGRAMS: [&str; 3] = ["weir ", "weir-node ", "cargo xtask "];
+const PROGRAMS: [&str; 4] = ["weir ", "weir-node ", "weir-gate ", "cargo xtask "];
 
 /// A step for the reader, in the order of the document.
 #[derive(Clone, Debug, PartialEq, Eq)]

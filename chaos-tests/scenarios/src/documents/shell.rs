@@ -12,7 +12,11 @@ use anyhow::{Context as _, Result};
 const STATUS_MARK: char = '\u{1}';
 
 /// Commands that run until they are interrupted, each with a command that succeeds once they are ready.
-const LONG_RUNNING: [(&str, &str); 1] = [("weir run ", "weir status")];
+const LONG_RUNNING: [(&str, &str); 3] = [
+    ("weir run ", "weir status"),
+    ("weir gate ", "curl --fail 127.0.0.1:9601/readyz"),
+    ("python3 -m http.server ", "curl --fail 127.0.0.1:9000"),
+];
 /// Commands that draw on a terminal until a key is pressed. They run for two seconds.
 const FULL_SCREEN: [&str; 1] = ["weir top"];
 
@@ -102,7 +106,7 @@ impl Shell {
 impl Drop for Shell {
     fn drop(&mut self) {
         // If the shell has exited, there are no jobs to end.
-        let _goodbye = self.enter("for job in $going_on; do kill -INT $job; wait $job; done");
+        let _goodbye = self.enter("for job in $going_on; do kill -TERM $job; wait $job; done");
         self.stdin = None;
         let _status = self.child.wait();
     }
