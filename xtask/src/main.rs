@@ -79,13 +79,15 @@ enum Chore {
     /// Example: cargo xtask model --mutations --steps 10000000
     #[command(disable_help_flag = true)]
     Model(ForwardedArguments),
-    /// Measure the data plane, the control plane, idle daemons or the rate limit service
+    /// Measure the data plane, the control plane, idle daemons, the gateway or the rate limit service
     ///
     /// Example: cargo xtask bench data-plane --quick
     ///
     /// Example: cargo xtask bench data-plane --against HEAD
     ///
     /// Example: cargo xtask bench control --nodes 10,100
+    ///
+    /// Example: cargo xtask bench gateway --rivals nginx,envoy
     ///
     /// Example: cargo xtask bench idle
     ///
@@ -155,6 +157,7 @@ fn run(chore: Chore) -> Result<bool> {
             Some((what, rest)) if what == "control" => {
                 programs::become_pure("weir-control-bench", rest, true)
             }
+            Some((what, rest)) if what == "gateway" => programs::become_gateway_bench(rest),
             Some((what, rest)) if what == "ratelimit" => programs::become_ratelimit_bench(rest),
             _ => programs::become_lab("weir-bench", forwarded.arguments),
         },

@@ -84,6 +84,25 @@ pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
     replace(bench.args(arguments))
 }
 
+/// Installs other proxies and `h2load`, builds the gate and its benchmark, and replaces this process with the
+/// benchmark. Returns only on failure.
+pub(crate) fn become_gateway_bench(arguments: &[OsString]) -> Result<bool> {
+    const BENCH: &str = "weir-gateway-bench";
+    if asks_for_help(arguments) {
+        return become_pure(BENCH, arguments, false);
+    }
+    setup::run()?;
+    setup::rival_proxies()?;
+    let release = shell::beside("release")?;
+    let build = "build --release --bin weir-gate --package weir-gate --bin";
+    shell::run(shell::cargo(build).args([BENCH, "--package", BENCH]))?;
+    let mut bench = Command::new(release.join(BENCH));
+    bench
+        .env("WEIR_GATE", release.join("weir-gate"))
+        .env("WEIR_TOOLS", setup::tools());
+    replace(bench.args(arguments))
+}
+
 fn replace(command: &mut Command) -> Result<bool> {
     Err(command.exec()).with_context(|| format!("cannot run {command:?}"))
 }

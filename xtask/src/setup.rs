@@ -89,6 +89,16 @@ pub(crate) fn throttlecrab() -> Result<PathBuf> {
     Ok(tools().join("bin/throttlecrab-server"))
 }
 
+/// Installs `h2load`, and `haproxy/usr/sbin/haproxy` among the tools, in addition to the proxies of [`run`].
+pub(crate) fn rival_proxies() -> Result<()> {
+    packages(&[
+        ("nghttp2-client", "the load of a benchmark"),
+        ("liblua5.3-0", "a library of HAProxy"),
+        ("libopentracing-c-wrapper0", "a library of HAProxy"),
+    ])?;
+    unpacked("haproxy", "usr/sbin/haproxy").map(drop)
+}
+
 /// Updates the list of packages.
 pub(crate) fn update() -> Result<()> {
     shell::run(&mut apt("update"))

@@ -29,7 +29,9 @@ weir-chaos: weir-bpf-builder weir-model weir-proto weir-sim
 weir-bench: weir-chaos
 weir-sim: weir-bucket weir-coord-core weir-model
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
-weir-ratelimit-bench:
+weir-bench-servers:
+weir-gateway-bench: weir-bench-servers
+weir-ratelimit-bench: weir-bench-servers
 weir-model-check: weir-coord-core weir-model weir-sim
 xtask:
 weir-xdp: weir-abi weir-bucket weir-limiter

@@ -4,14 +4,16 @@ use std::path::Path;
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use weir_bench_servers::{
+    Process,
+    envoy::{self, EXTENSIONS, address, listener},
+    free_ports, wait_until,
+};
 
 use crate::{
     client::{Connection, figure},
-    process::{Process, command, free_ports, wait_until},
     servers::{DOMAIN, Limit},
 };
-
-const EXTENSIONS: &str = "type.googleapis.com/envoy.extensions";
 
 /// An Envoy with its default timeout of 20 ms, and a connection to it. The value of a header with the
 /// name of a limit selects a counter of that limit.
@@ -25,14 +27,7 @@ impl Envoy {
     /// Starts an Envoy that spreads its calls over the healthy ones of the servers at these ports.
     pub(crate) async fn start(program: &Path, servers: &[u16], limits: &[Limit]) -> Result<Self> {
         let ports = free_ports(3)?;
-        let mut envoy = command(program);
-        envoy.args([
-            "--concurrency",
-            "1",
-            "--disable-hot-restart",
-            "--log-level",
-            "warn",
-        ]);
+        let mut envoy = envoy::command(program);
         envoy
             .arg("--config-yaml")
             .arg(configuration(&ports, servers, limits).to_string());
@@ -82,37 +77,18 @@ fn configuration(ports: &[u16], servers: &[u16], limits: &[Limit]) -> Value {
     json!({
         "admin": {"address": address(ports[1])},
         "static_resources": {
-            "listeners": [listener(ports[0], &limited, vec![filter]), listener(ports[2], &answered, Vec::new())],
+            "listeners": [listener(ports[0], &[limited], vec![filter]), listener(ports[2], &[answered], Vec::new())],
             "clusters": [weir, cluster("upstream", &ports[2..])],
         },
     })
 }
 
-fn listener(port: u16, route: &Value, mut filters: Vec<Value>) -> Value {
-    let router = format!("{EXTENSIONS}.filters.http.router.v3.Router");
-    filters.push(json!({"name": "router", "typed_config": {"@type": router}}));
-    json!({"address": address(port), "filter_chains": [{"filters": [{"name": "http", "typed_config": {
-        "@type": format!("{EXTENSIONS}.filters.network.http_connection_manager.v3.HttpConnectionManager"),
-        "stat_prefix": "bench",
-        "http_filters": filters,
-        "route_config": {"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": [route]}]},
-    }}]}]})
-}
-
+/// Returns a cluster that speaks HTTP/2.
 fn cluster(name: &str, ports: &[u16]) -> Value {
-    let endpoints = ports
-        .iter()
-        .map(|&port| json!({"endpoint": {"address": address(port)}}));
-    json!({
-        "name": name,
-        "load_assignment": {"cluster_name": name, "endpoints": [{"lb_endpoints": Vec::from_iter(endpoints)}]},
-        "typed_extension_protocol_options": {"envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
-            "@type": format!("{EXTENSIONS}.upstreams.http.v3.HttpProtocolOptions"),
-            "explicit_http_config": {"http2_protocol_options": {}},
-        }},
-    })
-}
-
-fn address(port: u16) -> Value {
-    json!({"socket_address": {"address": "127.0.0.1", "port_value": port}})
+    let mut cluster = envoy::cluster(name, ports);
+    cluster["typed_extension_protocol_options"] = json!({"envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
+        "@type": format!("{EXTENSIONS}.upstreams.http.v3.HttpProtocolOptions"),
+        "explicit_http_config": {"http2_protocol_options": {}},
+    }});
+    cluster
 }

@@ -2,7 +2,6 @@
 
 mod client;
 mod envoy;
-mod process;
 mod programs;
 mod scenarios;
 mod servers;

@@ -1,16 +1,12 @@
 //! Accuracy, failures and memory, each with its bar.
 
-use std::{
-    fmt,
-    ops::{Bound, RangeBounds},
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use nix::sys::signal::Signal;
-use serde::Serialize;
 use tokio::{time::sleep, try_join};
+use weir_bench_servers::Check;
 
 use crate::{
     client::paced,
@@ -26,51 +22,6 @@ const RARE: Limit = ("rare", "day", 5);
 /// A limit that is small enough for its owner to count every request.
 const EXACT: Limit = ("exact", "day", 25);
 const LIMITS: [Limit; 3] = [FAST, RARE, EXACT];
-
-/// A figure and its bar.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Check {
-    name: String,
-    bar: String,
-    measured: f64,
-    pub(crate) passed: bool,
-}
-
-impl Check {
-    pub(crate) fn new(
-        name: impl Into<String>,
-        measured: f64,
-        range: impl RangeBounds<f64>,
-    ) -> Self {
-        let bar = match (range.start_bound(), range.end_bound()) {
-            (Bound::Included(least), Bound::Included(most)) if least == most => least.to_string(),
-            (Bound::Included(least), Bound::Included(most)) => format!("{least} to {most}"),
-            (Bound::Included(least), _) => format!("at least {least}"),
-            (_, Bound::Included(most)) => format!("at most {most}"),
-            _ => String::new(),
-        };
-        let check = Self {
-            name: name.into(),
-            bar,
-            measured,
-            passed: range.contains(&measured),
-        };
-        eprintln!("{check}");
-        check
-    }
-
-    fn none(name: impl Into<String>, measured: f64) -> Self {
-        Self::new(name, measured, 0.0..=0.0)
-    }
-}
-
-impl fmt::Display for Check {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let measured = (self.measured * 100.0).round() / 100.0;
-        let verdict = if self.passed { "" } else { ": **missed**" };
-        write!(f, "| {} | {} | {measured}{verdict} |", self.name, self.bar)
-    }
-}
 
 pub(crate) async fn behind_envoys(programs: &Programs) -> Result<Vec<Check>> {
     eprintln!("three servers behind Envoys, for two minutes");

@@ -5,11 +5,9 @@ use std::{fs, path::Path, process::Command};
 use anyhow::Result;
 use prost::Message;
 use tempfile::TempDir;
+use weir_bench_servers::{Process, command, free_ports, wait_until};
 
-use crate::{
-    client::figure,
-    process::{Process, command, free_ports, wait_until},
-};
+use crate::client::figure;
 
 pub(crate) const SHOULD_RATE_LIMIT: &str =
     "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";

@@ -11,12 +11,11 @@ use anyhow::{Context as _, Result};
 use futures::{TryStreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use serde::Serialize;
 use tokio::time::timeout;
+use weir_bench_servers::{Check, Cpus, Process};
 
 use crate::{
     client::{Connection, LAST_ANSWERS, paced},
-    process::{Cpus, Process},
     programs::Programs,
-    scenarios::Check,
     servers::{Servers, WIDE, message},
 };
 
@@ -180,11 +179,7 @@ async fn measure(
 }
 
 fn median(rows: &[Row]) -> Row {
-    let of = |figure: fn(&Row) -> f64| {
-        let mut figures: Vec<_> = rows.iter().map(figure).collect();
-        figures.sort_by(f64::total_cmp);
-        figures[figures.len() / 2]
-    };
+    let of = |figure: fn(&Row) -> f64| weir_bench_servers::median(rows.iter().map(figure));
     Row {
         decisions_per_s: of(|row| row.decisions_per_s),
         cpu_us_per_decision: of(|row| row.cpu_us_per_decision),

@@ -23,13 +23,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A running program. It is killed when this is dropped.
-pub(crate) struct Process {
+pub struct Process {
     child: Child,
     log: NamedTempFile,
 }
 
 /// Returns a command whose process the kernel kills when this program ends.
-pub(crate) fn command(program: &Path) -> Command {
+pub fn command(program: &Path) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]).arg(program);
     command
@@ -37,7 +37,7 @@ pub(crate) fn command(program: &Path) -> Command {
 
 impl Process {
     /// Starts a program, and waits until it listens on a port.
-    pub(crate) async fn start(command: &mut Command, port: u16) -> Result<Self> {
+    pub async fn start(command: &mut Command, port: u16) -> Result<Self> {
         let log = NamedTempFile::new()?;
         let output = || File::options().append(true).open(log.path());
         let child = command
@@ -63,7 +63,7 @@ impl Process {
     }
 
     /// Sends a signal, and waits for the end of the process.
-    pub(crate) async fn end(&mut self, signal: Signal) -> Result<()> {
+    pub async fn end(&mut self, signal: Signal) -> Result<()> {
         kill(self.pid(), signal)?;
         wait_until("the end of a server", async || {
             Ok(self.child.try_wait()?.is_some())
@@ -72,12 +72,12 @@ impl Process {
     }
 
     /// Returns the CPU time of all its threads, including the kernel's work for them.
-    pub(crate) fn cpu_time(&self) -> Result<Duration> {
+    pub fn cpu_time(&self) -> Result<Duration> {
         Ok(clock_getcpuclockid(self.pid())?.now()?.into())
     }
 
     /// Returns the peak of its resident memory, in bytes.
-    pub(crate) fn peak_memory(&self) -> Result<u64> {
+    pub fn peak_memory(&self) -> Result<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
         let kib = line.and_then(|line| line.split_whitespace().next());
@@ -97,17 +97,18 @@ impl Drop for Process {
 }
 
 /// The CPUs of this thread, which its children inherit. Dropping this allows all of them again.
-pub(crate) struct Cpus(CpuSet);
+pub struct Cpus(CpuSet);
 
 impl Cpus {
     const THIS_THREAD: Pid = Pid::from_raw(0);
 
-    pub(crate) fn new() -> Result<Self> {
+    /// Reads the allowed CPUs.
+    pub fn new() -> Result<Self> {
         Ok(Self(sched_getaffinity(Self::THIS_THREAD)?))
     }
 
     /// Moves this thread to one CPU. Numbers beyond the last CPU start at the first again.
-    pub(crate) fn pin(&self, number: usize) -> Result<()> {
+    pub fn pin(&self, number: usize) -> Result<()> {
         let allowed = (0..CpuSet::count()).filter(|&cpu| self.0.is_set(cpu) == Ok(true));
         let mut one = CpuSet::new();
         one.set(allowed.cycle().nth(number).context("no CPU")?)?;
@@ -122,7 +123,7 @@ impl Drop for Cpus {
 }
 
 /// Returns different free ports of loopback.
-pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
+pub fn free_ports(count: usize) -> Result<Vec<u16>> {
     let listeners = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
     let listeners = listeners.collect::<Result<Vec<_>, _>>()?;
     listeners
@@ -131,10 +132,8 @@ pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
         .collect()
 }
 
-pub(crate) async fn wait_until(
-    what: &str,
-    mut holds: impl AsyncFnMut() -> Result<bool>,
-) -> Result<()> {
+/// Waits until a condition holds, or fails after 30 s.
+pub async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
     let begun = Instant::now();
     while !holds().await? {
         ensure!(begun.elapsed() < PATIENCE, "waited {PATIENCE:?} for {what}");

@@ -1,0 +1,175 @@
+//! The figures of a run, and their bars.
+
+use std::{collections::BTreeMap, fmt};
+
+use anyhow::Result;
+use serde::Serialize;
+use weir_bench_servers::{Check, median};
+
+use crate::{
+    load::Case,
+    proxies::{Proxy, Server},
+};
+
+const MIB: f64 = 1_048_576.0;
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Row {
+    name: Proxy,
+    case: Case,
+    requests_per_s: f64,
+    /// The time of all its threads, in user space and in the kernel.
+    cpu_us_per_request: f64,
+    p99_ms: f64,
+    /// The peak of its resident memory.
+    memory_mib: f64,
+}
+
+impl Row {
+    pub(crate) fn measure(name: Proxy, case: Case, server: &Server, seconds: u32) -> Result<Self> {
+        let before = server.process.cpu_time()?;
+        let mut times = case.run(server.port, seconds)?;
+        let (cpu, requests) = (server.process.cpu_time()? - before, times.len() as f64);
+        times.sort_unstable();
+        Ok(Self {
+            name,
+            case,
+            requests_per_s: requests / f64::from(seconds),
+            cpu_us_per_request: cpu.as_secs_f64() * 1e6 / requests,
+            p99_ms: times[times.len() * 99 / 100] as f64 / 1e3,
+            memory_mib: server.process.peak_memory()? as f64 / MIB,
+        })
+    }
+
+    /// Returns the median of each figure, and the peak of the memory.
+    pub(crate) fn median(rounds: &[Self]) -> Self {
+        let of = |figure: fn(&Self) -> f64| median(rounds.iter().map(figure));
+        Self {
+            requests_per_s: of(|row| row.requests_per_s),
+            cpu_us_per_request: of(|row| row.cpu_us_per_request),
+            p99_ms: of(|row| row.p99_ms),
+            ..rounds[rounds.len() - 1]
+        }
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "| {} | {} | {:.0} | {:.1} | {:.1} | {:.0} |",
+            label(self.case),
+            label(self.name),
+            self.requests_per_s,
+            self.cpu_us_per_request,
+            self.p99_ms,
+            self.memory_mib
+        )
+    }
+}
+
+/// Returns the name of a proxy or a case, as in JSON.
+fn label(value: impl Serialize) -> String {
+    serde_json::json!(value)
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Report {
+    rows: Vec<Row>,
+    /// Weir's requests for each CPU second, divided by each rival's: the lowest of all cases.
+    ratio: BTreeMap<Proxy, f64>,
+    checks: Vec<Check>,
+}
+
+impl Report {
+    pub(crate) fn new(rows: Vec<Row>) -> Self {
+        let weir = |case| {
+            rows.iter()
+                .find(|row| (row.name, row.case) == (Proxy::Weir, case))
+        };
+        let rivals = rows.iter().filter(|row| row.name != Proxy::Weir);
+        let (mut ratio, mut checks) = (BTreeMap::new(), Vec::new());
+        for (rival, own) in rivals.filter_map(|rival| Some((rival, weir(rival.case)?))) {
+            let speed = rival.cpu_us_per_request / own.cpu_us_per_request;
+            let lowest = ratio.entry(rival.name).or_insert(speed);
+            *lowest = speed.min(*lowest);
+            let name = |figure| format!("{}: {figure} ÷ {}", label(rival.case), label(rival.name));
+            let speed = |least| Check::new(name("requests for each CPU second"), speed, least..);
+            let memory = || Check::new(name("memory"), own.memory_mib / rival.memory_mib, ..=1.0);
+            match rival.name {
+                Proxy::Nginx => checks.push(speed(0.8)),
+                Proxy::Envoy => checks.extend([speed(1.0), memory()]),
+                _ => {}
+            }
+        }
+        if let Some((few, many)) = weir(Case::Http1).zip(weir(Case::ManyRoutes)) {
+            let speed = few.cpu_us_per_request / many.cpu_us_per_request;
+            checks.extend([
+                Check::new(
+                    "5,000 routes ÷ 50, requests for each CPU second",
+                    speed,
+                    0.9..,
+                ),
+                Check::new(
+                    "5,000 routes: memory, MB",
+                    many.memory_mib * MIB / 1e6,
+                    ..=100.0,
+                ),
+            ]);
+        }
+        Self {
+            rows,
+            ratio,
+            checks,
+        }
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.checks.iter().all(|check| check.passed)
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "| case | proxy | requests/s | CPU, µs each | p99, ms | memory, MiB |"
+        )?;
+        writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: |")?;
+        self.rows.iter().try_for_each(|row| writeln!(f, "{row}"))?;
+        writeln!(f, "\n| figure | bar | measured |\n| --- | ---: | ---: |")?;
+        self.checks
+            .iter()
+            .try_for_each(|check| writeln!(f, "{check}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ratio_is_the_lowest_of_all_cases_and_one_missed_bar_fails_the_run() {
+        let row = |(name, case, cpu_us_per_request)| Row {
+            name,
+            case,
+            requests_per_s: 1.0,
+            cpu_us_per_request,
+            p99_ms: 1.0,
+            memory_mib: 1.0,
+        };
+        let rows = [
+            (Proxy::Weir, Case::Http1, 10.0),
+            (Proxy::Nginx, Case::Http1, 9.0),
+            (Proxy::Weir, Case::Http2, 20.0),
+            (Proxy::Nginx, Case::Http2, 15.0),
+        ];
+        assert!(Report::new(rows.map(row)[..2].into()).has_passed());
+        let report = Report::new(rows.map(row).into());
+        assert!(!report.has_passed());
+        assert_eq!(Vec::from_iter(report.ratio), [(Proxy::Nginx, 0.75)]);
+    }
+}
