@@ -1,23 +1,28 @@
 //! Compiles the `.proto` files with a compiler written in Rust, so that no `protoc` is needed.
 
-use std::{error::Error, path::Path};
+use std::{error::Error, fs, path::Path};
 
 const ROOT: &str = "proto";
-/// Each file with the codec for its messages.
-const FILES: [(&str, &str); 4] = [
-    ("weir/admin/v1/admin.proto", "tonic_prost::ProstCodec"),
+/// The directory of each package, with the codec for its messages.
+const PACKAGES: [(&str, &str); 5] = [
+    ("weir/admin/v1", "tonic_prost::ProstCodec"),
     (
-        "weir/coordination/v1/coordination.proto",
+        "weir/coordination/v1",
         "crate::coordination::codec::Bounded",
     ),
-    ("weir/gate/v1/gate.proto", "tonic_prost::ProstCodec"),
-    ("weir/locks/v1/locks.proto", "tonic_prost::ProstCodec"),
+    ("weir/gate/v1", "tonic_prost::ProstCodec"),
+    ("weir/locks/v1", "tonic_prost::ProstCodec"),
+    ("weir/partitions/v1", "tonic_prost::ProstCodec"),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
-    for (file, codec) in FILES {
-        let descriptors = protox::compile([file], [Path::new(ROOT)])?;
+    for (package, codec) in PACKAGES {
+        let files = fs::read_dir(Path::new(ROOT).join(package))?;
+        let files = files.map(|file| Ok(Path::new(package).join(file?.file_name())));
+        let mut files = files.collect::<Result<Vec<_>, std::io::Error>>()?;
+        files.sort();
+        let descriptors = protox::compile(files, [ROOT])?;
         // Callers provide the transport: TCP between nodes, a unix socket for the operator.
         tonic_prost_build::configure()
             .build_transport(false)

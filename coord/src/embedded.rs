@@ -75,6 +75,7 @@ impl Embedded {
                 | Command::Activate(..)
                 | Command::Remove(_)
                 | Command::ChangeVoters(_)
+                | Command::StorePartitions(_)
                 | Command::StepDown(_) => {}
             }
         }

@@ -15,6 +15,7 @@ mod document;
 pub mod hot;
 pub mod identity;
 pub mod message;
+pub mod partition;
 pub mod policy;
 pub mod prefetch;
 pub mod prefix;

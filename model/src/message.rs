@@ -12,6 +12,7 @@ use crate::{
     amount::Amount,
     hot::{HeavyKey, HotKey},
     identity::{Generation, Incarnation, LimitId, NodeId, PolicyVersion, Term},
+    partition::{GateLease, HostGates, Table, Version},
     register::{EnvelopeRecord, RegisterUpdate},
     rows::Rows,
     time::Nanos,
@@ -67,6 +68,8 @@ pub struct Report {
     pub heavy: Vec<HeavyKey>,
     /// The state of the prefix lists that the policy names, on this host.
     pub lists: Vec<ListReport>,
+    /// News from the gates of this host.
+    pub gates: HostGates,
 }
 
 /// One list of prefixes in a [`Report`].
@@ -146,6 +149,8 @@ pub struct Ack {
     pub holds: bool,
     /// True if the node stores the register of this position and does not abstain.
     pub votes: bool,
+    /// The version of the partition table that the node stores. Older releases store none.
+    pub partitions: Version,
 }
 
 /// A new leader's request to a voter: reject every older term, and return the register.
@@ -170,6 +175,8 @@ pub struct Promise {
     pub abstains: bool,
     /// The register stored on this voter; `None` if it has none.
     pub register: Option<EnvelopeRecord>,
+    /// The partition table stored on this voter.
+    pub partitions: Option<Shared<Table>>,
 }
 
 /// A node's rejection: it has promised a newer term, or this term to another leader, or it enforces
@@ -208,4 +215,6 @@ pub enum ToNode {
     Commit(Commit),
     /// A new leader's request for a promise.
     CampaignRequest(CampaignRequest),
+    /// The lease of one of the host's gates. Only hosts that report a gate receive it.
+    Lease(GateLease),
 }

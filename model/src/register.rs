@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     amount::{Amount, Scale},
     identity::{Generation, LimitId, NodeId, PolicyVersion, Term},
+    partition::Table,
+    shared::Shared,
 };
 
 /// The upper bound for what each node may spend under this proposal and all earlier ones.
@@ -62,4 +64,6 @@ pub struct RegisterUpdate {
     pub lease: Duration,
     /// The entries that changed since `base`, with their new values.
     pub nodes: Vec<NodeEnvelope>,
+    /// The whole partition table, if the voter may lack it.
+    pub partitions: Option<Shared<Table>>,
 }

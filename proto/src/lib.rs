@@ -9,6 +9,8 @@ pub mod coordination;
 mod error;
 pub mod gate;
 pub mod locks;
+pub mod partitions;
+mod socket;
 
 pub use error::WireError;
 

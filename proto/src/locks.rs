@@ -8,14 +8,10 @@ pub mod v1 {
     tonic::include_proto!("weir.locks.v1");
 }
 
-/// Returns the path of the socket for locks, beside that of operators: `locks.sock` beside `node.sock`, and
-/// `NAME-locks.sock` beside `NAME.sock`, since a directory may have the sockets of several daemons.
+/// Returns the path of the socket for locks, beside that of operators: `locks.sock` beside `node.sock`.
 #[must_use]
 pub fn socket_beside(admin: &Path) -> PathBuf {
-    match admin.file_stem().and_then(|name| name.to_str()) {
-        Some("node") | None => admin.with_file_name("locks.sock"),
-        Some(name) => admin.with_file_name(format!("{name}-locks.sock")),
-    }
+    crate::socket::beside(admin, "locks")
 }
 
 #[cfg(test)]

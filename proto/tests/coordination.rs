@@ -116,6 +116,7 @@ fn report() -> impl Strategy<Value = Report> {
                 limits: numbered(rows, |row| &mut row.limit),
                 heavy,
                 lists: (0..policy % 4).map(list).collect(),
+                gates: Default::default(),
             },
         )
 }
@@ -190,6 +191,7 @@ fn update() -> impl Strategy<Value = RegisterUpdate> {
             base: base.map(Generation),
             lease: Duration::from_nanos(lease),
             nodes,
+            partitions: None,
         }
     })
 }
@@ -214,6 +216,7 @@ fn from_node() -> impl Strategy<Value = FromNode> {
             position,
             holds,
             votes,
+            partitions: Default::default(),
         },
     );
     let promise = (node(), clock(), any::<(u64, bool)>(), option::of(record())).prop_map(
@@ -223,6 +226,7 @@ fn from_node() -> impl Strategy<Value = FromNode> {
             term: Term(term),
             abstains,
             register,
+            partitions: None,
         },
     );
     let refuse = (node(), any::<(u64, u64)>(), option::of(node())).prop_map(
@@ -573,6 +577,7 @@ fn the_largest_messages_fit_the_size_limit() {
         limits: vec![counted; MAX_ROWS],
         heavy: (0..MAX_HEAVY_KEYS as u64).map(widest_heavy).collect(),
         lists: (0..MAX_LISTS as u64).map(list).collect(),
+        gates: Default::default(),
     };
     let propose = Propose {
         position,

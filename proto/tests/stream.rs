@@ -158,8 +158,7 @@ proptest! {
                 Arc::new(RegisterUpdate {
                     base: Some(Generation(numbers[3])),
                     lease: Duration::from_secs(2),
-                    nodes: Vec::new(),
-                })
+                    nodes: Vec::new(), partitions: None,})
             });
             match step {
                 Step::Turn(0) => propose.position.term = Term(numbers[2]),
@@ -238,8 +237,7 @@ proptest! {
             held: rows.clone(),
             held_rates: rates.clone(),
             held_bursts: bursts.clone(),
-            heavy: Vec::new(),
-        };
+            heavy: Vec::new(), gates: None,};
         let _ = reports.decode(v1::FromNode {
             message: Some(v1::from_node::Message::ReportChange(change)),
         });
@@ -278,6 +276,7 @@ fn report_of(limits: u64) -> Report {
                 ..LimitReport::default()
             })
             .collect(),
+        gates: Default::default(),
     }
 }
 
@@ -309,6 +308,7 @@ fn messages_without_state_are_sent_unchanged() {
         position: ProposalId::default(),
         holds: true,
         votes: false,
+        partitions: Default::default(),
     });
     let wire = ReportEncoder::default().encode(ack.clone());
     assert_eq!(ReportDecoder::default().decode(wire), Ok(ack));
@@ -361,6 +361,7 @@ fn a_register_above_the_largest_rate_survives_encoding() {
             base,
             lease: Duration::from_secs(2),
             nodes: nodes.clone(),
+            partitions: None,
         }));
         let message = ToNode::Propose(propose.clone());
         let wire = encoder.encode(message.clone());
@@ -380,6 +381,7 @@ fn a_register_above_the_largest_rate_survives_encoding() {
             policy: PolicyVersion(2),
             nodes,
         }),
+        partitions: None,
     });
     let wire = v1::FromNode::from(promise.clone());
     assert_eq!(FromNode::try_from(over_the_wire(&wire)), Ok(promise));

@@ -156,7 +156,7 @@ impl LeaderState {
                     asked.push(LeaderOutput::Write(Write::Activate(version)))
                 }
                 Command::Activated => asked.push(LeaderOutput::Write(Write::DropFormer)),
-                Command::ChangeVoters(_) | Command::StepDown(_) => {}
+                Command::ChangeVoters(_) | Command::StepDown(_) | Command::StorePartitions(_) => {}
             }
         }
         asked

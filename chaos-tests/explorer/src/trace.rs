@@ -127,6 +127,7 @@ fn message(wire: &NetworkMessage) -> String {
                 }
                 ToNode::Commit(commit) => format!("Commit {}", at(commit.position)),
                 ToNode::CampaignRequest(prepare) => format!("Prepare {}", prepare.term),
+                ToNode::Lease(lease) => format!("Lease of gate {}", lease.gate.0),
             };
             format!("host {host} receives from {}: {what}", letter(*lead))
         }

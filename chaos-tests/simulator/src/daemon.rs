@@ -83,6 +83,7 @@ impl World {
             address: String::new(),
             timing: TIMING,
             rules,
+            partitions: weir_model::partition::PARTITIONS,
         });
         let config = HostConfig {
             node: host_state.id,

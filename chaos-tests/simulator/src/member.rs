@@ -97,7 +97,9 @@ impl World {
             MemberRequest::Activate(version, places) => Request::Activate(term, version, places),
             MemberRequest::Resign => Request::Resign,
             // No change is on trial.
-            MemberRequest::RollBack(_) | MemberRequest::NoteTrial(_) => return,
+            MemberRequest::RollBack(_)
+            | MemberRequest::NoteTrial(_)
+            | MemberRequest::StorePartitions(_) => return,
         };
         self.send_request(host, request);
     }

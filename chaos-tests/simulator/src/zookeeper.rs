@@ -214,6 +214,7 @@ impl ZooKeeper {
                     envelope: None,
                     roster: self.roster.clone(),
                     in_force: self.in_force,
+                    partitions: None,
                 };
                 (Answer::Inherited(record, inherited), false)
             }

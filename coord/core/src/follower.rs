@@ -308,6 +308,8 @@ impl Follower {
             ToNode::Propose(propose) => self.propose(propose, now),
             ToNode::Commit(commit) => self.commit(commit, now),
             ToNode::CampaignRequest(request) => self.answer_campaign(request, now),
+            // The shell passes it to the gate.
+            ToNode::Lease(_) => {}
         }
     }
 
@@ -339,6 +341,8 @@ impl Follower {
                 position,
                 holds,
                 votes,
+                partitions: (self.register.partitions())
+                    .map_or_else(Default::default, |table| table.version),
             };
             self.commands.push_back(Command::Send(FromNode::Ack(ack)));
         }
@@ -419,6 +423,7 @@ impl Follower {
             term: request.term,
             abstains: self.abstains(now),
             register: self.register.record(),
+            partitions: self.register.partitions().cloned(),
         };
         self.commands
             .push_back(Command::Send(FromNode::Promise(promise)));

@@ -19,6 +19,7 @@ pub mod key_demands;
 pub mod leader;
 pub mod member;
 pub mod pace;
+pub mod partitions;
 pub mod record;
 pub mod register;
 pub mod report_filter;

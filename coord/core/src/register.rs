@@ -9,7 +9,8 @@ use core::time::Duration;
 
 use weir_model::{
     Amount, NodeId, PolicyVersion,
-    message::ProposalId,
+    message::{ProposalId, Shared},
+    partition::Table,
     register::{EnvelopeRecord, LimitEnvelope, NodeEnvelope, RegisterUpdate},
 };
 
@@ -17,6 +18,8 @@ use weir_model::{
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Register {
     content: Option<Content>,
+    /// It outlives a leader of an older release, whose updates have none.
+    partitions: Option<Shared<Table>>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -39,6 +42,9 @@ impl Register {
         policy: PolicyVersion,
         update: &RegisterUpdate,
     ) -> bool {
+        if update.partitions.is_some() {
+            self.partitions.clone_from(&update.partitions);
+        }
         let reaches = |content: &Content, base| {
             content.position.term == position.term && content.position.generation >= base
         };
@@ -73,6 +79,12 @@ impl Register {
     #[must_use]
     pub fn position(&self) -> Option<ProposalId> {
         self.content.as_ref().map(|content| content.position)
+    }
+
+    /// Returns the latest partition table that came with an update.
+    #[must_use]
+    pub const fn partitions(&self) -> Option<&Shared<Table>> {
+        self.partitions.as_ref()
     }
 
     /// Returns the whole register, for a promise.
@@ -161,6 +173,7 @@ mod tests {
             base: base.map(Generation),
             lease: Duration::from_secs(2),
             nodes: nodes.collect(),
+            partitions: None,
         }
     }
 

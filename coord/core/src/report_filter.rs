@@ -229,6 +229,7 @@ mod tests {
                 limits: vec![self.row],
                 heavy: Vec::new(),
                 lists: Vec::new(),
+                gates: Default::default(),
             };
             let rows = self.filter.drop_predicted_rows(report).limits;
             for row in &rows {

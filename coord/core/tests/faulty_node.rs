@@ -266,6 +266,7 @@ fn report() -> impl Strategy<Value = FromNode> {
                 abstains,
                 period,
                 limits,
+                gates: Default::default(),
             })
         })
 }
@@ -299,6 +300,7 @@ fn faulty_message() -> impl Strategy<Value = FromNode> {
             position,
             holds: is[0],
             votes: is[1],
+            partitions: Default::default(),
         })
     });
     let promise = (timestamp(), register()).prop_map(|(timestamp, register)| {
@@ -308,6 +310,7 @@ fn faulty_message() -> impl Strategy<Value = FromNode> {
             term: Term(1),
             abstains: false,
             register: Some(register),
+            partitions: None,
         })
     });
     let refuse = number().prop_map(|policy| {
@@ -378,6 +381,7 @@ fn acknowledgements_of_future_proposals_are_ignored() {
             abstains: false,
             period: None,
             limits: vec![row],
+            gates: Default::default(),
         })
     };
     let acknowledge = |generation| {
@@ -390,6 +394,7 @@ fn acknowledgements_of_future_proposals_are_ignored() {
             },
             holds: true,
             votes: true,
+            partitions: Default::default(),
         })
     };
     let mut commits = [0, 0];

@@ -20,6 +20,7 @@ fn registered(number: usize) -> Member {
         address: String::new(),
         timing: TIMING,
         rules: Rules::ALL,
+        partitions: weir_model::partition::PARTITIONS,
     });
     let _ = node.registered(Incarnation(1));
     let _ = node.set_term(TermRecord::NO_LEADER, BEGINNING);

@@ -35,6 +35,7 @@ fn taken_over(register: EnvelopeRecord) -> World {
         term: Term(2),
         abstains: false,
         register: Some(register),
+        partitions: None,
     });
     world.tell(SECOND, Input::FromNode(message));
     assert!(world.leaders[&SECOND].is_campaigning());

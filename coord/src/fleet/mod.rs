@@ -24,6 +24,7 @@ use weir_coord_core::{
 use weir_model::{
     Nanos, NodeId, Policy, PolicyVersion, Term,
     message::{FromNode, ToNode},
+    partition::PARTITIONS,
 };
 
 use crate::{
@@ -132,6 +133,7 @@ impl Fleet {
                 address,
                 timing,
                 rules: broken::rules(),
+                partitions: PARTITIONS,
             }),
             link: LeaderLink::secured(timing.leader_timeout(), security.clone()),
             inquiry: Inquiry::secured(security),

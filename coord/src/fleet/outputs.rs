@@ -51,6 +51,10 @@ impl Fleet {
                 info!(%node, "removing a member");
                 zookeeper.remove(*node)
             }
+            Request::StorePartitions(table) => {
+                zookeeper.store_partitions(table.clone());
+                Ok(())
+            }
             Request::Resign => {
                 zookeeper.resign();
                 Ok(())

@@ -76,6 +76,7 @@ mod tests {
             abstains: false,
             period: None,
             limits: (0..rows).map(row).collect(),
+            gates: Default::default(),
         })
     }
 

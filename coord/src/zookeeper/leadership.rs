@@ -22,7 +22,7 @@ use super::{
     mailbox::Outbox,
     mirror::roster_of,
     outcome::Failure,
-    path,
+    partitions, path,
 };
 
 pub(super) enum LeaderCommand {
@@ -212,7 +212,9 @@ impl Leadership {
         let (members, roster_version) = self.members(access).await?;
         let roster = roster_of(roster_version, members.into_iter());
         let in_force = self.in_force(access).await?;
+        let partitions = partitions::read(access).await;
         Ok(Inherited {
+            partitions: partitions.map_err(|failure| self.refused(failure))?,
             envelope,
             roster,
             in_force,

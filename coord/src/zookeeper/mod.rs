@@ -33,6 +33,7 @@ mod mailbox;
 mod mirror;
 mod origin;
 mod outcome;
+mod partitions;
 mod path;
 mod plain;
 mod policy;
@@ -53,7 +54,7 @@ use weir_coord_core::{
     record::{LiveRecord, MemberRecord},
     trial::Trial,
 };
-use weir_model::{NodeId, PolicyVersion, Term};
+use weir_model::{NodeId, PolicyVersion, Term, partition::Table};
 use zookeeper_client::Acls;
 
 pub use active_policy::{ActivePolicy, Next};
@@ -77,6 +78,7 @@ use leader_term::LeaderTerm;
 use leadership::{LeaderCommand, Leadership};
 use link::Link;
 use outcome::FailureLog;
+use partitions::PartitionWriter;
 use policy::{Policies, PolicyCommand};
 use roster::{Admission, Admissions, RosterCommand};
 use session::Sessions;
@@ -105,6 +107,7 @@ pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) 
     let (leader, leader_commands) = mpsc::channel(COMMANDS_MAX);
     let (roster, roster_commands) = mpsc::channel(COMMANDS_MAX);
     let (policy, policy_commands) = mpsc::channel(COMMANDS_MAX);
+    let (partitions, tables) = watch::channel(None);
     let resign = Arc::new(Notify::new());
     let document_cache = DocumentCache::default();
     let (node, acls, patience) = (live.node, settings.acls(), settings.session_timeout());
@@ -113,6 +116,7 @@ pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) 
         leader,
         roster,
         policy,
+        partitions,
         resign: Arc::clone(&resign),
         leader_term: leader_term_seen.clone(),
         active_policy: active_policy_seen,
@@ -139,6 +143,12 @@ pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) 
         leader_term: leader_term_seen.clone(),
         reported: FailureLog::default(),
     };
+    let partition_writer = PartitionWriter {
+        acls,
+        link: link_seen.clone(),
+        patience,
+        leader_term: leader_term_seen.clone(),
+    };
     let policies = Policies {
         node,
         acls,
@@ -164,6 +174,7 @@ pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) 
                 leadership.run(leader_commands),
                 admissions.run(roster_commands),
                 policies.run(policy_commands),
+                partition_writer.run(tables),
             )
         };
         tokio::select! {
@@ -182,6 +193,7 @@ pub struct ZooKeeperHandle {
     leader: mpsc::Sender<LeaderCommand>,
     roster: mpsc::Sender<RosterCommand>,
     policy: mpsc::Sender<PolicyCommand>,
+    partitions: watch::Sender<Option<Arc<Table>>>,
     resign: Arc<Notify>,
     leader_term: watch::Receiver<Option<LeaderTerm>>,
     active_policy: watch::Receiver<ActivePolicy>,
@@ -230,6 +242,11 @@ impl ZooKeeperHandle {
                 leader_term,
             }))
             .map_err(|_| Busy)
+    }
+
+    /// Writes the partition table while this node leads its term. A newer table replaces one that waits.
+    pub fn store_partitions(&self, table: Arc<Table>) {
+        self.partitions.send_replace(Some(table));
     }
 
     /// Moves this node to the end of the queue of candidates. [`Event::Standing`] follows if it is

@@ -7,6 +7,8 @@ pub(super) const ELECTION: &str = "/election";
 pub(super) const ENVELOPE: &str = "/envelope";
 pub(super) const LIVE: &str = "/live";
 pub(super) const LOCKS: &str = "/locks";
+/// Created with the first gate of a fleet.
+pub(super) const PARTITIONS: &str = "/partitions";
 pub(super) const POLICY: &str = "/policy";
 pub(super) const POLICY_CURRENT: &str = "/policy/current";
 /// Exists during a trial. Not a child of `policy`, since the number of changes of its children

@@ -55,6 +55,7 @@ pub fn leading(members: Roster, policy: Policy) -> (Fleet, Events) {
                 envelope: None,
                 roster: members,
                 in_force: PolicyRecord::settled(PolicyVersion(1)),
+                partitions: None,
             },
         },
     ] {
@@ -80,5 +81,6 @@ pub fn report(number: u128, now: Nanos) -> FromNode {
         limits: Vec::new(),
         heavy: Vec::new(),
         lists: Vec::new(),
+        gates: Default::default(),
     })
 }

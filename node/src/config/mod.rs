@@ -92,6 +92,13 @@ impl NodeConfig {
         let is_member = matches!(self.coordinator, Coordinator::ZooKeeper(_));
         is_member.then(|| socket_beside(&self.admin_socket))
     }
+
+    /// Returns the path of the socket for gates, beside that of operators; `None` on a host alone.
+    #[must_use]
+    pub fn gate_socket(&self) -> Option<PathBuf> {
+        let is_member = matches!(self.coordinator, Coordinator::ZooKeeper(_));
+        is_member.then(|| weir_proto::gate::socket_beside(&self.admin_socket))
+    }
 }
 
 /// `[node]`: the node's identity, weight and user.

@@ -52,7 +52,7 @@ pub use view::NodeInfo;
 
 use crate::{
     attachment::{AttachmentError, Attachments},
-    serve::{DaemonRequest, Leader, Reply},
+    serve::{DaemonRequest, Leader, Reply, gate::Leases},
 };
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
 use metrics::{Snapshot, TickTimes};
@@ -72,6 +72,8 @@ pub struct Daemon {
     enforcement: Enforcement,
     coordination: Coordination,
     attachments: Attachments,
+    /// `None` on a host alone.
+    gates: Option<Leases>,
     clock: HostClock,
     /// The trial on a host alone.
     local_trial: Option<Countdown>,
@@ -120,6 +122,7 @@ impl Daemon {
             enforcement,
             coordination,
             attachments,
+            gates: None,
             clock: HostClock::default(),
             local_trial: None,
             last_maintenance: Instant::now(),
@@ -136,6 +139,11 @@ impl Daemon {
         }
         daemon.use_saved_policy();
         daemon
+    }
+
+    /// Reports the gates of this host from now on, and passes their leases on.
+    pub fn set_gates(&mut self, gates: Leases) {
+        self.gates = Some(gates);
     }
 
     /// Uses the saved policy, also to lead, until ZooKeeper reports the active one.
@@ -222,7 +230,10 @@ impl Daemon {
             }
         }
         self.poll_trial(self.clock.steady());
-        if let Some(report) = self.enforcement.report() {
+        if let Some(mut report) = self.enforcement.report() {
+            if let (FromNode::Report(report), Some(gates)) = (&mut report, &self.gates) {
+                report.gates = gates.take_news();
+            }
             self.coordination.send(report, self.clock.steady());
         }
         let work = self.thread_time.since_last();
@@ -235,6 +246,12 @@ impl Daemon {
     }
 
     fn receive(&mut self, message: ToNode) {
+        if let ToNode::Lease(lease) = message {
+            if let Some(gates) = &self.gates {
+                gates.deliver(lease);
+            }
+            return;
+        }
         if let Coordination::Fleet(fleet) = &mut self.coordination {
             fleet.record_leader_message(&message, self.clock.steady());
         }

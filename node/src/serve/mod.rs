@@ -3,6 +3,7 @@
 pub mod admin;
 pub(crate) mod author;
 mod console;
+pub mod gate;
 pub mod http;
 pub mod locks;
 mod merge;

@@ -2,10 +2,11 @@
 //! loop starts.
 
 use std::{
-    fs, io,
+    fs::{self, File},
+    io,
     net::{SocketAddr, TcpListener},
     os::unix::{
-        fs::{FileTypeExt as _, MetadataExt as _},
+        fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _},
         net::{UnixListener, UnixStream},
     },
     path::{Path, PathBuf},
@@ -30,6 +31,8 @@ use crate::{
 pub const OPERATORS: &str = "weir";
 /// The group whose members may take locks without being root.
 pub const LOCKERS: &str = "weir-locks";
+/// The group of the gates, which may use the socket for gates.
+pub const GATES: &str = "weir-gate";
 /// Permissions that are removed from the local socket: only owner and group may read and write.
 const SOCKET_UMASK: Mode = Mode::from_bits_truncate(0o117);
 /// Mode of the local socket's directory, if it has to be created. The socket's own mode protects it.
@@ -83,6 +86,31 @@ pub enum SocketError {
 ///
 /// A [`SocketError`] with the reason.
 pub fn unix(path: &Path, group: &str, user: &Unprivileged) -> Result<UnixListener, SocketError> {
+    create(path, group, user, replace)
+}
+
+/// Opens a file that a group may lock, with the owners of a local socket. An existing file stays, since it may be
+/// locked.
+///
+/// # Errors
+///
+/// A [`SocketError`] with the reason.
+pub fn lock_file(path: &Path, group: &str, user: &Unprivileged) -> Result<File, SocketError> {
+    create(path, group, user, |path| {
+        let mut options = File::options();
+        options.append(true).create(true);
+        let opened = with_socket_mode(|| options.custom_flags(libc::O_NOFOLLOW).open(path));
+        let path = path.to_owned();
+        opened.map_err(|source| SocketError::Unix { path, source })
+    })
+}
+
+fn create<T>(
+    path: &Path,
+    group: &str,
+    user: &Unprivileged,
+    open: impl FnOnce(&Path) -> Result<T, SocketError>,
+) -> Result<T, SocketError> {
     let parent = path.parent().unwrap_or(Path::new("/"));
     let directory = if parent.as_os_str().is_empty() {
         Path::new(".")
@@ -94,9 +122,9 @@ pub fn unix(path: &Path, group: &str, user: &Unprivileged) -> Result<UnixListene
     }
     let is_users = fs::metadata(directory).is_ok_and(|found| found.uid() == user.uid());
     if is_users {
-        user.run_as_user_in_group(group_id(group), || replace(path))?
+        user.run_as_user_in_group(group_id(group), || open(path))?
     } else {
-        run_in_group(group_id(group), || replace(path))?
+        run_in_group(group_id(group), || open(path))?
     }
 }
 
@@ -130,18 +158,18 @@ fn replace(path: &Path) -> Result<UnixListener, SocketError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(failed(error)),
     }
-    let listener = bind(path).map_err(failed)?;
+    let listener = with_socket_mode(|| UnixListener::bind(path)).map_err(failed)?;
     listener.set_nonblocking(true).map_err(failed)?;
     Ok(listener)
 }
 
-/// Creates the socket with its final mode, because changing the mode later could affect another file at this
+/// Creates a file with its final mode, because changing the mode later could affect another file at this
 /// path.
-fn bind(path: &Path) -> io::Result<UnixListener> {
+fn with_socket_mode<T>(create: impl FnOnce() -> T) -> T {
     let mask = umask(SOCKET_UMASK);
-    let listener = UnixListener::bind(path);
+    let created = create();
     umask(mask);
-    listener
+    created
 }
 
 /// Removes the local socket when it is dropped, so that it does not look like that of a crashed daemon.

@@ -25,7 +25,7 @@ use weir_model::file;
 
 pub use alone::{Alone, alone};
 use resources::OpenedResources;
-use services::{runtime, serve_fleet, serve_http, serve_locally, serve_locks};
+use services::{runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks};
 
 #[cfg(feature = "otlp")]
 use crate::traces::Exporter;
@@ -36,6 +36,7 @@ use crate::{
     privileges::Unprivileged,
     serve::{
         MAX_WAITING_REQUESTS,
+        gate::Leases,
         locks::{LockHost, LocksService},
     },
 };
@@ -183,7 +184,13 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
             None,
         ),
     };
+    let advertise = node_info.address.clone();
     let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments);
+    if let Some((listener, locks)) = sockets.gates {
+        let leases = Leases::new(config.node.id, advertise, locks);
+        serve_gates(listener, &leases)?;
+        daemon.set_gates(leases);
+    }
     let mut inputs = Inputs {
         ticks: Ticks::new(config.timing.tick).context("no timer")?,
         events,

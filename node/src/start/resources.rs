@@ -1,6 +1,6 @@
 //! The resources that a daemon opens with its privileges. If a step fails, nothing is left behind.
 
-use std::{net::TcpListener, os::unix::net::UnixListener, path::Path};
+use std::{fs::File, net::TcpListener, os::unix::net::UnixListener, path::Path};
 
 use anyhow::Context;
 use tracing::warn;
@@ -50,8 +50,8 @@ impl OpenedResources {
         let security = security(config, user)?;
         let guard = guard(config, user)?;
         let sockets = Sockets::bind(config, user)?;
-        let locks = config.locks_socket();
-        let unlink = [Some(&config.admin_socket), locks.as_ref()];
+        let (locks, gates) = (config.locks_socket(), config.gate_socket());
+        let unlink = [Some(&config.admin_socket), locks.as_ref(), gates.as_ref()];
         let unlink = unlink.into_iter().flatten();
         let unlink = unlink.map(|path| sockets::Unlink::on_drop(path)).collect();
         let dataplane = if config.interfaces.is_empty() {
@@ -89,6 +89,8 @@ pub(super) struct Sockets {
     pub(super) local: UnixListener,
     /// For `weir lock`; `None` with the embedded coordinator.
     pub(super) locks: Option<UnixListener>,
+    /// For gates, with the file of their locks; `None` with the embedded coordinator.
+    pub(super) gates: Option<(UnixListener, File)>,
     pub(super) http: Option<TcpListener>,
     pub(super) fleet: Option<TcpListener>,
 }
@@ -110,6 +112,14 @@ impl Sockets {
                 // Limits do not depend on it.
                 let warn = |error| warn!(%error, "`weir lock` does not work on this host");
                 listener.map_err(warn).ok()
+            }),
+            gates: config.gate_socket().and_then(|path| {
+                let opened = sockets::unix(&path, sockets::GATES, user).and_then(|listener| {
+                    let locks = weir_proto::gate::locks_beside(&path);
+                    Ok((listener, sockets::lock_file(&locks, sockets::GATES, user)?))
+                });
+                let warn = |error| warn!(%error, "`weir-gate` does not work on this host");
+                opened.map_err(warn).ok()
             }),
             http,
             fleet,

@@ -8,7 +8,7 @@ use tonic::transport::Server;
 use tracing::error;
 use weir_coord::grpc::{self, AttachService, Inbound, Security, Streams};
 
-use crate::serve::{RequestSender, admin::AdminService, http, locks::LocksService};
+use crate::serve::{RequestSender, admin::AdminService, gate::Leases, http, locks::LocksService};
 
 /// Time after which a peer that does not answer a ping is disconnected.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,6 +51,19 @@ pub(super) fn serve_locks(listener: UnixListener, locks: LocksService) -> anyhow
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = service.serve_with_incoming(incoming).await {
             error!(%error, "the service of locks has failed");
+        }
+    });
+    Ok(())
+}
+
+/// Serves the gates of this host on their local socket.
+pub(super) fn serve_gates(listener: UnixListener, leases: &Leases) -> anyhow::Result<()> {
+    let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
+    let services = Server::builder().add_service(leases.server());
+    tokio::spawn(async move {
+        let incoming = UnixListenerStream::new(listener);
+        if let Err(error) = services.serve_with_incoming(incoming).await {
+            error!(%error, "the service for gates has failed");
         }
     });
     Ok(())

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     MAX_LISTS, MAX_ROWS,
     error::{WireError, at_most, node_id, required},
+    partitions::{decode_gates, decode_version, whole_table},
 };
 
 impl TryFrom<v1::FromNode> for message::FromNode {
@@ -46,6 +47,7 @@ impl TryFrom<v1::ToNode> for message::ToNode {
             Message::Propose(propose) => Self::Propose(propose.try_into()?),
             Message::Commit(commit) => Self::Commit(commit.try_into()?),
             Message::Prepare(prepare) => Self::CampaignRequest(prepare.try_into()?),
+            Message::Lease(lease) => Self::Lease(lease.try_into()?),
             Message::ProposeChange(_) => {
                 return Err(WireError::UnknownBase {
                     field: "to_node.propose_change",
@@ -83,6 +85,7 @@ impl TryFrom<v1::Report> for message::Report {
             abstains: wire.abstains,
             period: wire.period_ns.map(Duration::from_nanos),
             lists: wire.lists.into_iter().map(list).collect(),
+            gates: decode_gates(wire.gates.as_ref())?,
             limits: wire
                 .limits
                 .into_iter()
@@ -102,6 +105,7 @@ impl TryFrom<v1::Ack> for message::Ack {
             position: position(required("ack.position", wire.position)?),
             holds: wire.holds,
             votes: wire.votes,
+            partitions: decode_version(wire.partitions),
         })
     }
 }
@@ -166,6 +170,7 @@ impl TryFrom<v1::Promise> for message::Promise {
             term: Term(wire.term),
             abstains: wire.abstains,
             register: wire.register.map(TryInto::try_into).transpose()?,
+            partitions: wire.partitions.map(whole_table).transpose()?.map(Arc::new),
         })
     }
 }
@@ -193,6 +198,7 @@ impl TryFrom<v1::RegisterUpdate> for register::RegisterUpdate {
             base: wire.base.map(Generation),
             lease: Duration::from_nanos(wire.lease_ns),
             nodes: from_columns(required("propose.register.envelopes", wire.envelopes)?)?,
+            partitions: wire.partitions.map(whole_table).transpose()?.map(Arc::new),
         })
     }
 }

@@ -4,6 +4,7 @@ use prost::Message as _;
 use weir_model::{Amount, NodeId, message, register, time::nanos_of};
 
 use super::{envelopes::to_columns, v1};
+use crate::partitions::{encode_gates, encode_version};
 
 fn identity(node: NodeId) -> Vec<u8> {
     node.0.into_bytes().to_vec()
@@ -31,6 +32,7 @@ impl From<message::ToNode> for v1::ToNode {
             message::ToNode::Propose(propose) => Message::Propose(propose.into()),
             message::ToNode::Commit(commit) => Message::Commit(commit.into()),
             message::ToNode::CampaignRequest(prepare) => Message::Prepare(prepare.into()),
+            message::ToNode::Lease(lease) => Message::Lease(lease.into()),
         };
         Self {
             message: Some(message),
@@ -52,6 +54,7 @@ impl From<message::Report> for v1::Report {
             prepared: report.prepared.0,
             heavy: report.heavy.into_iter().map(Into::into).collect(),
             lists: report.lists.into_iter().map(Into::into).collect(),
+            gates: encode_gates(&report.gates),
         }
     }
 }
@@ -92,6 +95,7 @@ impl From<message::Ack> for v1::Ack {
             position: Some(ack.position.into()),
             holds: ack.holds,
             votes: ack.votes,
+            partitions: encode_version(ack.partitions),
         }
     }
 }
@@ -113,6 +117,7 @@ impl From<message::Promise> for v1::Promise {
             term: promise.term.0,
             abstains: promise.abstains,
             register: promise.register.map(Into::into),
+            partitions: promise.partitions.as_deref().map(Into::into),
         }
     }
 }
@@ -138,6 +143,7 @@ impl From<&register::RegisterUpdate> for v1::RegisterUpdate {
             base: update.base.map(|base| base.0),
             lease_ns: nanos_of(update.lease),
             envelopes: Some(to_columns(&update.nodes)),
+            partitions: update.partitions.as_deref().map(Into::into),
         }
     }
 }

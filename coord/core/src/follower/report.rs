@@ -6,6 +6,7 @@ use core::time::Duration;
 use weir_model::{
     Amount, Nanos,
     message::{LimitReport, Report, Timestamp},
+    partition::HostGates,
 };
 
 use super::Follower;
@@ -43,6 +44,7 @@ impl Follower {
             limits,
             heavy: Vec::new(),
             lists: Vec::new(),
+            gates: HostGates::default(),
         }
     }
 

@@ -5,6 +5,7 @@
 //! outlive the daemon.
 
 mod floors;
+mod gates;
 mod interface;
 mod limits;
 mod policies;
@@ -12,5 +13,6 @@ mod rollout;
 mod share_state;
 mod unleased_share;
 
+pub use gates::GateNews;
 pub use interface::{Host, Preparation, SavedFloor};
 pub use limits::{HostConfig, HostLimits};

@@ -8,12 +8,14 @@
 //!   leader counted it as ended.
 //! - **Take-over** (6), its second half, and the change of voters (10): see `takeover`.
 //! - **Members** (10): see `roster` and `departure`. **Cut** (11) and **policy** (12): see `policy`.
+//! - **One owner** (13) and **copies** (14): see [`crate::partitions`].
 //! - **Step-down** (9): the leader stops on a refusal by a newer term, on a fenced write, or without a commit
 //!   for L/2. Losing ZooKeeper is no reason to stop. Safety depends on the fence and the quorum, not on this rule.
 
 mod debt;
 mod demands;
 mod departure;
+mod gates;
 mod hot;
 mod parts;
 mod plan;

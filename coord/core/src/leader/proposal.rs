@@ -4,8 +4,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use weir_model::{
-    HotKey, Nanos, NodeId,
+    Generation, HotKey, Nanos, NodeId,
     message::{ProposalId, Propose, Row, Shared, Timestamp, ToNode},
+    partition::Table,
     prefetch::{BATCH_SIZE, fetch},
     register::RegisterUpdate,
     rows::Rows,
@@ -35,6 +36,7 @@ impl Leader {
         self.roster.mark_removals_proposed(self.proposals.latest);
         self.proposals.sent_at = now;
         self.hot.announce(now);
+        self.partitions.propose(self.timing, now);
         let mut changes: Vec<Vec<Change>> = plan.parts.iter().map(|_| Vec::new()).collect();
         for planned in plan.changes.chunks(BATCH_SIZE) {
             let pairs = planned.iter().map(|PlannedChange { part, change }| {
@@ -203,7 +205,13 @@ impl Leader {
         registers: &mut Registers,
     ) -> Option<Shared<RegisterUpdate>> {
         let base = self.voters.base(node)?;
-        if let Some(known) = registers.iter().find(|register| register.base == base) {
+        let lacks =
+            |table: &&Shared<Table>| !self.voters.stores(node, table.version, Generation(0));
+        let partitions = self.partitions.proposed().filter(lacks).cloned();
+        let is_alike = |register: &&Shared<RegisterUpdate>| {
+            register.base == base && register.partitions.is_some() == partitions.is_some()
+        };
+        if let Some(known) = registers.iter().find(is_alike) {
             return Some(known.clone());
         }
         let mut nodes = self.book.envelopes_since(base);
@@ -214,6 +222,7 @@ impl Leader {
             base,
             lease: self.longest_lease(self.proposals.sent_at),
             nodes,
+            partitions,
         });
         registers.push(register.clone());
         Some(register)

@@ -5,7 +5,8 @@ use core::time::Duration;
 
 use weir_model::{
     Generation, Nanos, NodeId, Policy, PolicyVersion, Term,
-    message::{Ack, Commit, FromNode, ProposalId, Refuse, Report, ToNode},
+    message::{Ack, Commit, FromNode, ProposalId, Refuse, Report, Shared, ToNode},
+    partition::{Table, Version},
 };
 
 use super::parts::{
@@ -22,6 +23,7 @@ use super::parts::{
 };
 use crate::{
     book::Book,
+    partitions::Partitions,
     record::{EnvelopeRecord, MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
     rules::Rules,
     timing::Timing,
@@ -101,6 +103,8 @@ pub enum Command {
     Activated,
     /// Start a new term with these voters. The current term continues until then.
     ChangeVoters(Vec<NodeId>),
+    /// Write the committed partition table under the fence, for a leader whose voters have all restarted.
+    StorePartitions(Shared<Table>),
     /// Stop leading.
     StepDown(StepDown),
 }
@@ -151,6 +155,9 @@ pub struct Leader {
     pub(super) proposals: Proposals,
     pub(super) hot: HotKeys,
     pub(super) debts: Debts,
+    pub(super) partitions: Partitions,
+    /// The partition table in the latest [`Command::StorePartitions`].
+    pub(super) stored_partitions: Version,
     /// Set until a majority of each voter set has promised this term.
     pub(super) campaign: Option<Campaign>,
     /// A pending change of voters.
@@ -188,6 +195,8 @@ impl Leader {
             proposals: Proposals::new(now),
             hot: HotKeys::default(),
             debts: Debts::default(),
+            partitions: Partitions::new(record.term),
+            stored_partitions: Version::default(),
             campaign: None,
             voter_change: None,
             inherited: None,
@@ -270,10 +279,15 @@ impl Leader {
         let previous_report = before.map(|last| last.timestamp.at);
         member.last_report = Some(LastReport::new(report, now));
         member.lists.clone_from(&report.lists);
-        if report.policy != self.policies.version {
-            return;
+        if report.policy == self.policies.version {
+            self.count(previous_report, report, now);
         }
-        self.count(previous_report, report, now);
+        if (self.partitions).record(report.node, &report.gates, self.timing, now) {
+            self.update_partitions(now);
+            if self.partitions.has_news() {
+                self.advance_if_answered(now);
+            }
+        }
     }
 
     fn acknowledge(&mut self, ack: &Ack, now: Nanos) {
@@ -285,6 +299,7 @@ impl Leader {
         }
         if ack.votes && self.voters.record_vote(ack) {
             self.commit(now);
+            self.commit_partitions();
         }
         if ack.holds {
             self.holds(ack, now);
@@ -378,7 +393,9 @@ impl Leader {
         }
         self.period.record(work, now);
         self.timing.tick = self.period.length();
-        let is_over = self.period.is_over(now) || self.proposals.renewal_forced;
+        self.update_partitions(now);
+        let is_over =
+            self.period.is_over(now) || self.proposals.renewal_forced || self.partitions.has_news();
         if !is_over {
             return self.remind(is_over, now);
         }
@@ -442,6 +459,7 @@ impl Leader {
             .filter_map(|part| self.roster.members.get(&part.node))
             .any(|member| member.acknowledged.is_none());
         let has_news = self.hot.has_news(now)
+            || self.partitions.has_news()
             || self.roster.has_unproposed_floors()
             || self.roster.has_unproposed_removals();
         if plan.has_changes() || renewal_due || unanswered || has_news {

@@ -98,6 +98,9 @@ impl Leader {
         campaign.check_majorities(now);
         self.voters
             .record_timestamp(promise.node, promise.timestamp, now);
+        if let Some(table) = &promise.partitions {
+            self.partitions.adopt(table);
+        }
         if let Some(register) = promise.register {
             let is_newer = campaign
                 .latest
@@ -134,6 +137,8 @@ impl Leader {
         let Some(campaign) = self.campaign.take() else {
             return;
         };
+        let lease = campaign.lease.max(self.timing.lease);
+        self.partitions.begin(lease, now);
         let is_unread = self.rules.breaks(Mutation::EnvelopeUnread)
             || self.rules.breaks(Mutation::LearnByWaiting)
             || self.rules.breaks(Mutation::TrustSession);

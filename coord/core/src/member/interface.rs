@@ -3,7 +3,11 @@
 use alloc::{string::String, vec::Vec};
 use core::time::Duration;
 
-use weir_model::{Incarnation, NodeId, PolicyVersion, Term, message::ToNode};
+use weir_model::{
+    Incarnation, NodeId, PolicyVersion, Term,
+    message::{Shared, ToNode},
+    partition::Table,
+};
 
 use crate::{
     record::{EnvelopeRecord, MemberRecord, PolicyRecord, Roster},
@@ -23,6 +27,8 @@ pub struct MemberConfig {
     pub timing: Timing,
     /// The rules that it keeps.
     pub rules: Rules,
+    /// The number of rows of a new partition table. Only simulations have fewer than all partitions.
+    pub partitions: usize,
 }
 
 /// An action that the shell performs.
@@ -75,6 +81,8 @@ pub enum Request {
     RollBack(PolicyVersion),
     /// Store the remaining time of a trial.
     NoteTrial(Trial),
+    /// Store the partition table. The shell repeats the write until it succeeds or a newer table follows.
+    StorePartitions(Shared<Table>),
 }
 
 /// The parameters of a take-over.
@@ -160,6 +168,8 @@ pub struct Inherited {
     pub roster: Roster,
     /// The record of the active policy.
     pub in_force: PolicyRecord,
+    /// The partition table, which may lack the latest changes.
+    pub partitions: Option<Table>,
 }
 
 /// A voter's answer about the leader of a term.

@@ -30,6 +30,7 @@ impl Member {
             envelope,
             roster,
             in_force,
+            partitions,
         } = inherited;
         self.at_least = self.at_least.max(record.term);
         self.candidacy.set_term(record.term, now);
@@ -46,6 +47,7 @@ impl Member {
         self.roster = roster;
         let (timing, rules) = (self.config.timing, self.config.rules);
         let mut leader = Leader::with_rules(term_start, timing, rules, now);
+        leader.inherit_partitions(partitions.as_ref(), self.config.partitions);
         if let Some(period) = self.period {
             leader.set_period(period);
         }
@@ -107,6 +109,7 @@ impl Member {
             Command::Remove(node) => self.request(Request::Remove(node)),
             Command::Activated => self.request(Request::DropFormer(term)),
             Command::Activate(version, places) => self.request(Request::Activate(version, places)),
+            Command::StorePartitions(table) => self.request(Request::StorePartitions(table)),
             Command::ChangeVoters(voters) => {
                 if !self.is_taking_over {
                     self.log(Event::ChangingVoters(voters.clone()));
@@ -165,6 +168,7 @@ impl Member {
             | Request::Activate(..)
             | Request::Resign
             | Request::RollBack(_)
+            | Request::StorePartitions(_)
             | Request::NoteTrial(_) => {}
         }
     }

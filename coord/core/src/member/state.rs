@@ -227,6 +227,7 @@ impl Member {
             }
             ToNode::Commit(commit) => commit.position.term,
             ToNode::CampaignRequest(request) => request.term,
+            ToNode::Lease(_) => return,
         };
         self.candidacy.record_message(term, now);
     }

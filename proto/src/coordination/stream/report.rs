@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use weir_model::{
     LimitId, Nanos,
     message::{FromNode, LimitReport, Report},
+    partition::HostGates,
     prefetch::{BATCH_SIZE, fetch},
 };
 
@@ -12,7 +13,11 @@ use super::{
     super::{keys::heavy_keys, v1},
     column::{at as at_row, check_lengths, gaps, pack_amount, rows, trim_zeros, unpack_amount},
 };
-use crate::{MAX_ROWS, error::WireError};
+use crate::{
+    MAX_ROWS,
+    error::WireError,
+    partitions::{decode_gates, encode_gates},
+};
 
 const FIELD: &str = "from_node.report_change";
 
@@ -85,6 +90,7 @@ fn store_report(known: &mut Option<StreamState>, report: &Report) {
     let head = Report {
         limits: Vec::new(),
         heavy: Vec::new(),
+        gates: HostGates::default(),
         ..report.clone()
     };
     // A report can contain all limits of a policy. If a node keeps adding new ones, the state
@@ -133,6 +139,7 @@ impl StreamState {
             seen_generation: report.seen.generation.0,
             renewed_ns: distance(self.ends.0, ends.0)?,
             heavy: report.heavy.iter().copied().map(Into::into).collect(),
+            gates: encode_gates(&report.gates),
             ..v1::ReportChange::default()
         };
         let mut numbers = Vec::with_capacity(report.limits.len());
@@ -201,6 +208,7 @@ impl StreamState {
         report.timestamp.at = Nanos(at.ok_or_else(inconsistent)?);
         report.seen.generation.0 = change.seen_generation;
         report.heavy = heavy_keys(FIELD, change.heavy.clone())?;
+        report.gates = decode_gates(change.gates.as_ref())?;
         report.limits.reserve_exact(count);
         let numbers = rows(&change.rows, count, self.rows.len(), FIELD)?;
         for (index, number) in numbers.iter().enumerate() {

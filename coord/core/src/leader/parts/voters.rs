@@ -15,6 +15,7 @@ use core::time::Duration;
 use weir_model::{
     Generation, Nanos, NodeId,
     message::{Ack, Report, Timestamp},
+    partition::Version,
 };
 
 use crate::{
@@ -40,6 +41,8 @@ struct Voter {
     /// Registers up to this generation are not used as a base, even if a late vote arrives for
     /// them.
     forgotten: Option<Generation>,
+    /// The partition table that it stored at its latest vote.
+    partitions: Version,
 }
 
 impl Voters {
@@ -85,6 +88,12 @@ impl Voters {
         count >= majority(self.voters.len())
     }
 
+    /// Returns true if a voter stored this partition table when it voted for `generation` or a later one.
+    pub(crate) fn stores(&self, node: NodeId, table: Version, generation: Generation) -> bool {
+        let voter = self.voters.get(&node);
+        voter.is_some_and(|voter| voter.partitions == table && voter.voted >= generation)
+    }
+
     /// Returns the voters for which the condition does not hold.
     pub(crate) fn others(&self, is_so: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let voters = self.voters.keys().copied();
@@ -107,7 +116,9 @@ impl Voters {
             .map(|(timestamp, _)| timestamp.incarnation)
         {
             Some(known) if incarnation < known => return,
-            Some(known) if incarnation > known => voter.base = None,
+            Some(known) if incarnation > known => {
+                (voter.base, voter.partitions) = (None, Version::default());
+            }
             _ => {}
         }
         voter.last_timestamp = Some((timestamp, now));
@@ -163,7 +174,9 @@ impl Voters {
             .is_some_and(|(timestamp, _)| timestamp.incarnation == ack.incarnation);
         if is_current {
             let generation = ack.position.generation;
-            voter.voted = voter.voted.max(generation);
+            if generation >= voter.voted {
+                (voter.voted, voter.partitions) = (generation, ack.partitions);
+            }
             if Some(generation) > voter.forgotten {
                 voter.base = voter.base.max(Some(generation));
             }
@@ -193,6 +206,7 @@ mod tests {
             },
             holds: true,
             votes: true,
+            partitions: Version::default(),
         }
     }
 

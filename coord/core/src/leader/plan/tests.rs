@@ -351,6 +351,7 @@ fn pages_of_demoted_keys_are_removed_despite_a_silent_voter() {
             position: report.seen,
             holds: true,
             votes: true,
+            partitions: Default::default(),
         }));
     }
     for _ in 0..60 {

@@ -1,0 +1,55 @@
+//! Connects the [partition table](crate::partitions) to the leader's proposals and commits.
+
+use alloc::vec::Vec;
+
+use weir_model::{Nanos, message::ToNode, partition::Table};
+
+use super::state::{Command, Leader};
+use crate::partitions::GateView;
+
+impl Leader {
+    /// Adopts the partition table in ZooKeeper, unless a voter returns a newer one. A fleet without a table gets
+    /// one of `row_count` rows. Call it before the first input.
+    pub fn inherit_partitions(&mut self, stored: Option<&Table>, row_count: usize) {
+        self.partitions.set_row_count(row_count);
+        if let Some(table) = stored {
+            self.partitions.adopt(table);
+        }
+    }
+
+    /// Returns the gates of the fleet.
+    #[must_use]
+    pub fn gates(&self, now: Nanos) -> Vec<GateView> {
+        self.partitions.view(self.timing, now)
+    }
+
+    /// Changes rows, unless this leader's own pause may be the reason why leases have ended.
+    pub(super) fn update_partitions(&mut self, now: Nanos) {
+        let is_committing = now - self.proposals.productive_at <= self.timing.step_down_timeout();
+        if self.campaign.is_none() && is_committing && !self.voters.is_empty() {
+            let members = &self.roster.members;
+            let is_drained = |node| members.get(&node).map(|member| member.record.is_drained);
+            self.partitions.update(is_drained, self.timing, now);
+        }
+    }
+
+    /// Sends the leases of the latest proposal once a majority stores its table. Voters of an older release vote
+    /// without storing it.
+    pub(super) fn commit_partitions(&mut self) {
+        let Some(table) = self.partitions.proposed().cloned() else {
+            return;
+        };
+        let stores = |voter| (self.voters).stores(voter, table.version, self.proposals.latest);
+        if !self.voters.has_majority(stores) {
+            return;
+        }
+        self.partitions.commit(|to, lease| {
+            let message = ToNode::Lease(lease);
+            self.commands.push_back(Command::Send { to, message });
+        });
+        if self.stored_partitions != table.version {
+            self.stored_partitions = table.version;
+            self.commands.push_back(Command::StorePartitions(table));
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The gates that report to the leader, and the ends of their leases.
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use weir_model::{
+    Nanos, NodeId,
+    partition::{Gate, GateId, GatePhase, GateReport, Version},
+};
+
+use crate::timing::Timing;
+
+/// Maximum number of gates, ended ones included. Further ones get no lease.
+const MAX_GATES: usize = 16_384;
+/// Minimum time over which requests are counted for the placement.
+const MIN_WINDOW: Duration = Duration::from_millis(500);
+/// Requests that a window needs if they all arrive at one gate.
+const REQUESTS_AT_ONE_GATE: u64 = 20;
+/// Requests that it needs for each further gate. The shares of fewer requests differ by chance.
+const REQUESTS_PER_GATE: u64 = 100;
+
+/// The leader's state of all gates.
+///
+/// Invariant: no gate has a lease after the later of its `lease_end` and `inherited_end`.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Gates {
+    pub(super) all: BTreeMap<GateId, GateState>,
+    /// The end of the leases of earlier terms.
+    pub(super) inherited_end: Nanos,
+    window_start: Nanos,
+}
+
+/// The leader's state of one gate.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct GateState {
+    pub(super) gate: Gate,
+    /// The timestamp of its latest report, and the time of its arrival.
+    at: Nanos,
+    received_at: Nanos,
+    first_received_at: Nanos,
+    unix_s: u64,
+    pub(super) table: Version,
+    pub(super) phase: GatePhase,
+    pub(super) has_disk: bool,
+    /// True if it has received a message within the last lease. Otherwise it gets no lease: a gate that only sends
+    /// would keep its partitions for ever.
+    is_reached: bool,
+    has_ended: bool,
+    lease_end: Nanos,
+    /// The start and the length of its lease in the latest proposal, until they are sent.
+    pub(super) proposed: Option<(Nanos, Duration)>,
+    requests: u64,
+    window_requests: u32,
+    /// Its requests in the last window.
+    pub(super) load: u32,
+    /// True from the time when it owns far more than its part until it owns no more than that.
+    pub(super) is_shedding: bool,
+}
+
+/// One gate, for operators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GateView {
+    /// The gate.
+    pub gate: Gate,
+    /// Its phase.
+    pub phase: GatePhase,
+    /// True if it reports, and receives leases.
+    pub is_live: bool,
+    /// False while it cannot write its state directory.
+    pub has_disk: bool,
+    /// The number of partitions that it counts.
+    pub partitions: u32,
+    /// The number of partitions of which it is the backup.
+    pub backups: u32,
+    /// The number of its partitions that lack counters, so that strict limits refuse requests.
+    pub incomplete: u32,
+}
+
+impl GateView {
+    /// Returns the view of a gate that does not report, without partitions.
+    pub(super) const fn silent(gate: Gate) -> Self {
+        Self {
+            gate,
+            phase: GatePhase::Serving,
+            is_live: false,
+            has_disk: true,
+            partitions: 0,
+            backups: 0,
+            incomplete: 0,
+        }
+    }
+}
+
+impl Gates {
+    /// Stores a report. Returns false if it is outdated, or claims a gate of another host.
+    pub(super) fn record(&mut self, report: &GateReport, timing: Timing, now: Nanos) -> bool {
+        let is_full = self.all.len() >= MAX_GATES;
+        let state = match self.all.get_mut(&report.gate.id) {
+            Some(state) if state.gate.node == report.gate.node && state.at <= report.at => state,
+            None if !is_full => {
+                let state = GateState::new(report, now);
+                self.all.entry(report.gate.id).or_insert(state)
+            }
+            _ => return false,
+        };
+        let added = u32::try_from(report.requests.saturating_sub(state.requests));
+        state.window_requests = state
+            .window_requests
+            .saturating_add(added.unwrap_or(u32::MAX));
+        state.requests = report.requests;
+        state.at = report.at;
+        state.received_at = now;
+        state.unix_s = report.unix_s;
+        state.table = report.table;
+        state.phase = report.phase;
+        state.has_disk = report.has_disk;
+        let since_answer = report.answered.map(|answered| report.at - answered);
+        state.is_reached = since_answer.is_some_and(|since| since < timing.lease);
+        true
+    }
+
+    /// Records that a gate's process has ended. Returns true if that is new.
+    pub(super) fn record_end(&mut self, node: NodeId, gate: GateId) -> bool {
+        let state = self.all.get_mut(&gate);
+        let state = state.filter(|state| state.gate.node == node && !state.has_ended);
+        state.map(|state| state.has_ended = true).is_some()
+    }
+
+    /// Notes the leases of a new proposal. Rule 5, *anchor*, applies to them as to grants.
+    pub(super) fn propose(&mut self, timing: Timing, now: Nanos) {
+        for state in self.all.values_mut() {
+            state.proposed = state.is_reporting(timing, now).then(|| {
+                if state.is_live(timing, now) {
+                    state.lease_end = state.received_at + timing.lease_expiry_wait();
+                    (state.at, timing.lease)
+                } else {
+                    (state.at, Duration::ZERO)
+                }
+            });
+        }
+    }
+
+    /// Returns the state of a gate that reports and receives leases.
+    pub(super) fn live(&self, gate: GateId, timing: Timing, now: Nanos) -> Option<&GateState> {
+        let state = self.all.get(&gate);
+        state.filter(|state| state.is_live(timing, now))
+    }
+
+    /// Returns true if a gate cannot count now, and gets no new lease.
+    pub(super) fn is_gone(&self, gate: GateId, timing: Timing, now: Nanos) -> bool {
+        let is_inherited = now < self.inherited_end;
+        self.all.get(&gate).map_or(!is_inherited, |state| {
+            state.has_stopped()
+                || !(is_inherited
+                    || now < state.lease_end
+                    || state.is_live(timing, now)
+                    || state.is_new(timing, now))
+        })
+    }
+
+    /// Removes gates that have been silent for longer than any lease, and renews the loads.
+    pub(super) fn tick(&mut self, timing: Timing, now: Nanos) {
+        let kept = timing.lease_expiry_wait() * 2;
+        let (mut total, mut active) = (0, 0);
+        self.all.retain(|_, state| {
+            total += u64::from(state.window_requests);
+            active += u64::from(state.window_requests > 0);
+            now < state.received_at + kept
+        });
+        let needed = REQUESTS_AT_ONE_GATE + REQUESTS_PER_GATE * active.saturating_sub(1);
+        if now - self.window_start >= MIN_WINDOW && total >= needed {
+            self.window_start = now;
+            for state in self.all.values_mut() {
+                state.load = core::mem::take(&mut state.window_requests);
+            }
+        }
+    }
+}
+
+impl GateState {
+    const fn new(report: &GateReport, now: Nanos) -> Self {
+        Self {
+            gate: report.gate,
+            at: report.at,
+            received_at: now,
+            first_received_at: now,
+            unix_s: report.unix_s,
+            table: report.table,
+            phase: report.phase,
+            has_disk: report.has_disk,
+            is_reached: false,
+            has_ended: false,
+            lease_end: Nanos::ZERO,
+            proposed: None,
+            requests: report.requests,
+            window_requests: 0,
+            load: 0,
+            is_shedding: false,
+        }
+    }
+
+    pub(super) fn is_reporting(&self, timing: Timing, now: Nanos) -> bool {
+        !self.has_ended && now - self.received_at <= timing.max_report_age()
+    }
+
+    pub(super) fn is_live(&self, timing: Timing, now: Nanos) -> bool {
+        self.is_reporting(timing, now) && self.is_reached && !self.has_stopped()
+    }
+
+    /// Returns true if it reports, and has not had the time to confirm a message.
+    pub(super) fn is_new(&self, timing: Timing, now: Nanos) -> bool {
+        let is_young = now - self.first_received_at < timing.lease / 2;
+        is_young && self.is_reporting(timing, now) && !self.has_stopped()
+    }
+
+    /// Returns true if it may still decide about requests.
+    pub(super) fn runs(&self, timing: Timing, now: Nanos) -> bool {
+        !self.has_ended && (now < self.lease_end || self.is_reporting(timing, now))
+    }
+
+    pub(super) fn view(&self, timing: Timing, now: Nanos) -> GateView {
+        GateView {
+            phase: self.phase,
+            is_live: self.is_live(timing, now),
+            has_disk: self.has_disk,
+            ..GateView::silent(self.gate)
+        }
+    }
+
+    pub(super) fn has_stopped(&self) -> bool {
+        self.has_ended || self.phase == GatePhase::Retired
+    }
+
+    /// Returns an upper bound for its wall clock, in seconds since the Unix epoch.
+    pub(super) fn unix_s(&self, now: Nanos) -> u64 {
+        // Its report was rounded down, and has waited for its node's tick.
+        let age_s = (now - self.received_at).as_secs();
+        self.unix_s.saturating_add(age_s).saturating_add(2)
+    }
+}

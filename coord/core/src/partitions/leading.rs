@@ -1,0 +1,239 @@
+//! The partition table during one term.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
+
+use weir_model::{
+    Nanos, NodeId, Term,
+    message::Shared,
+    partition::{GateLease, GatePhase, HostGates, PARTITIONS, Partition, Table, Version},
+};
+
+use super::{
+    gates::{GateView, Gates},
+    placement::Placement,
+    rows,
+};
+use crate::timing::{Timing, lease_expiry_wait_for};
+
+/// The table, and the gates that report to this leader. A fleet has no table before its first gate.
+#[derive(Clone, Debug, Hash)]
+pub struct Partitions {
+    term: Term,
+    /// The number of rows of a new table.
+    row_count: usize,
+    table: Option<Table>,
+    /// The table of the latest proposal.
+    proposed: Option<Shared<Table>>,
+    gates: Gates,
+}
+
+impl Partitions {
+    /// Starts a term without a table.
+    #[must_use]
+    pub fn new(term: Term) -> Self {
+        Self {
+            term,
+            row_count: PARTITIONS,
+            table: None,
+            proposed: None,
+            gates: Gates::default(),
+        }
+    }
+
+    /// Makes a new table smaller than [`PARTITIONS`], for simulations.
+    pub fn set_row_count(&mut self, rows: usize) {
+        self.row_count = rows.min(PARTITIONS);
+    }
+
+    /// Adopts the table of an earlier term, unless a newer one was adopted before.
+    pub fn adopt(&mut self, table: &Table) {
+        if (self.table.as_ref()).is_none_or(|known| known.version < table.version) {
+            self.table = Some(table.clone());
+        }
+    }
+
+    /// Begins the term: no earlier leader can commit from `now` on, and none had a lease above `lease`.
+    pub fn begin(&mut self, lease: Duration, now: Nanos) {
+        self.gates.inherited_end = now + lease_expiry_wait_for(lease);
+        // Voters may have a table with more changes that was never committed. This one supersedes it.
+        if let Some(table) = &mut self.table {
+            table.version = Version {
+                term: self.term,
+                change: 0,
+            };
+        }
+    }
+
+    /// Stores the reports of a host's gates. Returns true if [`Self::update`] should run at once.
+    pub fn record(&mut self, node: NodeId, host: &HostGates, timing: Timing, now: Nanos) -> bool {
+        let mut has_news = false;
+        for &gate in &host.ended {
+            has_news |= self.gates.record_end(node, gate);
+        }
+        for report in host.reports.iter().filter(|one| one.gate.node == node) {
+            if !self.gates.record(report, timing, now) {
+                continue;
+            }
+            has_news |= report.phase == GatePhase::Leaving;
+            // Before the term begins, a newer table may still arrive.
+            let table = self.table.as_mut();
+            let Some(table) = table.filter(|table| table.version.term == self.term) else {
+                continue;
+            };
+            for event in &report.events {
+                if let Some((_, row)) = table.rows.get_mut(event.partition.index())
+                    && row.version == event.version
+                    && let Some(next) = rows::after_event(row, report.gate.id, event.kind)
+                {
+                    table.version.change += 1;
+                    *row = next;
+                    row.version = table.version;
+                    has_news = true;
+                }
+            }
+        }
+        has_news
+    }
+
+    /// Replaces failed owners, and improves the placement. `members` returns for a host of the roster whether
+    /// it is drained.
+    pub fn update(&mut self, members: impl Fn(NodeId) -> Option<bool>, timing: Timing, now: Nanos) {
+        self.gates.tick(timing, now);
+        if self.table.is_none() {
+            self.table = self.first_table(timing, now);
+        }
+        let Some(table) = &mut self.table else {
+            return;
+        };
+        let next = Version {
+            change: table.version.change + 1,
+            ..table.version
+        };
+        let is_drained = |node| members(node) != Some(false);
+        let mut placement = Placement::new(table, &self.gates, is_drained, timing, now);
+        let mut has_changed = false;
+        for (_, row) in &mut table.rows {
+            let spare = || self.gates.all.get(&placement.take_spare()?);
+            let changed = rows::after_failure(row, &self.gates, spare, timing, now)
+                .or_else(|| rows::without_removed_hosts(row, |node| members(node).is_some()));
+            if let Some(changed) = changed {
+                *row = changed;
+                (row.version, has_changed) = (next, true);
+            }
+        }
+        if has_changed {
+            placement = Placement::new(table, &self.gates, is_drained, timing, now);
+        }
+        // Gates that have not reported to this leader yet still count.
+        let is_complete = now >= self.gates.inherited_end;
+        let running = self
+            .gates
+            .all
+            .values()
+            .filter(|state| state.runs(timing, now));
+        let gates = (running.count() as u32).max(if is_complete { 1 } else { table.gates });
+        let has_successor = placement.has_successor() || (table.has_successor && !is_complete);
+        has_changed |= (gates, has_successor) != (table.gates, table.has_successor);
+        (table.gates, table.has_successor) = (gates, has_successor);
+        if placement.improve(table, &mut self.gates, next) || has_changed {
+            table.version = next;
+        }
+    }
+
+    /// Returns a table in which one gate owns everything.
+    fn first_table(&self, timing: Timing, now: Nanos) -> Option<Table> {
+        let mut all = self.gates.all.values();
+        let first = all.find(|state| state.is_reporting(timing, now) && !state.has_stopped());
+        let owner = first?.gate;
+        let version = Version {
+            term: self.term,
+            change: 0,
+        };
+        let row = |partition| (partition, rows::first(owner, version));
+        Some(Table {
+            version,
+            seed: [owner.id.0, owner.store.0],
+            gates: 1,
+            has_successor: true,
+            rows: Partition::all().take(self.row_count).map(row).collect(),
+        })
+    }
+
+    /// Returns true if the table has changed since the latest proposal.
+    #[must_use]
+    pub fn has_news(&self) -> bool {
+        let proposed = self.proposed.as_ref().map(|table| table.version);
+        self.table.as_ref().map(|table| table.version) != proposed
+    }
+
+    /// Notes the table and the leases of a new proposal.
+    pub fn propose(&mut self, timing: Timing, now: Nanos) {
+        if self.has_news() {
+            self.proposed = self.table.clone().map(Shared::new);
+        }
+        self.gates.propose(timing, now);
+    }
+
+    /// Returns the table of the latest proposal.
+    #[must_use]
+    pub const fn proposed(&self) -> Option<&Shared<Table>> {
+        self.proposed.as_ref()
+    }
+
+    /// Passes the leases of the latest proposal to `send`, once. Call it when a majority of voters has voted for
+    /// the proposal and stores its table.
+    pub fn commit(&mut self, mut send: impl FnMut(NodeId, GateLease)) {
+        let Some(table) = &self.proposed else {
+            return;
+        };
+        let mut changes = BTreeMap::from([(Version::default(), table.clone())]);
+        for state in self.gates.all.values_mut() {
+            let Some((anchor, lease)) = state.proposed.take() else {
+                continue;
+            };
+            let is_known = state.table.term == self.term && state.table <= table.version;
+            let base = if is_known {
+                state.table
+            } else {
+                Version::default()
+            };
+            let changes = (base != table.version).then(|| {
+                let after_base = || Shared::new(table.changes_after(base));
+                changes.entry(base).or_insert_with(after_base).clone()
+            });
+            let lease = GateLease {
+                gate: state.gate.id,
+                anchor,
+                lease,
+                version: table.version,
+                base,
+                changes,
+            };
+            send(state.gate.node, lease);
+        }
+    }
+
+    /// Returns the gates that run or own partitions.
+    #[must_use]
+    pub fn view(&self, timing: Timing, now: Nanos) -> Vec<GateView> {
+        let running = self
+            .gates
+            .all
+            .values()
+            .filter(|state| state.runs(timing, now));
+        let mut views: BTreeMap<_, _> = running
+            .map(|state| (state.gate.id, state.view(timing, now)))
+            .collect();
+        for (_, row) in self.table.iter().flat_map(|table| &table.rows) {
+            let owner = views.entry(row.owner.id);
+            let owner = owner.or_insert_with(|| GateView::silent(row.owner));
+            owner.partitions += 1;
+            owner.incomplete += u32::from(!row.gaps.is_empty());
+            if let Some(backup) = row.backup.and_then(|backup| views.get_mut(&backup.gate.id)) {
+                backup.backups += 1;
+            }
+        }
+        views.into_values().collect()
+    }
+}

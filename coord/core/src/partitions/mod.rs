@@ -1,0 +1,18 @@
+//! The leader's part in request limits: the partition table, and the leases of gates.
+//!
+//! # Rules implemented here
+//!
+//! - **One owner** (13): a gate counts only under a lease, which follows a commit and runs from the gate's own
+//!   timestamp (`gates.rs`). Another gate is appointed once that lease or the process has ended (`rows.rs`).
+//! - **Copies** (14): a row names a backup only after its owner has reported the copy as complete, and drops it
+//!   only on the owner's report or for a complete replacement (`rows.rs`).
+//!
+//! `placement.rs` chooses the gates. Safety does not depend on its choices.
+
+mod gates;
+mod leading;
+mod placement;
+mod rows;
+
+pub use gates::GateView;
+pub use leading::Partitions;

@@ -1,0 +1,212 @@
+//! The choice of owners and backups. A gate's number of partitions follows the requests that it receives.
+//!
+//! A partition moves in three steps, each with a commit: its destination becomes the next backup, then the backup,
+//! then the owner. So a partition keeps a complete copy all the way.
+
+use alloc::vec::Vec;
+
+use weir_model::{
+    Nanos, NodeId,
+    partition::{Gate, GateId, GatePhase, Replica, Row, Table, Version},
+};
+
+use super::gates::{GateState, Gates};
+use crate::timing::Timing;
+
+/// The fractions of a partition in which parts are computed.
+const WHOLE: i64 = 1 << 16;
+/// A gate sheds partitions once it has one part in this number more than its own.
+const EXCESS_DIVISOR: i64 = 4;
+/// Maximum number of copies that run at once for the sake of balance. Copies for a missing backup and for a
+/// stopping gate are not limited here; each gate sends one after the other.
+const MAX_BALANCING_COPIES: usize = 64;
+
+/// A live gate.
+#[derive(Clone, Copy)]
+struct Candidate {
+    gate: Gate,
+    is_leaving: bool,
+    /// True if it should have partitions and copies.
+    is_wanted: bool,
+    /// Its part of all partitions, and those that it has or is about to have, both times [`WHOLE`].
+    part: i64,
+    owned: i64,
+    is_shedding: bool,
+}
+
+impl Candidate {
+    const fn lacks(&self) -> i64 {
+        self.part - self.owned
+    }
+
+    const fn sheds(&self) -> bool {
+        self.is_shedding && -self.lacks() >= WHOLE
+    }
+}
+
+/// The live gates with their parts, ordered by identity.
+pub(super) struct Placement(Vec<Candidate>);
+
+impl Placement {
+    /// Divides the partitions between the gates that serve. Drained hosts and gates without a disk get some only
+    /// if there are no others.
+    pub(super) fn new(
+        table: &Table,
+        gates: &Gates,
+        is_drained: impl Fn(NodeId) -> bool,
+        timing: Timing,
+        now: Nanos,
+    ) -> Self {
+        let live = gates
+            .all
+            .values()
+            .filter(|state| state.is_live(timing, now));
+        let ranked = live.map(|state| {
+            let rank = (state.has_disk, !is_drained(state.gate.node));
+            (state, (state.phase == GatePhase::Serving).then_some(rank))
+        });
+        let ranked: Vec<_> = ranked.collect();
+        let best = ranked.iter().filter_map(|&(_, rank)| rank).max();
+        let is_wanted = |rank| best.is_some() && rank == best;
+        let wanted = || ranked.iter().filter(|&&(_, rank)| is_wanted(rank));
+        let load: u64 = wanted().map(|(state, _)| u64::from(state.load)).sum();
+        let all = table.rows.len() as u64 * WHOLE as u64;
+        let equal_part = all / wanted().count().max(1) as u64;
+        let part = |state: &GateState| (all * u64::from(state.load)).checked_div(load);
+        let candidates = ranked.iter().map(|&(state, rank)| Candidate {
+            gate: state.gate,
+            is_leaving: state.phase == GatePhase::Leaving,
+            is_wanted: is_wanted(rank),
+            part: i64::from(is_wanted(rank)) * part(state).unwrap_or(equal_part) as i64,
+            owned: 0,
+            is_shedding: state.is_shedding,
+        });
+        let mut placement = Self(candidates.collect());
+        for (_, row) in &table.rows {
+            let backup = row.backup.filter(|_| row.is_moving);
+            let owner = backup.map_or(row.owner, |backup| backup.gate);
+            if let Some(index) = placement.index(owner.id) {
+                placement.0[index].owned += WHOLE;
+            }
+        }
+        placement
+    }
+
+    /// Returns true if some gate can take partitions.
+    pub(super) fn has_successor(&self) -> bool {
+        self.0.iter().any(|candidate| candidate.is_wanted)
+    }
+
+    /// Returns the gate that lacks the most partitions, and counts one more for it.
+    pub(super) fn take_spare(&mut self) -> Option<GateId> {
+        let wanted = self.0.iter_mut().filter(|candidate| candidate.is_wanted);
+        let spare = wanted.max_by_key(|candidate| candidate.lacks())?;
+        spare.owned += WHOLE;
+        Some(spare.gate.id)
+    }
+
+    /// Starts moves and copies. Changed rows get the version `next`; returns true if there are any.
+    pub(super) fn improve(mut self, table: &mut Table, gates: &mut Gates, next: Version) -> bool {
+        for candidate in &mut self.0 {
+            let is_far_above = -candidate.lacks() >= WHOLE + candidate.part / EXCESS_DIVISOR;
+            let was_shedding = candidate.is_shedding;
+            candidate.is_shedding = is_far_above || candidate.sheds();
+            if candidate.is_shedding != was_shedding
+                && let Some(state) = gates.all.get_mut(&candidate.gate.id)
+            {
+                state.is_shedding = candidate.is_shedding;
+            }
+        }
+        let mut copies = 0;
+        for (_, row) in &table.rows {
+            if let Some(next_backup) = row.next_backup {
+                copies += usize::from(self.transfer(row.owner, next_backup.gate));
+            }
+        }
+        let is_idle = |row: &&mut Row| !row.is_moving && row.next_backup.is_none();
+        let mut has_changed = false;
+        for row in table.rows.iter_mut().map(|(_, row)| row).filter(is_idle) {
+            if let Some(backup) = row.backup
+                && self.transfer(row.owner, backup.gate)
+            {
+                (row.is_moving, row.version, has_changed) = (true, next, true);
+            }
+        }
+        let rows = table.rows.iter_mut().map(|(_, row)| row).filter(is_idle);
+        for (index, row) in rows.enumerate() {
+            let Some(owner) = self.index(row.owner.id).map(|index| self.0[index]) else {
+                continue;
+            };
+            let may_move = owner.sheds() && (owner.is_leaving || copies < MAX_BALANCING_COPIES);
+            let destination = may_move.then(|| self.destination(row)).flatten();
+            copies += usize::from(destination.is_some());
+            let spread = index.wrapping_add(next.change as usize);
+            if let Some(gate) = destination.or_else(|| self.better_backup(row, spread)) {
+                row.next_backup = Some(Replica { gate, since: next });
+            } else if row
+                .backup
+                .take_if(|backup| self.is_leaving(backup))
+                .is_none()
+            {
+                continue;
+            }
+            (row.version, has_changed) = (next, true);
+        }
+        has_changed
+    }
+
+    fn index(&self, gate: GateId) -> Option<usize> {
+        let found = self.0.binary_search_by_key(&gate, |one| one.gate.id);
+        found.ok()
+    }
+
+    fn is_leaving(&self, backup: &Replica) -> bool {
+        let index = self.index(backup.gate.id);
+        self.has_successor() && index.is_some_and(|index| self.0[index].is_leaving)
+    }
+
+    /// Counts a partition for another gate, if that is an improvement. A stopping gate gives to any other.
+    fn transfer(&mut self, from: Gate, to: Gate) -> bool {
+        let (Some(from), Some(to)) = (self.index(from.id), self.index(to.id)) else {
+            return false;
+        };
+        let (giver, taker) = (self.0[from], self.0[to]);
+        let is_better = giver.sheds() && taker.is_wanted && (taker.lacks() > 0 || giver.is_leaving);
+        if is_better {
+            self.0[from].owned -= WHOLE;
+            self.0[to].owned += WHOLE;
+        }
+        is_better
+    }
+
+    /// Returns the gate that lacks the most partitions and can take this one, and counts it there.
+    fn destination(&mut self, row: &Row) -> Option<Gate> {
+        let able = self.0.iter().filter(|one| can_copy(one, row));
+        let gate = able.max_by_key(|candidate| candidate.lacks())?.gate;
+        self.transfer(row.owner, gate).then_some(gate)
+    }
+
+    /// Returns a gate that is a better backup than the present one. The search begins at `spread`, so that
+    /// copies lie on many gates, and another gate is tried after a failure.
+    fn better_backup(&self, row: &Row, spread: usize) -> Option<Gate> {
+        let is_apart = |gate: Gate| gate.node != row.owner.node;
+        if let Some(backup) = row.backup {
+            // The owner reports a backup that has failed.
+            let present = self.0[self.index(backup.gate.id)?];
+            if present.is_wanted && is_apart(present.gate) {
+                return None;
+            }
+        }
+        let (before, from) = self.0.split_at(spread % self.0.len());
+        let mut able = from.iter().chain(before);
+        let found = able.find(|one| can_copy(one, row) && is_apart(one.gate));
+        found.map(|candidate| candidate.gate)
+    }
+}
+
+/// Returns true if a gate can become the next backup. A copy would overwrite the counters of a gap.
+fn can_copy(candidate: &Candidate, row: &Row) -> bool {
+    candidate.is_wanted
+        && row.gates().all(|gate| gate.id != candidate.gate.id)
+        && !row.awaits(candidate.gate.store)
+}

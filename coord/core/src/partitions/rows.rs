@@ -1,0 +1,126 @@
+//! The changes of rows that keep one owner and complete copies.
+
+use alloc::vec::Vec;
+
+use weir_model::{
+    Nanos, NodeId,
+    partition::{Gap, Gate, GateId, MAX_GAPS, Replica, Row, RowEventKind, Version},
+};
+
+use super::gates::{GateState, Gates};
+use crate::timing::Timing;
+
+/// Returns the row after a gate's statement about its present version; `None` if that changes nothing.
+pub(super) fn after_event(row: &Row, sender: GateId, event: RowEventKind) -> Option<Row> {
+    let is_sender = |replica: &Replica| replica.gate.id == sender;
+    let mut next = row.clone();
+    match event {
+        // The owner of a moving row may have stopped to count, so only its backup can end the move.
+        RowEventKind::Taken | RowEventKind::Declined => {
+            let backup = next.backup.as_mut()?;
+            if !row.is_moving || !is_sender(backup) {
+                return None;
+            }
+            if event == RowEventKind::Taken {
+                core::mem::swap(&mut next.owner, &mut backup.gate);
+            }
+            next.is_moving = false;
+        }
+        _ if row.is_moving || row.owner.id != sender => return None,
+        RowEventKind::Copied => next.backup = Some(next.next_backup.take()?),
+        RowEventKind::Silent(gate) => {
+            next.backup.take_if(|replica| replica.gate.id == gate);
+            next.next_backup.take_if(|replica| replica.gate.id == gate);
+        }
+        RowEventKind::Recovered(store) => next.gaps.retain(|gap| !gap.is_closed_by(store)),
+    }
+    (next != *row).then_some(next)
+}
+
+/// Returns the row after the failure of a gate that may count; `None` if there is none, or no successor.
+///
+/// `spare` returns a gate for a partition whose counters no running gate has.
+pub(super) fn after_failure<'g>(
+    row: &Row,
+    gates: &'g Gates,
+    spare: impl FnOnce() -> Option<&'g GateState>,
+    timing: Timing,
+    now: Nanos,
+) -> Option<Row> {
+    let is_gone = |gate: Gate| gates.is_gone(gate.id, timing, now);
+    let live = |gate: Gate| gates.live(gate.id, timing, now);
+    let backup = row.backup.map(|backup| backup.gate);
+    let has_lost_backup = row.is_moving && backup.is_none_or(is_gone);
+    if !is_gone(row.owner) {
+        // The backup may have counted, but not without the owner's copy.
+        let owner = has_lost_backup.then(|| live(row.owner)).flatten();
+        return owner.map(|owner| appointed(row, owner.gate));
+    }
+    if let Some(backup) = backup.and_then(live) {
+        return Some(appointed(row, backup.gate));
+    }
+    // A backup that is silent for a moment is worth the wait, and that of a moving row may count.
+    if backup.is_some_and(|backup| !is_gone(backup)) {
+        return None;
+    }
+    let holders: Vec<_> = [Some(row.owner), backup]
+        .into_iter()
+        .flatten()
+        .map(|gate| (gate.node, gate.store))
+        .collect();
+    let is_holder = |state: &&GateState| holders.contains(&(state.gate.node, state.gate.store));
+    let mut restarted = gates.all.values().filter(is_holder);
+    if let Some(restarted) = restarted.clone().find(|state| state.is_live(timing, now)) {
+        return Some(appointed(row, restarted.gate));
+    }
+    // A gate that has just started is live with its next report.
+    if restarted.any(|state| state.is_new(timing, now)) {
+        return None;
+    }
+    let spare = spare()?;
+    let mut next = appointed(row, spare.gate);
+    next.gaps.push(Gap {
+        holders,
+        until_s: spare.unix_s(now),
+    });
+    if next.gaps.len() > MAX_GAPS {
+        let oldest = next.gaps.remove(0);
+        next.gaps[0].holders.clear();
+        next.gaps[0].until_s = next.gaps[0].until_s.max(oldest.until_s);
+    }
+    Some(next)
+}
+
+/// Returns the row without the gaps whose hosts an operator has removed; `None` if there is no such gap.
+pub(super) fn without_removed_hosts(row: &Row, is_member: impl Fn(NodeId) -> bool) -> Option<Row> {
+    let stays =
+        |gap: &&Gap| gap.holders.is_empty() || gap.holders.iter().any(|&(node, _)| is_member(node));
+    let is_changed = !row.is_moving && !row.gaps.iter().all(|gap| stays(&gap));
+    is_changed.then(|| Row {
+        gaps: row.gaps.iter().filter(stays).cloned().collect(),
+        ..row.clone()
+    })
+}
+
+/// Returns the row of a partition that never had an owner.
+pub(super) fn first(owner: Gate, version: Version) -> Row {
+    Row {
+        version,
+        epoch: 0,
+        owner,
+        backup: None,
+        next_backup: None,
+        is_moving: false,
+        gaps: Vec::new(),
+    }
+}
+
+/// Returns the row with an owner that continues from its own counters, without a backup.
+fn appointed(row: &Row, owner: Gate) -> Row {
+    let gaps = row.gaps.iter().filter(|gap| !gap.is_closed_by(owner.store));
+    Row {
+        epoch: row.epoch + 1,
+        gaps: gaps.cloned().collect(),
+        ..first(owner, row.version)
+    }
+}

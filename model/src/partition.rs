@@ -1,0 +1,252 @@
+//! The partition table of a fleet, and the messages between gates and the leader about it.
+//!
+//! Every request key lies in one partition. A row of the table names the gate that counts it, and the gate
+//! that has a copy of its counters.
+
+use alloc::vec::Vec;
+use core::{net::SocketAddr, time::Duration};
+
+use crate::{
+    identity::{NodeId, Term},
+    shared::Shared,
+    time::Nanos,
+};
+
+/// The number of partitions.
+pub const PARTITIONS: usize = 256;
+/// Maximum number of [gaps](Gap) in a row. Beyond it the oldest one can no longer be closed.
+pub const MAX_GAPS: usize = 4;
+/// Maximum number of running gates on a host. There are two while one replaces the other.
+pub const MAX_GATES_PER_HOST: usize = 4;
+
+/// A 256th of all request keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Partition(pub u8);
+
+impl Partition {
+    /// Returns all partitions in order.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..=u8::MAX).map(Self)
+    }
+
+    /// Returns the number of its row.
+    #[must_use]
+    pub fn index(self) -> usize {
+        usize::from(self.0)
+    }
+}
+
+/// One run of a gate: a random number, so that a restarted gate continues no appointment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct GateId(pub u64);
+
+/// The file in which a gate stores counters: a random number in it. A lost or damaged file gets a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StoreId(pub u64);
+
+/// The version of a table or a row. It grows with every change, also from one leader to the next.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Version {
+    /// The term of the leader that made the change.
+    pub term: Term,
+    /// The number of the change within the term.
+    pub change: u64,
+}
+
+/// A running gate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Gate {
+    /// This run.
+    pub id: GateId,
+    /// Its host.
+    pub node: NodeId,
+    /// Its file of counters.
+    pub store: StoreId,
+    /// The address at which other gates reach it.
+    pub address: SocketAddr,
+}
+
+/// A gate that receives the changes of a partition's counters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Replica {
+    /// The gate.
+    pub gate: Gate,
+    /// The version that named it. Copies carry it, so a late copy for an earlier replica is refused.
+    pub since: Version,
+}
+
+/// Counters that the owner lacks, because owner and backup failed together.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Gap {
+    /// The files that have them, with their hosts. Either closes the gap.
+    pub holders: Vec<(NodeId, StoreId)>,
+    /// The time of the next appointment, in seconds since the Unix epoch. Later counts are complete.
+    pub until_s: u64,
+}
+
+/// The gates of one partition.
+///
+/// Invariants: apart from `gaps`, the files of `owner` and `backup` cover every admission of a strict limit. A
+/// moving row has a `backup`, and no `next_backup`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Row {
+    /// The version of the last change.
+    pub version: Version,
+    /// A number that changes when an owner fails; 0 until the first one does.
+    pub epoch: u64,
+    /// The gate that counts.
+    pub owner: Gate,
+    /// A gate with all counters.
+    pub backup: Option<Replica>,
+    /// The gate that replaces `backup` once its copy is complete.
+    pub next_backup: Option<Replica>,
+    /// True if the owner hands the partition to its backup. Either of them counts then, never both.
+    pub is_moving: bool,
+    /// Missing counters, oldest first.
+    pub gaps: Vec<Gap>,
+}
+
+impl Row {
+    /// Returns the backup and the next backup.
+    pub fn replicas(&self) -> impl Iterator<Item = Replica> + use<> {
+        self.backup.into_iter().chain(self.next_backup)
+    }
+
+    /// Returns the owner and the gates of its replicas.
+    pub fn gates(&self) -> impl Iterator<Item = Gate> + use<> {
+        core::iter::once(self.owner).chain(self.replicas().map(|replica| replica.gate))
+    }
+
+    /// Returns true if a file has counters that the owner lacks.
+    #[must_use]
+    pub fn awaits(&self, store: StoreId) -> bool {
+        self.gaps.iter().any(|gap| gap.is_closed_by(store))
+    }
+}
+
+impl Gap {
+    /// Returns true if a file has the missing counters.
+    #[must_use]
+    pub fn is_closed_by(&self, store: StoreId) -> bool {
+        self.holders.iter().any(|&(_, holder)| holder == store)
+    }
+}
+
+/// The partition table, or those of its rows that changed after a version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Table {
+    /// The version of the last change.
+    pub version: Version,
+    /// The secret from which all gates derive keys.
+    pub seed: [u64; 2],
+    /// The number of gates. Each enforces this part of a limit whose owner it cannot reach.
+    pub gates: u32,
+    /// True if some gate can take partitions, so that a stopping gate has reason to wait.
+    pub has_successor: bool,
+    /// The rows, in the order of their partitions.
+    pub rows: Vec<(Partition, Row)>,
+}
+
+impl Table {
+    /// Returns a partition's row in a whole table.
+    #[must_use]
+    pub fn row(&self, partition: Partition) -> Option<&Row> {
+        self.rows.get(partition.index()).map(|(_, row)| row)
+    }
+
+    /// Returns the table without the rows that `base` has already.
+    #[must_use]
+    pub fn changes_after(&self, base: Version) -> Self {
+        let changed = self.rows.iter().filter(|(_, row)| row.version > base);
+        Self {
+            rows: changed.cloned().collect(),
+            ..*self
+        }
+    }
+}
+
+/// The state of a gate between its start and its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum GatePhase {
+    /// It takes partitions.
+    Serving,
+    /// It is about to stop, and hands its partitions over.
+    Leaving,
+    /// It will never count again, and only asks other gates.
+    Retired,
+}
+
+/// A gate's report, sent each tick.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct GateReport {
+    /// The sender.
+    pub gate: Gate,
+    /// Its boot clock: the start of the next lease.
+    pub at: Nanos,
+    /// Its wall clock, in seconds since the Unix epoch.
+    pub unix_s: u64,
+    /// The start of the latest [`GateLease`] that it received.
+    pub answered: Option<Nanos>,
+    /// The version of its table.
+    pub table: Version,
+    /// The number of charges that its own clients have caused.
+    pub requests: u64,
+    /// Its phase.
+    pub phase: GatePhase,
+    /// False while it cannot write its file.
+    pub has_disk: bool,
+    /// Facts that call for a change of a row. They are repeated until the row has changed.
+    pub events: Vec<RowEvent>,
+}
+
+/// A gate's statement about one version of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RowEvent {
+    /// The partition.
+    pub partition: Partition,
+    /// The version of its row.
+    pub version: Version,
+    /// The statement.
+    pub kind: RowEventKind,
+}
+
+/// The content of a [`RowEvent`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum RowEventKind {
+    /// From the owner: the next backup has all counters, and strict answers wait for it from now on.
+    Copied,
+    /// From the owner: this replica does not answer.
+    Silent(GateId),
+    /// From the owner: it has stored the counters of this file.
+    Recovered(StoreId),
+    /// From the backup of a moving row: it counts the partition.
+    Taken,
+    /// From the backup of a moving row: it will never accept this hand-over.
+    Declined,
+}
+
+/// The gates of one host, in its node's report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct HostGates {
+    /// The reports that have arrived since the node's last one.
+    pub reports: Vec<GateReport>,
+    /// Gates whose process has ended recently.
+    pub ended: Vec<GateId>,
+}
+
+/// The leader's message to a gate, after a commit.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct GateLease {
+    /// The receiver.
+    pub gate: GateId,
+    /// The gate's timestamp from which the lease runs.
+    pub anchor: Nanos,
+    /// The length of the lease; zero until the gate has reported that these messages arrive.
+    pub lease: Duration,
+    /// The version of the table. The lease is valid with no older one.
+    pub version: Version,
+    /// The table that the gate has reported; the default version if `changes` is the whole table.
+    pub base: Version,
+    /// The changes after `base`; `None` if there are none.
+    pub changes: Option<Shared<Table>>,
+}

@@ -1,0 +1,196 @@
+//! Passes the reports of this host's gates to the daemon's loop, and leases back.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use nix::fcntl::{FcntlArg, fcntl};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use tracing::{info, warn};
+use uuid::Uuid;
+use weir_coord_core::host::GateNews;
+use weir_model::{
+    NodeId,
+    partition::{GateId, GateLease, GateReport, HostGates, MAX_GATES_PER_HOST},
+};
+use weir_proto::{
+    gate::{
+        locked_byte,
+        v1::{Host, Introduction, leases_server},
+    },
+    partitions::v1,
+};
+
+/// Maximum number of leases that wait for a gate. Further ones are dropped; the next one replaces them.
+const MAX_WAITING_LEASES: usize = 8;
+/// Time limit for the first report of a stream.
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two tests of a gate's lock, after its stream has ended.
+const LOCK_TEST_INTERVAL: Duration = Duration::from_millis(5);
+/// The number of these tests. A process that still runs then keeps its partitions until its lease ends.
+const LOCK_TESTS: u32 = 200;
+
+type Outbox = mpsc::Sender<Result<v1::GateLease, Status>>;
+
+/// The gates of this host. Clones share them.
+#[derive(Clone)]
+pub struct Leases(Arc<Shared>);
+
+struct Shared {
+    node: NodeId,
+    advertise: String,
+    /// The file in which each running gate locks a byte.
+    locks: File,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    news: GateNews,
+    streams: BTreeMap<GateId, Outbox>,
+    /// The foreign identity that was logged last.
+    refused: Option<Vec<u8>>,
+}
+
+impl Leases {
+    /// Creates the state of a host without gates. Other nodes reach the host at `advertise`.
+    #[must_use]
+    pub fn new(node: NodeId, advertise: String, locks: File) -> Self {
+        Self(Arc::new(Shared {
+            node,
+            advertise,
+            locks,
+            state: Mutex::default(),
+        }))
+    }
+
+    /// Returns the gRPC service.
+    #[must_use]
+    pub fn server(&self) -> leases_server::LeasesServer<Self> {
+        leases_server::LeasesServer::new(self.clone())
+    }
+
+    /// Returns the news of the gates for the node's next report.
+    #[must_use]
+    pub fn take_news(&self) -> HostGates {
+        self.lock().news.take(weir_loader::now())
+    }
+
+    /// Sends a lease to its gate, if that is attached and reads its stream.
+    pub fn deliver(&self, lease: GateLease) {
+        if let Some(outbox) = self.lock().streams.get(&lease.gate) {
+            let _ = outbox.try_send(Ok(lease.into()));
+        }
+    }
+
+    async fn listen(self, mut reports: Streaming<v1::GateReport>, outbox: Outbox) {
+        let first = timeout(FIRST_REPORT_TIMEOUT, self.next(&mut reports)).await;
+        let Ok(Some(first)) = first else {
+            return;
+        };
+        let (gate, address) = (first.gate.id, first.gate.address);
+        if let Err(status) = self.register(first, &outbox) {
+            let _ = outbox.try_send(Err(status));
+            return;
+        }
+        info!(%address, "a gate has attached");
+        let was_locked = self.is_locked(gate) == Some(true);
+        while let Some(report) = self.next(&mut reports).await
+            && report.gate.id == gate
+        {
+            self.lock().news.record(report);
+        }
+        (self.lock().streams).retain(|_, known| !known.same_channel(&outbox));
+        drop(outbox);
+        if was_locked && self.is_released(gate).await {
+            info!(%address, "a gate has ended");
+            self.lock().news.record_end(gate, weir_loader::now());
+        }
+    }
+
+    /// Returns the next report; `None` at the end of the stream, and for one that is not of this host.
+    async fn next(&self, reports: &mut Streaming<v1::GateReport>) -> Option<GateReport> {
+        let report = GateReport::try_from(&reports.message().await.ok()??).ok()?;
+        (report.gate.node == self.0.node).then_some(report)
+    }
+
+    fn register(&self, first: GateReport, outbox: &Outbox) -> Result<(), Status> {
+        let mut state = self.lock();
+        if state.streams.len() >= MAX_GATES_PER_HOST {
+            let reason = format!("{MAX_GATES_PER_HOST} gates run on this host already");
+            return Err(Status::resource_exhausted(reason));
+        }
+        state.streams.insert(first.gate.id, outbox.clone());
+        state.news.record(first);
+        Ok(())
+    }
+
+    /// Returns true once the gate's lock is free. The kernel frees it after the last thread has stopped.
+    async fn is_released(&self, gate: GateId) -> bool {
+        for _ in 0..LOCK_TESTS {
+            if self.is_locked(gate) == Some(false) {
+                return true;
+            }
+            sleep(LOCK_TEST_INTERVAL).await;
+        }
+        false
+    }
+
+    /// Tests the gate's lock; `None` if the kernel does not answer.
+    fn is_locked(&self, gate: GateId) -> Option<bool> {
+        let mut lock = libc::flock {
+            l_type: libc::F_WRLCK as _,
+            l_whence: libc::SEEK_SET as _,
+            l_start: locked_byte(gate),
+            l_len: 1,
+            l_pid: 0,
+        };
+        fcntl(&self.0.locks, FcntlArg::F_OFD_GETLK(&mut lock)).ok()?;
+        Some(i32::from(lock.l_type) != libc::F_UNLCK)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[tonic::async_trait]
+impl leases_server::Leases for Leases {
+    type AttachStream = ReceiverStream<Result<v1::GateLease, Status>>;
+
+    async fn introduce(&self, request: Request<Introduction>) -> Result<Response<Host>, Status> {
+        let (own, shown) = (self.0.node, request.into_inner().certified_host);
+        if shown.is_empty() || shown == own.0.as_bytes() {
+            return Ok(Response::new(Host {
+                node: own.0.into_bytes().to_vec(),
+                advertise: self.0.advertise.clone(),
+            }));
+        }
+        let name = Uuid::from_slice(&shown).unwrap_or_default();
+        let reason = format!(
+            "the gate's certificate names `weir:gate:{name}`, but this host is {own}; \
+             `weir cert gate --id {own}` makes one"
+        );
+        if self.lock().refused.replace(shown.clone()) != Some(shown) {
+            warn!(reason, "refused a gate");
+        }
+        Err(Status::permission_denied(reason))
+    }
+
+    async fn attach(
+        &self,
+        request: Request<Streaming<v1::GateReport>>,
+    ) -> Result<Response<Self::AttachStream>, Status> {
+        let (outbox, leases) = mpsc::channel(MAX_WAITING_LEASES);
+        tokio::spawn(self.clone().listen(request.into_inner(), outbox));
+        Ok(Response::new(ReceiverStream::new(leases)))
+    }
+}

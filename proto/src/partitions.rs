@@ -1,0 +1,341 @@
+//! The partition table and the messages about it: generated types, and checked conversions.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use prost::Message as _;
+use weir_model::{
+    Nanos, Term,
+    partition::{
+        Gap, Gate, GateId, GateLease, GatePhase, GateReport, HostGates, MAX_GAPS,
+        MAX_GATES_PER_HOST, PARTITIONS, Partition, Replica, Row, RowEvent, RowEventKind, StoreId,
+        Table, Version,
+    },
+    time::nanos_of,
+};
+
+use self::v1::row_event::Kind;
+use crate::error::{WireError, at_most, node_id, required};
+
+/// Code generated from `weir/partitions/v1/partitions.proto`.
+#[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
+pub mod v1 {
+    tonic::include_proto!("weir.partitions.v1");
+}
+
+/// Returns the content of the znode `partitions`.
+#[must_use]
+pub fn encode_table(table: &Table) -> Vec<u8> {
+    v1::Table::from(table).encode_to_vec()
+}
+
+/// Reads the content of the znode `partitions`.
+///
+/// # Errors
+///
+/// If it is no whole table.
+pub fn decode_table(data: &[u8]) -> Result<Table, WireError> {
+    let wire = v1::Table::decode(data);
+    whole_table(wire.map_err(|_| WireError::Missing { field: "table" })?)
+}
+
+/// Returns a version for a field that is absent by default.
+#[must_use]
+pub fn encode_version(version: Version) -> Option<v1::Version> {
+    let (term, change) = (version.term.0, version.change);
+    (version != Version::default()).then_some(v1::Version { term, change })
+}
+
+/// Reverses [`encode_version`].
+#[must_use]
+pub fn decode_version(wire: Option<v1::Version>) -> Version {
+    let v1::Version { term, change } = wire.unwrap_or_default();
+    let term = Term(term);
+    Version { term, change }
+}
+
+/// Returns the partition with a number.
+///
+/// # Errors
+///
+/// If there is none.
+pub fn decode_partition(number: u32) -> Result<Partition, WireError> {
+    at_most("partition", number.into(), u8::MAX.into()).map(|number| Partition(number as u8))
+}
+
+pub(crate) fn encode_gates(host: &HostGates) -> Option<v1::HostGates> {
+    (!host.reports.is_empty() || !host.ended.is_empty()).then(|| v1::HostGates {
+        reports: host.reports.iter().map(Into::into).collect(),
+        ended: host.ended.iter().map(|gate| gate.0).collect(),
+    })
+}
+
+pub(crate) fn decode_gates(wire: Option<&v1::HostGates>) -> Result<HostGates, WireError> {
+    let Some(v1::HostGates { reports, ended }) = wire else {
+        return Ok(HostGates::default());
+    };
+    Ok(HostGates {
+        reports: list(
+            "gates.reports",
+            reports,
+            MAX_GATES_PER_HOST,
+            TryInto::try_into,
+        )?,
+        ended: list("gates.ended", ended, MAX_GATES_PER_HOST, |&id| {
+            Ok(GateId(id))
+        })?,
+    })
+}
+
+/// Converts a table whose rows are those of the first partitions, without a gap.
+pub(crate) fn whole_table(wire: v1::Table) -> Result<Table, WireError> {
+    let table = Table::try_from(wire)?;
+    let partitions = table.rows.iter().map(|&(partition, _)| partition);
+    let is_whole = !table.rows.is_empty() && partitions.eq(Partition::all().take(table.rows.len()));
+    required("table.rows", is_whole.then_some(table))
+}
+
+impl From<&Table> for v1::Table {
+    fn from(table: &Table) -> Self {
+        let (mut gates, mut positions) = (Vec::new(), BTreeMap::new());
+        let mut position = |gate: Gate| {
+            *positions.entry(gate.id).or_insert_with(|| {
+                gates.push(v1::Gate::from(gate));
+                gates.len() as u32 - 1
+            })
+        };
+        let rows = table.rows.iter().map(|(partition, row)| {
+            let owner = position(row.owner);
+            let mut replica = |replica: Replica| v1::Replica {
+                gate: position(replica.gate),
+                since: encode_version(replica.since),
+            };
+            v1::Row {
+                partition: partition.0.into(),
+                version: encode_version(row.version),
+                epoch: row.epoch,
+                owner,
+                backup: row.backup.map(&mut replica),
+                next_backup: row.next_backup.map(&mut replica),
+                is_moving: row.is_moving,
+                gaps: row.gaps.iter().map(Into::into).collect(),
+            }
+        });
+        Self {
+            version: encode_version(table.version),
+            seed_high: table.seed[0],
+            seed_low: table.seed[1],
+            gate_count: table.gates,
+            has_successor: table.has_successor,
+            rows: rows.collect(),
+            gates,
+        }
+    }
+}
+
+impl TryFrom<v1::Table> for Table {
+    type Error = WireError;
+
+    fn try_from(wire: v1::Table) -> Result<Self, WireError> {
+        let gates = list("table.gates", &wire.gates, 3 * PARTITIONS, Gate::try_from)?;
+        let gate = |position: u32| required("table.gates", gates.get(position as usize).copied());
+        let replica = |wire: v1::Replica| {
+            let since = decode_version(wire.since);
+            gate(wire.gate).map(|gate| Replica { gate, since })
+        };
+        let rows = list("table.rows", &wire.rows, PARTITIONS, |wire| {
+            let row = Row {
+                version: decode_version(wire.version),
+                epoch: wire.epoch,
+                owner: gate(wire.owner)?,
+                backup: wire.backup.map(replica).transpose()?,
+                next_backup: wire.next_backup.map(replica).transpose()?,
+                is_moving: wire.is_moving,
+                gaps: list("row.gaps", &wire.gaps, MAX_GAPS, Gap::try_from)?,
+            };
+            Ok((decode_partition(wire.partition)?, row))
+        })?;
+        Ok(Self {
+            version: decode_version(wire.version),
+            seed: [wire.seed_high, wire.seed_low],
+            gates: wire.gate_count,
+            has_successor: wire.has_successor,
+            rows,
+        })
+    }
+}
+
+impl From<Gate> for v1::Gate {
+    fn from(gate: Gate) -> Self {
+        Self {
+            id: gate.id.0,
+            node: gate.node.0.into_bytes().to_vec(),
+            store: gate.store.0,
+            address: match gate.address.ip() {
+                IpAddr::V4(address) => address.octets().to_vec(),
+                IpAddr::V6(address) => address.octets().to_vec(),
+            },
+            port: gate.address.port().into(),
+        }
+    }
+}
+
+impl TryFrom<&v1::Gate> for Gate {
+    type Error = WireError;
+
+    fn try_from(wire: &v1::Gate) -> Result<Self, WireError> {
+        let bytes = wire.address.as_slice();
+        let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+        let address = address.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+        let port = at_most("gate.port", wire.port.into(), u16::MAX.into())?;
+        Ok(Self {
+            id: GateId(wire.id),
+            node: node_id("gate.node", &wire.node)?,
+            store: StoreId(wire.store),
+            address: SocketAddr::new(required("gate.address", address.ok())?, port as u16),
+        })
+    }
+}
+
+impl From<&Gap> for v1::Gap {
+    fn from(gap: &Gap) -> Self {
+        let holders = gap.holders.iter().map(|(node, store)| v1::Holder {
+            node: node.0.into_bytes().to_vec(),
+            store: store.0,
+        });
+        Self {
+            holders: holders.collect(),
+            until_s: gap.until_s,
+        }
+    }
+}
+
+impl TryFrom<&v1::Gap> for Gap {
+    type Error = WireError;
+
+    fn try_from(wire: &v1::Gap) -> Result<Self, WireError> {
+        let holders = list("gap.holders", &wire.holders, 2, |holder| {
+            Ok((node_id("holder.node", &holder.node)?, StoreId(holder.store)))
+        })?;
+        let until_s = wire.until_s;
+        Ok(Self { holders, until_s })
+    }
+}
+
+impl From<&GateReport> for v1::GateReport {
+    fn from(report: &GateReport) -> Self {
+        let phase = match report.phase {
+            GatePhase::Serving => v1::Phase::Serving,
+            GatePhase::Leaving => v1::Phase::Leaving,
+            GatePhase::Retired => v1::Phase::Retired,
+        };
+        let events = report.events.iter().map(|event| v1::RowEvent {
+            partition: event.partition.0.into(),
+            version: encode_version(event.version),
+            kind: Some(match event.kind {
+                RowEventKind::Copied => Kind::Copied(true),
+                RowEventKind::Silent(gate) => Kind::Silent(gate.0),
+                RowEventKind::Recovered(store) => Kind::Recovered(store.0),
+                RowEventKind::Taken => Kind::Taken(true),
+                RowEventKind::Declined => Kind::Taken(false),
+            }),
+        });
+        Self {
+            gate: Some(report.gate.into()),
+            at_ns: report.at.0,
+            unix_s: report.unix_s,
+            answered_ns: report.answered.map(|answered| answered.0),
+            table: encode_version(report.table),
+            requests: report.requests,
+            phase: phase.into(),
+            lacks_disk: !report.has_disk,
+            events: events.collect(),
+        }
+    }
+}
+
+impl TryFrom<&v1::GateReport> for GateReport {
+    type Error = WireError;
+
+    fn try_from(wire: &v1::GateReport) -> Result<Self, WireError> {
+        let events = list("report.events", &wire.events, PARTITIONS, |event| {
+            let partition = decode_partition(event.partition)?;
+            Ok(event.kind.map(|kind| RowEvent {
+                partition,
+                version: decode_version(event.version),
+                kind: match kind {
+                    Kind::Copied(_) => RowEventKind::Copied,
+                    Kind::Silent(gate) => RowEventKind::Silent(GateId(gate)),
+                    Kind::Recovered(store) => RowEventKind::Recovered(StoreId(store)),
+                    Kind::Taken(true) => RowEventKind::Taken,
+                    Kind::Taken(false) => RowEventKind::Declined,
+                },
+            }))
+        })?;
+        Ok(Self {
+            gate: required("report.gate", wire.gate.as_ref())?.try_into()?,
+            at: Nanos(wire.at_ns),
+            unix_s: wire.unix_s,
+            answered: wire.answered_ns.map(Nanos),
+            table: decode_version(wire.table),
+            requests: wire.requests,
+            phase: match wire.phase() {
+                v1::Phase::Serving => GatePhase::Serving,
+                v1::Phase::Leaving => GatePhase::Leaving,
+                v1::Phase::Retired => GatePhase::Retired,
+            },
+            has_disk: !wire.lacks_disk,
+            events: events.into_iter().flatten().collect(),
+        })
+    }
+}
+
+impl From<GateLease> for v1::GateLease {
+    fn from(lease: GateLease) -> Self {
+        Self {
+            gate: lease.gate.0,
+            anchor_ns: lease.anchor.0,
+            lease_ns: nanos_of(lease.lease),
+            version: encode_version(lease.version),
+            base: encode_version(lease.base),
+            changes: lease.changes.as_deref().map(Into::into),
+        }
+    }
+}
+
+impl TryFrom<v1::GateLease> for GateLease {
+    type Error = WireError;
+
+    fn try_from(wire: v1::GateLease) -> Result<Self, WireError> {
+        let convert = match wire.base {
+            Some(_) => Table::try_from,
+            None => whole_table,
+        };
+        Ok(Self {
+            gate: GateId(wire.gate),
+            anchor: Nanos(wire.anchor_ns),
+            lease: Duration::from_nanos(wire.lease_ns),
+            version: decode_version(wire.version),
+            base: decode_version(wire.base),
+            changes: wire.changes.map(convert).transpose()?.map(Arc::new),
+        })
+    }
+}
+
+/// Converts the elements of a list that has at most `most`.
+fn list<'w, W, T>(
+    field: &'static str,
+    wire: &'w [W],
+    most: usize,
+    convert: impl FnMut(&'w W) -> Result<T, WireError>,
+) -> Result<Vec<T>, WireError> {
+    let found = wire.len();
+    if found > most {
+        return Err(WireError::TooMany { field, found, most });
+    }
+    wire.iter().map(convert).collect()
+}
