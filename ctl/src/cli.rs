@@ -1,10 +1,13 @@
 //! The command line.
 
+mod key;
+
 use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_model::file::quantity;
 
+pub(crate) use self::key::{AddKey, KeyCommand, Keys};
 use crate::{address::Address, source::Source};
 
 /// The shortest interval of a live view. Hosts do not count more often.
@@ -72,10 +75,10 @@ pub(crate) struct Certificates {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Check a limits file and print every problem. Nothing is applied.
+    /// Check a limits file or a requests file, and print every problem. Nothing is applied.
     #[command(after_help = "Example: weir check /etc/weir/limits.toml")]
     Check(File),
-    /// Apply a limits file to the whole fleet.
+    /// Apply a limits file or a requests file to the whole fleet.
     #[command(
         after_help = "Examples:\n  weir apply limits.toml --dry-run             show the changes only\n  \
                       weir apply limits.toml                       apply them\n  \
@@ -83,7 +86,7 @@ pub(crate) enum Command {
                       weir confirm                                 unless this follows in time"
     )]
     Apply(Apply),
-    /// Show the changes that a limits file would make, limit by limit.
+    /// Show the changes that a file would make, entry by entry.
     #[command(after_help = "Example: weir diff limits.toml")]
     Diff(File),
     /// Keep a change that was applied with --confirm-within.
@@ -98,7 +101,10 @@ pub(crate) enum Command {
     Rollback(Rollback),
     /// List the stored versions of the limits, latest first.
     #[command(after_help = "Example: weir history --json | jq '.versions[0].version'")]
-    History,
+    History(DocumentChoice),
+    /// Add, list or revoke the API keys that gates accept.
+    #[command(after_help = "Example: weir key add partners acme --plan gold --scopes orders")]
+    Key(Keys),
     /// Drain a member for maintenance: it returns its share and keeps its floors.
     #[command(after_help = "Examples:\n  weir drain edge-3\n  weir drain edge-3 --undo")]
     Drain(Drain),
@@ -171,7 +177,8 @@ pub(crate) enum Command {
     Cert(Cert),
     /// Show the traffic that a limits file would have limited, from the hosts' recorded demand.
     #[command(after_help = "Examples:\n  weir replay limits.toml\n  \
-                      weir replay old.toml --save monday.json && weir replay new.toml --demand monday.json\n\n\
+                      weir replay old.toml --save monday.json && weir replay new.toml --demand monday.json\n  \
+                      weir replay edge.toml --log access.log\n\n\
                       Each host records the demand for each limit during the last ten minutes, \
                       second by second, and longer while it is constant. All members are asked. A \
                       fleet is replayed as one bucket. For keyed limits, the heaviest sources of the \
@@ -196,14 +203,14 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 pub(crate) struct File {
-    /// The limits file; - for standard input.
+    /// The limits file or requests file; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Apply {
-    /// The limits file; - for standard input.
+    /// The limits file or requests file; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
     /// Show the changes without making them.
@@ -217,8 +224,29 @@ pub(crate) struct Apply {
     pub(crate) confirm_within: Option<Duration>,
 }
 
+/// One of a fleet's two policy documents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Document {
+    Packets,
+    Requests,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DocumentChoice {
+    /// The limits file (packets) or the requests file. Each has its own versions.
+    #[arg(
+        long,
+        value_name = "DOCUMENT",
+        default_value = "packets",
+        ignore_case = true
+    )]
+    pub(crate) document: Document,
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct Confirm {
+    #[command(flatten)]
+    pub(crate) choice: DocumentChoice,
     /// Confirm only this version. Default: any version that waits for it.
     #[arg(value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) version: Option<u64>,
@@ -321,6 +349,8 @@ pub(crate) struct UnlockArguments {
 
 #[derive(Args, Debug)]
 pub(crate) struct Rollback {
+    #[command(flatten)]
+    pub(crate) choice: DocumentChoice,
     /// The version to restore. Default: the previous one.
     #[arg(value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) version: Option<u64>,
@@ -364,7 +394,7 @@ pub(crate) struct Explain {
 
 #[derive(Args, Debug)]
 pub(crate) struct Replay {
-    /// The limits file to test; - for standard input.
+    /// The limits file or requests file to test; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
     /// Use demand from this file instead of asking the fleet.
@@ -373,6 +403,9 @@ pub(crate) struct Replay {
     /// Save the demand to this file.
     #[arg(long, value_name = "RECORD")]
     pub(crate) save: Option<PathBuf>,
+    /// For a requests file: the gates' access log; - for standard input [default: /var/log/weir/access.log].
+    #[arg(long, value_name = "LOG")]
+    pub(crate) log: Option<Source>,
 }
 
 #[derive(Args, Debug)]

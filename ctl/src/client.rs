@@ -8,7 +8,10 @@ use tonic::{
     transport::{self, Channel, Endpoint},
 };
 use weir_proto::{
-    admin::{MAX_REPLY_BYTES, v1::admin_client::AdminClient},
+    admin::{
+        MAX_REPLY_BYTES,
+        v1::{admin_client::AdminClient, requests_client::RequestsClient},
+    },
     locks::{socket_beside, v1::locks_client::LocksClient},
 };
 use weir_tls::{Credentials, Expected, Security, TlsError, TlsFiles, explain};
@@ -96,6 +99,25 @@ pub(crate) async fn connect(
     certificates: &Certificates,
     timeout: Duration,
 ) -> Result<Client, ClientError> {
+    let channel = channel(address, certificates, timeout).await?;
+    Ok(AdminClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
+}
+
+/// Connects to the same daemon's service for requests files and API keys.
+pub(crate) async fn connect_to_requests(
+    address: &Address,
+    certificates: &Certificates,
+    timeout: Duration,
+) -> Result<RequestsClient<Channel>, ClientError> {
+    let channel = channel(address, certificates, timeout).await?;
+    Ok(RequestsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
+}
+
+async fn channel(
+    address: &Address,
+    certificates: &Certificates,
+    timeout: Duration,
+) -> Result<Channel, ClientError> {
     let (url, security) = match address {
         Address::Socket(path) => (format!("unix:{}", path.display()), Security::Plain),
         Address::Http(url) => (url.clone(), Security::Plain),
@@ -113,10 +135,9 @@ pub(crate) async fn connect(
         .map_err(|error| unreachable(address, &error))?
         .connect_timeout(CONNECT_TIMEOUT.min(timeout))
         .timeout(timeout);
-    let channel = weir_tls::connect(&endpoint, &security, Expected::AnyNode)
+    weir_tls::connect(&endpoint, &security, Expected::AnyNode)
         .await
-        .map_err(|error| not_connected(address, &error))?;
-    Ok(AdminClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
+        .map_err(|error| not_connected(address, &error))
 }
 
 /// Connects to the service of locks of the local daemon, whose socket is beside the one for operators.

@@ -3,6 +3,7 @@
 //! Results go to standard output, everything else to standard error. The exit code is 0 on success,
 //! 1 if a check fails, a guarantee is broken or the fleet is unreachable, and 2 on wrong usage.
 
+mod access_log;
 mod address;
 mod author;
 mod cli;

@@ -45,16 +45,21 @@ const fn reason(most: &u64) -> &'static str {
 }
 
 impl Source {
+    /// Returns a reader of its bytes.
+    pub(crate) fn open(&self) -> io::Result<Box<dyn io::Read>> {
+        Ok(match self {
+            Self::File(path) => Box::new(fs::File::open(path)?),
+            Self::StandardInput => Box::new(io::stdin().lock()),
+        })
+    }
+
     /// Reads the whole text. Fails if it is larger than `most` bytes.
     pub(crate) fn read(&self, most: u64) -> Result<String, SourceError> {
         let name = self.to_string();
         let mut bytes = Vec::new();
-        let read = match self {
-            Self::File(path) => {
-                fs::File::open(path).and_then(|file| file.take(most + 1).read_to_end(&mut bytes))
-            }
-            Self::StandardInput => io::stdin().lock().take(most + 1).read_to_end(&mut bytes),
-        };
+        let read = self
+            .open()
+            .and_then(|reader| reader.take(most + 1).read_to_end(&mut bytes));
         match read {
             Ok(bytes) if bytes as u64 > most => Err(SourceError::TooLarge { name, most }),
             Ok(_) => file::decoded(bytes).map_err(|error| SourceError::NoText { name, error }),

@@ -52,6 +52,15 @@ impl Cell {
         Self::new("-", Tone::Quiet)
     }
 
+    /// Creates a cell for a text, which is missing if it is empty.
+    pub(crate) fn or_missing(text: String) -> Self {
+        if text.is_empty() {
+            Self::missing()
+        } else {
+            text.into()
+        }
+    }
+
     /// Returns the text, in its colour if colours are on.
     pub(crate) fn shown(&self, has_colour: bool) -> String {
         let Self { text, tone } = self;

@@ -8,16 +8,18 @@ mod limits;
 mod lists;
 mod nodes;
 mod overview;
+mod requests;
 mod status;
 
 pub(crate) use basic::{Key, Node, UNKNOWN};
-pub(crate) use changes::{Applied, Change};
+pub(crate) use changes::{Applied, Change, Entry};
 pub(crate) use explained::{Dropped, Explained, ExplainedLimit, PastMinute};
 pub(crate) use fleet::{Author, Confirmed, Drained, History, Removed, Version, Voters};
 pub(crate) use limits::{HeavySource, Limit, Limits, Top};
 pub(crate) use lists::ListProblems;
 pub(crate) use nodes::{NodeLimit, NodeLimits, Nodes};
 pub(crate) use overview::{LimitState, Overview, Source};
+pub(crate) use requests::Summary;
 pub(crate) use status::{HotSource, LimitStatus, Member, Status};
 #[cfg(test)]
 pub(crate) use {changes::Field, status::ZooKeeper};

@@ -107,6 +107,7 @@ fn unreachable_members_are_listed_and_changed_matches_are_not_estimated() {
                 before: "53".to_owned(),
                 after: "54".to_owned(),
             }],
+            table: String::new(),
         }];
     });
     let file = daemon.file("limits.toml", &limits("40k packets/s"));

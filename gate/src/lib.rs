@@ -4,6 +4,7 @@ mod admin;
 pub mod admission;
 pub mod config;
 pub mod counting;
+pub mod node;
 mod peers;
 pub mod process;
 mod prometheus;

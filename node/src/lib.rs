@@ -9,6 +9,7 @@ pub mod config;
 pub mod daemon;
 pub mod logs;
 pub mod privileges;
+pub mod requests;
 pub mod serve;
 pub mod start;
 #[cfg(feature = "otlp")]

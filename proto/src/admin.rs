@@ -4,11 +4,12 @@ use uuid::Uuid;
 use weir_model::{
     Cost, NodeId,
     policy::{Key, Mode, Promise},
+    requests::ApiKey,
 };
 
 use crate::error::{WireError, node_id};
 
-/// Code generated from `weir/admin/v1/admin.proto`.
+/// Code generated from `weir/admin/v1/`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
 pub mod v1 {
     tonic::include_proto!("weir.admin.v1");
@@ -17,6 +18,37 @@ pub mod v1 {
 /// Maximum size of a reply. [`v1::NodesReply`] has a row of some 100 bytes for every limit on every
 /// node.
 pub const MAX_REPLY_BYTES: usize = 64 << 20;
+
+impl From<ApiKey> for v1::ApiKey {
+    fn from(key: ApiKey) -> Self {
+        Self {
+            hash: key.hash.to_vec(),
+            auth: key.auth,
+            customer: key.customer,
+            plan: key.plan,
+            scopes: key.scopes,
+            created_at_seconds: key.created_at_seconds,
+        }
+    }
+}
+
+impl TryFrom<v1::ApiKey> for ApiKey {
+    type Error = WireError;
+
+    fn try_from(key: v1::ApiKey) -> Result<Self, WireError> {
+        let missing = WireError::Missing {
+            field: "ApiKey.hash",
+        };
+        Ok(Self {
+            hash: key.hash.try_into().map_err(|_| missing)?,
+            auth: key.auth,
+            customer: key.customer,
+            plan: key.plan,
+            scopes: key.scopes,
+            created_at_seconds: key.created_at_seconds,
+        })
+    }
+}
 
 impl v1::Node {
     /// Creates a node from its identity, name and address.

@@ -63,10 +63,10 @@ impl Policies {
 }
 
 /// The stored origin of a version, and the version of its znode if it exists.
-struct StoredOrigin(Origin, Option<i32>);
+pub(super) struct StoredOrigin(Origin, Option<i32>);
 
 impl StoredOrigin {
-    fn confirmed(self, by: Author) -> (Vec<u8>, Option<i32>) {
+    pub(super) fn confirmed(self, by: Author) -> (Vec<u8>, Option<i32>) {
         let Self(origin, version) = self;
         let confirmed_by = Some(by);
         let origin = Origin {
@@ -77,7 +77,7 @@ impl StoredOrigin {
     }
 }
 
-async fn origin(access: &mut Access, path: &str) -> Result<StoredOrigin, PolicyError> {
+pub(super) async fn origin(access: &mut Access, path: &str) -> Result<StoredOrigin, PolicyError> {
     let read = access
         .read_latest(|client| async move { client.get_data(path).await })
         .await;

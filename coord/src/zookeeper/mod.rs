@@ -40,6 +40,7 @@ mod policy;
 pub(crate) mod queue;
 mod registration;
 mod relay;
+mod requests;
 mod restore;
 mod retries;
 mod roster;
@@ -63,6 +64,7 @@ pub use lock::{Guard, LockError, LockName};
 pub use mailbox::{ANSWERS_MAX, Events};
 pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
+pub use requests::{RequestsState, RequestsStore, StoredRequests};
 pub use roster::RosterError;
 pub use settings::{
     Credentials, FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Scheme, Settings, SettingsError,
@@ -409,6 +411,12 @@ impl ZooKeeperHandle {
     /// [`LockError`]. No znode remains then, nor if the future is dropped.
     pub async fn lock(&self, name: LockName, patience: Duration) -> Result<Guard, LockError> {
         lock::acquire(&self.link, self.acls, name, self.node, patience).await
+    }
+
+    /// Returns the store of the `requests` document and of API keys. It does not keep the shell running.
+    #[must_use]
+    pub fn requests(&self) -> RequestsStore {
+        RequestsStore::new(self.link.clone(), self.acls, self.leader_term.clone())
     }
 
     /// Returns access to the session for other tasks. It does not keep the shell running.

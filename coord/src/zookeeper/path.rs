@@ -3,6 +3,8 @@
 use uuid::Uuid;
 use weir_model::{NodeId, PolicyVersion};
 
+/// One child for each API key, named by its id.
+pub(super) const API_KEYS: &str = "/api-keys";
 pub(super) const ELECTION: &str = "/election";
 pub(super) const ENVELOPE: &str = "/envelope";
 pub(super) const LIVE: &str = "/live";
@@ -16,6 +18,8 @@ pub(super) const POLICY_CURRENT: &str = "/policy/current";
 pub(super) const POLICY_TRIAL: &str = "/policy/current/trial";
 /// Exists only within a transaction, to use up a number that no document may get.
 pub(super) const POLICY_SKIPPED: &str = "/policy/skipped";
+/// The versions of the `requests` document. The directory's own data names the one in force.
+pub(super) const REQUESTS: &str = "/requests";
 pub(super) const ROSTER: &str = "/roster";
 pub(super) const TERM: &str = "/term";
 
@@ -36,13 +40,23 @@ pub(crate) fn member(node: NodeId) -> String {
 
 /// `policy/v_##########`.
 pub(super) fn document(version: PolicyVersion) -> String {
-    format!("{POLICY}/{DOCUMENT}{:010}", version.0)
+    document_in(POLICY, version)
+}
+
+/// `v_##########` in [`POLICY`] or [`REQUESTS`].
+pub(super) fn document_in(directory: &str, version: PolicyVersion) -> String {
+    format!("{directory}/{DOCUMENT}{:010}", version.0)
 }
 
 /// `policy/v_##########/origin`. Not a child of `policy`, since the number of changes of its
 /// children determines the versions of documents.
 pub(super) fn origin(version: PolicyVersion) -> String {
-    format!("{}/origin", document(version))
+    origin_in(POLICY, version)
+}
+
+/// `v_##########/origin` in [`POLICY`] or [`REQUESTS`].
+pub(super) fn origin_in(directory: &str, version: PolicyVersion) -> String {
+    format!("{}/origin", document_in(directory, version))
 }
 
 /// Returns the version of a child of `policy`; `None` for `current`.

@@ -7,7 +7,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use weir_coord_core::trial::Trial;
 use weir_model::{NodeId, PolicyVersion};
-use zookeeper_client::{Acls, CreateMode, Error, MultiWriteResult};
+use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriteResult};
 
 use super::{
     active_policy::{ActivePolicy, Next},
@@ -454,55 +454,88 @@ impl Policies {
 
     async fn document(&self, version: PolicyVersion) -> Result<String, PolicyError> {
         let mut access = Access::new(&self.link, self.patience);
-        let path = &path::document(version);
-        let read = access
-            .read_latest(|client| async move { client.get_data(path).await })
-            .await;
-        let (data, _) = read.map_err(|failure| match failure {
-            ReadFailure::Refused(Error::NoNode) => PolicyError::NoSuchVersion(version),
-            failure => unread(failure),
-        })?;
-        String::from_utf8(data).map_err(|error| PolicyError::Refused(format!("{path}: {error}")))
+        let (text, _) = document(&mut access, path::POLICY, version).await?;
+        Ok(text)
     }
 
     async fn history(&self) -> Result<Vec<PolicyEntry>, PolicyError> {
         let mut access = Access::new(&self.link, self.patience);
         let (in_force, _) = current(&mut access).await?;
-        let in_force = in_force.version;
-        let read = access
-            .read(|client| async move {
-                let names = client.list_children(path::POLICY).await?;
-                let mut versions: Vec<PolicyVersion> = names
-                    .iter()
-                    .filter_map(|name| path::document_version(name))
-                    .collect();
-                versions.sort();
-                let mut entries = Vec::new();
-                for version in versions.into_iter().rev().take(HISTORY_MAX) {
-                    let Some(stat) = client.check_stat(&path::document(version)).await? else {
-                        continue;
-                    };
-                    let origin = if stat.num_children > 0 {
-                        match client.get_data(&path::origin(version)).await {
-                            Ok((data, _)) => Origin::read(&data),
-                            Err(Error::NoNode) => Origin::default(),
-                            Err(error) => return Err(error),
-                        }
-                    } else {
-                        Origin::default()
-                    };
-                    entries.push(PolicyEntry {
-                        version,
-                        stored_at_ms: stat.ctime,
-                        is_in_force: version == in_force,
-                        origin,
-                    });
-                }
-                Ok(entries)
-            })
-            .await;
-        read.map_err(unread)
+        history(&mut access, path::POLICY, in_force.version).await
     }
+}
+
+/// Returns the text of a version in a directory, and the time at which it was stored.
+pub(super) async fn document(
+    access: &mut Access,
+    directory: &str,
+    version: PolicyVersion,
+) -> Result<(String, i64), PolicyError> {
+    let path = &path::document_in(directory, version);
+    let read = access
+        .read_latest(|client| async move { client.get_data(path).await })
+        .await;
+    let (data, stat) = read.map_err(|failure| match failure {
+        ReadFailure::Refused(Error::NoNode) => PolicyError::NoSuchVersion(version),
+        failure => unread(failure),
+    })?;
+    let text = String::from_utf8(data);
+    let text = text.map_err(|error| PolicyError::Refused(format!("{path}: {error}")))?;
+    Ok((text, stat.ctime))
+}
+
+/// Returns the versions in a directory, latest first.
+pub(super) async fn versions(
+    client: &Client,
+    directory: &str,
+) -> Result<Vec<PolicyVersion>, Error> {
+    let names = client.list_children(directory).await?;
+    let versions = names.iter().filter_map(|name| path::document_version(name));
+    let mut versions: Vec<PolicyVersion> = versions.collect();
+    versions.sort_by(|one, other| other.cmp(one));
+    Ok(versions)
+}
+
+/// Returns the latest entries of a directory, at most [`HISTORY_MAX`].
+pub(super) async fn history(
+    access: &mut Access,
+    directory: &str,
+    in_force: PolicyVersion,
+) -> Result<Vec<PolicyEntry>, PolicyError> {
+    let read = access
+        .read(|client| async move {
+            let mut entries = Vec::new();
+            for version in versions(&client, directory)
+                .await?
+                .into_iter()
+                .take(HISTORY_MAX)
+            {
+                let Some(stat) = client
+                    .check_stat(&path::document_in(directory, version))
+                    .await?
+                else {
+                    continue;
+                };
+                let origin = if stat.num_children > 0 {
+                    match client.get_data(&path::origin_in(directory, version)).await {
+                        Ok((data, _)) => Origin::read(&data),
+                        Err(Error::NoNode) => Origin::default(),
+                        Err(error) => return Err(error),
+                    }
+                } else {
+                    Origin::default()
+                };
+                entries.push(PolicyEntry {
+                    version,
+                    stored_at_ms: stat.ctime,
+                    is_in_force: version == in_force,
+                    origin,
+                });
+            }
+            Ok(entries)
+        })
+        .await;
+    read.map_err(unread)
 }
 
 /// Returns the active version, and the version of the znode that contains it.

@@ -5,24 +5,27 @@ use std::process::ExitCode;
 use tonic::Code;
 use weir_model::{
     change::FLEET,
-    file::{Draft, Scope, Severity},
+    file::{
+        Draft, Scope, Severity,
+        requests::{self, is_requests_file},
+    },
 };
 use weir_proto::admin::v1;
 
 use super::{
-    WRONG_USAGE,
+    WRONG_USAGE, ask_requests,
     check::{read_list, verdict},
     print_json, with_client,
 };
 use crate::{
     FAILED,
     author::author,
-    cli::{Apply, Cli},
+    cli::{Apply, Cli, Document},
     client::ClientError,
     number::{millis, span},
     source::{MAX_FLEET_BYTES, Source},
     table::{Cell, Tone, output_has_colour},
-    view::{Applied, Change},
+    view::{Applied, Change, Entry},
 };
 
 /// Applies a file.
@@ -63,6 +66,16 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
+    if is_requests_file(&document) {
+        return hand_over_requests(
+            cli,
+            file,
+            v1::ApplyRequest {
+                document,
+                ..request
+            },
+        );
+    }
     // A host alone accepts more than a fleet, and needs no notes about members.
     let mut draft = Scope::Fleet.draft(&document);
     let alone = Scope::OneHost.draft(&document);
@@ -96,15 +109,46 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
         confirm_within_ms: within,
         ..Applied::of(reply, dry_run)
     };
-    print(cli, &applied)
+    print(cli, Document::Packets, &applied)
+}
+
+/// Checks a requests file locally, and sends it as it is.
+fn hand_over_requests(
+    cli: &Cli,
+    file: &Source,
+    request: v1::ApplyRequest,
+) -> anyhow::Result<ExitCode> {
+    let outcome = requests::check(&request.document, requests::Scope::Fleet);
+    let problems: Vec<String> = outcome.problems.iter().map(ToString::to_string).collect();
+    for problem in &problems {
+        eprintln!("{file}:{problem}");
+    }
+    if outcome.value.is_none() {
+        eprintln!("{}; nothing was applied", verdict(file, &outcome.problems));
+        return Ok(ExitCode::from(FAILED));
+    }
+    let (dry_run, confirm_within_ms) = (request.dry_run, request.confirm_within_ms);
+    let reply = ask_requests(cli, async |mut client| client.apply(request).await)?;
+    for warning in reply
+        .warnings
+        .iter()
+        .filter(|warning| !problems.contains(warning))
+    {
+        eprintln!("weir: warning: {warning}");
+    }
+    let applied = Applied {
+        confirm_within_ms,
+        ..Applied::of(reply, dry_run)
+    };
+    print(cli, Document::Requests, &applied)
 }
 
 /// Prints the actual or possible changes.
-pub(super) fn print(cli: &Cli, applied: &Applied) -> anyhow::Result<ExitCode> {
+pub(super) fn print(cli: &Cli, document: Document, applied: &Applied) -> anyhow::Result<ExitCode> {
     if cli.json {
         print_json(applied)?;
     } else {
-        print!("{}", summary(applied, output_has_colour()));
+        print!("{}", summary(document, applied, output_has_colour()));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -122,18 +166,24 @@ fn refused(file: &Source, draft: &Draft, problems: &str) -> ExitCode {
     ExitCode::from(FAILED)
 }
 
-fn summary(applied: &Applied, has_colour: bool) -> String {
+fn summary(document: Document, applied: &Applied, has_colour: bool) -> String {
     let mut text = String::new();
     for change in &applied.changes {
-        text += &described(change, |text, tone| Cell::new(text, tone).shown(has_colour));
+        text += &described(document, change, |text, tone| {
+            Cell::new(text, tone).shown(has_colour)
+        });
     }
-    let limits = applied.changes.iter();
-    let limits = limits.filter(|change| change.limit != FLEET).count();
-    let changes = match (limits, applied.changes.len() - limits) {
-        (0, 0) => String::from("no limit changes"),
+    let is_fleet = |change: &&Change| matches!(&change.entry, Entry::Limit(name) if name == FLEET);
+    let settings = applied.changes.iter().filter(is_fleet).count();
+    let (one, several, confirm) = match document {
+        Document::Packets => ("limit", "limits", "weir confirm"),
+        Document::Requests => ("entry", "entries", "weir confirm --document requests"),
+    };
+    let changes = match (applied.changes.len() - settings, settings) {
+        (0, 0) => format!("no {one} changes"),
         (0, _) => String::from("only settings of the fleet change"),
-        (1, _) => String::from("1 limit changes"),
-        (more, _) => format!("{more} limits change"),
+        (1, _) => format!("1 {one} changes"),
+        (more, _) => format!("{more} {several} change"),
     };
     let version = applied.version;
     text += &match (applied.dry_run, version, applied.confirm_within_ms) {
@@ -141,15 +191,22 @@ fn summary(applied: &Applied, has_colour: bool) -> String {
         (true, _, _) => format!("{changes}; dry run: version {version} stays in force\n"),
         (false, _, None) => format!("{changes}; version {version} is in force\n"),
         (false, _, Some(within)) => format!(
-            "{changes}; version {version} is in force for {}: `weir confirm` keeps it\n",
+            "{changes}; version {version} is in force for {}: `{confirm}` keeps it\n",
             span(within)
         ),
     };
     text
 }
 
-fn described(change: &Change, paint: impl Fn(String, Tone) -> String) -> String {
-    let name = &change.limit;
+fn described(
+    document: Document,
+    change: &Change,
+    paint: impl Fn(String, Tone) -> String,
+) -> String {
+    let name = match (document, change.entry.parts()) {
+        (Document::Packets, (_, name)) => name.to_owned(),
+        (Document::Requests, (table, name)) => format!("{table} {name}"),
+    };
     let line = |mark: &str, tone| paint(format!("{mark} {name}"), tone) + "\n";
     match change.change {
         "added" => line("+", Tone::Good),
@@ -176,7 +233,7 @@ mod tests {
 
     fn applied() -> Applied {
         let change = |limit: &str, change, fields| Change {
-            limit: limit.to_owned(),
+            entry: Entry::Limit(limit.to_owned()),
             change,
             fields,
         };
@@ -200,7 +257,7 @@ mod tests {
 
     #[test]
     fn differences_have_the_same_text_with_and_without_colours() {
-        let coloured = summary(&applied(), true);
+        let coloured = summary(Document::Packets, &applied(), true);
         for part in [
             "\x1b[32m+ new\x1b[0m\n",
             "\x1b[1;31m- old\x1b[0m\n",
@@ -213,6 +270,6 @@ mod tests {
         for code in ["\x1b[32m", "\x1b[1;31m", "\x1b[33m", "\x1b[0m"] {
             plain = plain.replace(code, "");
         }
-        assert_eq!(plain, summary(&applied(), false));
+        assert_eq!(plain, summary(Document::Packets, &applied(), false));
     }
 }

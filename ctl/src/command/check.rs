@@ -5,7 +5,10 @@ use std::{fmt::Write as _, process::ExitCode};
 use serde::Serialize;
 use weir_model::{
     Amount, Cost, Limit, Policy,
-    file::{self, Draft, Outcome, Problem, Severity},
+    file::{
+        self, Draft, Outcome, Problem, Severity,
+        requests::{self, is_requests_file},
+    },
     policy::{Fragments, Mode, OnExpiry, Promise, Unparsed},
 };
 use weir_proto::admin::v1;
@@ -15,7 +18,7 @@ use crate::{
     FAILED, number,
     source::{MAX_BYTES, MAX_FLEET_BYTES, Source},
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::Key,
+    view::{Key, Summary},
 };
 
 /// Prints the problems of a file, or the limits of a valid one.
@@ -27,6 +30,9 @@ pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
+    if is_requests_file(&text) {
+        return run_for_requests(file, &text, json);
+    }
     let Draft {
         outcome,
         document,
@@ -35,16 +41,47 @@ pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {
     } = Draft::of(&text);
     let mut outcome = outcome.with_lists(Severity::Warning, read_list);
     if outcome.value.is_some() && document.len() as u64 > MAX_FLEET_BYTES {
-        outcome.problems.push(too_large(document.len()));
+        outcome.problems.push(too_large(document.len(), "weir run"));
     }
-    if json {
-        print_json(&Report::of(file, &outcome))?;
+    let report = || Report::of(file, &outcome);
+    print(file, &outcome, json.then(report), |policy| {
+        summary(policy, is_for_fleet)
+    })
+}
+
+/// Does the same for a requests file. A fleet accepts all that `weir gate` does.
+fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<ExitCode> {
+    let mut outcome = requests::check(text, requests::Scope::Fleet);
+    if outcome.value.is_some() && text.len() as u64 > MAX_FLEET_BYTES {
+        outcome.problems.push(too_large(text.len(), "weir gate"));
+    }
+    let report = || RequestsReport {
+        file: file.to_string(),
+        document: "requests",
+        ok: outcome.value.is_some(),
+        problems: outcome.problems.iter().map(ProblemReport::of).collect(),
+        content: outcome.value.as_ref().map(Summary::of).unwrap_or_default(),
+    };
+    print(file, &outcome, json.then(report), |requests| {
+        Summary::of(requests).to_string()
+    })
+}
+
+/// Prints the report if there is one, and otherwise the problems and the summary.
+fn print<T>(
+    file: &Source,
+    outcome: &Outcome<T>,
+    report: Option<impl Serialize>,
+    summary: impl FnOnce(&T) -> String,
+) -> anyhow::Result<ExitCode> {
+    if let Some(report) = report {
+        print_json(&report)?;
     } else {
         for problem in &outcome.problems {
             println!("{file}:{problem}");
         }
         match &outcome.value {
-            Some(policy) => print!("{}", summary(policy, is_for_fleet)),
+            Some(content) => print!("{}", summary(content)),
             None => println!("{}", verdict(file, &outcome.problems)),
         }
     }
@@ -65,7 +102,7 @@ pub(super) fn read_list(path: &str) -> Result<String, String> {
 }
 
 /// Returns the problem of a file that only a single host accepts.
-fn too_large(bytes: usize) -> Problem {
+fn too_large(bytes: usize, command: &str) -> Problem {
     Problem {
         line: 1,
         column: 1,
@@ -73,8 +110,8 @@ fn too_large(bytes: usize) -> Problem {
         message: format!(
             "{bytes} bytes exceed ZooKeeper's maximum for one fleet's limits, {MAX_FLEET_BYTES}"
         ),
-        suggestion: Some(String::from(
-            "write fewer or shorter limits; `weir run` accepts it on a single host",
+        suggestion: Some(format!(
+            "write fewer or shorter limits; `{command}` accepts it on a single host",
         )),
     }
 }
@@ -171,15 +208,31 @@ struct ProblemReport {
     suggestion: Option<String>,
 }
 
-impl Report {
-    fn of(file: &Source, outcome: &Outcome<Policy>) -> Self {
-        let problem = |problem: &Problem| ProblemReport {
+impl ProblemReport {
+    fn of(problem: &Problem) -> Self {
+        Self {
             line: problem.line,
             column: problem.column,
             severity: problem.severity.to_string(),
             message: problem.message.clone(),
             suggestion: problem.suggestion.clone(),
-        };
+        }
+    }
+}
+
+/// The output of `--json` for a requests file.
+#[derive(Serialize)]
+struct RequestsReport {
+    file: String,
+    document: &'static str,
+    ok: bool,
+    problems: Vec<ProblemReport>,
+    #[serde(flatten)]
+    content: Summary,
+}
+
+impl Report {
+    fn of(file: &Source, outcome: &Outcome<Policy>) -> Self {
         let rows = |policy: &Policy| {
             let members = policy.fleet.max_members;
             policy
@@ -192,7 +245,7 @@ impl Report {
         Self {
             file: file.to_string(),
             ok: policy.is_some(),
-            problems: outcome.problems.iter().map(problem).collect(),
+            problems: outcome.problems.iter().map(ProblemReport::of).collect(),
             max_members: policy.map(|policy| policy.fleet.max_members),
             unparsed: policy.map(|policy| policy.fleet.unparsed),
             limits: policy.map(rows).unwrap_or_default(),

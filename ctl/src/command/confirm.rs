@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, print_json};
+use super::{ask, ask_requests, print_json};
 use crate::{
     author::author,
-    cli::{Cli, Confirm},
+    cli::{Cli, Confirm, Document},
     view::Confirmed,
 };
 
@@ -17,7 +17,10 @@ pub(super) fn run(cli: &Cli, arguments: &Confirm) -> anyhow::Result<ExitCode> {
         version: arguments.version,
         author: author(),
     };
-    let version = ask(cli, async |mut client| client.confirm(request).await)?.version;
+    let v1::ConfirmReply { version } = match arguments.choice.document {
+        Document::Packets => ask(cli, async |mut client| client.confirm(request).await),
+        Document::Requests => ask_requests(cli, async |mut client| client.confirm(request).await),
+    }?;
     if cli.json {
         print_json(&Confirmed { version })?;
     } else {

@@ -4,19 +4,21 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, print_json};
+use super::{ask, ask_requests, print_json};
 use crate::{
-    cli::Cli,
+    cli::{Cli, Document, DocumentChoice},
     number::{ago, span},
     table::{Align, Cell, Table, Tone, output_has_colour},
     view::{Author, History, Version},
 };
 
 /// Lists the stored versions.
-pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
-    let reply = ask(cli, async |mut client| {
-        client.history(v1::HistoryRequest {}).await
-    })?;
+pub(super) fn run(cli: &Cli, choice: &DocumentChoice) -> anyhow::Result<ExitCode> {
+    let request = v1::HistoryRequest {};
+    let reply = match choice.document {
+        Document::Packets => ask(cli, async |mut client| client.history(request).await),
+        Document::Requests => ask_requests(cli, async |mut client| client.history(request).await),
+    }?;
     let history = History::from(reply);
     if cli.json {
         print_json(&history)?;

@@ -6,12 +6,14 @@ mod check;
 mod confirm;
 mod explain;
 mod history;
+mod key;
 mod limits;
 mod lock;
 mod manual;
 mod membership;
 mod nodes;
 mod replay;
+mod replay_requests;
 mod rollback;
 mod run;
 mod status;
@@ -22,7 +24,8 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use serde::Serialize;
-use tonic::{Response, Status};
+use tonic::{Response, Status, transport::Channel};
+use weir_proto::admin::v1::requests_client::RequestsClient;
 
 use crate::{
     cli::{Cli, Command},
@@ -40,7 +43,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Diff(arguments) => apply::diff(&cli, &arguments.file),
         Command::Confirm(arguments) => confirm::run(&cli, arguments),
         Command::Rollback(arguments) => rollback::run(&cli, arguments),
-        Command::History => history::run(&cli),
+        Command::History(arguments) => history::run(&cli, arguments),
+        Command::Key(arguments) => key::run(&cli, arguments),
         Command::Drain(arguments) => membership::drain(&cli, arguments),
         Command::Remove(arguments) => membership::remove(&cli, arguments),
         Command::Voters => voters::run(&cli),
@@ -69,6 +73,21 @@ fn ask<T>(
     with_client(cli, async |client| {
         let reply = request(client).await.map_err(ClientError::from)?;
         Ok(reply.into_inner())
+    })
+}
+
+/// Sends one request to the daemon's service for requests files and API keys.
+fn ask_requests<T>(
+    cli: &Cli,
+    request: impl AsyncFnOnce(RequestsClient<Channel>) -> Result<Response<T>, Status>,
+) -> anyhow::Result<T> {
+    with_runtime(async {
+        let client =
+            client::connect_to_requests(&cli.address, &cli.certificates, cli.timeout).await?;
+        Ok(request(client)
+            .await
+            .map_err(ClientError::from)?
+            .into_inner())
     })
 }
 

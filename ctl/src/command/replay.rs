@@ -3,10 +3,10 @@
 use std::{fs, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
-use weir_model::file::Draft;
+use weir_model::file::{Draft, requests::is_requests_file};
 use weir_proto::admin::v1;
 
-use super::{WRONG_USAGE, check::verdict, print_json, with_client};
+use super::{WRONG_USAGE, check::verdict, print_json, replay_requests, with_client};
 use crate::{
     FAILED,
     address::Address,
@@ -43,6 +43,14 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay) -> anyhow::Result<ExitCode
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
+    let is_for_requests = is_requests_file(&document);
+    if is_for_requests && arguments.demand.is_none() && arguments.save.is_none() {
+        return replay_requests::run(cli, arguments, &document);
+    }
+    if is_for_requests || arguments.log.is_some() {
+        eprintln!("weir: --log is for requests files, --demand and --save are for limits files");
+        return Ok(ExitCode::from(WRONG_USAGE));
+    }
     let Draft {
         outcome: checked,
         document,
@@ -166,7 +174,9 @@ async fn changed(mut client: Client, document: String) -> anyhow::Result<Vec<Str
         let mut fields = change.fields.iter();
         change.change == "changed" && fields.any(|field| !AMOUNTS.contains(&field.field.as_str()))
     });
-    Ok(matches_others.map(|change| change.limit).collect())
+    Ok(matches_others
+        .map(|change| change.entry.parts().1.to_owned())
+        .collect())
 }
 
 fn page(outcome: &Outcome, has_colour: bool) -> String {

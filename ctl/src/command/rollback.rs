@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{apply, ask};
+use super::{apply, ask, ask_requests};
 use crate::{
     author::author,
-    cli::{Cli, Rollback},
+    cli::{Cli, Document, Rollback},
     view::Applied,
 };
 
@@ -17,6 +17,10 @@ pub(super) fn run(cli: &Cli, arguments: &Rollback) -> anyhow::Result<ExitCode> {
         version: arguments.version,
         author: author(),
     };
-    let reply = ask(cli, async |mut client| client.rollback(request).await)?;
-    apply::print(cli, &Applied::of(reply, false))
+    let document = arguments.choice.document;
+    let reply = match document {
+        Document::Packets => ask(cli, async |mut client| client.rollback(request).await),
+        Document::Requests => ask_requests(cli, async |mut client| client.rollback(request).await),
+    }?;
+    apply::print(cli, document, &Applied::of(reply, false))
 }

@@ -18,10 +18,33 @@ pub(crate) struct Applied {
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Change {
-    pub(crate) limit: String,
+    #[serde(flatten)]
+    pub(crate) entry: Entry,
     /// `added`, `changed` or `removed`.
     pub(crate) change: &'static str,
     pub(crate) fields: Vec<Field>,
+}
+
+/// The name of a changed entry, under the name of its table.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Entry {
+    Limit(String),
+    Route(String),
+    Service(String),
+    Auth(String),
+}
+
+impl Entry {
+    /// Returns the table and the name.
+    pub(crate) fn parts(&self) -> (&'static str, &str) {
+        match self {
+            Self::Limit(name) => ("limit", name),
+            Self::Route(name) => ("route", name),
+            Self::Service(name) => ("service", name),
+            Self::Auth(name) => ("auth", name),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -57,7 +80,12 @@ impl From<v1::LimitChange> for Change {
                 v1::ChangeKind::Removed => "removed",
                 v1::ChangeKind::Unspecified => UNKNOWN,
             },
-            limit: change.name,
+            entry: match change.table.as_str() {
+                "route" => Entry::Route(change.name),
+                "service" => Entry::Service(change.name),
+                "auth" => Entry::Auth(change.name),
+                _ => Entry::Limit(change.name),
+            },
             fields: change.fields.into_iter().map(field).collect(),
         }
     }

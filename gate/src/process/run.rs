@@ -25,6 +25,7 @@ use super::{
 use crate::{
     admin::{self, Parts},
     counting::Counting,
+    node::{feed, keys_file},
     proxy::{self, Gateway},
     ratelimit::Embedded,
     serving::listen::{Closing, Listener},
@@ -119,7 +120,18 @@ async fn start_parts(plan: &mut Plan) -> Result<Parts, StartError> {
     let counting = Counting::start(plan.environment.counting.clone()).await?;
     let gateway = Gateway::new(counting.clone());
     if let Some(file) = plan.requests.take() {
+        tokio::spawn(keys_file::follow(
+            file.path.with_extension("keys"),
+            gateway.clone(),
+        ));
         file.follow(gateway.clone());
+    } else if plan.serves_http() {
+        let (socket, state_dir) = (&plan.config.node_socket, &plan.config.state_dir);
+        tokio::spawn(feed::follow(
+            socket.clone(),
+            state_dir.clone(),
+            gateway.clone(),
+        ));
     }
     let ratelimit = match plan.config.ratelimit.clone() {
         Some(service) => {

@@ -55,17 +55,10 @@ impl Daemon {
                 return;
             }
         };
-        if let Some(within) = request.confirm_within_ms.map(Duration::from_millis)
-            && !TRIAL_TIMES.contains(&within)
-        {
-            let message = format!(
-                "a trial of {within:?} is not possible; choose {:?} to {:?}",
-                TRIAL_TIMES.start(),
-                TRIAL_TIMES.end()
-            );
-            let _ = reply_to.send(Reply::Refused(Status::out_of_range(message)));
-            return;
-        }
+        let trial = match trial_time(request.confirm_within_ms) {
+            Ok(trial) => trial,
+            Err(status) => return drop(reply_to.send(Reply::Refused(status))),
+        };
         if let Some(leader) = self.remote_leader() {
             let _ = reply_to.send(Reply::NotLeader(leader));
             return;
@@ -98,7 +91,7 @@ impl Daemon {
             });
         } else {
             let publication = Publication {
-                trial: request.confirm_within_ms.map(Duration::from_millis),
+                trial,
                 origin: author::origin(request.author, None),
                 ..Publication::new(document, expected)
             };
@@ -203,6 +196,18 @@ impl Daemon {
     }
 }
 
+/// Returns the time for a trial, if one is requested.
+pub(crate) fn trial_time(confirm_within_ms: Option<u64>) -> Result<Option<Duration>, Status> {
+    match confirm_within_ms.map(Duration::from_millis) {
+        Some(within) if !TRIAL_TIMES.contains(&within) => Err(Status::out_of_range(format!(
+            "a trial of {within:?} is not possible; choose {:?} to {:?}",
+            TRIAL_TIMES.start(),
+            TRIAL_TIMES.end()
+        ))),
+        trial => Ok(trial),
+    }
+}
+
 /// Returns an error if one of these lists has errors on this host. This may take seconds.
 async fn check_lists(lists: Vec<NamedList>, node: String) -> Result<(), Status> {
     let checked = tokio::task::spawn_blocking(move || list_errors(&lists, &node)).await;
@@ -232,7 +237,7 @@ fn list_errors(lists: &[NamedList], node: &str) -> Option<String> {
 }
 
 /// Joins the first names; `None` if there are none.
-fn join_names(names: Vec<String>) -> Option<String> {
+pub(crate) fn join_names(names: Vec<String>) -> Option<String> {
     let more = match names.len().saturating_sub(MAX_LISTED_NAMES) {
         0 => String::new(),
         more => format!(" and {more} more"),
@@ -275,7 +280,7 @@ pub(super) async fn wait_until_active(
     }
 }
 
-pub(super) fn policy_status(error: &PolicyError) -> Status {
+pub(crate) fn policy_status(error: &PolicyError) -> Status {
     let message = error.to_string();
     match error {
         PolicyError::Conflict { .. } => Status::aborted(message),
@@ -294,29 +299,30 @@ pub(super) fn policy_status(error: &PolicyError) -> Status {
 }
 
 pub(super) fn change_list(before: &Policy, after: &Policy) -> Vec<v1::LimitChange> {
-    changes(before, after)
-        .into_iter()
-        .map(|(name, change)| {
-            let (kind, fields) = match change {
-                Change::Added => (v1::ChangeKind::Added, Vec::new()),
-                Change::Removed => (v1::ChangeKind::Removed, Vec::new()),
-                Change::Changed(fields) => (v1::ChangeKind::Changed, fields),
-            };
-            let fields = fields
-                .into_iter()
-                .map(|field| v1::FieldChange {
-                    field: field.field.to_owned(),
-                    before: field.before,
-                    after: field.after,
-                })
-                .collect();
-            v1::LimitChange {
-                name,
-                kind: kind.into(),
-                fields,
-            }
-        })
+    let changes = changes(before, after).into_iter();
+    changes
+        .map(|(name, change)| change_to_proto("", name, change))
         .collect()
+}
+
+/// Converts the change of an entry in a table of a requests file, or without a table that of a limit.
+pub(crate) fn change_to_proto(table: &str, name: String, change: Change) -> v1::LimitChange {
+    let (kind, fields) = match change {
+        Change::Added => (v1::ChangeKind::Added, Vec::new()),
+        Change::Removed => (v1::ChangeKind::Removed, Vec::new()),
+        Change::Changed(fields) => (v1::ChangeKind::Changed, fields),
+    };
+    let fields = fields.into_iter().map(|field| v1::FieldChange {
+        field: field.field.to_owned(),
+        before: field.before,
+        after: field.after,
+    });
+    v1::LimitChange {
+        name,
+        kind: kind.into(),
+        fields: fields.collect(),
+        table: table.to_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -208,7 +208,7 @@ fn is_forwarded<T>(request: &Request<T>) -> bool {
 }
 
 /// Replaces the author that a request names by the one to store; see [`author::request_author`].
-fn set_author<T>(
+pub(crate) fn set_author<T>(
     request: &mut Request<T>,
     field: impl Fn(&mut T) -> &mut Option<v1::Author>,
 ) -> Result<(), Status> {
@@ -223,7 +223,7 @@ fn set_author<T>(
 ///
 /// A node may forward the requests of its own operators, so forwarded requests have all permissions. A node's
 /// key therefore allows changing limits, like the node's access to ZooKeeper.
-fn check_permission<T>(request: &Request<T>, needed: Role) -> Result<(), Status> {
+pub(crate) fn check_permission<T>(request: &Request<T>, needed: Role) -> Result<(), Status> {
     let peer = request.extensions().get::<Peer>();
     let Some(identity) = peer.and_then(|peer| peer.identity) else {
         return Ok(());
@@ -243,7 +243,7 @@ fn check_permission<T>(request: &Request<T>, needed: Role) -> Result<(), Status>
 }
 
 /// Returns the role that a request to apply needs. A dry run only needs to read.
-const fn role_to_apply(request: &v1::ApplyRequest) -> Role {
+pub(crate) const fn role_to_apply(request: &v1::ApplyRequest) -> Role {
     if request.dry_run {
         Role::Read
     } else {

@@ -149,7 +149,7 @@ async fn enforce(
         bail!("the kernel refused this policy; see above");
     }
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);
-    serve_locally(socket, request_sender.clone(), Security::Plain)?;
+    serve_locally(socket, request_sender.clone(), Security::Plain, None)?;
     let printer = tokio::spawn(print(request_sender, how.json));
     let node_info = NodeInfo {
         node,

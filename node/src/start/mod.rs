@@ -34,6 +34,7 @@ use crate::{
     config::{Coordinator, GrpcSettings, NodeConfig},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, Ticks},
     privileges::Unprivileged,
+    requests::LocalCopy,
     serve::{
         MAX_WAITING_REQUESTS,
         gate::Leases,
@@ -124,7 +125,21 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     let enforcement = start(config.node.id, dataplane, state_file);
 
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);
-    serve_locally(sockets.local, request_sender.clone(), security.clone())?;
+    let session = match (&config.coordinator, &ensemble) {
+        (Coordinator::ZooKeeper(settings), Some(ensemble)) => Some(zookeeper::spawn(
+            ensemble.clone(),
+            live(config, &settings.grpc),
+        )),
+        _ => None,
+    };
+    let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
+    let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
+    serve_locally(
+        sockets.local,
+        request_sender.clone(),
+        security.clone(),
+        copy.clone(),
+    )?;
     let locks = ensemble.clone().map(|zookeeper| {
         let settings = LockHost {
             zookeeper,
@@ -147,9 +162,9 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     if let Some((listener, locks)) = sockets.locks.zip(locks) {
         serve_locks(listener, locks)?;
     }
-    let fleet = (&config.coordinator, ensemble, sockets.fleet);
+    let fleet = (&config.coordinator, session, sockets.fleet);
     let (node_info, coordination, events, inbound) = match fleet {
-        (Coordinator::ZooKeeper(settings), Some(ensemble), Some(listener)) => {
+        (Coordinator::ZooKeeper(settings), Some((zookeeper, events)), Some(listener)) => {
             let grpc = &settings.grpc;
             if !security.is_authenticated() {
                 warn!(
@@ -162,8 +177,13 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
                 warn!("`commit = \"zookeeper\"` has no effect: a majority of voters commits");
             }
             let streams = Streams::default();
-            let inbound = serve_fleet(listener, streams.clone(), request_sender, security.clone())?;
-            let (zookeeper, events) = zookeeper::spawn(ensemble, live(config, grpc));
+            let inbound = serve_fleet(
+                listener,
+                streams.clone(),
+                request_sender,
+                security.clone(),
+                copy.clone(),
+            )?;
             tokio::spawn(expire_kept_locks(&zookeeper, weir_loader::now));
             let host = Host {
                 node: config.node.id,
@@ -188,7 +208,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments);
     if let Some((listener, locks)) = sockets.gates {
         let leases = Leases::new(config.node.id, advertise, locks);
-        serve_gates(listener, &leases)?;
+        serve_gates(listener, &leases, copy)?;
         daemon.set_gates(leases);
     }
     let mut inputs = Inputs {

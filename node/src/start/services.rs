@@ -8,7 +8,10 @@ use tonic::transport::Server;
 use tracing::error;
 use weir_coord::grpc::{self, AttachService, Inbound, Security, Streams};
 
-use crate::serve::{RequestSender, admin::AdminService, gate::Leases, http, locks::LocksService};
+use crate::{
+    requests::{FeedService, LocalCopy, RequestsService},
+    serve::{RequestSender, admin::AdminService, gate::Leases, http, locks::LocksService},
+};
 
 /// Time after which a peer that does not answer a ping is disconnected.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,12 +32,14 @@ pub(super) fn serve_locally(
     listener: UnixListener,
     request_sender: RequestSender,
     security: Security,
+    copy: Option<LocalCopy>,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
     tokio::spawn(async move {
         let admin = Server::builder()
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
-            .add_service(AdminService::server(request_sender, security));
+            .add_service(AdminService::server(request_sender, security))
+            .add_service(RequestsService::server(copy));
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = admin.serve_with_incoming(incoming).await {
             error!(%error, "the service for operators has failed");
@@ -57,9 +62,15 @@ pub(super) fn serve_locks(listener: UnixListener, locks: LocksService) -> anyhow
 }
 
 /// Serves the gates of this host on their local socket.
-pub(super) fn serve_gates(listener: UnixListener, leases: &Leases) -> anyhow::Result<()> {
+pub(super) fn serve_gates(
+    listener: UnixListener,
+    leases: &Leases,
+    copy: Option<LocalCopy>,
+) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
-    let services = Server::builder().add_service(leases.server());
+    let services = Server::builder()
+        .add_service(leases.server())
+        .add_optional_service(copy.map(FeedService::server));
     tokio::spawn(async move {
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = services.serve_with_incoming(incoming).await {
@@ -75,6 +86,7 @@ pub(super) fn serve_fleet(
     streams: Streams,
     request_sender: RequestSender,
     security: Security,
+    copy: Option<LocalCopy>,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
@@ -84,7 +96,8 @@ pub(super) fn serve_fleet(
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(coordination)
-            .add_service(AdminService::server(request_sender, security.clone()));
+            .add_service(AdminService::server(request_sender, security.clone()))
+            .add_service(RequestsService::server(copy));
         let incoming = grpc::incoming(listener, security);
         if let Err(error) = router.serve_with_incoming(incoming).await {
             error!(%error, "the service for other nodes has failed");

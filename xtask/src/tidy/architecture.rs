@@ -24,7 +24,7 @@ weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
 weir-gate: weir-gate-core weir-model weir-proto weir-tls
 weir-node: weir-abi weir-coord weir-coord-core weir-loader weir-model weir-proto weir-tls
-weir: weir-bucket weir-model weir-proto weir-tls
+weir: weir-bucket weir-gate-core weir-model weir-proto weir-tls
 weir-chaos: weir-bpf-builder weir-model weir-proto weir-sim
 weir-bench: weir-chaos
 weir-sim: weir-bucket weir-coord-core weir-model

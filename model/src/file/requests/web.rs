@@ -202,7 +202,7 @@ pub(super) fn path(text: &str) -> Result<String, Diagnostic> {
     Ok(format!("/{}", segments.join("/")))
 }
 
-/// Returns a segment with unreserved characters decoded, and those encoded that a URL cannot have.
+/// Returns a segment in which only those characters are encoded that need it.
 fn segment(text: &str) -> Option<String> {
     let mut segment = String::with_capacity(text.len());
     let mut bytes = text.bytes();
@@ -212,11 +212,10 @@ fn segment(text: &str) -> Option<String> {
             b'%' => u8::try_from(digit()? * 16 + digit()?).ok()?,
             byte => byte,
         };
-        if b"/\\\0".contains(&byte) || written == b';' {
+        if b"/\\;\0".contains(&byte) {
             return None;
         }
-        let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-        if is_unreserved || b"!$&'()+,=:@".contains(&written) {
+        if byte.is_ascii_alphanumeric() || b"-._~!$&'()+,=:@".contains(&byte) {
             segment.push(byte.into());
         } else {
             segment += &format!("%{byte:02X}");

@@ -1,0 +1,90 @@
+//! Notice of the changes of one znode, over all connections and sessions.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use zookeeper_client::{Client, Error, OneshotWatcher};
+
+use super::store::RequestsStore;
+use crate::zookeeper::{
+    link::SharedSession,
+    outcome::{FailureLog, explain},
+};
+
+/// The pause after a failed read.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The part of a znode that is watched, besides its existence.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Data,
+    Children,
+}
+
+/// Tells a reader when to read a znode again.
+pub(super) struct Changes {
+    session: SharedSession,
+    path: &'static str,
+    part: Part,
+    watcher: Option<OneshotWatcher>,
+    reported: FailureLog,
+}
+
+impl Changes {
+    pub(super) fn new(store: &RequestsStore, path: &'static str, part: Part) -> Self {
+        Self {
+            session: SharedSession(store.link.clone()),
+            path,
+            part,
+            watcher: None,
+            reported: FailureLog::default(),
+        }
+    }
+
+    /// Waits until the znode may have changed since the last call. The next watch is set before it
+    /// returns, so a read that follows misses nothing. Returns false once the shell has ended.
+    pub(super) async fn next(&mut self) -> bool {
+        if let Some(watcher) = self.watcher.take() {
+            self.reported.clear();
+            tokio::select! {
+                _ = watcher.changed() => {}
+                () = self.session.changed() => {}
+            }
+        }
+        while let Some(client) = self.session.client().await {
+            let watched = tokio::select! {
+                watched = watch(client, self.path, self.part) => watched,
+                () = self.session.changed() => continue,
+            };
+            match watched {
+                Ok(watcher) => {
+                    self.watcher = Some(watcher);
+                    return true;
+                }
+                Err(error) => self.failed(explain(&error)).await,
+            }
+        }
+        false
+    }
+
+    /// Reports a failed read and pauses. The next call of [`Self::next`] does not wait for a change.
+    pub(super) async fn failed(&mut self, reason: String) {
+        if self.reported.is_new(reason.clone()) {
+            tracing::warn!(
+                path = self.path,
+                reason,
+                "cannot read a znode; its last content stays in force"
+            );
+        }
+        self.watcher = None;
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn watch(client: Client, path: &str, part: Part) -> Result<OneshotWatcher, Error> {
+    let (stat, watcher) = client.check_and_watch_stat(path).await?;
+    if stat.is_none() || part == Part::Data {
+        return Ok(watcher);
+    }
+    Ok(client.list_and_watch_children(path).await?.1)
+}

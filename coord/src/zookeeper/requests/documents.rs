@@ -1,0 +1,235 @@
+//! Reads and writes of the `requests` document.
+
+use serde::{Deserialize, Serialize};
+use weir_coord_core::trial::Trial;
+use weir_model::PolicyVersion;
+use zookeeper_client::{Client, Error, MultiWriter};
+
+use super::store::{MAX_ATTEMPTS, RequestsStore, contended, if_present};
+use crate::zookeeper::{
+    confirmation,
+    link::parse,
+    origin::{Author, Origin},
+    path::{self, REQUESTS},
+    policy::{
+        self, HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX,
+        json, unread,
+    },
+};
+
+/// The record `requests`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestsState {
+    /// The version in force; 0 is none.
+    pub version: PolicyVersion,
+    /// The version that was in force before; 0 is none.
+    pub before: PolicyVersion,
+    /// The trial of `version`, until it is confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Trial>,
+    /// The version of the znode when it was read; `None` if it does not exist.
+    #[serde(skip)]
+    znode: Option<i32>,
+}
+
+/// One version of the document.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRequests {
+    /// The version; 0 for the empty document before the first one.
+    pub version: PolicyVersion,
+    /// Time of the write by the clock of the ZooKeeper leader, in milliseconds since 1970.
+    pub stored_at_ms: i64,
+    /// The requests file.
+    pub text: String,
+}
+
+impl RequestsStore {
+    /// Returns the version in force, after all earlier writes.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub async fn state(&self) -> Result<RequestsState, PolicyError> {
+        let read = |client: Client| async move { if_present(client.get_data(REQUESTS).await) };
+        let Some((data, stat)) = self.access().read_latest(read).await.map_err(unread)? else {
+            return Ok(RequestsState::default());
+        };
+        let state = parse(&data)
+            .map_err(|reason| PolicyError::Refused(format!("{REQUESTS} is malformed: {reason}")))?;
+        let znode = Some(stat.version);
+        Ok(RequestsState { znode, ..state })
+    }
+
+    /// Returns one version.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError::NoSuchVersion`], or another error if it cannot be read.
+    pub async fn document(&self, version: PolicyVersion) -> Result<StoredRequests, PolicyError> {
+        let (text, stored_at_ms) = match version {
+            PolicyVersion(0) => (NO_LIMITS.to_owned(), 0),
+            version => policy::document(&mut self.access(), REQUESTS, version).await?,
+        };
+        Ok(StoredRequests {
+            version,
+            stored_at_ms,
+            text,
+        })
+    }
+
+    /// Returns the stored versions, latest first. Only the last [`HISTORY_MAX`] are kept.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub async fn history(&self) -> Result<Vec<PolicyEntry>, PolicyError> {
+        match self.state().await?.version {
+            PolicyVersion(0) => Ok(Vec::new()),
+            in_force => policy::history(&mut self.access(), REQUESTS, in_force).await,
+        }
+    }
+
+    /// Puts a document in force, and returns its version.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`] tells if anything was changed.
+    pub async fn publish(&self, publication: &Publication) -> Result<PolicyVersion, PolicyError> {
+        self.publish_if(publication, |state| match state.trial {
+            Some(trial) if !publication.ends_trial => Err(PolicyError::OnTrial(trial.version)),
+            _ => Ok(()),
+        })
+        .await
+    }
+
+    /// Publishes in a transaction that fails unless the record still passes `check`.
+    pub(super) async fn publish_if(
+        &self,
+        publication: &Publication,
+        check: impl Fn(RequestsState) -> Result<(), PolicyError>,
+    ) -> Result<PolicyVersion, PolicyError> {
+        let Publication {
+            document,
+            expected,
+            trial,
+            origin,
+            ..
+        } = publication;
+        let (bytes, expected, version) = (document.len(), *expected, expected.next());
+        if bytes > RECORD_BYTES_MAX {
+            return Err(PolicyError::TooLarge { bytes });
+        }
+        let trial = trial.map(|within| Trial {
+            version,
+            fallback: expected,
+            left_ms: u64::try_from(within.as_millis()).unwrap_or(u64::MAX),
+        });
+        for _ in 0..MAX_ATTEMPTS {
+            let state = self.state().await?;
+            if state.version != expected {
+                let current = state.version;
+                return Err(PolicyError::Conflict { expected, current });
+            }
+            check(state)?;
+            if self
+                .add_version(state, version, document, origin, trial)
+                .await?
+            {
+                let author = origin.author.as_ref().map(Author::name);
+                tracing::info!(%version, trial = ?publication.trial, ?author, "requests document published");
+                self.forget_old_versions().await;
+                return Ok(version);
+            }
+        }
+        Err(contended())
+    }
+
+    /// Stores a version and puts it in force. Returns false if the record is no longer `state`.
+    pub(super) async fn add_version(
+        &self,
+        state: RequestsState,
+        version: PolicyVersion,
+        text: &str,
+        origin: &Origin,
+        trial: Option<Trial>,
+    ) -> Result<bool, PolicyError> {
+        let next = RequestsState {
+            version,
+            before: state.version,
+            trial,
+            ..state
+        };
+        let options = self.persistent();
+        self.replace(next, |writer| {
+            writer.add_create(
+                &path::document_in(REQUESTS, version),
+                text.as_bytes(),
+                &options,
+            )?;
+            writer.add_create(&path::origin_in(REQUESTS, version), &json(origin), &options)
+        })
+        .await
+    }
+
+    /// Keeps the version on trial, if it is this one, records who confirmed it, and returns it.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`] tells if anything was changed.
+    pub async fn confirm(
+        &self,
+        version: Option<PolicyVersion>,
+        by: Option<Author>,
+    ) -> Result<PolicyVersion, PolicyError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let mut state = self.state().await?;
+            let current = state.trial.take().ok_or(PolicyError::NoTrial)?.version;
+            if let Some(expected) = version.filter(|version| *version != current) {
+                return Err(PolicyError::Conflict { expected, current });
+            }
+            let path = path::origin_in(REQUESTS, current);
+            let origin = confirmation::origin(&mut self.access(), &path).await?;
+            let origin = by.clone().map(|by| origin.confirmed(by));
+            let written = self.replace(state, |writer| match &origin {
+                Some((data, version @ Some(_))) => writer.add_set_data(&path, data, *version),
+                _ => Ok(()),
+            });
+            if written.await? {
+                tracing::info!(version = %current, "requests document confirmed");
+                return Ok(current);
+            }
+        }
+        Err(contended())
+    }
+
+    /// Writes a changed record, and more. Returns false if the znode has changed since it was read.
+    pub(super) async fn replace(
+        &self,
+        state: RequestsState,
+        more: impl FnOnce(&mut MultiWriter<'_>) -> Result<(), Error>,
+    ) -> Result<bool, PolicyError> {
+        self.write(|writer| {
+            match state.znode {
+                Some(_) => writer.add_set_data(REQUESTS, &json(&state), state.znode)?,
+                None => writer.add_create(REQUESTS, &json(&state), &self.persistent())?,
+            }
+            more(writer)
+        })
+        .await
+    }
+
+    /// Deletes all but the latest versions. After a failure the next publication does so.
+    async fn forget_old_versions(&self) {
+        let list = |client| async move { policy::versions(&client, REQUESTS).await };
+        let versions = self.access().read(list).await.unwrap_or_default();
+        for version in versions.into_iter().skip(HISTORY_MAX) {
+            let deleted = self.write(|writer| {
+                writer.add_delete(&path::origin_in(REQUESTS, version), None)?;
+                writer.add_delete(&path::document_in(REQUESTS, version), None)
+            });
+            if let Err(error) = deleted.await {
+                return tracing::debug!(%error, %version, "could not delete an old requests document");
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The access to ZooKeeper that documents and keys share.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+use weir_coord_core::record::{LiveRecord, MemberRecord};
+use zookeeper_client::{Acls, CreateMode, CreateOptions, Error, MultiWriter};
+
+use crate::zookeeper::{
+    leader_term::LeaderTerm,
+    link::{Access, Link, parse, read_all},
+    outcome::{Failure, explain},
+    path,
+    policy::{PolicyError, unread},
+};
+
+/// Time limit for one operation.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Number of attempts at a write while other nodes change the same record.
+pub(super) const MAX_ATTEMPTS: usize = 8;
+
+/// The store of one fleet. Clones share the node's session.
+#[derive(Clone, Debug)]
+pub struct RequestsStore {
+    pub(super) link: watch::Receiver<Link>,
+    pub(super) leader_term: watch::Receiver<Option<LeaderTerm>>,
+    acls: Acls<'static>,
+}
+
+impl RequestsStore {
+    pub(in crate::zookeeper) const fn new(
+        link: watch::Receiver<Link>,
+        acls: Acls<'static>,
+        leader_term: watch::Receiver<Option<LeaderTerm>>,
+    ) -> Self {
+        Self {
+            link,
+            leader_term,
+            acls,
+        }
+    }
+
+    /// Returns the running daemons, and the members.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub async fn hosts(&self) -> Result<(Vec<LiveRecord>, Vec<MemberRecord>), PolicyError> {
+        Ok((
+            self.records(path::LIVE).await?,
+            self.records(path::ROSTER).await?,
+        ))
+    }
+
+    async fn records<T: DeserializeOwned>(&self, directory: &str) -> Result<Vec<T>, PolicyError> {
+        let names = self.children(directory).await?.unwrap_or_default();
+        self.named_records(directory, &names).await
+    }
+
+    /// Returns the names in a directory; `None` if it does not exist.
+    pub(super) async fn children(
+        &self,
+        directory: &str,
+    ) -> Result<Option<Vec<String>>, PolicyError> {
+        let list = |client: zookeeper_client::Client| async move {
+            if_present(client.list_children(directory).await)
+        };
+        self.access().read_latest(list).await.map_err(unread)
+    }
+
+    /// Returns these records of a directory, without missing and malformed ones.
+    pub(super) async fn named_records<T: DeserializeOwned>(
+        &self,
+        directory: &str,
+        names: &[String],
+    ) -> Result<Vec<T>, PolicyError> {
+        let paths: Vec<String> = names
+            .iter()
+            .map(|name| format!("{directory}/{name}"))
+            .collect();
+        let paths = &paths;
+        let read = |client| async move { read_all(&client, paths).await };
+        let found = self.access().read(read).await.map_err(unread)?;
+        let records = found.iter().filter_map(|(data, _)| {
+            let warn = |reason| tracing::warn!(directory, reason, "ignoring a malformed record");
+            parse(data).map_err(warn).ok()
+        });
+        Ok(records.collect())
+    }
+
+    /// Sends a transaction. Returns false if another write came first, and nothing was changed.
+    pub(super) async fn write(
+        &self,
+        operations: impl FnOnce(&mut MultiWriter<'_>) -> Result<(), Error>,
+    ) -> Result<bool, PolicyError> {
+        match self.access().write(operations).await {
+            Ok(_) => Ok(true),
+            Err(Failure::Refused { reason, .. }) => match reason {
+                Error::BadVersion | Error::NodeExists | Error::NoNode => Ok(false),
+                reason => Err(PolicyError::Refused(explain(&reason))),
+            },
+            Err(Failure::Unknown(error)) => Err(PolicyError::Unknown(error.to_string())),
+        }
+    }
+
+    pub(super) fn access(&self) -> Access {
+        Access::new(&self.link, PATIENCE)
+    }
+
+    pub(super) fn persistent(&self) -> CreateOptions<'static> {
+        CreateMode::Persistent.with_acls(self.acls)
+    }
+}
+
+/// Turns the error for a missing znode into `None`.
+pub(super) fn if_present<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(Error::NoNode) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Returns the error after [`MAX_ATTEMPTS`].
+pub(super) fn contended() -> PolicyError {
+    PolicyError::Refused("other changes came first, again and again".to_owned())
+}

@@ -1,0 +1,90 @@
+//! The end of a trial that nobody confirms.
+//!
+//! Every node counts down. The leader acts first, and the others if it has not, so a trial also ends in
+//! a fleet without a leader.
+
+use std::time::Duration;
+
+use tokio::{sync::watch, time::timeout};
+use weir_coord_core::trial::{Countdown, Trial, TrialAction};
+use weir_model::{Nanos, PolicyVersion};
+
+use super::{documents::RequestsState, store::RequestsStore};
+use crate::zookeeper::{
+    origin::Origin,
+    policy::{PolicyError, Publication},
+};
+
+/// Time between two looks at the countdown.
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+/// Time by which the leader acts before the other nodes.
+const LEADER_HEAD_START_NS: u64 = 1_000_000_000;
+
+impl RequestsStore {
+    /// Counts down each trial in `trials`, and publishes the countdown, until their sender is dropped.
+    pub async fn end_trials(
+        &self,
+        mut trials: watch::Receiver<Option<Trial>>,
+        shown: &watch::Sender<Option<Countdown>>,
+        clock: fn() -> Nanos,
+    ) {
+        let mut countdown = None;
+        loop {
+            let trial = *trials.borrow_and_update();
+            countdown = trial.map(|trial| Countdown::read(trial, countdown, clock()));
+            shown.send_replace(countdown);
+            let is_leader = self.leader_term.borrow().is_some();
+            let delay_ns = if is_leader { 0 } else { LEADER_HEAD_START_NS };
+            let now = Nanos(clock().0.saturating_sub(delay_ns));
+            let done = match countdown.as_mut().and_then(|countdown| countdown.poll(now)) {
+                Some(TrialAction::RollBack(version)) => self.expire(version).await,
+                Some(TrialAction::Note(trial)) => self.note(trial).await,
+                None => Ok(()),
+            };
+            // Usually another node was faster. Otherwise the countdown repeats the action.
+            if let Err(error) = done {
+                tracing::debug!(%error, "could not update the trial of a requests document");
+            }
+            let changed = match countdown {
+                Some(_) => timeout(POLL_PERIOD, trials.changed())
+                    .await
+                    .unwrap_or(Ok(())),
+                None => trials.changed().await,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Puts the version before a trial in force again, unless that trial is over.
+    async fn expire(&self, version: PolicyVersion) -> Result<(), PolicyError> {
+        let fallback = running(self.state().await?, version)?.fallback;
+        let publication = Publication {
+            origin: Origin {
+                restores: Some(fallback),
+                ..Origin::default()
+            },
+            ..Publication::new(self.document(fallback).await?.text, version)
+        };
+        let is_unconfirmed = |state| running(state, version).map(drop);
+        let restored = self.publish_if(&publication, is_unconfirmed).await?;
+        tracing::warn!(%version, %fallback, %restored, "requests document rolled back: not confirmed in time");
+        Ok(())
+    }
+
+    /// Stores the remaining time, for nodes that start later.
+    async fn note(&self, trial: Trial) -> Result<(), PolicyError> {
+        let mut state = self.state().await?;
+        if running(state, trial.version)?.left_ms > trial.left_ms {
+            state.trial = Some(trial);
+            self.replace(state, |_| Ok(())).await?;
+        }
+        Ok(())
+    }
+}
+
+fn running(state: RequestsState, version: PolicyVersion) -> Result<Trial, PolicyError> {
+    let trial = state.trial.filter(|trial| trial.version == version);
+    trial.ok_or(PolicyError::NoTrial)
+}

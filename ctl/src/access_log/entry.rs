@@ -1,0 +1,145 @@
+//! Reads the log in the order of arrival.
+
+use std::{
+    cmp::Reverse,
+    collections::BinaryHeap,
+    io::{self, BufRead, Read as _},
+    net::IpAddr,
+    time::Duration,
+};
+
+use serde::Deserialize;
+
+/// Maximum length of a line. Longer ones count as unreadable.
+const MAX_LINE_BYTES: u64 = 1 << 20;
+/// Number of entries that are sorted at once: a gate writes each when its answer has ended. An entry
+/// that is further out of order counts as if it had arrived with those before it.
+const SORTED_ENTRIES: usize = 200_000;
+
+/// One request. Entries are ordered by their time.
+#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Entry {
+    pub(super) time: Time,
+    pub(super) address: IpAddr,
+    pub(super) method: String,
+    #[serde(default)]
+    pub(super) host: String,
+    pub(super) path: String,
+    pub(super) auth: Option<String>,
+    pub(super) customer: Option<String>,
+    pub(super) plan: Option<String>,
+    /// The number that the gate found in the answer.
+    pub(super) cost: Option<u64>,
+    #[serde(rename = "duration_ms", deserialize_with = "milliseconds", default)]
+    pub(super) duration: Duration,
+}
+
+fn milliseconds<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+    Duration::try_from_secs_f64(f64::deserialize(from)? / 1e3).map_err(serde::de::Error::custom)
+}
+
+/// A time in UTC.
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(try_from = "String")]
+pub(super) struct Time {
+    pub(super) since_epoch: Duration,
+    /// Months since the year 0.
+    pub(super) month: u64,
+}
+
+impl TryFrom<String> for Time {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Self::parse(&text).ok_or("expected a time like 2026-12-25T22:03:16.123Z")
+    }
+}
+
+impl Time {
+    fn parse(text: &str) -> Option<Self> {
+        let (minutes, seconds) = text.strip_suffix('Z')?.rsplit_once(':')?;
+        let numbers = minutes
+            .split(['-', 'T', ':'])
+            .map(|part| part.parse::<u16>().ok().map(u64::from));
+        let numbers: Vec<u64> = numbers.collect::<Option<_>>()?;
+        let [
+            year @ 1970..=9999,
+            month @ 1..=12,
+            day @ 1..=31,
+            hour,
+            minute,
+        ] = numbers[..]
+        else {
+            return None;
+        };
+        // Years that begin in March have their leap day at the end.
+        let months = year * 12 + month - 3;
+        let (years, months_in_year) = (months / 12, months % 12);
+        let leap_days = years / 4 - years / 100 + years / 400;
+        let days = years * 365 + leap_days + (153 * months_in_year + 2) / 5 + day - 719_469;
+        let seconds = Duration::try_from_secs_f64(seconds.parse().ok()?).ok()?;
+        let since_epoch = Duration::from_secs(((days * 24 + hour) * 60 + minute) * 60);
+        Some(Self {
+            since_epoch: since_epoch.checked_add(seconds)?,
+            month: months + 2,
+        })
+    }
+}
+
+/// The entries of a log.
+pub(crate) struct Entries<R> {
+    log: R,
+    waiting: BinaryHeap<Reverse<Entry>>,
+    /// The number of lines that are no entries.
+    pub(crate) unreadable: u64,
+}
+
+impl<R: BufRead> Entries<R> {
+    pub(crate) const fn new(log: R) -> Self {
+        Self {
+            log,
+            waiting: BinaryHeap::new(),
+            unreadable: 0,
+        }
+    }
+
+    /// Returns the entry that arrived next; `None` at the end.
+    pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
+        let mut line = Vec::new();
+        while self.waiting.len() < SORTED_ENTRIES
+            && self
+                .log
+                .by_ref()
+                .take(MAX_LINE_BYTES)
+                .read_until(b'\n', &mut line)?
+                > 0
+        {
+            let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+            match serde_json::from_slice(text) {
+                Ok(entry) => self.waiting.push(Reverse(entry)),
+                Err(_) => self.unreadable += u64::from(!text.trim_ascii().is_empty()),
+            }
+            line.clear();
+        }
+        Ok(self.waiting.pop().map(|Reverse(entry)| entry))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_count_from_the_epoch() {
+        for (text, expected_ms) in [
+            ("1970-01-01T00:00:00Z", Some(0)),
+            ("2024-02-29T23:59:59.5Z", Some(1_709_251_199_500)),
+            ("2026-12-25T22:03:16.125Z", Some(1_798_236_196_125)),
+            ("2026-13-25T22:03:16Z", None),
+            ("2026-12-25T22:03:16+01:00", None),
+        ] {
+            let found = Time::parse(text).map(|time| time.since_epoch.as_millis());
+            assert_eq!(found, expected_ms, "{text}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The command line of `weir key`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+#[derive(Args, Debug)]
+pub(crate) struct Keys {
+    /// The requests file of `weir gate`, instead of a fleet. The keys of edge.toml are in edge.keys.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) file: Option<PathBuf>,
+    #[command(subcommand)]
+    pub(crate) command: KeyCommand,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum KeyCommand {
+    /// Create an API key and print it. Only its hash is stored, so it cannot be shown again.
+    #[command(
+        after_help = "Examples:\n  weir key add partners acme --plan gold --scopes orders\n  \
+                      weir key add partners acme --file edge.toml   for `weir gate edge.toml`"
+    )]
+    Add(AddKey),
+    /// List the API keys with their ids.
+    #[command(after_help = "Example: weir key list --json | jq '.keys[].customer'")]
+    List,
+    /// Revoke API keys. Within a second all gates answer them with 401.
+    #[command(
+        after_help = "Examples:\n  weir key revoke 3f2a9c01b7de    one key, by its id\n  \
+                      weir key revoke partners acme   all keys of a customer"
+    )]
+    Revoke {
+        /// A key's id, the key itself, AUTH/CUSTOMER, or AUTH before a customer.
+        #[arg(value_name = "ID")]
+        target: String,
+        /// The customer whose keys are revoked.
+        #[arg(value_name = "CUSTOMER")]
+        customer: Option<String>,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AddKey {
+    /// The name of the auth entry with api_keys that accepts the key.
+    #[arg(value_name = "AUTH")]
+    pub(crate) auth: String,
+    /// The customer's name. A customer may have several keys, which share its limits.
+    #[arg(value_name = "CUSTOMER")]
+    pub(crate) customer: String,
+    /// A plan that a limit has.
+    #[arg(long, value_name = "PLAN")]
+    pub(crate) plan: Option<String>,
+    /// The scopes that the key grants, separated by commas.
+    #[arg(long, alias = "scope", value_name = "SCOPES", value_delimiter = ',')]
+    pub(crate) scopes: Vec<String>,
+}

@@ -1,0 +1,7 @@
+//! `weir key`.
+
+mod commands;
+mod file;
+mod store;
+
+pub(super) use commands::run;

@@ -1,0 +1,57 @@
+//! The place of the keys: a fleet, or a file.
+
+use weir_model::requests::ApiKey;
+use weir_proto::admin::v1;
+
+use super::file::KeysFile;
+use crate::{author::author, cli::Cli, command::ask_requests};
+
+/// A store of hashes.
+pub(super) enum Store<'c> {
+    Fleet(&'c Cli),
+    File(KeysFile),
+}
+
+impl Store<'_> {
+    /// Adds a key, if it has a meaning in the requests document.
+    pub(super) fn add(&self, key: ApiKey) -> anyhow::Result<()> {
+        match self {
+            Self::File(file) => file.add(key),
+            Self::Fleet(cli) => {
+                let request = v1::AddKeyRequest {
+                    key: Some(key.into()),
+                    author: author(),
+                };
+                ask_requests(cli, async |mut client| client.add_key(request).await).map(drop)
+            }
+        }
+    }
+
+    pub(super) fn list(&self) -> anyhow::Result<Vec<ApiKey>> {
+        match self {
+            Self::File(file) => file.read(),
+            Self::Fleet(cli) => {
+                let request = v1::ListKeysRequest {};
+                let reply = ask_requests(cli, async |mut client| client.list_keys(request).await)?;
+                reply
+                    .keys
+                    .into_iter()
+                    .map(|key| Ok(key.try_into()?))
+                    .collect()
+            }
+        }
+    }
+
+    pub(super) fn revoke(&self, keys: &[ApiKey]) -> anyhow::Result<()> {
+        match self {
+            Self::File(file) => file.remove(keys),
+            Self::Fleet(cli) => {
+                let request = v1::RevokeKeysRequest {
+                    ids: keys.iter().map(ApiKey::id).collect(),
+                    author: author(),
+                };
+                ask_requests(cli, async |mut client| client.revoke_keys(request).await).map(drop)
+            }
+        }
+    }
+}

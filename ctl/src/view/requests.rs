@@ -1,0 +1,176 @@
+//! The content of a requests file, as `weir check` shows it.
+
+use std::{collections::BTreeMap, fmt};
+
+use serde::Serialize;
+use weir_model::requests::{Allowance, Credential, RequestLimit, Requests, Route, Source};
+
+use crate::table::{Align, Cell, Table, output_has_colour};
+
+#[derive(Default, Serialize)]
+pub(crate) struct Summary {
+    routes: Vec<RouteRow>,
+    services: Vec<ServiceRow>,
+    auths: Vec<AuthRow>,
+    limits: Vec<LimitRow>,
+}
+
+#[derive(Serialize)]
+struct RouteRow {
+    name: String,
+    /// Empty for all; so is `methods`.
+    hosts: Vec<String>,
+    path: String,
+    methods: Vec<String>,
+    service: String,
+    auth: Vec<String>,
+    limits: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct ServiceRow {
+    name: String,
+    endpoints: Vec<String>,
+    registry: Option<String>,
+}
+
+#[derive(Serialize)]
+struct AuthRow {
+    name: String,
+    kind: &'static str,
+}
+
+#[derive(Serialize)]
+struct LimitRow {
+    name: String,
+    per: Vec<&'static str>,
+    /// `rate`, `quota` or `concurrent`.
+    kind: &'static str,
+    allows: String,
+    burst: Option<u32>,
+    promise: &'static str,
+    plans: BTreeMap<String, String>,
+}
+
+impl Summary {
+    pub(crate) fn of(requests: &Requests) -> Self {
+        let route = |route: &Route| RouteRow {
+            name: route.name.clone(),
+            hosts: route.hosts.clone(),
+            path: route.path.clone(),
+            methods: route.methods.clone(),
+            service: requests.services[route.service].name.clone(),
+            auth: route
+                .auth
+                .iter()
+                .map(|at| requests.auths[*at].name.clone())
+                .collect(),
+            limits: route
+                .limits
+                .iter()
+                .map(|at| requests.limits[*at].name.clone())
+                .collect(),
+        };
+        let services = requests.services.iter().map(|service| {
+            let (endpoints, registry) = match &service.source {
+                Source::Endpoints(all) => (all.iter().map(ToString::to_string).collect(), None),
+                Source::Registry(registry) => (Vec::new(), Some(registry.path.clone())),
+            };
+            let name = service.name.clone();
+            ServiceRow {
+                name,
+                endpoints,
+                registry,
+            }
+        });
+        let auths = requests.auths.iter().map(|auth| AuthRow {
+            name: auth.name.clone(),
+            kind: match auth.credential {
+                Credential::Jwt(_) => "jwt",
+                Credential::ApiKeys { .. } => "api_keys",
+            },
+        });
+        Self {
+            routes: requests.routes.iter().map(route).collect(),
+            services: services.collect(),
+            auths: auths.collect(),
+            limits: requests.limits.iter().map(LimitRow::of).collect(),
+        }
+    }
+}
+
+impl LimitRow {
+    fn of(limit: &RequestLimit) -> Self {
+        let plans = limit.plans.iter().map(|(plan, allowance)| {
+            let allows = allowance.map(|allowance| limit.describe(allowance));
+            (
+                plan.clone(),
+                allows.unwrap_or_else(|| "unlimited".to_owned()),
+            )
+        });
+        let is_rate = matches!(limit.allowance, Allowance::Rate { .. });
+        Self {
+            name: limit.name.clone(),
+            per: limit.per.iter().map(|per| per.name()).collect(),
+            kind: limit.allowance.key(),
+            allows: limit.describe(limit.allowance),
+            burst: is_rate.then(|| limit.allowance.capacity()),
+            promise: if limit.is_strict { "strict" } else { "elastic" },
+            plans: plans.collect(),
+        }
+    }
+}
+
+/// Formats the tables of routes and limits.
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let table = |names: [&'static str; 7]| {
+            Table::new(&names.map(|name| (name, Align::Left)), output_has_colour())
+        };
+        let list = |names: &[String], none: &str| match names {
+            [] => none.to_owned(),
+            names => names.join(","),
+        };
+        let mut routes = table([
+            "ROUTE", "HOST", "PATH", "METHODS", "AUTH", "LIMITS", "SERVICE",
+        ]);
+        for route in &self.routes {
+            let cells = [
+                route.name.clone(),
+                list(&route.hosts, "any"),
+                route.path.clone(),
+                list(&route.methods, "any"),
+                list(&route.auth, "everyone"),
+                route.limits.join(","),
+                route.service.clone(),
+            ];
+            routes.row(cells.map(Cell::or_missing));
+        }
+        let mut limits = table([
+            "LIMIT", "PER", "KIND", "ALLOWS", "BURST", "PROMISE", "PLANS",
+        ]);
+        for limit in &self.limits {
+            let plans = limit
+                .plans
+                .iter()
+                .map(|(plan, allows)| format!("{plan}: {allows}"));
+            let cells = [
+                limit.name.clone(),
+                limit.per.join(","),
+                limit.kind.to_owned(),
+                limit.allows.clone(),
+                limit
+                    .burst
+                    .map(|burst| burst.to_string())
+                    .unwrap_or_default(),
+                limit.promise.to_owned(),
+                plans.collect::<Vec<_>>().join(", "),
+            ];
+            limits.row(cells.map(Cell::or_missing));
+        }
+        match self.limits.is_empty() {
+            true => write!(f, "{routes}"),
+            false => write!(f, "{routes}\n{limits}"),
+        }
+    }
+}

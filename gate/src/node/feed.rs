@@ -1,0 +1,142 @@
+//! Receives the requests document and the API keys from the node.
+//!
+//! They stay in force while the node is down. A gate that starts then takes them from its own copy.
+
+use std::{
+    convert::Infallible,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use prost::Message as _;
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+use tonic::{Status, Streaming};
+use tracing::{error, info, warn};
+use weir_model::file::requests::{self, Scope};
+use weir_proto::gate::v1::{FeedDocument, FeedRequest, FeedUpdate, feed_client::FeedClient};
+
+use super::{
+    keys_file,
+    link::{RECONNECT_PAUSE, connect, save},
+};
+use crate::proxy::Gateway;
+
+/// The name of the copy in the state directory.
+const FILE: &str = "requests";
+/// Maximum size of an update: the largest document, and the most keys with the longest names.
+const MAX_UPDATE_BYTES: usize = 32 << 20;
+/// Time limit for the first update on a connection.
+const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Keeps the gateway's document and keys equal to those of the node at `socket`.
+pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> Infallible {
+    let (in_force, changes) = watch::channel(FeedUpdate::default());
+    let file = state_dir.join(FILE);
+    tokio::spawn(save_each(changes, file.clone()));
+    let feed = Feed { gateway, in_force };
+    let mut is_reported = false;
+    loop {
+        let opened = timeout(FIRST_UPDATE_TIMEOUT, open(&socket)).await;
+        match opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer"))) {
+            Ok((first, mut updates)) => {
+                is_reported = false;
+                feed.apply(first).await;
+                while let Ok(Some(update)) = updates.message().await {
+                    feed.apply(update).await;
+                }
+            }
+            Err(status) if !is_reported => {
+                is_reported = true;
+                let (socket, reason) = (socket.display(), status.message());
+                warn!(%socket, reason, "cannot reach weir-node; the last document and keys stay in force");
+                if feed.in_force.borrow().keys.is_none() {
+                    let saved = fs::read(&file).unwrap_or_default();
+                    feed.apply(FeedUpdate::decode(&*saved).unwrap_or_default())
+                        .await;
+                }
+            }
+            Err(_) => {}
+        }
+        sleep(RECONNECT_PAUSE).await;
+    }
+}
+
+async fn open(socket: &Path) -> Result<(FeedUpdate, Streaming<FeedUpdate>), Status> {
+    let mut client =
+        FeedClient::new(connect(socket).await?).max_decoding_message_size(MAX_UPDATE_BYTES);
+    let mut updates = client.follow(FeedRequest {}).await?.into_inner();
+    let first = updates.message().await?;
+    Ok((
+        first.ok_or_else(|| Status::unavailable("it is stopping"))?,
+        updates,
+    ))
+}
+
+#[derive(Clone)]
+struct Feed {
+    gateway: Gateway,
+    /// The latest keys and the latest document that could be read.
+    in_force: watch::Sender<FeedUpdate>,
+}
+
+impl Feed {
+    /// Applies an update in another thread, since a large document would delay the counters.
+    async fn apply(&self, update: FeedUpdate) {
+        let feed = self.clone();
+        let _ended = spawn_blocking(move || {
+            let keys = update.keys.filter(|keys| feed.set_keys(keys));
+            let document = update
+                .document
+                .filter(|document| feed.set_document(document));
+            feed.in_force.send_modify(|in_force| {
+                in_force.keys = keys.or(in_force.keys.take());
+                in_force.document = document.or(in_force.document.take());
+            });
+        })
+        .await;
+    }
+
+    fn set_keys(&self, keys: &str) -> bool {
+        let set = keys_file::parse(keys).map(|keys| self.gateway.admission().set_keys(keys));
+        set.inspect_err(|error| error!(%error, "cannot read the API keys; keeping the last ones"))
+            .is_ok()
+    }
+
+    fn set_document(&self, document: &FeedDocument) -> bool {
+        if self.in_force.borrow().document.as_ref() == Some(document) {
+            return false;
+        }
+        let version = document.version;
+        match requests::parse(&document.text, Scope::Fleet) {
+            Ok(requests) => {
+                self.gateway.set_policy(version, Arc::new(requests));
+                info!(version, "requests document in force");
+                true
+            }
+            Err(problems) => {
+                let problem = problems.first().map(ToString::to_string);
+                error!(
+                    version,
+                    problem,
+                    "cannot read the requests document; is weir-gate older than weir-node?"
+                );
+                false
+            }
+        }
+    }
+}
+
+async fn save_each(mut changes: watch::Receiver<FeedUpdate>, file: PathBuf) {
+    while changes.changed().await.is_ok() {
+        let bytes = changes.borrow_and_update().encode_to_vec();
+        if let Err(error) = save(file.clone(), bytes).await {
+            warn!(%error, file = %file.display(), "cannot save the document and the keys for the next start");
+        }
+    }
+}

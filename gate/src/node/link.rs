@@ -1,0 +1,46 @@
+//! The connection to the node, and copies of its messages for the time in which it does not run.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    process,
+    time::Duration,
+};
+
+use tonic::{
+    Status,
+    transport::{Channel, Endpoint},
+};
+use weir_tls::{Expected, Security, explain};
+
+/// The pause before the next attempt to reach the node.
+pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Connects to the node's socket for gates.
+pub(super) async fn connect(socket: &Path) -> Result<Channel, Status> {
+    let failed = |error: tonic::transport::Error| Status::unavailable(explain(&error));
+    let endpoint = Endpoint::from_shared(format!("unix:{}", socket.display())).map_err(failed)?;
+    let channel = weir_tls::connect(&endpoint, &Security::Plain, Expected::AnyNode).await;
+    channel.map_err(failed)
+}
+
+/// Replaces a file at once. During a reload two processes do so.
+pub(super) async fn save(file: PathBuf, bytes: Vec<u8>) -> io::Result<()> {
+    let saved = tokio::task::spawn_blocking(move || {
+        let next = file.with_extension(process::id().to_string());
+        let mut options = OpenOptions::new();
+        let mut aside = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&next)?;
+        let written = aside.write_all(&bytes).and_then(|()| aside.sync_all());
+        written
+            .and_then(|()| fs::rename(&next, file))
+            .inspect_err(|_| drop(fs::remove_file(&next)))
+    });
+    saved.await?
+}

@@ -1,0 +1,123 @@
+//! This host's copy of the document and the keys: from its disk first, then from ZooKeeper.
+
+use std::{path::Path, sync::Arc};
+
+use tokio::{sync::watch, task::spawn_blocking};
+use tracing::{error, info};
+use weir_coord::zookeeper::{RequestsStore, StoredRequests};
+use weir_coord_core::trial::Countdown;
+use weir_model::{
+    file::{
+        Outcome,
+        requests::{self, Scope},
+    },
+    requests::{ApiKey, Requests},
+};
+
+use super::saved::SavedFile;
+
+/// A version of the document, with its meaning.
+#[derive(Debug)]
+pub struct RequestsDocument {
+    /// The version and the text.
+    pub stored: Arc<StoredRequests>,
+    /// The meaning.
+    pub requests: Requests,
+}
+
+/// The latest value of something that is unknown at first.
+type Latest<T> = watch::Receiver<Option<Arc<T>>>;
+
+/// The copy. Its tasks run until the node's ZooKeeper shell ends.
+#[derive(Clone, Debug)]
+pub struct LocalCopy {
+    pub(super) store: RequestsStore,
+    /// The last document that this version of Weir could read.
+    pub(super) document: Latest<RequestsDocument>,
+    pub(super) keys: Latest<Vec<ApiKey>>,
+    pub(super) countdown: watch::Receiver<Option<Countdown>>,
+}
+
+impl LocalCopy {
+    /// Reads the copy of `fleet` in the state directory, and follows the store from there.
+    #[must_use]
+    pub fn start(store: RequestsStore, state_dir: &Path, fleet: &str) -> Self {
+        let file = SavedFile::new(state_dir, fleet);
+        let (saved_text, saved_keys) = file.read().unzip();
+        let (text_sender, texts) = watch::channel(saved_text.map(Arc::new));
+        let (key_sender, keys) = watch::channel(saved_keys.map(Arc::new));
+        let (document_sender, document) = watch::channel(None);
+        let (countdown_sender, countdown) = watch::channel(None);
+        let (trial_sender, trials) = watch::channel(None);
+        let copy = Self {
+            store: store.clone(),
+            document,
+            keys,
+            countdown,
+        };
+        tokio::spawn(parse_each(texts, document_sender));
+        tokio::spawn(save_each(copy.clone(), file));
+        tokio::spawn(async move {
+            tokio::select! {
+                () = store.mirror_document(&text_sender, &trial_sender) => {}
+                () = store.mirror_keys(&key_sender) => {}
+                () = store.end_trials(trials, &countdown_sender, weir_loader::now) => {}
+            }
+        });
+        copy
+    }
+
+    /// Returns the document in force on this host, and notice of its changes.
+    #[must_use]
+    pub fn document(&self) -> watch::Receiver<Option<Arc<RequestsDocument>>> {
+        self.document.clone()
+    }
+
+    /// Waits until the document or the keys have changed. Returns false when the copy has ended.
+    pub(super) async fn changed(&mut self) -> bool {
+        tokio::select! {
+            changed = self.document.changed() => changed.is_ok(),
+            changed = self.keys.changed() => changed.is_ok(),
+        }
+    }
+}
+
+/// Checks a text in another thread, since a large one would delay the daemon's tick.
+pub(super) async fn check(text: String) -> Outcome<Requests> {
+    let checked = spawn_blocking(move || requests::check(&text, Scope::Fleet)).await;
+    checked.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+async fn parse_each(
+    mut texts: Latest<StoredRequests>,
+    documents: watch::Sender<Option<Arc<RequestsDocument>>>,
+) {
+    texts.mark_changed();
+    while texts.changed().await.is_ok() {
+        let Some(stored) = texts.borrow_and_update().clone() else {
+            continue;
+        };
+        let version = stored.version;
+        match check(stored.text.clone()).await.into_result() {
+            Ok(requests) => {
+                info!(%version, routes = requests.routes.len(), "requests document in force");
+                documents.send_replace(Some(Arc::new(RequestsDocument { stored, requests })));
+            }
+            Err(problems) => {
+                let problem = problems.first().map(ToString::to_string);
+                error!(%version, problem, "cannot read the requests document; keeping the last one");
+            }
+        }
+    }
+}
+
+async fn save_each(mut copy: LocalCopy, file: SavedFile) {
+    while copy.changed().await {
+        let document = copy.document.borrow_and_update().clone();
+        let keys = copy.keys.borrow_and_update().clone();
+        if let Some((document, keys)) = document.zip(keys) {
+            let file = file.clone();
+            let _ended = spawn_blocking(move || file.write(&document.stored, &keys)).await;
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Sends the document and the keys to the gates of this host.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+use weir_model::requests::ApiKey;
+use weir_proto::gate::v1::{
+    FeedDocument, FeedRequest, FeedUpdate,
+    feed_server::{Feed, FeedServer},
+};
+
+use super::copy::LocalCopy;
+
+/// The gRPC service.
+#[derive(Debug)]
+pub struct FeedService(LocalCopy);
+
+impl FeedService {
+    /// Creates the gRPC server.
+    #[must_use]
+    pub fn server(copy: LocalCopy) -> FeedServer<Self> {
+        FeedServer::new(Self(copy))
+    }
+}
+
+#[tonic::async_trait]
+impl Feed for FeedService {
+    type FollowStream = ReceiverStream<Result<FeedUpdate, Status>>;
+
+    async fn follow(
+        &self,
+        _: Request<FeedRequest>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        // While an update waits for a slow gate, later changes merge into one.
+        let (sender, updates) = mpsc::channel(1);
+        let copy = self.0.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = send_changes(copy, &sender) => {}
+                () = sender.closed() => {}
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(updates)))
+    }
+}
+
+async fn send_changes(
+    mut copy: LocalCopy,
+    sender: &mpsc::Sender<Result<FeedUpdate, Status>>,
+) -> Option<()> {
+    copy.keys.wait_for(Option::is_some).await.ok()?;
+    let (mut sent_keys, mut sent_document) = (None, None);
+    loop {
+        let permit = sender.reserve().await.ok()?;
+        let keys = unsent(&copy.keys.borrow_and_update(), &mut sent_keys);
+        let document = unsent(&copy.document.borrow_and_update(), &mut sent_document);
+        permit.send(Ok(FeedUpdate {
+            keys: keys.map(|keys| keys.iter().map(line).collect()),
+            document: document.map(|document| FeedDocument {
+                version: document.stored.version.0,
+                text: document.stored.text.clone(),
+            }),
+        }));
+        copy.changed().await.then_some(())?;
+    }
+}
+
+/// Returns the latest value and notes it as sent, unless it has been sent.
+fn unsent<T>(latest: &Option<Arc<T>>, sent: &mut Option<Arc<T>>) -> Option<Arc<T>> {
+    let latest = latest.as_ref()?;
+    let is_sent = sent.as_ref().is_some_and(|sent| Arc::ptr_eq(sent, latest));
+    (!is_sent).then(|| Arc::clone(sent.insert(Arc::clone(latest))))
+}
+
+fn line(key: &ApiKey) -> String {
+    serde_json::to_string(key).expect("a record of numbers and text is JSON") + "\n"
+}

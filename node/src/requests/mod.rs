@@ -1,0 +1,12 @@
+//! The `requests` document and the API keys on this host: their copy, the operators' service, and the
+//! feed for gates. Nothing here passes through the daemon's loop, so packet limits never wait for it.
+
+mod copy;
+mod feed;
+mod saved;
+mod service;
+mod versions;
+
+pub use copy::{LocalCopy, RequestsDocument};
+pub use feed::FeedService;
+pub use service::RequestsService;

@@ -1,0 +1,76 @@
+//! The document and the keys on disk, with which a host serves while ZooKeeper is unreachable.
+
+use std::{
+    borrow::Cow,
+    fs::{self, File},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+use tracing::error;
+use weir_coord::zookeeper::StoredRequests;
+use weir_model::requests::ApiKey;
+
+const FILE: &str = "requests.json";
+
+#[derive(Serialize, Deserialize)]
+struct Content<'c> {
+    fleet: Cow<'c, str>,
+    document: Cow<'c, StoredRequests>,
+    keys: Cow<'c, [ApiKey]>,
+}
+
+/// The file in the state directory.
+#[derive(Clone)]
+pub(super) struct SavedFile {
+    directory: PathBuf,
+    fleet: String,
+}
+
+impl SavedFile {
+    pub(super) fn new(state_dir: &Path, fleet: &str) -> Self {
+        Self {
+            directory: state_dir.to_owned(),
+            fleet: fleet.to_owned(),
+        }
+    }
+
+    /// Returns the content, unless the file is missing, malformed or another fleet's.
+    pub(super) fn read(&self) -> Option<(StoredRequests, Vec<ApiKey>)> {
+        let path = self.directory.join(FILE);
+        let read =
+            fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Content<'_>>(&bytes)?));
+        match read {
+            Ok(content) if content.fleet == self.fleet => {
+                return Some((content.document.into_owned(), content.keys.into_owned()));
+            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                error!(%error, path = %path.display(), "ignoring the file; ZooKeeper has its content");
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Replaces the file. After a failure the old one stays until the next change.
+    pub(super) fn write(&self, document: &StoredRequests, keys: &[ApiKey]) {
+        let content = Content {
+            fleet: Cow::Borrowed(&self.fleet),
+            document: Cow::Borrowed(document),
+            keys: Cow::Borrowed(keys),
+        };
+        let path = self.directory.join(FILE);
+        let replace = || {
+            let next = path.with_extension("json.next");
+            let mut file = File::create(&next)?;
+            file.write_all(&serde_json::to_vec(&content)?)?;
+            file.sync_all()?;
+            fs::rename(next, &path)?;
+            File::open(&self.directory)?.sync_all()
+        };
+        if let Err(error) = replace() {
+            error!(%error, path = %path.display(), "cannot save the requests document and the API keys");
+        }
+    }
+}

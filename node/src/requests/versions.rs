@@ -1,0 +1,186 @@
+//! Changes of the document: checks before a new version is stored, and the list of differences.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{task::spawn_blocking, time::timeout};
+use tonic::Status;
+use weir_coord::zookeeper::{PolicyError, Publication, StoredRequests};
+use weir_model::{
+    PolicyVersion,
+    file::{Severity, requests::LEVEL},
+    requests::{Requests, changes},
+};
+use weir_proto::admin::v1;
+
+use super::copy::{LocalCopy, RequestsDocument, check};
+use crate::{
+    daemon::{change_to_proto, entry_to_proto, join_names, policy_status, trial_time},
+    serve::author,
+};
+
+/// Time that a reply waits until this host has its own change.
+const OWN_COPY_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) fn status(error: PolicyError) -> Status {
+    match error {
+        PolicyError::OnTrial(version) => Status::failed_precondition(format!(
+            "version {version} waits to be confirmed: `weir confirm --document requests` keeps it, \
+             `weir rollback --document requests` ends it"
+        )),
+        error => policy_status(&error),
+    }
+}
+
+impl LocalCopy {
+    pub(super) async fn apply(&self, request: v1::ApplyRequest) -> Result<v1::ApplyReply, Status> {
+        let checked = check(request.document.clone()).await;
+        let warnings = checked
+            .problems
+            .iter()
+            .filter(|one| one.severity == Severity::Warning);
+        let mut warnings: Vec<String> = warnings.map(ToString::to_string).collect();
+        let requests = checked.into_result();
+        let requests = requests.map_err(|problems| Status::invalid_argument(lines(&problems)))?;
+        let trial = trial_time(request.confirm_within_ms)?;
+        warnings.extend(self.check_readers().await?);
+        let current = self.store.state().await.map_err(status)?.version;
+        let expected = request.expected_version.map_or(current, PolicyVersion);
+        if expected != current {
+            return Err(status(PolicyError::Conflict { expected, current }));
+        }
+        let changes = self.changes(current, requests).await?;
+        let publication = Publication {
+            trial,
+            origin: author::origin(request.author, None),
+            ..Publication::new(request.document, current)
+        };
+        let version = match request.dry_run {
+            true => current,
+            false => self.publish(&publication).await?,
+        };
+        Ok(v1::ApplyReply {
+            version: version.0,
+            changes,
+            warnings,
+        })
+    }
+
+    pub(super) async fn roll_back(
+        &self,
+        request: v1::RollbackRequest,
+    ) -> Result<v1::ApplyReply, Status> {
+        let state = self.store.state().await.map_err(status)?;
+        let target = request.version.map_or(state.before, PolicyVersion);
+        // Only a first document on trial is rolled back to none.
+        if target == PolicyVersion(0) && state.trial.is_none() {
+            return Err(status(PolicyError::NothingBefore));
+        }
+        if target == state.version {
+            return Err(Status::failed_precondition(format!(
+                "version {target} is in force already"
+            )));
+        }
+        let document = self.version(target).await?;
+        let changes = self
+            .changes(state.version, document.requests.clone())
+            .await?;
+        let publication = Publication {
+            ends_trial: true,
+            origin: author::origin(request.author, Some(target)),
+            ..Publication::new(document.stored.text.clone(), state.version)
+        };
+        Ok(v1::ApplyReply {
+            version: self.publish(&publication).await?.0,
+            changes,
+            warnings: Vec::new(),
+        })
+    }
+
+    pub(super) async fn history(&self) -> Result<v1::HistoryReply, Status> {
+        let entries = self.store.history().await.map_err(status)?;
+        let countdown = *self.countdown.borrow();
+        let versions = entries.iter().map(|entry| {
+            let countdown = countdown.filter(|countdown| countdown.version() == entry.version);
+            let left = countdown.map(|countdown| countdown.left(weir_loader::now()));
+            entry_to_proto(
+                entry,
+                left.and_then(|left| left.as_millis().try_into().ok()),
+            )
+        });
+        Ok(v1::HistoryReply {
+            versions: versions.collect(),
+        })
+    }
+
+    /// Returns a stored version with its meaning.
+    pub(super) async fn version(
+        &self,
+        version: PolicyVersion,
+    ) -> Result<Arc<RequestsDocument>, Status> {
+        let stored: StoredRequests = self.store.document(version).await.map_err(status)?;
+        let own = self.document.borrow().clone();
+        if let Some(own) = own.filter(|own| *own.stored == stored) {
+            return Ok(own);
+        }
+        let requests = check(stored.text.clone())
+            .await
+            .into_result()
+            .map_err(|problems| {
+                let problems = lines(&problems);
+                Status::failed_precondition(format!(
+                    "this node cannot read version {version}:\n{problems}"
+                ))
+            })?;
+        let stored = Arc::new(stored);
+        Ok(Arc::new(RequestsDocument { stored, requests }))
+    }
+
+    async fn changes(
+        &self,
+        from: PolicyVersion,
+        to: Requests,
+    ) -> Result<Vec<v1::LimitChange>, Status> {
+        let before = self.version(from).await?;
+        let found = spawn_blocking(move || changes(&before.requests, &to)).await;
+        let found = found.map_err(|error| Status::internal(error.to_string()))?;
+        let found = found.into_iter();
+        Ok(found
+            .map(|entry| change_to_proto(entry.table, entry.name, entry.change))
+            .collect())
+    }
+
+    async fn publish(&self, publication: &Publication) -> Result<PolicyVersion, Status> {
+        let version = self.store.publish(publication).await.map_err(status)?;
+        let mut document = self.document();
+        let arrived = document.wait_for(|own| {
+            own.as_ref()
+                .is_some_and(|own| own.stored.version >= version)
+        });
+        // The version is stored in any case.
+        let _ = timeout(OWN_COPY_TIMEOUT, arrived).await;
+        Ok(version)
+    }
+
+    /// Returns an error if a running daemon is too old, and a warning if members do not run.
+    async fn check_readers(&self) -> Result<Option<String>, Status> {
+        let (live, members) = self.store.hosts().await.map_err(status)?;
+        let old = live.iter().filter(|record| record.reads < LEVEL);
+        let old = old.map(|record| format!("{} (version {})", record.name, record.version));
+        if let Some(names) = join_names(old.collect()) {
+            return Err(Status::failed_precondition(format!(
+                "{names} cannot read requests files; upgrade Weir there first"
+            )));
+        }
+        let members = members.into_iter();
+        let absent = members.filter(|member| live.iter().all(|record| record.node != member.node));
+        let names = join_names(absent.map(|member| member.name).collect());
+        Ok(names.map(|names| {
+            format!("not running, and without this document until they return: {names}")
+        }))
+    }
+}
+
+fn lines(problems: &[impl ToString]) -> String {
+    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
+    lines.join("\n")
+}
