@@ -3,4 +3,5 @@
 
 mod host_file;
 mod operation;
+mod proxy;
 mod support;

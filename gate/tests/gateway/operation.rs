@@ -2,24 +2,21 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpListener},
+    net::TcpListener,
     os::unix::net::UnixDatagram,
     process::Command,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::Arc,
 };
 
 use nix::sys::signal::Signal;
-use tokio::{net::TcpStream, sync::Semaphore, task::JoinSet};
+use tokio::{net::TcpStream, sync::Semaphore};
 use tonic::transport::Endpoint;
 use weir_gate::ratelimit::wire::ratelimit::{
     Code, rate_limit_service_client::RateLimitServiceClient,
 };
 
 use crate::support::{
-    Backend, Client, Gate, PROGRAM, Process, answer, free_address, get,
+    Backend, Client, Gate, Load, PROGRAM, Process, answer, free_address, get,
     ratelimit::{limits, request},
     until,
 };
@@ -38,54 +35,6 @@ async fn ask(url: &str, descriptors: &str) -> Code {
     let mut client = RateLimitServiceClient::new(channel.connect().await.unwrap());
     let answer = client.should_rate_limit(request(descriptors)).await;
     answer.unwrap().into_inner().overall_code()
-}
-
-/// Clients that send one request after the other, half of them on a new connection each.
-struct Load {
-    clients: JoinSet<()>,
-    answered: Arc<AtomicUsize>,
-    is_over: Arc<AtomicBool>,
-}
-
-impl Load {
-    fn start(gate: SocketAddr) -> Self {
-        let mut load = Self {
-            clients: JoinSet::new(),
-            answered: Arc::default(),
-            is_over: Arc::default(),
-        };
-        for keeps_connection in [true, false, true, false] {
-            let (answered, is_over) = (load.answered.clone(), load.is_over.clone());
-            load.clients.spawn(async move {
-                let mut client = Client::http1(gate).await;
-                while !is_over.load(Relaxed) {
-                    let reply = client.send(get("/", &[])).await;
-                    assert_eq!(reply.status, 200, "{reply:?}");
-                    answered.fetch_add(1, Relaxed);
-                    if !keeps_connection || reply.header("connection") == Some("close") {
-                        client = Client::http1(gate).await;
-                    }
-                    tokio::time::sleep(std::time::Duration::from_millis(2)).await;
-                }
-            });
-        }
-        load
-    }
-
-    async fn goes_on(&mut self) {
-        let enough = self.answered.load(Relaxed) + 50;
-        until("more requests are answered", async || {
-            assert!(self.clients.try_join_next().is_none(), "a request failed");
-            self.answered.load(Relaxed) >= enough
-        })
-        .await;
-    }
-
-    async fn finish(mut self) {
-        self.goes_on().await;
-        self.is_over.store(true, Relaxed);
-        self.clients.join_all().await;
-    }
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod backend;
 mod client;
 mod gate;
+mod load;
 #[path = "../../ratelimit/support/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "another binary uses all of it")]
 pub(crate) mod ratelimit;
@@ -12,6 +13,7 @@ pub(crate) use self::{
     backend::{Backend, Received, answer},
     client::{Body, Client, Reply, body, get, request},
     gate::{Gate, PROGRAM},
+    load::Load,
     ratelimit::{Authority, DEADLINE, Process, free_address, in_one_window, until},
     raw::Raw,
 };

@@ -1,0 +1,175 @@
+//! Clients that are slow, silent or too many.
+
+use http::Response;
+use http_body::Frame;
+use http_body_util::BodyExt as _;
+use nix::sys::signal::Signal;
+use tokio::{
+    sync::mpsc::{UnboundedReceiver, unbounded_channel},
+    time::timeout,
+};
+
+use super::{
+    frames::{Frames, WHOLE, head},
+    setup::channel,
+};
+use crate::support::{Backend, Client, DEADLINE, Gate, Raw, answer, free_address, get, until};
+
+const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+const SHORT: &str = "300ms";
+
+/// Starts a gate in which only one time limit can end a connection.
+async fn gate_with(backend: &Backend, key: &str) -> Gate {
+    let mut gate = Gate::new(&backend.requests("timeout = '10min'"));
+    for other in ["head", "idle", "stall", "drain", "drain_idle"] {
+        gate = gate.set_text(
+            &format!("timeouts.{other}"),
+            if other == key { SHORT } else { "10min" },
+        );
+    }
+    gate.start().await
+}
+
+/// Starts a backend that reads a request, answers `/` without an end, and reports each cancellation.
+async fn endless() -> (Backend, UnboundedReceiver<()>) {
+    struct Report(tokio::sync::mpsc::UnboundedSender<()>);
+    impl Drop for Report {
+        fn drop(&mut self) {
+            let _ = self.0.send(());
+        }
+    }
+    let (reports, cancelled) = unbounded_channel();
+    let backend = Backend::streaming(free_address(), move |request| {
+        let report = Report(reports.clone());
+        async move {
+            let is_silent = request.uri() == "/silent";
+            request.into_body().collect().await?;
+            let (sender, body) = channel();
+            tokio::spawn(async move {
+                let _report = report;
+                while !is_silent
+                    && sender
+                        .send(Frame::data(vec![b'x'; 1 << 16].into()))
+                        .await
+                        .is_ok()
+                {}
+                sender.closed().await;
+            });
+            Ok(Response::new(body))
+        }
+    });
+    (backend.await, cancelled)
+}
+
+#[tokio::test]
+async fn a_head_that_trickles_is_closed_but_an_idle_connection_is_not() {
+    let backend = Backend::echo().await;
+    let gate = gate_with(&backend, "head").await;
+    let (mut unused, mut used) = (
+        Raw::send(gate.http, "").await,
+        Raw::send(gate.http, GET).await,
+    );
+    assert_eq!(used.reply().await.unwrap().status, 200);
+    let mut slow = Raw::send(gate.http, [GET, "GET / HTTP/1.1\r\nX-A: "].concat()).await;
+    until("the connection is closed", async || !slow.write("a").await).await;
+    assert_eq!(Raw::send(gate.http, "P").await.rest().await, "");
+    for idle in [&mut unused, &mut used] {
+        idle.write(GET).await;
+        assert_eq!(idle.reply().await.unwrap().status, 200);
+    }
+}
+
+#[tokio::test]
+async fn idle_connections_are_closed() {
+    let backend = Backend::echo().await;
+    let gate = gate_with(&backend, "idle").await;
+    let unused = Raw::send(gate.http, "").await;
+    let mut http2 = Frames::send(gate.http, &[]).await;
+    Raw::send(gate.http, GET).await.rest().await;
+    assert_eq!(unused.rest().await, "");
+    http2.wait_for("goaway 0").await;
+}
+
+#[tokio::test]
+async fn a_body_that_stalls_cancels_the_request_at_the_service() {
+    let (backend, mut cancelled) = endless().await;
+    let gate = gate_with(&backend, "stall").await;
+    let mut is_cancelled = async || timeout(DEADLINE, cancelled.recv()).await.is_ok();
+    let upload = Raw::send(
+        gate.http,
+        "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nx",
+    )
+    .await;
+    assert_eq!(upload.rest().await, "");
+    assert!(is_cancelled().await);
+    let unread = Raw::send(gate.http, GET).await;
+    assert!(is_cancelled().await);
+    assert!(unread.rest().await.starts_with("HTTP/1.1 200"));
+    // This client never opens its window again.
+    let mut unread = Frames::send(gate.http, &[head(WHOLE, 1, &[])]).await;
+    unread.wait_for("reset").await;
+    assert!(is_cancelled().await);
+    // The silence of a service may last as long as the route's timeout.
+    gate.apply(&backend.requests("timeout = '1s'")).await;
+    assert!(
+        Client::http1(gate.http)
+            .await
+            .try_send(get("/silent", &[]))
+            .await
+            .is_err()
+    );
+    assert!(is_cancelled().await);
+}
+
+#[tokio::test]
+async fn above_the_bound_the_longest_idle_connection_is_closed() {
+    let backend = Backend::with(async |_| answer(200, "")).await;
+    let gate = Gate::new(&backend.requests("")).set("workers", 1);
+    let gate = gate.set("client.max_connections", 3).start().await;
+    let mut all = Vec::new();
+    for _ in 0..4 {
+        let mut raw = Raw::send(gate.http, GET).await;
+        assert_eq!(raw.reply().await.unwrap().status, 200);
+        all.push(raw);
+    }
+    assert_eq!(all.remove(0).rest().await, "");
+    for busy in &mut all {
+        busy.write(
+            "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n",
+        )
+        .await;
+        assert_eq!(busy.reply().await.unwrap().status, 100);
+    }
+    assert_eq!(Raw::send(gate.http, GET).await.rest().await, "");
+    assert_eq!(gate.metric("weir_connections_dropped_total").await, 1.0);
+}
+
+#[tokio::test]
+async fn after_a_stop_an_idle_connection_gets_one_more_answer() {
+    let backend = Backend::echo().await;
+    let mut gate = gate_with(&backend, "").await;
+    let mut client = Client::http1(gate.http).await;
+    assert_eq!(client.send(get("/", &[])).await.header("connection"), None);
+    gate.signal(Signal::SIGTERM);
+    let is_last = async || client.send(get("/", &[])).await.header("connection") == Some("close");
+    until("an answer ends the connection", is_last).await;
+    assert!(gate.ended().await.success());
+}
+
+#[tokio::test]
+async fn a_stop_waits_neither_for_idle_connections_nor_without_end_for_busy_ones() {
+    let (backend, _cancelled) = endless().await;
+    for (key, request) in [
+        ("drain_idle", "GET /%2f HTTP/1.1\r\nHost: a\r\n\r\n"),
+        ("drain", GET),
+    ] {
+        let mut gate = gate_with(&backend, key).await;
+        let _idle = Raw::send(gate.http, "").await;
+        let mut later = Raw::send(gate.http, request).await;
+        tokio::io::AsyncBufReadExt::fill_buf(&mut later.0)
+            .await
+            .unwrap();
+        gate.signal(Signal::SIGTERM);
+        assert!(gate.ended().await.success());
+    }
+}
