@@ -59,6 +59,17 @@ impl Bucket {
         }
     }
 
+    /// Returns the bucket with tokens that were taken `age_ns` ago, less those that it has refilled since.
+    pub(crate) fn refunded(self, tokens: u32, age_ns: u64, seconds: NonZeroU64) -> Self {
+        let cost_ns = self.interval_ns(seconds).saturating_mul(tokens.into());
+        Self {
+            full_at_ns: self
+                .full_at_ns
+                .saturating_sub(cost_ns.saturating_sub(age_ns)),
+            ..self
+        }
+    }
+
     /// Returns the time until the debt fits the burst, or else until the bucket is full.
     pub(crate) fn reset(self, seconds: NonZeroU64, now_ns: u64) -> Duration {
         let debt_ns = self.debt_ns(now_ns);
@@ -81,7 +92,7 @@ impl Bucket {
     }
 
     /// Returns the time between two tokens, rounded up: by at most 0.1 % up to a million tokens/s.
-    fn interval_ns(self, seconds: NonZeroU64) -> u64 {
+    pub(crate) fn interval_ns(self, seconds: NonZeroU64) -> u64 {
         nanos(Duration::from_secs(seconds.get())).div_ceil(self.tokens.get().into())
     }
 }

@@ -2,12 +2,17 @@
 
 use core::time::Duration;
 
-use crate::{Bucket, Charge, Limit, Outcome, Time, Verdict, Window, time::nanos};
+use crate::{
+    bucket::Bucket,
+    limit::{Charge, Limit, Outcome, Verdict},
+    time::{MAX_CLOCK_SKEW, Time, nanos},
+    window::Window,
+};
 
 /// The state of one key. Counters add up: two servers that counted a key can merge their counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counter {
-    /// The counter of [`Limit::Window`].
+    /// The counter of [`Limit::Window`] and [`Limit::Quota`].
     Window(Window),
     /// The counter of [`Limit::Bucket`].
     Bucket(Bucket),
@@ -31,7 +36,7 @@ impl Counter {
         let counts =
             |outcome: Outcome| outcome.verdict == Verdict::Within || excess == Excess::Counted;
         match charge.limit {
-            Limit::Window { seconds, .. } => {
+            Limit::Window { seconds, .. } | Limit::Quota { seconds, .. } => {
                 let stored = match stored {
                     Some(Self::Window(window)) => window,
                     _ => Window::default(),
@@ -63,6 +68,11 @@ impl Counter {
                 let bucket = if counts(outcome) { after } else { before };
                 (Self::Bucket(bucket), outcome)
             }
+            // Slots have no counter.
+            Limit::Slots { .. } => (
+                Self::Window(Window::default()),
+                Outcome::at(charge, 0, Duration::ZERO),
+            ),
         }
     }
 
@@ -80,6 +90,15 @@ impl Counter {
         }
     }
 
+    /// Returns the lifetime of a strict counter. A window stays until it has ended on every gate's clock, also with
+    /// a count of zero: a gate whose clock is behind would open the last one again.
+    pub(crate) fn strict_lifetime(self, now: Time) -> Duration {
+        match self {
+            Self::Window(window) => window.time_left(now.unix.saturating_sub(MAX_CLOCK_SKEW)),
+            Self::Bucket(_) => self.lifetime(now),
+        }
+    }
+
     pub(crate) fn merged(self, other: Self, now: Time) -> Self {
         match (self, other) {
             (Self::Window(one), Self::Window(other)) => Self::Window(one.merged(other)),
@@ -89,6 +108,33 @@ impl Counter {
             // The kind is part of the key.
             _ => self,
         }
+    }
+
+    /// Returns true if this counter allows no more than `other`, now and later.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Window(one), Self::Window(other)) => {
+                (one.end_s, one.count) >= (other.end_s, other.count)
+            }
+            (Self::Bucket(one), Self::Bucket(other)) => one.full_at_ns >= other.full_at_ns,
+            _ => false,
+        }
+    }
+
+    /// Returns the counter with more hits. A bucket gets at least those of the time `least`.
+    pub(crate) fn ahead(mut self, limit: Limit, hits: u64, least: Duration) -> Self {
+        match (&mut self, limit) {
+            (Self::Bucket(bucket), Limit::Bucket { seconds, .. }) => {
+                let lead_ns = bucket
+                    .interval_ns(seconds)
+                    .saturating_mul(hits)
+                    .max(nanos(least));
+                bucket.full_at_ns = bucket.full_at_ns.saturating_add(lead_ns);
+            }
+            (Self::Window(window), _) => window.count = window.count.saturating_add(hits),
+            (Self::Bucket(_), _) => {}
+        }
+        self
     }
 
     /// Returns the counter for a message, since the monotonic clocks of servers are unrelated.

@@ -2,7 +2,13 @@
 
 use core::num::NonZeroU32;
 
-use crate::{Answer, Ask, Block, Charge, Outcome, Time, Verdict, counter::Excess, table::Table};
+use crate::{
+    counter::{Counter, Excess},
+    limit::{Charge, Limit, Outcome, Receipt, Verdict},
+    message::{Answer, Ask, Block},
+    table::Table,
+    time::{Time, nanos},
+};
 
 /// Decides a request for a key of a partition that this server owns in `epoch`.
 pub(crate) fn answer(
@@ -13,21 +19,22 @@ pub(crate) fn answer(
     now: Time,
 ) -> Answer {
     let Ask { charge, wanted, .. } = ask;
-    let excess = if ask.is_admitted || charge.limit.is_window() {
+    let excess = if ask.is_admitted || charge.limit.counts_refusals() {
         Excess::Counted
     } else {
         Excess::Dropped
     };
-    let outcome = table.charge(charge, excess, now);
+    let mut outcome = table.charge(charge, excess, now);
+    outcome.receipt = receipt(charge, outcome, epoch, now);
     let mut block = None;
-    if wanted > 0 && outcome.verdict == Verdict::Within {
+    // A block and the refilled bucket of a strict limit could be spent at the same moment.
+    if wanted > 0 && outcome.verdict == Verdict::Within && !charge.is_strict {
         let largest = charge.limit.largest_block(outcome.after, servers);
         let tokens = wanted.min(u32::try_from(largest).unwrap_or(u32::MAX));
         let lent = table.charge(charge.with_hits(tokens.into()), Excess::Dropped, now);
-        block = (tokens > 0 && lent.verdict == Verdict::Within).then(|| Block {
+        block = (tokens > 0 && lent.verdict == Verdict::Within).then_some(Block {
             tokens,
-            epoch,
-            window_end_s: window_end_s(charge, lent, now),
+            receipt: outcome.receipt,
         });
     }
     Answer { outcome, block }
@@ -36,19 +43,31 @@ pub(crate) fn answer(
 /// Takes unused tokens back, if they were counted in this epoch and window.
 pub(crate) fn refund(table: &mut Table, charge: Charge, block: Block, epoch: u64, now: Time) {
     let present = table.charge(charge.with_hits(0), Excess::Dropped, now);
-    if block.epoch == epoch && block.window_end_s == window_end_s(charge, present, now) {
-        table.charge(
-            charge.with_hits(-i64::from(block.tokens)),
-            Excess::Dropped,
-            now,
-        );
+    let present = receipt(charge, present, epoch, now);
+    match (charge.limit, table.get(charge.key)) {
+        _ if block.receipt.epoch != epoch => {}
+        // The bucket may have refilled these tokens since, and other requests may have spent them.
+        (Limit::Bucket { seconds, .. }, Some(Counter::Bucket(bucket))) if charge.is_strict => {
+            let refilled_ns = present.position.saturating_sub(block.receipt.position);
+            let bucket = bucket.refunded(block.tokens, refilled_ns, seconds);
+            table.put(charge.key, Counter::Bucket(bucket), now);
+        }
+        _ if block.receipt == present => {
+            let hits = -i64::from(block.tokens);
+            table.charge(charge.with_hits(hits), Excess::Dropped, now);
+        }
+        _ => {}
     }
 }
 
-fn window_end_s(charge: Charge, outcome: Outcome, now: Time) -> u64 {
-    if charge.limit.is_window() {
+/// Returns the receipt for a charge that has this outcome now.
+pub(crate) fn receipt(charge: Charge, outcome: Outcome, epoch: u64, now: Time) -> Receipt {
+    let position = if charge.limit.is_window() {
         now.unix.saturating_add(outcome.reset).as_secs()
+    } else if charge.is_strict {
+        nanos(now.monotonic)
     } else {
         0
-    }
+    };
+    Receipt { epoch, position }
 }

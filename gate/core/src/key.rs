@@ -1,28 +1,12 @@
 //! Keys and their partitions.
 
+use core::ops::RangeInclusive;
+
 use weir_bucket::mix;
+use weir_model::partition::Partition;
 
-use crate::Limit;
-
-/// The number of partitions.
-pub const PARTITIONS: usize = 256;
 /// The number of groups of limits. Each group has a bound of keys of its own.
 pub(crate) const GROUPS: usize = 4_096;
-
-/// A 256th of all keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Partition(pub u8);
-
-impl Partition {
-    /// Returns all partitions in order.
-    pub fn all() -> impl Iterator<Item = Self> {
-        (0..=u8::MAX).map(Self)
-    }
-
-    pub(crate) fn index(self) -> usize {
-        usize::from(self.0)
-    }
-}
 
 /// The identity of a counter: 116 bits of a hash of the request's values, and 12 bits for the group
 /// of its limit. The first 8 bits are the partition.
@@ -57,13 +41,14 @@ impl Key {
         (self.0[1] % GROUPS as u64) as usize
     }
 
-    /// Returns a key that also depends on a limit's kind and period, but not on its other numbers.
-    /// Partition and group stay.
-    pub(crate) const fn scoped(self, limit: Limit) -> Self {
-        let scope = match limit {
-            Limit::Window { seconds, .. } => mix(seconds.get()),
-            Limit::Bucket { seconds, .. } => !mix(seconds.get()),
-        };
+    /// Returns the first and the last key of a partition.
+    pub(crate) fn all_of(partition: Partition) -> RangeInclusive<Self> {
+        let first = u64::from(partition.0) << (u64::BITS - u8::BITS);
+        Self([first, 0])..=Self([first | (u64::MAX >> u8::BITS), u64::MAX])
+    }
+
+    /// Returns a key that also depends on `scope`. Partition and group stay.
+    pub(crate) const fn scoped(self, scope: u64) -> Self {
         Self([self.0[0] ^ (scope >> u8::BITS), self.0[1]])
     }
 }

@@ -10,17 +10,21 @@ extern crate alloc;
 pub mod balancing;
 mod bucket;
 mod counter;
+mod counts;
 mod deciding;
 pub mod descriptors;
 mod engine;
+mod fleet;
 mod key;
 mod limit;
+mod links;
 mod members;
 mod message;
 mod owners;
 mod peer;
 mod recent;
 pub mod routing;
+mod slots;
 mod table;
 pub mod throttle;
 mod time;
@@ -28,10 +32,16 @@ mod window;
 
 pub use bucket::Bucket;
 pub use counter::Counter;
-pub use engine::{Decision, Engine, Output, Statistics, Ticket};
-pub use key::{Key, PARTITIONS, Partition};
-pub use limit::{Charge, Limit, Outcome, Verdict};
-pub use message::{Answer, Ask, Block, MAX_COUNTERS_PER_MESSAGE, Message};
-pub use owners::{Member, Phase, Row};
-pub use time::{TICK, Time};
+pub use engine::{Decision, Engine, Statistics};
+pub use key::Key;
+pub use limit::{Charge, Limit, Outcome, Receipt, Verdict};
+pub use links::{Output, Ticket};
+pub use message::{
+    Answer, Ask, Block, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered,
+    Replication,
+};
+pub use owners::{Phase, Row};
+pub use slots::Slot;
+pub use time::{MAX_CLOCK_SKEW, TICK, Time};
+pub use weir_model::partition::{GateId, PARTITIONS, Partition};
 pub use window::Window;

@@ -5,7 +5,7 @@ use core::{
     time::Duration,
 };
 
-use crate::Key;
+use crate::key::Key;
 
 /// An elastic limit may be exceeded by one part in this number.
 const EXCESS_DIVISOR: u64 = 10;
@@ -16,9 +16,16 @@ const LENT_DIVISOR: u64 = 32;
 /// The numbers of a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// Fixed windows that start at the Unix epoch. Refused hits count as well.
+    /// Fixed windows that start at the Unix epoch. Refused hits count as well, as Envoy expects.
     Window {
         /// The length of a window.
+        seconds: NonZeroU64,
+        /// The hits that a window allows.
+        quota: u32,
+    },
+    /// Fixed windows in which refused hits cost nothing.
+    Quota {
+        /// The length of a window, or [`Limit::CALENDAR_MONTH`].
         seconds: NonZeroU64,
         /// The hits that a window allows.
         quota: u32,
@@ -32,39 +39,58 @@ pub enum Limit {
         /// The size of the bucket.
         burst: u32,
     },
+    /// Requests in flight. Each takes one slot, whatever its hits.
+    Slots {
+        /// The number of slots.
+        slots: u32,
+    },
 }
 
 impl Limit {
+    /// The length of windows that are the months of the calendar: the mean month, in seconds.
+    pub const CALENDAR_MONTH: NonZeroU64 = NonZeroU64::new(2_629_746).expect("it is not zero");
+
     /// Returns the highest count that is within the limit.
     #[must_use]
     pub fn capacity(self) -> u64 {
         match self {
-            Self::Window { quota, .. } => quota.into(),
+            Self::Window { quota, .. } | Self::Quota { quota, .. } => quota.into(),
             Self::Bucket { burst, .. } => burst.into(),
+            Self::Slots { slots } => slots.into(),
+        }
+    }
+
+    /// Returns the length of its windows; `None` if it has none.
+    pub(crate) const fn window(self) -> Option<NonZeroU64> {
+        match self {
+            Self::Window { seconds, .. } | Self::Quota { seconds, .. } => Some(seconds),
+            Self::Bucket { .. } | Self::Slots { .. } => None,
         }
     }
 
     pub(crate) const fn is_window(self) -> bool {
+        self.window().is_some()
+    }
+
+    pub(crate) const fn is_slots(self) -> bool {
+        matches!(self, Self::Slots { .. })
+    }
+
+    pub(crate) const fn counts_refusals(self) -> bool {
         matches!(self, Self::Window { .. })
     }
 
     /// Returns one server's part of the limit, rounded down.
-    pub(crate) fn share(self, servers: NonZeroU32) -> Self {
-        match self {
-            Self::Window { seconds, quota } => Self::Window {
-                seconds,
-                quota: quota / servers,
-            },
-            Self::Bucket {
-                seconds,
-                tokens,
-                burst,
-            } => Self::Bucket {
-                seconds: seconds.saturating_mul(servers.into()),
-                tokens,
-                burst: burst / servers,
-            },
+    pub(crate) fn share(mut self, servers: NonZeroU32) -> Self {
+        match &mut self {
+            Self::Window { quota, .. } | Self::Quota { quota, .. } => *quota /= servers,
+            Self::Bucket { seconds, burst, .. } => {
+                *seconds = seconds.saturating_mul(servers.into());
+                *burst /= servers;
+            }
+            Self::Slots { slots } => *slots /= servers,
         }
+        self
     }
 
     /// Returns true if one such charge from each server fits the allowed excess.
@@ -81,10 +107,10 @@ impl Limit {
     /// Returns the amount to which tolerances refer: the quota, or the tokens of one second.
     fn base(self) -> u64 {
         match self {
-            Self::Window { .. } => self.capacity(),
             Self::Bucket {
                 seconds, tokens, ..
             } => self.capacity().min(u64::from(tokens.get()) / seconds),
+            _ => self.capacity(),
         }
     }
 }
@@ -98,19 +124,54 @@ pub struct Charge {
     pub limit: Limit,
     /// The hits to add. Zero only reads the counter; a negative number subtracts.
     pub hits: i64,
+    /// True if the limit is never exceeded, whatever fails. It needs a fleet.
+    pub is_strict: bool,
+    /// The tokens beyond a bucket's burst for which the request can wait.
+    pub overdraft: u32,
 }
 
 impl Charge {
-    /// Returns the same charge with other hits.
+    /// Returns a charge of an elastic limit that does not wait.
+    #[must_use]
+    pub const fn new(key: Key, limit: Limit, hits: i64) -> Self {
+        Self {
+            key,
+            limit,
+            hits,
+            is_strict: false,
+            overdraft: 0,
+        }
+    }
+
+    /// Returns the same charge with other hits, which do not wait.
     #[must_use]
     pub const fn with_hits(self, hits: i64) -> Self {
-        Self { hits, ..self }
+        Self {
+            hits,
+            overdraft: 0,
+            ..self
+        }
     }
 
     /// Returns true if the charge is over its limit at this count. Negative hits never are.
     #[must_use]
     pub fn exceeds(self, count: u64) -> bool {
-        self.hits >= 0 && count.saturating_add_signed(self.hits) > self.limit.capacity()
+        let most = self.limit.capacity() + u64::from(self.overdraft);
+        self.hits >= 0 && count.saturating_add_signed(self.hits) > most
+    }
+
+    /// Returns the charge with a key that also depends on the limit's kind, period and guarantee, but not on its
+    /// other numbers.
+    pub(crate) fn scoped(self) -> Self {
+        let period = |seconds: NonZeroU64| weir_bucket::mix(seconds.get());
+        let scope = match self.limit {
+            Limit::Window { seconds, .. } => period(seconds),
+            Limit::Bucket { seconds, .. } => !period(seconds),
+            Limit::Quota { seconds, .. } => period(seconds).rotate_left(1),
+            Limit::Slots { .. } => u64::MAX,
+        };
+        let key = self.key.scoped(scope ^ (u64::from(self.is_strict) << 63));
+        Self { key, ..self }
     }
 }
 
@@ -125,6 +186,23 @@ pub enum Verdict {
     OverCached,
     /// Refused, because the key is new and the bound of keys is reached.
     TooManyKeys,
+    /// Refused, because a strict limit has no owner, no disk, or not all of its counters.
+    Unavailable,
+}
+
+/// The place where hits were counted. They return to this place only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Receipt {
+    /// The partition's epoch.
+    pub epoch: u64,
+    /// The end of a window in seconds since the Unix epoch, the owner's clock for a strict bucket, or the number
+    /// of a slot.
+    pub position: u64,
+}
+
+impl Receipt {
+    /// The epoch of hits that a server has counted against its own share.
+    pub(crate) const WITHOUT_OWNER: u64 = u64::MAX;
 }
 
 /// The result of a charge. The count of a bucket is the number of its missing tokens.
@@ -138,8 +216,10 @@ pub struct Outcome {
     pub before: u64,
     /// The count with its hits, also if they were refused.
     pub after: u64,
-    /// The time until the window ends. For a bucket: until it is full, or until refused hits fit.
+    /// The time until the window ends. For a bucket: until it is full, or until hits beyond its burst fit.
     pub reset: Duration,
+    /// The place where admitted hits were counted.
+    pub receipt: Receipt,
 }
 
 impl Outcome {
@@ -156,6 +236,7 @@ impl Outcome {
             before: count,
             after: count.saturating_add_signed(charge.hits),
             reset,
+            receipt: Receipt::default(),
         }
     }
 
@@ -166,5 +247,17 @@ impl Outcome {
             verdict,
             ..Self::at(charge, charge.limit.capacity(), reset)
         }
+    }
+
+    /// Returns the refusal of a strict limit that cannot be decided. Most causes end within a second.
+    #[must_use]
+    pub fn unavailable(charge: Charge) -> Self {
+        Self::refusal(Verdict::Unavailable, charge, Duration::from_secs(1))
+    }
+
+    /// Returns false if the charge was decided without the key's owner.
+    #[must_use]
+    pub fn has_owner(self) -> bool {
+        self.verdict != Verdict::Unavailable && self.receipt.epoch != Receipt::WITHOUT_OWNER
     }
 }

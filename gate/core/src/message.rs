@@ -1,8 +1,18 @@
 //! Messages between two servers. A link delivers them in order, until it breaks.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
-use crate::{Charge, Counter, Key, Outcome, Partition, Phase, Row};
+use weir_model::partition::{Partition, StoreId, Version};
+
+use crate::{
+    counter::Counter,
+    key::Key,
+    limit::{Charge, Outcome, Receipt},
+    owners::{Phase, Row},
+    slots::Slot,
+    time::{Time, nanos},
+};
 
 /// Maximum number of counters in a message. A larger partition travels in several.
 pub const MAX_COUNTERS_PER_MESSAGE: usize = 16_384;
@@ -31,7 +41,7 @@ pub enum Message {
         /// The owner's answer; `None` if no owner was found and nothing was counted.
         answer: Option<Answer>,
     },
-    /// The unused part of a block.
+    /// Tokens that were not used, or a slot that is free again.
     Refund {
         /// The key and its limit, with zero hits.
         charge: Charge,
@@ -47,6 +57,113 @@ pub enum Message {
         /// The partition that the receiver owns from now on, and its new row.
         hand_over: Option<(Partition, Row)>,
     },
+    /// Slots that are in use.
+    Slots {
+        /// The slots.
+        slots: Vec<Slot>,
+        /// The number of servers that have sent this message; 0 from an owner that hands their partition over.
+        hops: u8,
+    },
+    /// A message between an owner and a replica, in a fleet.
+    Replication {
+        /// The partition.
+        partition: Partition,
+        /// The version of the table that named the replica.
+        since: Version,
+        /// The content.
+        content: Replication,
+    },
+    /// Counters that the owner lacks, in a fleet.
+    Recovered(Recovered),
+}
+
+/// The content of [`Message::Replication`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Replication {
+    /// From the replica: it has its row, and asks for all counters.
+    Subscribe,
+    /// From the owner: counters that replace those of the replica.
+    Copy {
+        /// The number of the change; 0 if it needs no confirmation.
+        sequence: u64,
+        /// The counters and marks.
+        records: Vec<Record>,
+    },
+    /// From the replica.
+    Confirm {
+        /// The latest change that it has in memory.
+        received: u64,
+        /// The latest change up to which its disk has all marks.
+        stored: u64,
+    },
+    /// From the backup: it has this version of a moving row, and asks for the partition.
+    Claim(Version),
+    /// From the owner: it has stopped to count under this version of the row.
+    HandOver(Version),
+}
+
+/// A part of the counters that close a gap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recovered {
+    /// The partition.
+    pub partition: Partition,
+    /// The sender's file.
+    pub store: StoreId,
+    /// The number of this part, from 0.
+    pub number: u32,
+    /// True if no part follows.
+    pub is_last: bool,
+    /// The counters.
+    pub records: Vec<Record>,
+}
+
+/// A counter in a copy or in a file. A bucket says how long it takes to refill, not until when.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Its key.
+    pub key: Key,
+    /// Its state.
+    pub counter: Counter,
+    /// Its meaning.
+    pub kind: RecordKind,
+}
+
+/// The meaning of a [`Record`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordKind {
+    /// The count of an elastic limit.
+    Elastic,
+    /// The count of a strict limit. Files have none.
+    Strict,
+    /// The count up to which the owner of a strict limit may admit.
+    Mark,
+}
+
+impl Record {
+    pub(crate) fn new(key: Key, counter: Counter, kind: RecordKind, now: Time) -> Self {
+        let counter = counter.exported(now);
+        Self { key, counter, kind }
+    }
+
+    /// Returns the record as of `unix`, if it was written at the time `written`.
+    #[must_use]
+    pub fn aged(mut self, written: Duration, unix: Duration) -> Self {
+        if let Counter::Bucket(bucket) = &mut self.counter {
+            bucket.full_at_ns = bucket
+                .full_at_ns
+                .saturating_sub(nanos(unix.saturating_sub(written)));
+        }
+        self
+    }
+
+    /// Returns true if a file no longer needs the record at this time.
+    #[must_use]
+    pub fn has_expired(self, unix: Duration) -> bool {
+        let monotonic = Duration::ZERO;
+        self.counter
+            .strict_lifetime(Time { monotonic, unix })
+            .is_zero()
+    }
 }
 
 /// A request to the owner of a key.
@@ -58,6 +175,8 @@ pub struct Ask {
     pub is_admitted: bool,
     /// The size of the block that the sender wants.
     pub wanted: u32,
+    /// The number of the slot that the sender wants, for a limit of slots.
+    pub slot: u64,
     /// The number of servers that have sent this request.
     pub hops: u8,
 }
@@ -76,9 +195,6 @@ pub struct Answer {
 pub struct Block {
     /// The number of tokens.
     pub tokens: u32,
-    /// The partition's epoch. Tokens return to this epoch only.
-    pub epoch: u64,
-    /// The end of the window in seconds since the Unix epoch, or 0 for a bucket. Tokens return to
-    /// this window only.
-    pub window_end_s: u64,
+    /// The place where they were counted.
+    pub receipt: Receipt,
 }

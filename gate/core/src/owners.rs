@@ -3,12 +3,7 @@
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 
 use weir_bucket::mix;
-
-use crate::{PARTITIONS, Partition};
-
-/// One run of a server: a random number, so that a restarted server is a new member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Member(pub u64);
+use weir_model::partition::{GateId, PARTITIONS, Partition};
 
 /// The phase of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +24,7 @@ pub struct Row {
     /// The number of hand-overs in this epoch.
     pub moves: u64,
     /// The member that counts the partition.
-    pub owner: Member,
+    pub owner: GateId,
 }
 
 /// The partition table of one member, and the rendezvous order that changes it.
@@ -39,9 +34,9 @@ pub struct Row {
 #[derive(Debug)]
 pub(crate) struct Owners {
     rows: Vec<Option<Row>>,
-    active: BTreeSet<Member>,
+    active: BTreeSet<GateId>,
     /// The first active member in the order of each partition.
-    preferred: Vec<Option<Member>>,
+    preferred: Vec<Option<GateId>>,
 }
 
 impl Owners {
@@ -57,11 +52,11 @@ impl Owners {
         self.rows[partition.index()]
     }
 
-    pub(crate) fn owner(&self, partition: Partition) -> Option<Member> {
+    pub(crate) fn owner(&self, partition: Partition) -> Option<GateId> {
         self.row(partition).map(|row| row.owner)
     }
 
-    pub(crate) fn preferred(&self, partition: Partition) -> Option<Member> {
+    pub(crate) fn preferred(&self, partition: Partition) -> Option<GateId> {
         self.preferred[partition.index()]
     }
 
@@ -70,7 +65,7 @@ impl Owners {
     }
 
     /// Adds a member to the order, or removes it. Returns true if this is a change.
-    pub(crate) fn set_active(&mut self, member: Member, is_active: bool) -> bool {
+    pub(crate) fn set_active(&mut self, member: GateId, is_active: bool) -> bool {
         let is_changed = if is_active {
             self.active.insert(member)
         } else {
@@ -93,7 +88,7 @@ impl Owners {
     }
 
     /// Names an owner that starts a new epoch. Returns the row.
-    pub(crate) fn take(&mut self, partition: Partition, owner: Member) -> Row {
+    pub(crate) fn take(&mut self, partition: Partition, owner: GateId) -> Row {
         let epoch = self
             .row(partition)
             .map_or(0, |row| row.epoch)
@@ -106,7 +101,7 @@ impl Owners {
     }
 
     /// Names an owner that continues the counters of the last one. Returns the row.
-    pub(crate) fn pass(&mut self, partition: Partition, owner: Member) -> Row {
+    pub(crate) fn pass(&mut self, partition: Partition, owner: GateId) -> Row {
         let (epoch, moves) = self
             .row(partition)
             .map_or((0, 0), |row| (row.epoch, row.moves));

@@ -3,11 +3,14 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use crate::{Ask, Member};
+use weir_model::partition::GateId;
+
+use crate::message::Ask;
 
 /// Maximum number of unanswered requests to one server. Further ones are decided without an owner.
 const MAX_PENDING: usize = 16_384;
-/// Time without a message after which a server with an overdue answer gets no more requests.
+/// Time without a message after which a backup is replaced, and a server with an overdue answer gets no more
+/// requests.
 const MAX_SILENCE: Duration = Duration::from_millis(300);
 
 /// The receiver of an answer.
@@ -20,7 +23,7 @@ pub(crate) enum Origin {
     /// The request was decided without the answer. Its hits may be noted as a debt to the next owner.
     Overdue { has_debt: bool },
     /// Another server sent the request under this number.
-    Relay(Member, u64),
+    Relay(GateId, u64),
 }
 
 /// A request that was sent.
@@ -36,19 +39,27 @@ pub(crate) struct Pending {
 /// Invariant: `overdue` counts the pending requests with [`Origin::Overdue`].
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// The time of its last message.
-    received_at: Option<Duration>,
+    /// The time of its last message, or of the start of the link.
+    received_at: Duration,
+    has_sent_message: bool,
     pending: BTreeMap<u64, Pending>,
     overdue: usize,
 }
 
 impl Peer {
-    pub(crate) fn note_message(&mut self, now: Duration) {
-        self.received_at = Some(now);
+    pub(crate) fn new(received_at: Duration) -> Self {
+        Self {
+            received_at,
+            ..Self::default()
+        }
     }
 
-    pub(crate) fn has_sent_message(&self) -> bool {
-        self.received_at.is_some()
+    pub(crate) fn note_message(&mut self, now: Duration) {
+        (self.received_at, self.has_sent_message) = (now, true);
+    }
+
+    pub(crate) const fn has_sent_message(&self) -> bool {
+        self.has_sent_message
     }
 
     pub(crate) fn has_pending(&self) -> bool {
@@ -59,9 +70,12 @@ impl Peer {
         self.overdue > 0
     }
 
+    pub(crate) fn is_silent(&self, now: Duration) -> bool {
+        now > self.received_at + MAX_SILENCE
+    }
+
     pub(crate) fn accepts_requests(&self, now: Duration) -> bool {
-        let is_silent = self.received_at.is_none_or(|last| now > last + MAX_SILENCE);
-        self.pending.len() < MAX_PENDING && !(is_silent && self.has_overdue())
+        self.pending.len() < MAX_PENDING && !(self.is_silent(now) && self.has_overdue())
     }
 
     pub(crate) fn insert(&mut self, id: u64, pending: Pending) {

@@ -7,7 +7,12 @@ use alloc::{
 use core::{mem, num::NonZeroU32, time::Duration};
 
 use crate::{
-    Answer, Ask, Block, Charge, Counter, Key, Limit, Outcome, TICK, Time, Verdict, peer::Pending,
+    counter::Counter,
+    key::Key,
+    limit::{Charge, Limit, Outcome, Verdict},
+    message::{Answer, Ask, Block},
+    peer::Pending,
+    time::{TICK, Time},
 };
 
 /// Maximum number of keys. The owner decides every request of further keys.
@@ -139,9 +144,9 @@ impl Entry {
     fn new(limit: Limit, is_kept: bool, reset: Duration, now: Duration) -> Self {
         let lifetime = match limit {
             _ if !is_kept => BLOCK_LIFETIME,
-            Limit::Window { .. } => reset,
+            Limit::Window { .. } | Limit::Quota { .. } => reset,
             // The excess of a bucket refers to one second.
-            Limit::Bucket { .. } => reset.max(Duration::from_secs(1)),
+            Limit::Bucket { .. } | Limit::Slots { .. } => reset.max(Duration::from_secs(1)),
         };
         Self {
             limit,
@@ -200,9 +205,9 @@ impl Entry {
         let charge = request.ask.charge;
         let is_over = outcome.verdict == Verdict::Over;
         let is_counted =
-            outcome.verdict == Verdict::Within || (is_over && charge.limit.is_window());
+            outcome.verdict == Verdict::Within || (is_over && charge.limit.counts_refusals());
         self.limit = charge.limit;
-        self.count = if is_counted {
+        self.count = if is_counted || request.ask.is_admitted {
             outcome.after
         } else {
             outcome.before
@@ -210,7 +215,8 @@ impl Entry {
         // The owner answered between the request and now: promises end early, and memory late.
         self.resets_at = request.asked_at.saturating_add(outcome.reset);
         // A bucket names the time for these hits. Fewer hits may fit sooner.
-        let is_repeated = is_over && (charge.limit.is_window() || charge.hits <= 1);
+        let is_repeated =
+            is_over && (charge.limit.is_window() || (charge.hits <= 1 && charge.overdraft == 0));
         let over_for = if is_repeated {
             outcome.reset.min(MAX_OVER)
         } else {
@@ -227,7 +233,6 @@ impl Entry {
 
     fn take_block(&mut self, key: Key) -> Option<(Charge, Block)> {
         let block = self.block.take().filter(|block| block.tokens > 0)?;
-        let (limit, hits) = (self.limit, 0);
-        Some((Charge { key, limit, hits }, block))
+        Some((Charge::new(key, self.limit, 0), block))
     }
 }

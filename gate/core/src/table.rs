@@ -3,9 +3,13 @@
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use core::{mem, time::Duration};
 
+use weir_model::partition::{PARTITIONS, Partition};
+
 use crate::{
-    Charge, Counter, Key, Outcome, PARTITIONS, Partition, TICK, Time, Verdict, counter::Excess,
-    key::GROUPS,
+    counter::{Counter, Excess},
+    key::{GROUPS, Key},
+    limit::{Charge, Outcome, Verdict},
+    time::{TICK, Time},
 };
 
 /// Number of counters after which a sweep stops, so that requests wait for less than a millisecond.
@@ -17,8 +21,8 @@ const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Counters by partition. They are in trees: no choice of keys makes a tree slow, it never pauses to
 /// grow, and its memory follows the number of keys.
 ///
-/// Invariants: `total` and `groups` count the stored keys, and `total` is at most twice `max_keys`.
-/// No counter is removed before it has expired.
+/// Invariants: `total` and `groups` count the stored keys, and `total` is at most twice `max_keys`,
+/// unless a file had more. No counter is removed before it has expired.
 #[derive(Debug)]
 pub(crate) struct Table {
     shards: Vec<Shard>,
@@ -29,6 +33,8 @@ pub(crate) struct Table {
     max_keys: usize,
     /// The partition that was swept last.
     cursor: u8,
+    /// Returns the time after which a counter can be removed.
+    lifetime: fn(Counter, Time) -> Duration,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -45,6 +51,15 @@ impl Table {
             total: 0,
             max_keys,
             cursor: 0,
+            lifetime: Counter::lifetime,
+        }
+    }
+
+    /// Returns a table for strict limits.
+    pub(crate) fn strict(max_keys: usize) -> Self {
+        Self {
+            lifetime: Counter::strict_lifetime,
+            ..Self::new(max_keys)
         }
     }
 
@@ -54,6 +69,23 @@ impl Table {
 
     pub(crate) fn has_counters(&self, partition: Partition) -> bool {
         !self.shards[partition.index()].counters.is_empty()
+    }
+
+    pub(crate) fn get(&self, key: Key) -> Option<Counter> {
+        self.shards[key.partition().index()]
+            .counters
+            .get(&key)
+            .copied()
+    }
+
+    pub(crate) fn counters(&self, partition: Partition) -> impl Iterator<Item = (Key, Counter)> {
+        let counters = self.shards[partition.index()].counters.iter();
+        counters.map(|(&key, &counter)| (key, counter))
+    }
+
+    /// Returns the outcome of a charge, and changes nothing.
+    pub(crate) fn read(&self, charge: Charge, now: Time) -> Outcome {
+        Counter::charged(self.get(charge.key), charge, Excess::Dropped, now).1
     }
 
     /// Applies a charge. A new key beyond the bound is refused, once expired counters are removed.
@@ -77,33 +109,60 @@ impl Table {
 
     /// Removes the counters of a partition, and returns them for a message.
     pub(crate) fn take(&mut self, partition: Partition, now: Time) -> Vec<(Key, Counter)> {
-        let counters = mem::take(&mut self.shards[partition.index()].counters);
-        self.total -= counters.len();
-        let mut taken = Vec::with_capacity(counters.len());
-        for (key, counter) in counters {
-            self.groups[key.group()] -= 1;
-            if !counter.lifetime(now).is_zero() {
-                taken.push((key, counter.exported(now)));
-            }
-        }
+        let live = self
+            .counters(partition)
+            .filter(|(_, counter)| !counter.lifetime(now).is_zero());
+        let taken = live
+            .map(|(key, counter)| (key, counter.exported(now)))
+            .collect();
+        self.clear(partition);
         taken
     }
 
-    /// Adds a counter from a message. Only the bound of all keys applies, since the key is not new
-    /// to the servers. Returns false if there is no room.
+    pub(crate) fn clear(&mut self, partition: Partition) {
+        for key in mem::take(&mut self.shards[partition.index()].counters).into_keys() {
+            self.groups[key.group()] -= 1;
+            self.total -= 1;
+        }
+    }
+
+    /// Adds a counter from a message. Returns false if there is no room.
     pub(crate) fn merge(&mut self, key: Key, counter: Counter, now: Time) -> bool {
         let counter = counter.imported(now);
+        let sum = self.get(key).map(|stored| stored.merged(counter, now));
+        self.put(key, sum.unwrap_or(counter), now)
+    }
+
+    /// Replaces a counter, unless the stored one covers the new one. Returns false if there is no room.
+    pub(crate) fn raise(&mut self, key: Key, counter: Counter, now: Time) -> bool {
+        self.get(key).is_some_and(|stored| stored.covers(counter)) || self.put(key, counter, now)
+    }
+
+    /// Replaces a counter. Only the bound of all keys applies, since the key is not new to the servers.
+    /// Returns false if there is no room.
+    pub(crate) fn put(&mut self, key: Key, counter: Counter, now: Time) -> bool {
         let is_full = self.is_full();
         match self.shards[key.partition().index()].counters.get_mut(&key) {
-            Some(stored) => *stored = stored.merged(counter, now),
+            Some(stored) => *stored = counter,
+            None if (self.lifetime)(counter, now).is_zero() => {}
             None if is_full => return false,
             None => self.insert(key, counter, now),
         }
         true
     }
 
+    /// Stores a counter from the file, whatever the bound: a lost mark would be spent again.
+    pub(crate) fn restore(&mut self, key: Key, counter: Counter, now: Time) {
+        if !self.put(key, counter, now) {
+            self.insert(key, counter, now);
+        }
+    }
+
     /// Removes expired counters from the partitions that have some.
     pub(crate) fn sweep(&mut self, now: Time) {
+        if self.total == 0 {
+            return;
+        }
         let mut visited = 0;
         for _ in 0..PARTITIONS {
             self.cursor = self.cursor.wrapping_add(1);
@@ -114,7 +173,7 @@ impl Table {
             visited += shard.counters.len();
             let mut shortest = MAX_SWEEP_INTERVAL;
             shard.counters.retain(|key, counter| {
-                let lifetime = counter.lifetime(now);
+                let lifetime = (self.lifetime)(*counter, now);
                 if lifetime.is_zero() {
                     self.groups[key.group()] -= 1;
                     self.total -= 1;
@@ -152,7 +211,7 @@ impl Table {
     fn insert(&mut self, key: Key, counter: Counter, now: Time) {
         let shard = &mut self.shards[key.partition().index()];
         shard.counters.insert(key, counter);
-        let expires_at = now.monotonic.saturating_add(counter.lifetime(now));
+        let expires_at = now.monotonic.saturating_add((self.lifetime)(counter, now));
         shard.sweep_at = shard.sweep_at.min(expires_at);
         self.groups[key.group()] += 1;
         self.total += 1;

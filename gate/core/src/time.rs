@@ -5,10 +5,14 @@ use core::time::Duration;
 /// The interval of [`Engine::tick`](crate::Engine::tick).
 pub const TICK: Duration = Duration::from_millis(100);
 
+/// The assumed bound on the difference of two gates' wall clocks.
+pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
+
 /// A reading of both clocks of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Time {
-    /// The time since any start. It never goes back. Buckets, blocks and timeouts use it.
+    /// The time since any start, suspended time included. It never goes back. Leases, buckets, blocks and
+    /// timeouts use it.
     pub monotonic: Duration,
     /// The time since the Unix epoch. It may jump. Only windows use it.
     pub unix: Duration,

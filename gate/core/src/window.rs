@@ -2,6 +2,10 @@
 
 use core::{num::NonZeroU64, time::Duration};
 
+use crate::limit::Limit;
+
+const DAY_S: u64 = 86_400;
+
 /// The hits of one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Window {
@@ -17,13 +21,25 @@ impl Window {
     /// Windows never go back, so a clock that is set back opens no new quota. A count that is more
     /// than one window ahead moves to the present one, so a wrong clock locks no key for long.
     pub(crate) fn settled(self, seconds: NonZeroU64, unix: Duration) -> Self {
-        let start_s = unix.as_secs() - unix.as_secs() % seconds;
-        let end_s = start_s.saturating_add(seconds.get());
-        match self.end_s.checked_sub(end_s) {
-            None => Self { count: 0, end_s },
-            Some(ahead) if ahead > seconds.get() => Self { end_s, ..self },
-            Some(_) => self,
+        let (_, end_s) = Self::bounds_s(seconds, unix);
+        let (_, next_end_s) = Self::bounds_s(seconds, Duration::from_secs(end_s));
+        if self.end_s < end_s {
+            Self { count: 0, end_s }
+        } else if self.end_s > next_end_s {
+            Self { end_s, ..self }
+        } else {
+            self
         }
+    }
+
+    /// Returns the start and the end of the window that contains a time, in seconds since the Unix epoch.
+    pub(crate) fn bounds_s(seconds: NonZeroU64, unix: Duration) -> (u64, u64) {
+        if seconds == Limit::CALENDAR_MONTH {
+            let (first, next) = month_of(unix.as_secs() / DAY_S);
+            return (first * DAY_S, next.saturating_mul(DAY_S));
+        }
+        let start_s = unix.as_secs() - unix.as_secs() % seconds;
+        (start_s, start_s.saturating_add(seconds.get()))
     }
 
     pub(crate) fn time_left(self, unix: Duration) -> Duration {
@@ -39,6 +55,63 @@ impl Window {
             self
         } else {
             other
+        }
+    }
+}
+
+/// Returns the first day of the month that contains a day, and that of the next month. Days count from 1970.
+///
+/// Years begin in March here, so that a leap day is the last of its year. See Howard Hinnant, "chrono-Compatible
+/// Low-Level Date Algorithms".
+fn month_of(day: u64) -> (u64, u64) {
+    const DAYS_BEFORE_1970: u64 = 719_468;
+    const DAYS_IN_400_YEARS: u64 = 146_097;
+    let first_day = |month: u64| {
+        let year = month / 12;
+        year * 365 + year / 4 - year / 100 + year / 400 + (153 * (month % 12) + 2) / 5
+    };
+    let day = day + DAYS_BEFORE_1970;
+    // The mean length of months finds this month or a neighbour.
+    let mut month = day * 400 * 12 / DAYS_IN_400_YEARS + 1;
+    while first_day(month) > day {
+        month -= 1;
+    }
+    (
+        first_day(month) - DAYS_BEFORE_1970,
+        first_day(month + 1) - DAYS_BEFORE_1970,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn months_have_the_lengths_of_the_calendar() {
+        let mut first = 0;
+        for year in 1970..2500 {
+            let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+            for length in [
+                31,
+                28 + u64::from(is_leap),
+                31,
+                30,
+                31,
+                30,
+                31,
+                31,
+                30,
+                31,
+                30,
+                31,
+            ] {
+                let next = first + length;
+                assert!(
+                    (first..next).all(|day| month_of(day) == (first, next)),
+                    "{year}: day {first}"
+                );
+                first = next;
+            }
         }
     }
 }

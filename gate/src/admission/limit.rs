@@ -9,8 +9,8 @@ use std::{
 
 use weir_model::requests::{Allowance, Per, RequestLimit, Window};
 
-use super::interim::{Charge, Counting, Limit};
 use super::{figures::Counters, identity::Identity, shared::Admission};
+use crate::counting::{Charge, Counting, Limit};
 
 /// The bits of an IPv6 address that stand for one client.
 const IPV6_CLIENT_MASK: u128 = u128::MAX << 64;

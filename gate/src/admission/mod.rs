@@ -10,7 +10,6 @@ mod deadline;
 mod figures;
 mod identity;
 mod in_use;
-mod interim;
 mod jwt;
 mod limit;
 mod offenders;

@@ -8,7 +8,6 @@ use std::{
 use http::{HeaderMap, StatusCode, header::RETRY_AFTER};
 use weir_model::requests::Allowance;
 
-use super::interim::{self as counting, Outcome, Verdict};
 use super::{
     cost::{Cost, Meter},
     figures::Event,
@@ -18,6 +17,7 @@ use super::{
     shared::Admission,
     standing::{Standing, whole_seconds},
 };
+use crate::counting::{self, Outcome, Verdict};
 
 /// Maximum time to wait for the owners of elastic limits. Then this gate decides by its share.
 pub(super) const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
@@ -71,8 +71,9 @@ impl Step {
         } else {
             ELASTIC_PATIENCE
         };
-        let counted =
-            counting::admit(counting, &charges, time_left.clamp(MIN_PATIENCE, longest)).await;
+        let counted = counting
+            .admit(&charges, time_left.clamp(MIN_PATIENCE, longest))
+            .await;
         Some(Self { items, counted })
     }
 

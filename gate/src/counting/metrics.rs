@@ -15,7 +15,8 @@ pub struct Metric {
     pub value: u64,
 }
 
-pub(super) fn of(statistics: Statistics) -> Vec<Metric> {
+/// Returns all metrics. `fleet` says for a gate of a fleet whether it has a lease, and whether it has a disk.
+pub(super) fn of(statistics: Statistics, fleet: Option<(bool, bool)>) -> Vec<Metric> {
     let plain = |name, help, value| Metric {
         name,
         help,
@@ -28,7 +29,7 @@ pub(super) fn of(statistics: Statistics) -> Vec<Metric> {
         label: Some(("outcome", outcome)),
         value,
     };
-    vec![
+    let mut metrics = vec![
         plain(
             "weir_partitions_owned",
             "Partitions that this server counts, of 256.",
@@ -57,5 +58,13 @@ pub(super) fn of(statistics: Statistics) -> Vec<Metric> {
             "Decisions by this server's share of a limit.",
             statistics.without_owner,
         ),
-    ]
+    ];
+    if let Some((has_lease, has_disk)) = fleet {
+        metrics.extend([
+            plain("weir_gate_has_lease", "1 while the gate has a lease from the leader.", has_lease.into()),
+            plain("weir_state_writable", "1 while the gate can write its state directory. Strict limits need that.", has_disk.into()),
+            plain("weir_strict_unavailable_total", "Requests that a strict limit refused for lack of an owner, a disk or its counters.", statistics.unavailable),
+        ]);
+    }
+    metrics
 }

@@ -7,7 +7,7 @@ use weir_gate_core::Key;
 /// A caller cannot find values with another caller's key, even if it knows the seed: that takes 2^116
 /// attempts. A secret also hides which partition a value has, and which values the keys on the network
 /// stand for.
-pub(super) struct Seed([u8; blake3::KEY_LEN]);
+pub(crate) struct Seed([u8; blake3::KEY_LEN]);
 
 impl Seed {
     pub(super) fn new(secret: Option<&str>) -> Self {
@@ -15,6 +15,15 @@ impl Seed {
         Self(blake3::derive_key(
             "weir gate v1 keys of request limits",
             secret,
+        ))
+    }
+
+    /// Returns the seed of a fleet, from the random numbers in its partition table.
+    pub(crate) fn of_fleet(numbers: [u64; 2]) -> Self {
+        let secret = numbers.map(u64::to_le_bytes);
+        Self(blake3::derive_key(
+            "weir gate v1 keys of a fleet",
+            secret.as_flattened(),
         ))
     }
 

@@ -1,6 +1,12 @@
 //! Settings of the counters, and their errors.
 
-use std::{io, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    io,
+    net::{SocketAddr, TcpListener},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use thiserror::Error;
 
@@ -16,6 +22,10 @@ pub struct Settings {
     pub peers: Vec<String>,
     /// The address on which other servers reach this one. Default: found in `peers`.
     pub listen: Option<SocketAddr>,
+    /// A socket that listens already, in place of `listen`. An earlier process may share it.
+    pub listener: Option<Arc<TcpListener>>,
+    /// The fleet whose leader names the owners, in place of `peers` and `secret`.
+    pub fleet: Option<FleetSettings>,
     /// Files for mutual TLS. Without them the servers talk in plain text.
     pub tls: Option<PeerTlsFiles>,
     /// The seed of all keys; equal on all servers.
@@ -31,12 +41,26 @@ impl Default for Settings {
         Self {
             peers: Vec::new(),
             listen: None,
+            listener: None,
+            fleet: None,
             tls: None,
             secret: None,
             max_keys: DEFAULT_MAX_KEYS,
             timeout: DEFAULT_TIMEOUT,
         }
     }
+}
+
+/// Settings of a gate in a fleet.
+#[derive(Clone, Debug)]
+pub struct FleetSettings {
+    /// The node's socket for gates.
+    pub socket: PathBuf,
+    /// The directory for the file of counters.
+    pub state_dir: PathBuf,
+    /// The `HOST:PORT` at which other gates reach this one. Default: the address on which it listens, or else the
+    /// host that its node advertises.
+    pub advertise: Option<String>,
 }
 
 /// PEM files for mutual TLS between servers.
@@ -59,6 +83,11 @@ pub enum StartError {
     /// A file of [`Settings::tls`] cannot be used.
     #[error(transparent)]
     Tls(#[from] weir_tls::TlsError),
+    /// The certificate is not that of a gate.
+    #[error(
+        "{0} is not a gate's certificate: it needs the URI name `weir:gate:UUID`; `weir cert gate` makes one"
+    )]
+    NotAGate(PathBuf),
     /// The port for other servers cannot be opened.
     #[error("cannot listen for peers on {address}: {source}")]
     Listen {

@@ -3,12 +3,13 @@
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     process,
     time::Duration,
 };
 
+use nix::unistd::Uid;
 use tonic::{
     Status,
     transport::{Channel, Endpoint},
@@ -20,10 +21,34 @@ pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connects to the node's socket for gates.
 pub(super) async fn connect(socket: &Path) -> Result<Channel, Status> {
+    check_owner(socket)?;
     let failed = |error: tonic::transport::Error| Status::unavailable(explain(&error));
     let endpoint = Endpoint::from_shared(format!("unix:{}", socket.display())).map_err(failed)?;
     let channel = weir_tls::connect(&endpoint, &Security::Plain, Expected::AnyNode).await;
     channel.map_err(failed)
+}
+
+/// Refuses a socket that another user may have put in place of the node's.
+fn check_owner(socket: &Path) -> Result<(), Status> {
+    let owner_of = |path: &Path| {
+        fs::metadata(path)
+            .ok()
+            .map(|found| Uid::from_raw(found.uid()))
+    };
+    // The attempt to connect names a missing socket.
+    let Some(owner) = owner_of(socket) else {
+        return Ok(());
+    };
+    let is_trusted = owner.is_root()
+        || owner == Uid::effective()
+        || Some(owner) == socket.parent().and_then(owner_of);
+    if is_trusted {
+        return Ok(());
+    }
+    Err(Status::permission_denied(format!(
+        "{} belongs to user {owner}; expected root, the gate's own user, or the owner of its directory",
+        socket.display()
+    )))
 }
 
 /// Replaces a file at once. During a reload two processes do so.

@@ -2,4 +2,5 @@
 
 pub mod feed;
 pub mod keys_file;
+pub(crate) mod lease;
 mod link;

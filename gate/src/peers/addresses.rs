@@ -14,7 +14,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::counting::StartError;
+use crate::counting::settings::StartError;
 
 /// Time limit for a name server's answer. After it the name keeps its last addresses.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);

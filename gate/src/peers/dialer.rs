@@ -7,19 +7,14 @@ use std::{
 };
 
 use futures::future::join_all;
-use tokio::time::{sleep, timeout};
-use tracing::warn;
-use weir_gate_core::Member;
+use tokio::time::sleep;
+use weir_gate_core::GateId;
 use weir_tls::Security;
 
-use super::{Links, Names};
+use super::{addresses::Names, failures::Failures, link::Links};
 
 /// The pause before names are resolved again, and addresses without a link are tried again.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// Time limit for one attempt.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of different failures of an address that are logged, until it is reached again.
-const MAX_REASONS: usize = 4;
 
 /// Opens links. It closes none: a stopping server leaves the list before it has handed over.
 pub(super) struct Dialer {
@@ -32,9 +27,8 @@ pub(super) struct Dialer {
 #[derive(Default)]
 struct Attempts {
     /// The server that the last one has reached.
-    member: Option<Member>,
-    /// The reasons of the failures since the last success.
-    reasons: BTreeSet<String>,
+    member: Option<GateId>,
+    failures: Failures,
 }
 
 impl Dialer {
@@ -48,7 +42,7 @@ impl Dialer {
     }
 
     /// Returns the other servers that the last attempts have reached.
-    pub(super) fn members(&self) -> impl Iterator<Item = Member> {
+    pub(super) fn members(&self) -> impl Iterator<Item = GateId> {
         let members = self.results.values().filter_map(|attempts| attempts.member);
         members.filter(|&member| member != self.links.hub().me())
     }
@@ -72,16 +66,7 @@ impl Dialer {
         for (address, result) in attempts {
             let attempts = self.results.entry(address).or_default();
             attempts.member = result.as_ref().ok().copied();
-            match result {
-                Ok(_) => attempts.reasons.clear(),
-                Err(reason) => {
-                    if attempts.reasons.len() < MAX_REASONS
-                        && attempts.reasons.insert(reason.clone())
-                    {
-                        warn!(%address, reason, "cannot reach a server; trying again every second");
-                    }
-                }
-            }
+            attempts.failures.note(address, result.err());
         }
     }
 
@@ -91,11 +76,10 @@ impl Dialer {
         member.is_some_and(|member| member == hub.me() || hub.is_linked(member))
     }
 
-    async fn dial(&self, address: SocketAddr) -> (SocketAddr, Result<Member, String>) {
-        let result = timeout(DIAL_TIMEOUT, self.links.dial(address, &self.security)).await;
+    async fn dial(&self, address: SocketAddr) -> (SocketAddr, Result<GateId, String>) {
         (
             address,
-            result.unwrap_or_else(|_| Err(format!("no answer within {DIAL_TIMEOUT:?}"))),
+            self.links.dial(address, None, &self.security).await,
         )
     }
 }

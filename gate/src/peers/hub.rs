@@ -2,19 +2,25 @@
 
 use std::{
     collections::BTreeMap,
-    hash::{BuildHasher as _, RandomState},
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Instant, SystemTime},
+    sync::{self, Mutex, MutexGuard, PoisonError},
+    time::{Duration, SystemTime},
 };
 
-use tokio::sync::{mpsc, oneshot};
+use nix::time::ClockId;
+use tokio::{
+    sync::{Notify, mpsc, oneshot},
+    time::{sleep, timeout},
+};
 use tracing::warn;
 use weir_gate_core::{
-    Charge, Decision, Engine, Member, Message, Outcome, Output, Phase, Statistics, Ticket, Time,
+    Charge, Decision, Engine, GateId, Message, Outcome, Output, Record, Statistics, Ticket, Time,
 };
-use weir_proto::gate::v1::Frame;
+use weir_proto::gate::v1::{Frame, Level, Levels, frame::Kind};
 
 use super::wire;
+
+/// The time after which the levels of a silent server no longer count.
+const MAX_LEVEL_AGE: Duration = Duration::from_secs(1);
 
 /// A charge that waits for its owner.
 pub(crate) struct Waiting {
@@ -27,42 +33,64 @@ pub(crate) struct Waiting {
 /// One link to a member. A member may have had others before.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LinkId {
-    member: Member,
+    member: GateId,
     number: u64,
 }
 
 /// Connects the engine to tasks. Its outputs are queued under the lock, which keeps their order.
 pub(crate) struct Hub {
-    me: Member,
-    started: Instant,
+    me: GateId,
     state: Mutex<State>,
+    /// Wakes the task that reports to the node.
+    pub(crate) report: Notify,
 }
 
 /// Invariant: the engine has a link to exactly the members in `links`.
 struct State {
     engine: Engine,
-    links: BTreeMap<Member, (u64, mpsc::Sender<Frame>)>,
+    links: BTreeMap<GateId, Link>,
     last_link: u64,
     callers: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
+    /// The thread that writes the file. The engine requests one write at a time.
+    writes: Option<sync::mpsc::Sender<Vec<Record>>>,
     is_closed: bool,
 }
 
+struct Link {
+    number: u64,
+    frames: mpsc::Sender<Frame>,
+    /// The server's latest levels, and the time of their arrival.
+    levels: (Vec<Level>, Duration),
+}
+
+/// Reads both clocks. The boot clock includes suspended time, so no lease outlives a suspend.
+pub(crate) fn now() -> Time {
+    let boot = ClockId::CLOCK_BOOTTIME.now();
+    Time {
+        monotonic: boot.expect("Linux has a boot clock").into(),
+        unix: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
+    }
+}
+
 impl Hub {
-    pub(super) fn new(max_keys: usize) -> Self {
-        // The standard library seeds this state from the system's random numbers.
-        let me = Member(RandomState::new().hash_one(()));
+    pub(crate) fn new(
+        me: GateId,
+        engine: Engine,
+        writes: Option<sync::mpsc::Sender<Vec<Record>>>,
+    ) -> Self {
         let state = Mutex::new(State {
-            engine: Engine::new(me, max_keys),
+            engine,
             links: BTreeMap::new(),
             last_link: 0,
             callers: BTreeMap::new(),
+            writes,
             is_closed: false,
         });
-        let started = Instant::now();
-        Self { me, started, state }
+        let report = Notify::new();
+        Self { me, state, report }
     }
 
-    pub(super) const fn me(&self) -> Member {
+    pub(crate) const fn me(&self) -> GateId {
         self.me
     }
 
@@ -73,19 +101,19 @@ impl Hub {
             for (index, &charge) in charges.iter().enumerate() {
                 match state.engine.charge(charge, now) {
                     Decision::Now(outcome) => outcomes.push(outcome),
-                    Decision::Later(ticket) => {
-                        let (caller, outcome) = oneshot::channel();
-                        state.callers.insert(ticket, caller);
-                        waiting.push(Waiting {
-                            index,
-                            ticket,
-                            outcome,
-                        });
-                    }
+                    Decision::Later(ticket) => waiting.push(state.wait_for(index, ticket)),
                 }
             }
         });
         (outcomes, waiting)
+    }
+
+    /// Counts hits of a request that was admitted before. Only a strict limit has an outcome.
+    pub(crate) fn charge_afterwards(&self, charge: Charge) -> Option<Waiting> {
+        self.change(|state, now| {
+            let ticket = state.engine.charge_afterwards(charge, now)?;
+            Some(state.wait_for(0, ticket))
+        })
     }
 
     /// Decides a charge without its owner. Returns `None` if its outcome was passed on meanwhile.
@@ -97,28 +125,60 @@ impl Hub {
     }
 
     pub(crate) fn statistics(&self) -> Statistics {
-        self.read(Engine::statistics)
+        self.with_engine(|engine, now| engine.statistics(now))
     }
 
-    pub(super) fn read<T>(&self, read: impl FnOnce(&Engine) -> T) -> T {
-        read(&self.lock().engine)
+    /// Calls the engine, and carries out its outputs.
+    pub(crate) fn with_engine<T>(&self, call: impl FnOnce(&mut Engine, Time) -> T) -> T {
+        self.change(|state, now| call(&mut state.engine, now))
     }
 
-    pub(super) fn tick(&self) {
-        self.change(|state, now| state.engine.tick(now));
+    /// Returns false if the condition does not hold in time.
+    pub(crate) async fn wait_until(
+        &self,
+        limit: Duration,
+        condition: impl Fn(&Engine, Time) -> bool,
+    ) -> bool {
+        const POLL_INTERVAL: Duration = Duration::from_millis(5);
+        let waiting = async {
+            while !self.with_engine(|engine, now| condition(engine, now)) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        timeout(limit, waiting).await.is_ok()
     }
 
-    pub(super) fn enter(&self, phase: Phase) {
-        self.change(|state, now| state.engine.enter(phase, now));
-    }
-
-    pub(super) fn is_linked(&self, member: Member) -> bool {
+    pub(crate) fn is_linked(&self, member: GateId) -> bool {
         self.lock().links.contains_key(&member)
+    }
+
+    /// Sends this server's levels to all others. A full link loses them.
+    pub(crate) fn publish_levels(&self, levels: &[Level]) {
+        for link in self.lock().links.values() {
+            let kind = Some(Kind::Levels(Levels {
+                levels: levels.to_vec(),
+            }));
+            let _ = link.frames.try_send(Frame { kind });
+        }
+    }
+
+    pub(super) fn receive_levels(&self, link: LinkId, levels: Vec<Level>) {
+        if let Some(link) = self.lock().links.get_mut(&link.member) {
+            link.levels = (levels, now().monotonic);
+        }
+    }
+
+    /// Returns the recent levels of all other servers.
+    pub(crate) fn levels(&self) -> Vec<Level> {
+        let (state, now) = (self.lock(), now().monotonic);
+        let lists = state.links.values().map(|link| &link.levels);
+        let recent = lists.filter(|(_, at)| now < *at + MAX_LEVEL_AGE);
+        recent.flat_map(|(levels, _)| levels).copied().collect()
     }
 
     /// Adds a link. If the member has one already, the server with the lower number keeps the old
     /// link, and the other server follows its choice.
-    pub(super) fn link(&self, member: Member, frames: mpsc::Sender<Frame>) -> Option<LinkId> {
+    pub(super) fn link(&self, member: GateId, frames: mpsc::Sender<Frame>) -> Option<LinkId> {
         self.change(|state, now| {
             if state.is_closed || (self.me < member && state.links.contains_key(&member)) {
                 return None;
@@ -127,7 +187,15 @@ impl Hub {
             state.flush(now);
             state.last_link += 1;
             let number = state.last_link;
-            state.links.insert(member, (number, frames));
+            let levels = Default::default();
+            state.links.insert(
+                member,
+                Link {
+                    number,
+                    frames,
+                    levels,
+                },
+            );
             state.engine.link(member, now);
             Some(LinkId { member, number })
         })
@@ -153,9 +221,9 @@ impl Hub {
     }
 
     /// Ends all links, and accepts no new ones.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.change(|state, now| {
-            state.is_closed = true;
+            (state.is_closed, state.writes) = (true, None);
             while let Some(&member) = state.links.keys().next() {
                 state.unlink(member, now);
             }
@@ -165,12 +233,11 @@ impl Hub {
     fn change<T>(&self, change: impl FnOnce(&mut State, Time) -> T) -> T {
         let mut state = self.lock();
         // Read under the lock, so that the engine never sees time go back.
-        let now = Time {
-            monotonic: self.started.elapsed(),
-            unix: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
-        };
+        let now = now();
         let result = change(&mut state, now);
-        state.flush(now);
+        if state.flush(now) {
+            self.report.notify_one();
+        }
         result
     }
 
@@ -180,19 +247,30 @@ impl Hub {
 }
 
 impl State {
-    fn is_in_use(&self, link: LinkId) -> bool {
-        let present = self.links.get(&link.member);
-        present.is_some_and(|(number, _)| *number == link.number)
+    fn wait_for(&mut self, index: usize, ticket: Ticket) -> Waiting {
+        let (caller, outcome) = oneshot::channel();
+        self.callers.insert(ticket, caller);
+        Waiting {
+            index,
+            ticket,
+            outcome,
+        }
     }
 
-    fn unlink(&mut self, member: Member, now: Time) {
+    fn is_in_use(&self, link: LinkId) -> bool {
+        let present = self.links.get(&link.member);
+        present.is_some_and(|present| present.number == link.number)
+    }
+
+    fn unlink(&mut self, member: GateId, now: Time) {
         self.links.remove(&member);
         self.engine.unlink(member, now);
     }
 
-    /// Carries out the engine's outputs. A link that cannot take a message is broken.
-    fn flush(&mut self, now: Time) {
-        let mut broken = Vec::new();
+    /// Carries out the engine's outputs. A link that cannot take a message is broken. Returns true
+    /// if a report is due.
+    fn flush(&mut self, now: Time) -> bool {
+        let (mut broken, mut is_report_due) = (Vec::new(), false);
         for output in self.engine.outputs() {
             match output {
                 Output::Decided(ticket, outcome) => {
@@ -201,9 +279,14 @@ impl State {
                         let _ = caller.send(outcome);
                     }
                 }
+                Output::Store(records) => {
+                    // Without the thread the write never finishes, and strict limits refuse.
+                    let _ = self.writes.as_ref().map(|writes| writes.send(records));
+                }
+                Output::Report => is_report_due = true,
                 Output::Send(to, message) => {
-                    if let Some((_, frames)) = self.links.get(&to)
-                        && let Err(error) = frames.try_send(wire::encode(message))
+                    if let Some(link) = self.links.get(&to)
+                        && let Err(error) = link.frames.try_send(wire::encode(message))
                     {
                         if matches!(error, mpsc::error::TrySendError::Full(_)) {
                             warn!("closing the link to a server that does not read its messages");
@@ -216,7 +299,8 @@ impl State {
         }
         for member in broken {
             self.unlink(member, now);
-            self.flush(now);
+            is_report_due |= self.flush(now);
         }
+        is_report_due
     }
 }

@@ -17,7 +17,8 @@ use tonic::{
     transport::{Endpoint, Server},
 };
 use tracing::{error, info, warn};
-use weir_gate_core::Member;
+use weir_gate_core::GateId;
+use weir_model::NodeId;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     gate::v1::{
@@ -29,7 +30,10 @@ use weir_proto::{
 };
 use weir_tls::{Bounds, Expected, Security, explain};
 
-use super::{Hub, hub::LinkId, wire};
+use super::{
+    hub::{Hub, LinkId},
+    wire,
+};
 
 /// Maximum number of frames that wait for a link. A link with more is closed.
 const MAX_QUEUED_FRAMES: usize = 65_536;
@@ -38,25 +42,48 @@ const MAX_QUEUED_FRAMES: usize = 65_536;
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// Number of checks in that time. A pause of this process counts as one.
 const SILENCE_CHECKS: u32 = 8;
+/// Time limit for one attempt to open a link.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval of pings, which end the connections of hosts that are gone.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Flow-control window: room for a few of the largest messages.
 const WINDOW_BYTES: u32 = 4 * MAX_MESSAGE_BYTES as u32;
 
+/// The content of a server's `Hello`.
+#[derive(Clone, Copy)]
+pub(crate) struct Greeting {
+    /// A random number of this run.
+    pub(crate) number: u64,
+    /// Servers with different values cannot share counters.
+    pub(crate) seed_check: u64,
+    pub(crate) is_in_fleet: bool,
+}
+
+/// Returns the identity of the server that greets with `number`. With a certified host in it, no gate can pose as
+/// the owner or the backup on another host.
+pub(crate) fn gate_id(number: u64, certified: Option<NodeId>) -> GateId {
+    let Some(host) = certified else {
+        return GateId(number);
+    };
+    let material = [host.0.as_bytes().as_slice(), &number.to_le_bytes()].concat();
+    let hash = blake3::derive_key("weir gate v1 identity of a run", &material);
+    GateId(u64::from_le_bytes(std::array::from_fn(|index| hash[index])))
+}
+
 /// Opens and accepts links.
 #[derive(Clone)]
-pub(super) struct Links {
+pub(crate) struct Links {
     hub: Arc<Hub>,
-    seed_check: u64,
+    greeting: Greeting,
     max_silence: Duration,
 }
 
 impl Links {
-    pub(super) fn new(hub: Arc<Hub>, seed_check: u64, request_timeout: Duration) -> Self {
+    pub(crate) fn new(hub: Arc<Hub>, greeting: Greeting, request_timeout: Duration) -> Self {
         let max_silence = MAX_SILENCE.max(request_timeout.saturating_mul(2));
         Self {
             hub,
-            seed_check,
+            greeting,
             max_silence,
         }
     }
@@ -66,7 +93,7 @@ impl Links {
     }
 
     /// Accepts links from all servers, also from those that are not in this server's list yet.
-    pub(super) async fn serve(self, listener: TcpListener, security: Security) {
+    pub(crate) async fn serve(self, listener: TcpListener, security: Security) {
         let service = PeersServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let served = Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)
@@ -86,23 +113,36 @@ impl Links {
     }
 
     /// Opens a link. Returns the member at the address, which may be this server, or the reason of a
-    /// failure.
+    /// failure. With TLS, only the gate of `host` is accepted.
     pub(super) async fn dial(
         &self,
         address: SocketAddr,
+        host: Option<NodeId>,
         security: &Security,
-    ) -> Result<Member, String> {
+    ) -> Result<GateId, String> {
+        let result = timeout(DIAL_TIMEOUT, self.open(address, host, security)).await;
+        result.unwrap_or_else(|_| Err(format!("no answer within {DIAL_TIMEOUT:?}")))
+    }
+
+    async fn open(
+        &self,
+        address: SocketAddr,
+        host: Option<NodeId>,
+        security: &Security,
+    ) -> Result<GateId, String> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| explain(&error))?
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES);
-        let channel = weir_tls::connect(&endpoint, security, Expected::AnyCertificate).await;
+        let host = host.filter(|_| security.is_authenticated());
+        let expected = host.map_or(Expected::AnyCertificate, Expected::Gate);
+        let channel = weir_tls::connect(&endpoint, security, expected).await;
         let channel = channel.map_err(|error| explain(&error))?;
         let mut client = PeersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let (frames, outbound) = self.outbound();
         let opened = async {
             let mut inbound = client.link(outbound).await?.into_inner();
-            Ok((self.read_hello(&mut inbound).await?, inbound))
+            Ok((self.read_hello(&mut inbound, host).await?, inbound))
         };
         let (member, inbound) = opened.await.map_err(|status: Status| reason(&status))?;
         tokio::spawn(self.clone().run(member, Some(address), frames, inbound));
@@ -113,23 +153,27 @@ impl Links {
     fn outbound(&self) -> (mpsc::Sender<Frame>, ReceiverStream<Frame>) {
         let (frames, queue) = mpsc::channel(MAX_QUEUED_FRAMES);
         let kind = Some(Kind::Hello(Hello {
-            member: self.hub.me().0,
-            seed_check: self.seed_check,
+            member: self.greeting.number,
+            seed_check: self.greeting.seed_check,
         }));
         // The new queue has room.
         let _ = frames.try_send(Frame { kind });
         (frames, ReceiverStream::new(queue))
     }
 
-    async fn read_hello(&self, inbound: &mut Streaming<Frame>) -> Result<Member, Status> {
+    async fn read_hello(
+        &self,
+        inbound: &mut Streaming<Frame>,
+        certified: Option<NodeId>,
+    ) -> Result<GateId, Status> {
         let first = timeout(self.max_silence, inbound.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no Hello arrived"))??;
         match first.and_then(|frame| frame.kind) {
-            Some(Kind::Hello(hello)) if hello.seed_check == self.seed_check => {
-                Ok(Member(hello.member))
+            Some(Kind::Hello(hello)) if hello.seed_check == self.greeting.seed_check => {
+                Ok(gate_id(hello.member, certified))
             }
             Some(Kind::Hello(_)) => Err(Status::failed_precondition(
-                "the servers have different secrets; set the same WEIR_PEERS_SECRET on all",
+                "the servers have different secrets; set the same WEIR_PEERS_SECRET on all that are in no fleet",
             )),
             _ => Err(Status::invalid_argument("the first frame is not a Hello")),
         }
@@ -138,7 +182,7 @@ impl Links {
     /// Uses a link until it ends.
     async fn run(
         self,
-        member: Member,
+        member: GateId,
         address: Option<SocketAddr>,
         frames: mpsc::Sender<Frame>,
         mut inbound: Streaming<Frame>,
@@ -185,6 +229,10 @@ impl Links {
                         return Ok(());
                     };
                     silent_checks = 0;
+                    if let Some(Kind::Levels(list)) = frame.kind {
+                        self.hub.receive_levels(link, list.levels);
+                        continue;
+                    }
                     let message = wire::decode(frame).map_err(|error| error.to_string())?;
                     if message.is_some_and(|message| !self.hub.receive(link, message)) {
                         return Ok(());
@@ -205,12 +253,13 @@ impl Peers for Links {
         &self,
         request: Request<Streaming<Frame>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
-        let address = request
-            .extensions()
-            .get::<weir_tls::Peer>()
-            .map(|peer| peer.address);
+        let peer = request.extensions().get::<weir_tls::Peer>();
+        let address = peer.map(|peer| peer.address);
+        let certified = peer
+            .filter(|_| self.greeting.is_in_fleet)
+            .and_then(|peer| peer.identity?.gate);
         let mut inbound = request.into_inner();
-        let member = self.read_hello(&mut inbound).await?;
+        let member = self.read_hello(&mut inbound, certified).await?;
         let (frames, outbound) = self.outbound();
         tokio::spawn(self.clone().run(member, address, frames, inbound));
         Ok(Response::new(outbound.map(Ok)))

@@ -6,13 +6,17 @@ use std::{
 };
 
 use weir_gate_core::{
-    Answer, Ask, Block, Bucket, Charge, Counter, Key, Limit, Member, Message, Outcome, Partition,
-    Phase, Row, Verdict, Window,
+    Answer, Ask, Block, Charge, GateId, Key, Limit, Message, Outcome, Partition, Phase, Receipt,
+    Recovered, Replication, Row, Slot, Verdict,
 };
+use weir_model::partition::StoreId;
 use weir_proto::{
     WireError,
-    gate::v1::{self, Frame, counter, frame::Kind},
+    gate::v1::{self, Frame, frame::Kind, replication::Content},
+    partitions::{decode_partition, decode_version, encode_version},
 };
+
+use crate::records::{decode_counter, decode_records, encode_counter, encode_records, required};
 
 pub(super) fn encode(message: Message) -> Frame {
     let kind = match message {
@@ -30,6 +34,7 @@ pub(super) fn encode(message: Message) -> Frame {
             charge: Some(encode_charge(ask.charge)),
             is_admitted: ask.is_admitted,
             wanted: ask.wanted,
+            slot: ask.slot,
             hops: ask.hops.into(),
         }),
         Message::Answer { id, answer } => Kind::Answer(v1::Answer {
@@ -52,6 +57,26 @@ pub(super) fn encode(message: Message) -> Frame {
             counters: counters.into_iter().map(encode_counter).collect(),
             hand_over: hand_over.map(encode_row),
         }),
+        Message::Slots { slots, hops } => Kind::Slots(v1::Slots {
+            slots: slots.into_iter().map(encode_slot).collect(),
+            hops: hops.into(),
+        }),
+        Message::Replication {
+            partition,
+            since,
+            content,
+        } => Kind::Replication(v1::Replication {
+            partition: partition.0.into(),
+            since: encode_version(since),
+            content: Some(encode_replication(content)),
+        }),
+        Message::Recovered(part) => Kind::Recovered(v1::Recovered {
+            partition: part.partition.0.into(),
+            store: part.store.0,
+            number: part.number,
+            is_last: part.is_last,
+            records: encode_records(&part.records),
+        }),
     };
     Frame { kind: Some(kind) }
 }
@@ -59,7 +84,7 @@ pub(super) fn encode(message: Message) -> Frame {
 /// Returns the message in a frame; `None` for a kind of a later release.
 pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
     Ok(Some(match frame.kind {
-        None | Some(Kind::Hello(_)) => return Ok(None),
+        None | Some(Kind::Hello(_) | Kind::Levels(_)) => return Ok(None),
         Some(Kind::Status(status)) => Message::Status {
             phase: match status.phase() {
                 v1::Phase::Unspecified | v1::Phase::Joining => Phase::Joining,
@@ -78,6 +103,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
                 charge: decode_charge(ask.charge)?,
                 is_admitted: ask.is_admitted,
                 wanted: ask.wanted,
+                slot: ask.slot,
                 hops: byte(ask.hops, "Ask.hops")?,
             },
         },
@@ -98,7 +124,73 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
                 .collect::<Result<_, _>>()?,
             hand_over: list.hand_over.map(decode_row).transpose()?,
         },
+        Some(Kind::Slots(list)) => Message::Slots {
+            slots: list.slots.into_iter().map(decode_slot).collect(),
+            hops: byte(list.hops, "Slots.hops")?,
+        },
+        Some(Kind::Replication(message)) => {
+            let Some(content) = message.content else {
+                return Ok(None);
+            };
+            Message::Replication {
+                partition: decode_partition(message.partition)?,
+                since: decode_version(message.since),
+                content: decode_replication(content)?,
+            }
+        }
+        Some(Kind::Recovered(part)) => Message::Recovered(Recovered {
+            partition: decode_partition(part.partition)?,
+            store: StoreId(part.store),
+            number: part.number,
+            is_last: part.is_last,
+            records: decode_records(part.records)?,
+        }),
     }))
+}
+
+fn encode_replication(content: Replication) -> Content {
+    let version = |version| encode_version(version).unwrap_or_default();
+    match content {
+        Replication::Subscribe => Content::Subscribe(true),
+        Replication::Copy { sequence, records } => {
+            let records = encode_records(&records);
+            Content::Copy(v1::Copy { sequence, records })
+        }
+        Replication::Confirm { received, stored } => {
+            Content::Confirm(v1::Confirm { received, stored })
+        }
+        Replication::Claim(row) => Content::Claim(version(row)),
+        Replication::HandOver(row) => Content::HandOver(version(row)),
+    }
+}
+
+fn decode_replication(content: Content) -> Result<Replication, WireError> {
+    Ok(match content {
+        Content::Subscribe(_) => Replication::Subscribe,
+        Content::Copy(v1::Copy { sequence, records }) => {
+            let records = decode_records(records)?;
+            Replication::Copy { sequence, records }
+        }
+        Content::Confirm(v1::Confirm { received, stored }) => {
+            Replication::Confirm { received, stored }
+        }
+        Content::Claim(row) => Replication::Claim(decode_version(Some(row))),
+        Content::HandOver(row) => Replication::HandOver(decode_version(Some(row))),
+    })
+}
+
+const fn encode_slot(slot: Slot) -> v1::Slot {
+    let (Key([key_high, key_low]), number) = (slot.key, slot.number);
+    v1::Slot {
+        key_high,
+        key_low,
+        number,
+    }
+}
+
+const fn decode_slot(slot: v1::Slot) -> Slot {
+    let (key, number) = (Key([slot.key_high, slot.key_low]), slot.number);
+    Slot { key, number }
 }
 
 fn encode_row((partition, row): (Partition, Row)) -> v1::Row {
@@ -111,7 +203,7 @@ fn encode_row((partition, row): (Partition, Row)) -> v1::Row {
 }
 
 fn decode_row(row: v1::Row) -> Result<(Partition, Row), WireError> {
-    let (epoch, moves, owner) = (row.epoch, row.moves, Member(row.owner));
+    let (epoch, moves, owner) = (row.epoch, row.moves, GateId(row.owner));
     Ok((
         Partition(byte(row.partition, "Row.partition")?),
         Row {
@@ -123,42 +215,58 @@ fn decode_row(row: v1::Row) -> Result<(Partition, Row), WireError> {
 }
 
 fn encode_charge(charge: Charge) -> v1::Charge {
-    let (seconds, capacity, tokens) = match charge.limit {
-        Limit::Window { seconds, quota } => (seconds, quota, 0),
+    let (kind, seconds, capacity, tokens) = match charge.limit {
+        Limit::Window { seconds, quota } => (v1::Kind::ByTokens, seconds.get(), quota, 0),
+        Limit::Quota { seconds, quota } => (v1::Kind::Quota, seconds.get(), quota, 0),
         Limit::Bucket {
             seconds,
             tokens,
             burst,
-        } => (seconds, burst, tokens.get()),
+        } => (v1::Kind::ByTokens, seconds.get(), burst, tokens.get()),
+        Limit::Slots { slots } => (v1::Kind::Slots, 0, slots, 0),
     };
     let Key([key_high, key_low]) = charge.key;
     v1::Charge {
         key_high,
         key_low,
-        seconds: seconds.get(),
+        seconds,
         capacity,
         tokens,
         hits: charge.hits,
+        kind: kind.into(),
+        is_strict: charge.is_strict,
+        overdraft: charge.overdraft,
     }
 }
 
 fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
     let charge = required(charge, "charge")?;
-    let seconds = required(NonZeroU64::new(charge.seconds), "Charge.seconds")?;
+    let seconds = required(NonZeroU64::new(charge.seconds), "Charge.seconds");
+    let (quota, kind) = (charge.capacity, v1::Kind::try_from(charge.kind).ok());
     Ok(Charge {
         key: Key([charge.key_high, charge.key_low]),
-        limit: match NonZeroU32::new(charge.tokens) {
-            None => Limit::Window {
-                seconds,
-                quota: charge.capacity,
+        limit: match (
+            required(kind, "Charge.kind")?,
+            NonZeroU32::new(charge.tokens),
+        ) {
+            (v1::Kind::Slots, _) => Limit::Slots { slots: quota },
+            (v1::Kind::Quota, _) => Limit::Quota {
+                seconds: seconds?,
+                quota,
             },
-            Some(tokens) => Limit::Bucket {
-                seconds,
+            (v1::Kind::ByTokens, None) => Limit::Window {
+                seconds: seconds?,
+                quota,
+            },
+            (v1::Kind::ByTokens, Some(tokens)) => Limit::Bucket {
+                seconds: seconds?,
                 tokens,
-                burst: charge.capacity,
+                burst: quota,
             },
         },
         hits: charge.hits,
+        is_strict: charge.is_strict,
+        overdraft: charge.overdraft,
     })
 }
 
@@ -167,6 +275,7 @@ fn encode_answer(Answer { outcome, block }: Answer) -> v1::Answer {
         Verdict::Within => v1::Verdict::Within,
         Verdict::Over | Verdict::OverCached => v1::Verdict::Over,
         Verdict::TooManyKeys => v1::Verdict::TooManyKeys,
+        Verdict::Unavailable => v1::Verdict::Unavailable,
     };
     v1::Answer {
         id: 0,
@@ -175,6 +284,8 @@ fn encode_answer(Answer { outcome, block }: Answer) -> v1::Answer {
         after: outcome.after,
         reset_ns: u64::try_from(outcome.reset.as_nanos()).unwrap_or(u64::MAX),
         block: block.map(encode_block),
+        epoch: outcome.receipt.epoch,
+        position: outcome.receipt.position,
     }
 }
 
@@ -185,10 +296,15 @@ fn decode_answer(answer: v1::Answer) -> Option<Answer> {
             v1::Verdict::Within => Verdict::Within,
             v1::Verdict::Over => Verdict::Over,
             v1::Verdict::TooManyKeys => Verdict::TooManyKeys,
+            v1::Verdict::Unavailable => Verdict::Unavailable,
         },
         before: answer.before,
         after: answer.after,
         reset: Duration::from_nanos(answer.reset_ns),
+        receipt: Receipt {
+            epoch: answer.epoch,
+            position: answer.position,
+        },
     };
     let block = answer.block.map(decode_block);
     Some(Answer { outcome, block })
@@ -197,53 +313,19 @@ fn decode_answer(answer: v1::Answer) -> Option<Answer> {
 const fn encode_block(block: Block) -> v1::Block {
     v1::Block {
         tokens: block.tokens,
-        epoch: block.epoch,
-        window_end_s: block.window_end_s,
+        epoch: block.receipt.epoch,
+        window_end_s: block.receipt.position,
     }
 }
 
 const fn decode_block(block: v1::Block) -> Block {
     Block {
         tokens: block.tokens,
-        epoch: block.epoch,
-        window_end_s: block.window_end_s,
+        receipt: Receipt {
+            epoch: block.epoch,
+            position: block.window_end_s,
+        },
     }
-}
-
-fn encode_counter((Key([key_high, key_low]), counter): (Key, Counter)) -> v1::Counter {
-    let kind = Some(match counter {
-        Counter::Window(Window { count, end_s }) => {
-            counter::Kind::Window(v1::Window { count, end_s })
-        }
-        Counter::Bucket(bucket) => counter::Kind::Bucket(v1::Bucket {
-            full_in_ns: bucket.full_at_ns,
-            tokens: bucket.tokens.get(),
-            burst: bucket.burst,
-        }),
-    });
-    v1::Counter {
-        key_high,
-        key_low,
-        kind,
-    }
-}
-
-fn decode_counter(counter: v1::Counter) -> Result<(Key, Counter), WireError> {
-    let state = match required(counter.kind, "Counter.kind")? {
-        counter::Kind::Window(v1::Window { count, end_s }) => {
-            Counter::Window(Window { count, end_s })
-        }
-        counter::Kind::Bucket(bucket) => Counter::Bucket(Bucket {
-            full_at_ns: bucket.full_in_ns,
-            tokens: required(NonZeroU32::new(bucket.tokens), "Bucket.tokens")?,
-            burst: bucket.burst,
-        }),
-    };
-    Ok((Key([counter.key_high, counter.key_low]), state))
-}
-
-fn required<T>(value: Option<T>, field: &'static str) -> Result<T, WireError> {
-    value.ok_or(WireError::Missing { field })
 }
 
 fn byte(value: u32, field: &'static str) -> Result<u8, WireError> {
@@ -255,117 +337,4 @@ fn byte(value: u32, field: &'static str) -> Result<u8, WireError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use prost::Message as _;
-    use weir_gate_core::MAX_COUNTERS_PER_MESSAGE;
-
-    use super::*;
-
-    const KEY: Key = Key([1, 2]);
-    const ROW: Row = Row {
-        epoch: 1,
-        moves: 2,
-        owner: Member(3),
-    };
-    const BLOCK: Block = Block {
-        tokens: 3,
-        epoch: 4,
-        window_end_s: 5,
-    };
-    const BUCKET: Counter = Counter::Bucket(Bucket {
-        full_at_ns: u64::MAX,
-        tokens: NonZeroU32::MAX,
-        burst: u32::MAX - 1,
-    });
-
-    #[test]
-    fn messages_survive_the_wire() {
-        let (seconds, tokens) = (NonZeroU64::MAX, NonZeroU32::MIN);
-        let charge = |limit| Charge {
-            key: KEY,
-            limit,
-            hits: -7,
-        };
-        let ask = Ask {
-            charge: charge(Limit::Window { seconds, quota: 8 }),
-            is_admitted: true,
-            wanted: 9,
-            hops: 2,
-        };
-        let outcome = Outcome {
-            verdict: Verdict::TooManyKeys,
-            before: 1,
-            after: 2,
-            reset: Duration::from_nanos(3),
-        };
-        let window = Counter::Window(Window { count: 6, end_s: 7 });
-        for message in [
-            Message::Status {
-                phase: Phase::Leaving,
-                rows: vec![(Partition(255), ROW)],
-            },
-            Message::Ask { id: 1, ask },
-            Message::Answer {
-                id: 2,
-                answer: None,
-            },
-            Message::Answer {
-                id: 3,
-                answer: Some(Answer {
-                    outcome,
-                    block: Some(BLOCK),
-                }),
-            },
-            Message::Refund {
-                charge: charge(Limit::Bucket {
-                    seconds,
-                    tokens,
-                    burst: 6,
-                }),
-                block: BLOCK,
-                hops: 1,
-            },
-            Message::Counters {
-                counters: vec![(KEY, window), (KEY, BUCKET)],
-                hand_over: Some((Partition(3), ROW)),
-            },
-        ] {
-            assert_eq!(decode(encode(message.clone())), Ok(Some(message)));
-        }
-    }
-
-    #[test]
-    fn invalid_frames_are_refused_and_unknown_ones_ignored() {
-        let error = |kind| decode(Frame { kind: Some(kind) }).unwrap_err().to_string();
-        let ask = |charge| {
-            Kind::Ask(v1::Ask {
-                charge,
-                ..v1::Ask::default()
-            })
-        };
-        assert_eq!(error(ask(None)), "charge is missing");
-        assert_eq!(
-            error(ask(Some(v1::Charge::default()))),
-            "Charge.seconds is missing"
-        );
-        let rows = vec![v1::Row {
-            partition: 256,
-            ..v1::Row::default()
-        }];
-        assert_eq!(
-            error(Kind::Status(v1::Status { phase: 0, rows })),
-            "Row.partition is 256, expected at most 255"
-        );
-        assert_eq!(decode(Frame { kind: None }), Ok(None));
-    }
-
-    #[test]
-    fn the_largest_message_is_accepted() {
-        let counters = vec![(KEY, BUCKET); MAX_COUNTERS_PER_MESSAGE];
-        let frame = encode(Message::Counters {
-            counters,
-            hand_over: Some((Partition(255), ROW)),
-        });
-        assert!(frame.encoded_len() <= weir_proto::MAX_MESSAGE_BYTES);
-    }
-}
+mod tests;

@@ -158,14 +158,12 @@ impl Service {
             let rate = selection.rate()?;
             let name = selection.limit().map_or(domain, |limit| &limit.path);
             let values = selection.counter(domain, &descriptor.entries);
-            Some(Charge {
-                key: self.counting.key(name, values),
-                limit: Limit::Window {
-                    seconds: rate.window_seconds(),
-                    quota: rate.requests,
-                },
-                hits: request.hits(descriptor),
-            })
+            let limit = Limit::Window {
+                seconds: rate.window_seconds(),
+                quota: rate.requests,
+            };
+            let key = self.counting.key(name, values);
+            Some(Charge::new(key, limit, request.hits(descriptor)))
         });
         let charges: Vec<Charge> = charges.collect();
         let outcomes = self.counting.charge(&charges, self.options.mode).await;

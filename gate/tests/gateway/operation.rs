@@ -1,12 +1,6 @@
 //! The process: start, changed files, the admin port, the rate limit service, reload and stop.
 
-use std::{
-    fs,
-    net::TcpListener,
-    os::unix::net::UnixDatagram,
-    process::Command,
-    sync::Arc,
-};
+use std::{fs, net::TcpListener, os::unix::net::UnixDatagram, process::Command, sync::Arc};
 
 use nix::sys::signal::Signal;
 use tokio::{net::TcpStream, sync::Semaphore};

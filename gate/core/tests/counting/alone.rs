@@ -121,11 +121,7 @@ fn a_wrong_clock_locks_a_key_for_one_more_window_at_most() {
 fn the_bound_refuses_new_keys_of_one_limit_and_forgets_no_count() {
     let mut engine = single(100);
     let mut verdict = |name, number, hits, ms| {
-        let charge = Charge {
-            key: key(name, number),
-            limit: window(1, 60),
-            hits,
-        };
+        let charge = Charge::new(key(name, number), window(1, 60), hits);
         decide(&mut engine, charge, at_ms(ms)).verdict
     };
     assert!((0..100).all(|number| verdict("flooded", number, 1, 0) == Within));
@@ -144,7 +140,7 @@ fn the_bound_refuses_new_keys_of_one_limit_and_forgets_no_count() {
     );
     // Expired counters make room, also before the next tick.
     assert!((100..200).all(|number| verdict("flooded", number, 1, 60_000) == Within));
-    assert_eq!(engine.statistics().keys_refused, 901);
+    assert_eq!(engine.statistics(at_ms(0)).keys_refused, 901);
     engine.check_invariants();
 }
 
@@ -156,7 +152,7 @@ fn ticks_remove_expired_counters() {
     }
     let keys = [999, 1_100, 2_000, 60_000].map(|ms| {
         engine.tick(at_ms(ms));
-        engine.statistics().keys
+        engine.statistics(at_ms(0)).keys
     });
     assert_eq!(keys, [3, 2, 1, 0]);
 }

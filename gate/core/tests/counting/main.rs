@@ -11,7 +11,7 @@ use std::{
 };
 
 use weir_bucket::mix;
-use weir_gate_core::{Charge, Decision, Engine, Key, Limit, Member, Outcome, Phase, Time};
+use weir_gate_core::{Charge, Decision, Engine, GateId, Key, Limit, Outcome, Phase, Time};
 
 /// The wall clock at the start of a test: the start of a day.
 const START: Duration = Duration::from_secs(20_000 * DAY_S);
@@ -45,16 +45,12 @@ fn key(limit_name: &str, number: u64) -> Key {
 
 /// Returns one hit on a key.
 fn hit(number: u64, limit: Limit) -> Charge {
-    Charge {
-        key: key("limit", number),
-        limit,
-        hits: 1,
-    }
+    Charge::new(key("limit", number), limit, 1)
 }
 
 /// Returns an engine that owns all partitions.
 fn single(max_keys: usize) -> Engine {
-    let mut engine = Engine::new(Member(1), max_keys);
+    let mut engine = Engine::new(GateId(1), max_keys);
     engine.enter(Phase::Active, at_ms(0));
     engine
 }

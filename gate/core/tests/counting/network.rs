@@ -7,7 +7,7 @@ use std::{
 
 use weir_bucket::mix;
 use weir_gate_core::{
-    Charge, Decision, Engine, Member, Message, Outcome, Output, PARTITIONS, Phase, Statistics,
+    Charge, Decision, Engine, GateId, Message, Outcome, Output, PARTITIONS, Phase, Statistics,
     Ticket, Time, Verdict,
 };
 
@@ -33,9 +33,9 @@ type Queue = VecDeque<(u64, Option<Message>)>;
 pub(crate) struct Network {
     random: u64,
     now_ms: u64,
-    servers: BTreeMap<Member, Server>,
+    servers: BTreeMap<GateId, Server>,
     /// Queues by sender and receiver.
-    links: BTreeMap<(Member, Member), Queue>,
+    links: BTreeMap<(GateId, GateId), Queue>,
     pub(crate) outcomes: Vec<Outcome>,
     /// The number of charges that were not decided at once.
     pub(crate) waited: usize,
@@ -66,22 +66,22 @@ impl Network {
         mix(self.random) % below
     }
 
-    pub(crate) fn pick(&mut self, members: &[Member]) -> Member {
+    pub(crate) fn pick(&mut self, members: &[GateId]) -> GateId {
         members[self.random(members.len() as u64) as usize]
     }
 
-    pub(crate) fn members(&self) -> Vec<Member> {
+    pub(crate) fn members(&self) -> Vec<GateId> {
         self.servers.keys().copied().collect()
     }
 
-    pub(crate) fn engine(&self, member: Member) -> &Engine {
+    pub(crate) fn engine(&self, member: GateId) -> &Engine {
         &self.servers[&member].engine
     }
 
     pub(crate) fn sum(&self, figure: impl Fn(Statistics) -> u64) -> u64 {
         let servers = self.servers.values();
         servers
-            .map(|server| figure(server.engine.statistics()))
+            .map(|server| figure(server.engine.statistics(at_ms(0))))
             .sum()
     }
 
@@ -93,8 +93,8 @@ impl Network {
     }
 
     /// Starts a server with links to all others. It is still joining.
-    pub(crate) fn start(&mut self) -> Member {
-        let (member, others) = (Member(self.random(u64::MAX)), self.members());
+    pub(crate) fn start(&mut self) -> GateId {
+        let (member, others) = (GateId(self.random(u64::MAX)), self.members());
         let server = Server {
             engine: Engine::new(member, 100_000),
             uptime: Duration::from_secs(self.random(1_000)),
@@ -108,11 +108,11 @@ impl Network {
         member
     }
 
-    pub(crate) fn enter(&mut self, member: Member, phase: Phase) {
+    pub(crate) fn enter(&mut self, member: GateId, phase: Phase) {
         self.with(member, |server, now| server.engine.enter(phase, now));
     }
 
-    pub(crate) fn link(&mut self, one: Member, other: Member) {
+    pub(crate) fn link(&mut self, one: GateId, other: GateId) {
         self.links.insert((one, other), Queue::new());
         self.links.insert((other, one), Queue::new());
         self.with(one, |server, now| server.engine.link(other, now));
@@ -120,13 +120,13 @@ impl Network {
     }
 
     /// Closes a link behind the messages that are on their way.
-    pub(crate) fn cut(&mut self, one: Member, other: Member) {
+    pub(crate) fn cut(&mut self, one: GateId, other: GateId) {
         self.send(one, other, None);
         self.send(other, one, None);
     }
 
     /// Ends a server's process.
-    pub(crate) fn kill(&mut self, member: Member) {
+    pub(crate) fn kill(&mut self, member: GateId) {
         self.servers.remove(&member);
         self.links.retain(|&(_, to), _| to != member);
         for other in self.members() {
@@ -135,11 +135,11 @@ impl Network {
     }
 
     /// Stops a server's process with its links open, or continues it.
-    pub(crate) fn freeze(&mut self, member: Member, is_frozen: bool) {
+    pub(crate) fn freeze(&mut self, member: GateId, is_frozen: bool) {
         self.with(member, |server, _| server.is_frozen = is_frozen);
     }
 
-    pub(crate) fn charge(&mut self, member: Member, charge: Charge) {
+    pub(crate) fn charge(&mut self, member: GateId, charge: Charge) {
         let deadline_ms = self.now_ms + TIMEOUT_MS;
         let decision = self.with(member, |server, now| {
             let decision = server.engine.charge(charge, now);
@@ -155,7 +155,7 @@ impl Network {
     }
 
     /// Returns the count of a key, as a server reports it.
-    pub(crate) fn count(&mut self, member: Member, charge: Charge) -> u64 {
+    pub(crate) fn count(&mut self, member: GateId, charge: Charge) -> u64 {
         let earlier = self.outcomes.len();
         self.charge(member, charge.with_hits(0));
         while self.outcomes.len() == earlier {
@@ -165,9 +165,9 @@ impl Network {
     }
 
     /// Returns the server that stores the only counter.
-    pub(crate) fn owner(&self) -> Member {
+    pub(crate) fn owner(&self) -> GateId {
         let mut members = self.members();
-        members.retain(|&member| self.engine(member).statistics().keys > 0);
+        members.retain(|&member| self.engine(member).statistics(at_ms(0)).keys > 0);
         assert_eq!(members.len(), 1, "servers with counters");
         members[0]
     }
@@ -189,7 +189,7 @@ impl Network {
         }
     }
 
-    fn deliver(&mut self, from: Member, to: Member) {
+    fn deliver(&mut self, from: GateId, to: GateId) {
         while !self.servers[&to].is_frozen
             && let Some(queue) = self.links.get_mut(&(from, to))
             && let Some((_, message)) = queue.pop_front_if(|(at_ms, _)| *at_ms <= self.now_ms)
@@ -203,7 +203,7 @@ impl Network {
         }
     }
 
-    fn run_timers(&mut self, member: Member) {
+    fn run_timers(&mut self, member: GateId) {
         let now_ms = self.now_ms;
         let outcomes = self.with(member, |server, now| {
             if server.is_frozen {
@@ -221,7 +221,7 @@ impl Network {
         self.outcomes.extend(outcomes);
     }
 
-    fn send(&mut self, from: Member, to: Member, message: Option<Message>) {
+    fn send(&mut self, from: GateId, to: GateId, message: Option<Message>) {
         let at_ms = self.now_ms + self.random(MAX_DELAY_MS + 1);
         if let Some(queue) = self.links.get_mut(&(from, to)) {
             queue.push_back((at_ms, message));
@@ -229,7 +229,7 @@ impl Network {
     }
 
     /// Calls a server, and carries out its outputs.
-    fn with<T>(&mut self, member: Member, call: impl FnOnce(&mut Server, Time) -> T) -> T {
+    fn with<T>(&mut self, member: GateId, call: impl FnOnce(&mut Server, Time) -> T) -> T {
         let server = self.servers.get_mut(&member).expect("a running server");
         let mut now = at_ms(self.now_ms);
         now.monotonic += server.uptime;
@@ -238,6 +238,7 @@ impl Network {
         for output in server.engine.outputs() {
             match output {
                 Output::Send(to, message) => messages.push((to, message)),
+                Output::Store(_) | Output::Report => unreachable!("only gates of a fleet do that"),
                 Output::Decided(ticket, outcome) => {
                     assert!(server.deadlines.remove(&ticket).is_some(), "decided twice");
                     self.outcomes.push(outcome);

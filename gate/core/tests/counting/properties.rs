@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use proptest::{collection::vec, prelude::*};
-use weir_gate_core::{Ask, Block, Charge, Engine, Member, Message, Output, Time, Verdict};
+use weir_gate_core::{Ask, Block, Charge, Engine, GateId, Message, Output, Time, Verdict};
 
 use crate::{START, at_ms, bucket, decide, hit, key, single, window};
 
-const PEER: Member = Member(2);
+const PEER: GateId = GateId(2);
 
 /// Sends the owner a request from another server. Returns the count before it, and the block.
 fn ask(engine: &mut Engine, charge: Charge, wanted: u32, now: Time) -> (u64, Option<Block>) {
@@ -15,6 +15,7 @@ fn ask(engine: &mut Engine, charge: Charge, wanted: u32, now: Time) -> (u64, Opt
         charge,
         is_admitted: false,
         wanted,
+        slot: 0,
         hops: 1,
     };
     engine.receive(PEER, Message::Ask { id: 1, ask }, now);
@@ -90,7 +91,7 @@ proptest! {
         prop_assert_eq!(block.tokens, wanted.min(100));
         let now = at_ms(later_windows * 1_000);
         let count = ask(&mut engine, charge.with_hits(500), 0, now).0 + 500;
-        block.epoch -= older_epochs;
+        block.receipt.epoch -= older_epochs;
         engine.receive(PEER, Message::Refund { charge: charge.with_hits(0), block, hops: 1 }, now);
         let returned = if older_epochs + later_windows == 0 { block.tokens } else { 0 };
         prop_assert_eq!(ask(&mut engine, charge, 0, now).0, count - u64::from(returned));
@@ -103,8 +104,8 @@ proptest! {
             ms += pause_ms;
             let limit = [window(1, 1), window(1, 60), bucket(1, 2)][name];
             let key = key(["a", "b", "c"][name], number);
-            decide(&mut engine, Charge { key, limit, hits }, at_ms(ms));
-            prop_assert!(engine.statistics().keys <= 10);
+            decide(&mut engine, Charge::new(key, limit, hits), at_ms(ms));
+            prop_assert!(engine.statistics(at_ms(0)).keys <= 10);
         }
         engine.check_invariants();
     }

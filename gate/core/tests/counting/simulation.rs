@@ -1,8 +1,8 @@
 //! Several servers under load and faults. Each test prints its seeds, so a failure shows the last one.
 
-use weir_gate_core::{Charge, Member, Phase, Verdict};
+use weir_gate_core::{Charge, GateId, Phase, Verdict};
 
-use crate::{DAY_S, bucket, hit, network::Network, window};
+use crate::{DAY_S, at_ms, bucket, hit, network::Network, window};
 
 fn networks(seeds: u64, servers: usize) -> impl Iterator<Item = (u64, Network)> {
     (0..seeds).map(move |seed| {
@@ -12,7 +12,7 @@ fn networks(seeds: u64, servers: usize) -> impl Iterator<Item = (u64, Network)> 
 }
 
 /// Sends a charge to random ones of the servers, at a rate and for a time.
-fn offer(network: &mut Network, to: &[Member], charge: Charge, per_s: u64, ms: u64) {
+fn offer(network: &mut Network, to: &[GateId], charge: Charge, per_s: u64, ms: u64) {
     for step in 0..ms {
         for _ in step * per_s / 1_000..(step + 1) * per_s / 1_000 {
             let member = network.pick(to);
@@ -22,7 +22,7 @@ fn offer(network: &mut Network, to: &[Member], charge: Charge, per_s: u64, ms: u
     }
 }
 
-fn others(network: &Network, member: Member) -> Vec<Member> {
+fn others(network: &Network, member: GateId) -> Vec<GateId> {
     let mut others = network.members();
     others.retain(|&other| other != member);
     others
@@ -33,7 +33,7 @@ fn partitions_are_spread_over_the_servers() {
     for (_, network) in networks(20, 3) {
         assert!(network.has_one_owner_for_each_partition());
         for member in network.members() {
-            let partitions = network.engine(member).statistics().partitions;
+            let partitions = network.engine(member).statistics(at_ms(0)).partitions;
             assert!((55..=115).contains(&partitions), "{partitions}");
         }
     }
@@ -198,7 +198,7 @@ fn a_rolling_restart_loses_no_count_and_refuses_nothing() {
         let mut sent = 0;
         // Each request counts at its owner, and the last one for each key uses the quota up.
         let charge = |number| hit(number % KEYS, window(20, DAY_S));
-        let mut load = |network: &mut Network, to: &[Member], ms| {
+        let mut load = |network: &mut Network, to: &[GateId], ms| {
             for _ in 0..ms {
                 let member = network.pick(to);
                 network.charge(member, charge(sent));
@@ -211,7 +211,7 @@ fn a_rolling_restart_loses_no_count_and_refuses_nothing() {
             let rest = others(&network, old);
             load(&mut network, &rest, 20);
             network.enter(old, Phase::Leaving);
-            while !network.engine(old).has_left() {
+            while !network.engine(old).has_left(at_ms(0)) {
                 load(&mut network, &rest, 1);
             }
             load(&mut network, &rest, 100);

@@ -1,0 +1,52 @@
+//! The counters of one server.
+
+use alloc::vec::Vec;
+
+use weir_model::partition::Partition;
+
+use crate::{
+    message::{Record, RecordKind},
+    slots::GrantedSlots,
+    table::Table,
+    time::Time,
+};
+
+/// The counters of the partitions that a server owns or copies, and its debts to other owners.
+#[derive(Debug)]
+pub(crate) struct Counts {
+    pub(crate) elastic: Table,
+    pub(crate) strict: Table,
+    /// Hits of elastic limits that were admitted without their owner, until it has received them.
+    pub(crate) debts: Table,
+    pub(crate) slots: GrantedSlots,
+}
+
+impl Counts {
+    pub(crate) fn new(max_keys: usize) -> Self {
+        Self {
+            elastic: Table::new(max_keys),
+            strict: Table::strict(max_keys),
+            debts: Table::new(max_keys),
+            slots: GrantedSlots::new(),
+        }
+    }
+
+    /// Returns all counters of a partition, for a message.
+    pub(crate) fn records(&self, partition: Partition, now: Time) -> Vec<Record> {
+        let of = |table, kind| {
+            let counters = Table::counters(table, partition);
+            counters.map(move |(key, counter)| Record::new(key, counter, kind, now))
+        };
+        let elastic = of(&self.elastic, RecordKind::Elastic);
+        elastic
+            .chain(of(&self.strict, RecordKind::Strict))
+            .collect()
+    }
+
+    pub(crate) fn sweep(&mut self, now: Time) {
+        for table in [&mut self.elastic, &mut self.strict, &mut self.debts] {
+            table.sweep(now);
+        }
+        self.slots.sweep(now.monotonic);
+    }
+}

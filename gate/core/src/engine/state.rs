@@ -1,0 +1,485 @@
+//! The state of an engine, and its inputs other than charges.
+
+use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
+use core::{net::SocketAddr, time::Duration};
+
+use weir_model::{
+    NodeId,
+    partition::{self, GateId, GateLease, GatePhase, GateReport, Partition, StoreId},
+};
+
+use super::ownership::Ownership;
+use crate::{
+    counter::Counter,
+    counts::Counts,
+    fleet::Fleet,
+    key::Key,
+    links::{Links, MAX_HOPS, Output},
+    members::Members,
+    message::{Answer, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind},
+    owners::Phase,
+    peer::{Origin, Peer},
+    recent::Recent,
+    slots::{HeldSlots, RENEWAL_PERIOD, Slot},
+    table::Table,
+    time::Time,
+};
+
+/// Figures of one engine. Those from `keys_refused` on only grow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Statistics {
+    /// Partitions that this server counts.
+    pub partitions: u64,
+    /// Other servers with a link to this one.
+    pub peers: u64,
+    /// Stored counters, copies and debts included.
+    pub keys: u64,
+    /// Charges that the bound of keys refused, and received counters that found no room.
+    pub keys_refused: u64,
+    /// Charges of this server's own clients.
+    pub charges: u64,
+    /// Requests that an owner answered in time.
+    pub answered: u64,
+    /// Requests that found no owner.
+    pub not_owner: u64,
+    /// Requests without an answer in time, or whose link broke.
+    pub failed: u64,
+    /// Charges that were decided by this server's share of the limit.
+    pub without_owner: u64,
+    /// Charges of strict limits that were refused without a decision.
+    pub unavailable: u64,
+}
+
+/// The counters of one server, and its part of the protocol between servers.
+#[derive(Debug)]
+pub struct Engine {
+    pub(super) ownership: Ownership,
+    pub(super) links: Links,
+    pub(super) counts: Counts,
+    /// The use of this server's shares, by decisions without an owner.
+    pub(super) shares: Table,
+    pub(super) recent: Recent,
+    pub(super) held_slots: HeldSlots,
+    pub(super) last_id: u64,
+    pub(super) statistics: Statistics,
+}
+
+impl Engine {
+    /// Returns an engine for servers without a leader, in [`Phase::Joining`]. One limit may have `max_keys`
+    /// counters, and all limits together twice as many.
+    #[must_use]
+    pub fn new(me: GateId, max_keys: usize) -> Self {
+        Self {
+            ownership: Ownership::Members(Members::new(me)),
+            links: Links::new(me),
+            counts: Counts::new(max_keys),
+            shares: Table::new(max_keys),
+            recent: Recent::default(),
+            held_slots: HeldSlots::default(),
+            last_id: 0,
+            statistics: Statistics::default(),
+        }
+    }
+
+    /// Returns an engine for a gate of a fleet. `saved` has the latest record of each key in the file `store`.
+    #[must_use]
+    pub fn in_fleet(
+        me: GateId,
+        max_keys: usize,
+        store: StoreId,
+        saved: Vec<Record>,
+        now: Time,
+    ) -> Self {
+        let mut engine = Self::new(me, max_keys);
+        engine.ownership = Ownership::Fleet(Box::new(Fleet::new(store)));
+        for record in saved {
+            let (key, counter) = (record.key, record.counter.imported(now));
+            if record.kind == RecordKind::Elastic {
+                engine.counts.elastic.put(key, counter, now);
+            } else {
+                engine.counts.strict.restore(key, counter, now);
+            }
+        }
+        engine
+    }
+
+    /// Handles a message from a server with a link.
+    pub fn receive(&mut self, from: GateId, message: Message, now: Time) {
+        let Some(peer) = self.links.peers.get_mut(&from) else {
+            return;
+        };
+        peer.note_message(now.monotonic);
+        match (message, &mut self.ownership) {
+            (Message::Ask { id, ask }, _) => self.relay(from, id, ask, now),
+            (Message::Answer { id, answer }, _) => {
+                if let Some(pending) = peer.remove(id) {
+                    match (pending.origin, answer) {
+                        (Origin::Overdue { .. }, _) => {}
+                        (_, Some(_)) => self.statistics.answered += 1,
+                        (_, None) => self.statistics.not_owner += 1,
+                    }
+                    self.complete(id, pending, answer, now);
+                }
+            }
+            (
+                Message::Refund {
+                    charge,
+                    block,
+                    hops,
+                },
+                _,
+            ) => self.give_back(charge, block, hops, now),
+            (Message::Slots { slots, hops }, _) => self.renew_slots(slots, hops, now),
+            (Message::Status { phase, rows }, Ownership::Members(members)) => {
+                if members.accept_status(from, phase, &rows) {
+                    self.settle_owners(now);
+                }
+            }
+            (
+                Message::Counters {
+                    counters,
+                    hand_over: Some((partition, row)),
+                },
+                Ownership::Members(members),
+            ) => {
+                members.accept_hand_over(partition, row, &mut self.links);
+                self.add_counters(counters, now);
+                self.settle_owners(now);
+            }
+            (Message::Counters { counters, .. }, _) => self.add_counters(counters, now),
+            (
+                Message::Replication {
+                    partition,
+                    since,
+                    content,
+                },
+                Ownership::Fleet(fleet),
+            ) => {
+                fleet.replicate(
+                    from,
+                    (partition, since),
+                    content,
+                    (&mut self.counts, &mut self.links, now),
+                );
+                self.complete_released(now);
+            }
+            (Message::Recovered(message), Ownership::Fleet(fleet)) => {
+                fleet.recover(message, (&mut self.counts, &mut self.links, now));
+            }
+            (Message::Status { .. } | Message::Replication { .. } | Message::Recovered(_), _) => {}
+        }
+    }
+
+    /// Adds a link to another server. An earlier link to it counts as broken.
+    pub fn link(&mut self, member: GateId, now: Time) {
+        self.unlink(member, now);
+        self.links.peers.insert(member, Peer::new(now.monotonic));
+        match &mut self.ownership {
+            Ownership::Members(members) => members.link(member, &mut self.links),
+            Ownership::Fleet(fleet) => {
+                let (phase, rows) = (Phase::Active, Vec::new());
+                self.links.send(member, Message::Status { phase, rows });
+                fleet.link(member, (&mut self.counts, &mut self.links, now));
+            }
+        }
+    }
+
+    /// Removes a broken link. The server's open requests go to the next owners.
+    pub fn unlink(&mut self, member: GateId, now: Time) {
+        let Some(peer) = self.links.peers.remove(&member) else {
+            return;
+        };
+        match &mut self.ownership {
+            Ownership::Members(members) => members.unlink(member),
+            Ownership::Fleet(fleet) => {
+                fleet.unlink(member, (&mut self.counts, &mut self.links, now))
+            }
+        }
+        self.settle_owners(now);
+        for (id, pending) in peer.into_pending() {
+            if matches!(pending.origin, Origin::Overdue { .. }) {
+                self.complete(id, pending, None, now);
+            } else {
+                self.statistics.failed += 1;
+                self.dispatch(id, pending, now);
+            }
+        }
+    }
+
+    /// Returns true if a server has a link, and its rows have arrived.
+    #[must_use]
+    pub fn has_rows_of(&self, member: GateId) -> bool {
+        (self.links.peers.get(&member)).is_some_and(Peer::has_sent_message)
+    }
+
+    /// Enters a phase. Without a leader, become active only with the rows of all reachable servers: a partition
+    /// without a row starts empty. A gate of a fleet is active from the start.
+    pub fn enter(&mut self, phase: Phase, now: Time) {
+        match &mut self.ownership {
+            Ownership::Members(members) => members.enter(phase),
+            Ownership::Fleet(fleet)
+                if phase == Phase::Leaving && fleet.phase == GatePhase::Serving =>
+            {
+                fleet.phase = GatePhase::Leaving;
+                self.links.outputs.push(Output::Report);
+            }
+            Ownership::Fleet(_) => {}
+        }
+        self.tick(now);
+    }
+
+    /// Returns true if a leaving server has nothing more that another one could take.
+    #[must_use]
+    pub fn has_left(&self, now: Time) -> bool {
+        let has_debt = |partition| {
+            self.counts.debts.has_counters(partition)
+                && self.ownership.route(partition, &self.links).is_some()
+        };
+        let has_handed_over = match &self.ownership {
+            Ownership::Members(members) => members.has_left(),
+            Ownership::Fleet(fleet) => fleet.has_left(self.links.me, now.monotonic),
+        };
+        has_handed_over
+            && !self.links.peers.values().any(Peer::has_pending)
+            && !Partition::all().any(has_debt)
+    }
+
+    /// Does the periodic work. Call it with each [`TICK`](crate::TICK).
+    pub fn tick(&mut self, now: Time) {
+        let phase = self.ownership.phase();
+        let blocks_until = match phase {
+            Phase::Leaving => Duration::MAX,
+            Phase::Joining | Phase::Active => now.monotonic,
+        };
+        for (charge, block) in self.recent.tick(now.monotonic, blocks_until) {
+            self.give_back(charge, block, 0, now);
+        }
+        // A tick may come a little early.
+        if now.monotonic + RENEWAL_PERIOD / 4 >= self.held_slots.renewed_at + RENEWAL_PERIOD {
+            self.held_slots.renewed_at = now.monotonic;
+            self.route_slots(self.held_slots.all.iter().copied().collect(), 0, now);
+        }
+        self.links.announce(phase, &[]);
+        self.settle_owners(now);
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.tick((&mut self.counts, &mut self.links, now));
+            self.complete_released(now);
+        }
+        self.counts.sweep(now);
+        self.shares.sweep(now);
+    }
+
+    /// Returns the work that earlier calls have left, in the order in which it has to be done.
+    pub fn outputs(&mut self) -> impl Iterator<Item = Output> {
+        self.links.outputs.drain(..)
+    }
+
+    /// Returns true if this server counts a partition now.
+    #[must_use]
+    pub fn owns(&self, partition: Partition, now: Time) -> bool {
+        self.ownership.owns(partition, now.monotonic)
+    }
+
+    /// Returns the present figures.
+    #[must_use]
+    pub fn statistics(&self, now: Time) -> Statistics {
+        let Counts {
+            elastic,
+            strict,
+            debts,
+            ..
+        } = &self.counts;
+        Statistics {
+            partitions: Partition::all().filter(|&one| self.owns(one, now)).count() as u64,
+            peers: self.links.peers.len() as u64,
+            keys: (elastic.len() + strict.len() + debts.len()) as u64,
+            ..self.statistics
+        }
+    }
+
+    /// Checks the bounds of memory.
+    ///
+    /// # Panics
+    ///
+    /// If an invariant is broken.
+    pub fn check_invariants(&self) {
+        let Counts {
+            elastic,
+            strict,
+            debts,
+            ..
+        } = &self.counts;
+        for table in [elastic, strict, debts, &self.shares] {
+            table.check_invariants();
+        }
+    }
+
+    /// Takes and hands over partitions if there is no leader, and pays debts.
+    fn settle_owners(&mut self, now: Time) {
+        if let Ownership::Members(members) = &mut self.ownership {
+            members.settle(&mut self.counts, &mut self.links, now);
+        }
+        // About one full message in a call leaves the links free for requests.
+        let mut paid = 0;
+        for partition in Partition::all() {
+            if paid >= MAX_COUNTERS_PER_MESSAGE || !self.counts.debts.has_counters(partition) {
+                continue;
+            }
+            let to = self.ownership.route(partition, &self.links);
+            // An overdue answer may still cancel a debt.
+            let to = to.filter(|to| {
+                self.links
+                    .peers
+                    .get(to)
+                    .is_some_and(|peer| !peer.has_overdue())
+            });
+            if to.is_some() || self.owns(partition, now) {
+                let debts = self.counts.debts.take(partition, now);
+                paid += debts.len();
+                match to {
+                    Some(to) => self.links.send_counters(to, debts, None),
+                    None => self.add_counters(debts, now),
+                }
+            }
+        }
+    }
+
+    /// Adds counters from a message to this server's own. Those of other owners are debts.
+    fn add_counters(&mut self, counters: Vec<(Key, Counter)>, now: Time) {
+        for (key, counter) in counters {
+            let has_room = if self.owns(key.partition(), now) {
+                self.note_change(key);
+                self.counts.elastic.merge(key, counter, now)
+            } else {
+                self.counts.debts.merge(key, counter, now)
+            };
+            self.statistics.keys_refused += u64::from(!has_room);
+        }
+    }
+
+    /// Notes a changed counter of an elastic limit for the next copy.
+    pub(super) fn note_change(&mut self, key: Key) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.note_change(key);
+        }
+    }
+
+    fn renew_slots(&mut self, slots: Vec<Slot>, hops: u8, now: Time) {
+        if hops > 0 {
+            return self.route_slots(slots, hops, now);
+        }
+        for slot in slots {
+            self.counts.slots.renew(slot, now.monotonic);
+        }
+    }
+
+    /// Sends slots towards their owners, and stores those without another one.
+    fn route_slots(&mut self, slots: Vec<Slot>, hops: u8, now: Time) {
+        let mut by_owner: BTreeMap<GateId, Vec<Slot>> = BTreeMap::new();
+        for slot in slots {
+            match self.ownership.route(slot.key.partition(), &self.links) {
+                Some(to) if hops < MAX_HOPS => by_owner.entry(to).or_default().push(slot),
+                Some(_) => {}
+                None => {
+                    self.counts.slots.renew(slot, now.monotonic);
+                }
+            }
+        }
+        for (to, slots) in by_owner {
+            self.links.send_slots(to, &slots, hops + 1);
+        }
+    }
+
+    pub(super) fn complete_released(&mut self, now: Time) {
+        let released = self.ownership.fleet_mut().map(Fleet::take_released);
+        for (id, pending, outcome) in released.into_iter().flatten() {
+            let block = None;
+            self.complete(id, pending, Some(Answer { outcome, block }), now);
+        }
+    }
+}
+
+/// The inputs and the state of a gate in a fleet. Without a leader they do nothing.
+impl Engine {
+    /// Handles a message of the leader.
+    pub fn accept_lease(&mut self, lease: &GateLease, now: Time) {
+        let Some(fleet) = self
+            .ownership
+            .fleet_mut()
+            .filter(|_| lease.gate == self.links.me)
+        else {
+            return;
+        };
+        if fleet.table().is_none() {
+            // Keys of the time before have another seed.
+            Partition::all().for_each(|partition| self.counts.debts.clear(partition));
+        }
+        fleet.accept_lease(lease, (&mut self.counts, &mut self.links, now));
+        self.complete_released(now);
+        self.settle_owners(now);
+    }
+
+    /// Returns the report for the leader. Other gates reach this one, on the host `node`, at `address`.
+    pub fn report(&mut self, node: NodeId, address: SocketAddr, now: Time) -> Option<GateReport> {
+        let parts = (&mut self.counts, &mut self.links, now);
+        Some(
+            self.ownership
+                .fleet_mut()?
+                .report((node, address), self.statistics.charges, parts),
+        )
+    }
+
+    /// Records that the records of [`Output::Store`] are on the disk.
+    pub fn stored(&mut self, now: Time) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.finish_write((&mut self.counts, &mut self.links, now));
+            self.complete_released(now);
+        }
+    }
+
+    /// Records whether the file can be written. Strict limits refuse requests while it cannot. A failed write has
+    /// to be repeated until it succeeds.
+    pub fn set_has_disk(&mut self, has_disk: bool, now: Time) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.set_has_disk(has_disk, (&mut self.counts, &mut self.links, now));
+            self.complete_released(now);
+        }
+    }
+
+    /// Stops counting for good, and writes the exact counters. The engine still asks other owners.
+    pub fn retire(&mut self, now: Time) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.retire((&mut self.counts, &mut self.links, now));
+        }
+    }
+
+    /// Returns the partition table, once the leader has sent one.
+    #[must_use]
+    pub fn table(&self) -> Option<&partition::Table> {
+        self.ownership.fleet()?.table()
+    }
+
+    /// Returns true while the lease holds.
+    #[must_use]
+    pub fn has_lease(&self, now: Time) -> bool {
+        (self.ownership.fleet()).is_some_and(|fleet| fleet.has_lease(now.monotonic))
+    }
+
+    /// Returns false while writes fail.
+    #[must_use]
+    pub fn has_disk(&self) -> bool {
+        self.ownership.fleet().is_none_or(Fleet::has_disk)
+    }
+
+    /// Returns true if no mark, and no counter of a retired engine, waits for the disk.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        self.ownership.fleet().is_none_or(Fleet::is_stored)
+    }
+
+    /// Returns false if the table shows that no partition needs this gate's file.
+    #[must_use]
+    pub fn is_store_needed(&self) -> bool {
+        self.ownership.fleet().is_some_and(Fleet::is_store_needed)
+    }
+}

@@ -1,0 +1,80 @@
+//! Records on their way to the disk. All that arrive during one write share the next one.
+
+use alloc::collections::BTreeMap;
+use core::{mem, time::Duration};
+
+use crate::{
+    counter::Counter,
+    key::Key,
+    links::{Links, Output},
+    message::{Record, RecordKind},
+    time::Time,
+};
+
+/// The time between two writes for which no answer waits.
+const LAZY_PERIOD: Duration = Duration::from_secs(1);
+/// Windows of elastic limits that end sooner than this are not worth a write.
+const MIN_ELASTIC_LIFETIME: Duration = Duration::from_secs(10);
+
+/// The records for the next write. Writes are numbered from 1.
+///
+/// Invariant: `finished` is `started`, or one less while a write runs.
+#[derive(Debug, Default)]
+pub(super) struct Journal {
+    next: BTreeMap<Key, (Counter, RecordKind)>,
+    is_urgent: bool,
+    started: u64,
+    started_at: Duration,
+    finished: u64,
+    /// True while the file cannot be written.
+    pub(super) is_failing: bool,
+}
+
+impl Journal {
+    /// Adds a mark. Returns the number of the write that stores it.
+    pub(super) fn add_mark(&mut self, key: Key, mark: Counter) -> u64 {
+        self.next.insert(key, (mark, RecordKind::Mark));
+        self.is_urgent = true;
+        self.started + 1
+    }
+
+    /// Adds the counter of an elastic limit, if it is a long window.
+    pub(super) fn add_quota(&mut self, key: Key, counter: Counter, now: Time) {
+        if matches!(counter, Counter::Window(window) if window.time_left(now.unix) > MIN_ELASTIC_LIFETIME)
+        {
+            self.next.insert(key, (counter, RecordKind::Elastic));
+        }
+    }
+
+    /// Adds any counter of an elastic limit, since the gate stops.
+    pub(super) fn add_last(&mut self, key: Key, counter: Counter) {
+        self.next.insert(key, (counter, RecordKind::Elastic));
+        self.is_urgent = true;
+    }
+
+    pub(super) const fn has_finished(&self, write: u64) -> bool {
+        write <= self.finished
+    }
+
+    /// Returns true if the disk has all marks, and the last counters of a gate that stops.
+    pub(super) const fn is_idle(&self) -> bool {
+        !self.is_urgent && self.finished == self.started
+    }
+
+    pub(super) const fn finish(&mut self) {
+        self.finished = self.started;
+    }
+
+    /// Starts the next write, if one is due.
+    pub(super) fn flush(&mut self, links: &mut Links, now: Time) {
+        let is_due = self.is_urgent || now.monotonic >= self.started_at + LAZY_PERIOD;
+        if is_due && self.finished == self.started && !self.next.is_empty() {
+            (self.is_urgent, self.started_at) = (false, now.monotonic);
+            self.started += 1;
+            let records = mem::take(&mut self.next).into_iter();
+            let records =
+                records.map(|(key, (counter, kind))| Record::new(key, counter, kind, now));
+            links.outputs.push(Output::Store(records.collect()));
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! A gate's part in a fleet: it counts the partitions that the leader's table gives it, and copies them to backups.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `lease.rs` | the table, and the time until which it holds |
+//! | `role.rs` | this gate's role in one partition, and the hand-over between owner and backup |
+//! | `stream.rs` | both ends of the copies to one replica |
+//! | `strict.rs` | marks, and answers that wait for them |
+//! | `recovery.rs` | counters that return after owner and backup have failed together |
+//! | `journal.rs` | records on their way to the disk |
+
+mod context;
+mod journal;
+mod lease;
+mod recovery;
+mod role;
+mod state;
+mod stream;
+mod strict;
+
+pub(crate) use state::Fleet;

@@ -1,0 +1,150 @@
+//! The gaps of a partition: counters that were lost with owner and backup, until one of both returns.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use weir_model::partition::{Partition, Row, StoreId};
+
+use super::{
+    context::Context,
+    stream::Outgoing,
+    strict::{Barrier, Strict},
+};
+use crate::{
+    bucket::Bucket,
+    counter::Counter,
+    key::Key,
+    limit::{Charge, Limit},
+    message::{MAX_COUNTERS_PER_MESSAGE, Message, RecordKind, Recovered},
+    time::{MAX_CLOCK_SKEW, nanos},
+    window::Window,
+};
+
+/// The time between two attempts to send missing counters.
+const RESEND_PERIOD: Duration = Duration::from_secs(1);
+
+/// Prepares a strict charge in a row with gaps. Returns false if its window may have lost hits. A bucket counts as
+/// empty at the end of the gap.
+pub(super) fn bridge(row: &Row, charge: Charge, cx: &mut Context<'_>) -> bool {
+    let Some(until_s) = row.gaps.iter().map(|gap| gap.until_s).max() else {
+        return true;
+    };
+    let until = Duration::from_secs(until_s).saturating_add(MAX_CLOCK_SKEW);
+    if let Limit::Bucket {
+        seconds,
+        tokens,
+        burst,
+    } = charge.limit
+    {
+        let full = Bucket {
+            full_at_ns: 0,
+            tokens,
+            burst,
+        };
+        let refill_ns = full.charged(burst.into(), seconds, 0).full_at_ns;
+        let full_at_ns = refill_ns
+            .saturating_add(nanos(until))
+            .saturating_sub(nanos(cx.now.unix));
+        let least = Counter::Bucket(Bucket { full_at_ns, ..full }).imported(cx.now);
+        return cx.counts.strict.raise(charge.key, least, cx.now);
+    }
+    let start = |seconds| Window::bounds_s(seconds, cx.now.unix).0;
+    (charge.limit.window()).is_none_or(|seconds| start(seconds) > until.as_secs())
+}
+
+/// Both ends of the return of missing counters.
+#[derive(Debug, Default)]
+pub(super) struct Recovery {
+    sent_at: Option<Duration>,
+    /// The file whose counters arrive, the number of the next message, and the strict keys so far.
+    arriving: Option<(StoreId, u32, Vec<Key>)>,
+    /// The file whose counters have all arrived, and the condition under which they are safe.
+    arrived: Option<(StoreId, Barrier)>,
+}
+
+impl Recovery {
+    /// Sends this gate's counters to an owner that lacks them.
+    pub(super) fn send(
+        &mut self,
+        partition: Partition,
+        row: &Row,
+        store: StoreId,
+        cx: &mut Context<'_>,
+    ) {
+        let now = cx.now.monotonic;
+        let is_due = self.sent_at.is_none_or(|at| now >= at + RESEND_PERIOD);
+        if !is_due || cx.common.copy_budget == 0 || !cx.links.has(row.owner.id) {
+            return;
+        }
+        self.sent_at = Some(now);
+        let records = cx.counts.records(partition, cx.now);
+        cx.common.copy_budget = cx.common.copy_budget.saturating_sub(records.len());
+        let mut chunks = records.chunks(MAX_COUNTERS_PER_MESSAGE);
+        let last = chunks.next_back().unwrap_or_default();
+        let chunks = chunks.map(|chunk| (chunk, false)).chain([(last, true)]);
+        for (number, (records, is_last)) in (0..).zip(chunks) {
+            let records = records.to_vec();
+            let recovered = Recovered {
+                partition,
+                store,
+                number,
+                is_last,
+                records,
+            };
+            cx.links.send(row.owner.id, Message::Recovered(recovered));
+        }
+    }
+
+    /// Raises this owner's counters to those of a message. Returns the elastic keys that it has changed.
+    pub(super) fn accept(
+        &mut self,
+        message: Recovered,
+        strict: &mut Strict,
+        streams: &mut [Outgoing],
+        cx: &mut Context<'_>,
+    ) -> Vec<Key> {
+        let Recovered {
+            partition,
+            store,
+            number,
+            is_last,
+            records,
+        } = message;
+        let mut strict_keys = match self.arriving.take() {
+            _ if number == 0 => Vec::new(),
+            Some((from, next, keys)) if (from, next) == (store, number) => keys,
+            _ => return Vec::new(),
+        };
+        let (mut elastic_keys, mut is_whole) = (Vec::new(), true);
+        for record in records
+            .into_iter()
+            .filter(|one| one.key.partition() == partition)
+        {
+            let (key, counter) = (record.key, record.counter.imported(cx.now));
+            if record.kind == RecordKind::Elastic {
+                cx.counts.elastic.raise(key, counter, cx.now);
+                elastic_keys.push(key);
+            } else {
+                is_whole &= cx.counts.strict.raise(key, counter, cx.now);
+                strict_keys.push(key);
+            }
+        }
+        if is_whole && is_last {
+            self.arrived = Some((store, strict.pin(&strict_keys, streams, cx)));
+        } else if is_whole {
+            self.arriving = Some((store, number + 1, strict_keys));
+        }
+        elastic_keys
+    }
+
+    /// Returns the file whose counters are safe at the owner and its replicas.
+    pub(super) fn finished(
+        &self,
+        row: &Row,
+        streams: &[Outgoing],
+        cx: &Context<'_>,
+    ) -> Option<StoreId> {
+        let (store, barrier) = self.arrived?;
+        (row.awaits(store) && barrier.is_passed(streams, cx)).then_some(store)
+    }
+}

@@ -1,0 +1,307 @@
+//! All partitions of a gate in a fleet.
+
+use alloc::vec::Vec;
+use core::{net::SocketAddr, num::NonZeroU32, time::Duration};
+
+use weir_model::{
+    Nanos, NodeId,
+    partition::{
+        Gate, GateId, GateLease, GatePhase, GateReport, Partition, Row, RowEvent, StoreId, Table,
+        Version,
+    },
+};
+
+use super::{
+    context::{COPY_BUDGET, Common, Context, Released},
+    journal::Journal,
+    lease::Lease,
+    role::Role,
+    stream::Channel,
+};
+use crate::{
+    counts::Counts,
+    key::Key,
+    limit::{Charge, Outcome},
+    links::{Links, Output},
+    message::{Block, Recovered, Replication},
+    peer::Pending,
+    time::{Time, nanos},
+};
+
+/// The counters and links of the engine, and the time.
+pub(crate) type Parts<'a> = (&'a mut Counts, &'a mut Links, Time);
+
+/// A gate's lease and roles. It has one role for each row of the table.
+#[derive(Debug)]
+pub(crate) struct Fleet {
+    store: StoreId,
+    pub(crate) phase: GatePhase,
+    lease: Lease,
+    roles: Vec<Role>,
+    common: Common,
+}
+
+impl Fleet {
+    pub(crate) fn new(store: StoreId) -> Self {
+        Self {
+            store,
+            phase: GatePhase::Serving,
+            lease: Lease::default(),
+            roles: Vec::new(),
+            common: Common {
+                journal: Journal::default(),
+                sequence: 0,
+                copy_budget: COPY_BUDGET,
+                released: Vec::new(),
+            },
+        }
+    }
+
+    pub(crate) fn table(&self) -> Option<&Table> {
+        Some(&self.lease.table).filter(|table| !table.rows.is_empty())
+    }
+
+    pub(crate) fn has_lease(&self, now: Duration) -> bool {
+        self.lease.holds(now) && self.phase != GatePhase::Retired
+    }
+
+    pub(crate) const fn has_disk(&self) -> bool {
+        !self.common.journal.is_failing
+    }
+
+    pub(crate) const fn is_stored(&self) -> bool {
+        self.common.journal.is_idle()
+    }
+
+    pub(crate) fn gates(&self) -> NonZeroU32 {
+        NonZeroU32::new(self.lease.table.gates).unwrap_or(NonZeroU32::MIN)
+    }
+
+    pub(crate) fn epoch(&self, partition: Partition) -> u64 {
+        self.lease.table.row(partition).map_or(0, |row| row.epoch)
+    }
+
+    /// Rule 13, *one owner*: returns true if this gate may count a partition now.
+    pub(crate) fn owns(&self, partition: Partition, now: Duration) -> bool {
+        let role = self.roles.get(partition.index());
+        role.is_some_and(|role| role.is_counting) && self.has_lease(now)
+    }
+
+    pub(crate) fn route(&self, partition: Partition) -> Option<GateId> {
+        self.roles
+            .get(partition.index())?
+            .route(self.lease.table.row(partition)?)
+    }
+
+    /// Returns true if a leaving gate has no role left, or none that another gate could take.
+    pub(crate) fn has_left(&self, me: GateId, now: Duration) -> bool {
+        let table = &self.lease.table;
+        self.phase != GatePhase::Serving
+            && (!table.has_successor || !self.lease.holds(now) || {
+                let mut gates = table.rows.iter().flat_map(|(_, row)| row.gates());
+                gates.all(|gate| gate.id != me)
+            })
+    }
+
+    /// Returns false if no row needs this gate's file.
+    pub(crate) fn is_store_needed(&self) -> bool {
+        let needs =
+            |row: &Row| row.awaits(self.store) || row.gates().any(|gate| gate.store == self.store);
+        self.table()
+            .is_none_or(|table| table.rows.iter().any(|(_, row)| needs(row)))
+    }
+
+    pub(crate) fn accept_lease(&mut self, lease: &GateLease, (counts, links, now): Parts<'_>) {
+        let is_first = self.lease.anchor.is_none();
+        let changed = self.lease.accept(lease);
+        let missing = self.lease.table.rows.iter().skip(self.roles.len());
+        self.roles
+            .extend(missing.map(|&(partition, _)| Role::new(partition)));
+        let store = self.store;
+        for partition in changed {
+            self.with_role(partition, (counts, links, now), |role, row, cx| {
+                role.adopt(row, store, cx)
+            });
+        }
+        if is_first {
+            links.outputs.push(Output::Report);
+        }
+    }
+
+    pub(crate) fn note_change(&mut self, key: Key) {
+        if let Some(role) = self.roles.get_mut(key.partition().index()) {
+            role.note_change(key);
+        }
+    }
+
+    /// Decides a strict request of a partition that this gate owns. Returns `None` if the answer is held back.
+    pub(crate) fn decide_strict(
+        &mut self,
+        id: u64,
+        pending: Pending,
+        parts: Parts<'_>,
+    ) -> Option<Outcome> {
+        let partition = pending.ask.charge.key.partition();
+        self.with_role(partition, parts, |role, row, cx| {
+            role.decide_strict(row, id, pending, cx)
+        })?
+    }
+
+    pub(crate) fn refund_strict(&mut self, charge: Charge, block: Block, parts: Parts<'_>) {
+        self.with_role(charge.key.partition(), parts, |role, _, cx| {
+            role.refund_strict(charge, block, cx)
+        });
+    }
+
+    /// Returns a request whose answer is held back.
+    pub(crate) fn held_request(&mut self, id: u64) -> Option<&mut Pending> {
+        self.roles
+            .iter_mut()
+            .find_map(|role| role.strict.request_mut(id))
+    }
+
+    /// Returns the held answers that have become safe, or have become refusals.
+    pub(crate) fn take_released(&mut self) -> Vec<Released> {
+        core::mem::take(&mut self.common.released)
+    }
+
+    pub(crate) fn replicate(
+        &mut self,
+        gate: GateId,
+        (partition, since): (Partition, Version),
+        content: Replication,
+        parts: Parts<'_>,
+    ) {
+        let channel = Channel {
+            partition,
+            gate,
+            since,
+        };
+        self.with_role(partition, parts, |role, row, cx| {
+            role.receive(row, channel, content, cx)
+        });
+    }
+
+    pub(crate) fn recover(&mut self, message: Recovered, parts: Parts<'_>) {
+        self.with_role(message.partition, parts, |role, row, cx| {
+            role.recover(row, message, cx)
+        });
+    }
+
+    pub(crate) fn link(&mut self, gate: GateId, parts: Parts<'_>) {
+        let store = self.store;
+        self.with_all(parts, |role, row, cx| {
+            if row.owner.id == gate {
+                role.ask_owner(row, store, cx);
+            }
+        });
+    }
+
+    pub(crate) fn unlink(&mut self, gate: GateId, (_, links, now): Parts<'_>) {
+        self.roles
+            .iter_mut()
+            .for_each(|role| role.unlink(gate, now.monotonic));
+        links.outputs.push(Output::Report);
+    }
+
+    pub(crate) fn finish_write(&mut self, parts: Parts<'_>) {
+        self.common.journal.finish();
+        self.with_all(parts, |role, _, cx| role.note_write(cx));
+    }
+
+    pub(crate) fn set_has_disk(&mut self, has_disk: bool, parts: Parts<'_>) {
+        self.common.journal.is_failing = !has_disk;
+        self.with_all(parts, |role, _, cx| role.note_write(cx));
+    }
+
+    pub(crate) fn tick(&mut self, parts: Parts<'_>) {
+        self.common.copy_budget = COPY_BUDGET;
+        let store = self.store;
+        self.with_all(parts, |role, row, cx| role.tick(row, store, cx));
+    }
+
+    /// Stops counting for good, and writes all counters.
+    pub(crate) fn retire(&mut self, parts: Parts<'_>) {
+        self.phase = GatePhase::Retired;
+        parts.1.outputs.push(Output::Report);
+        self.with_all(parts, |role, _, cx| role.save(cx));
+    }
+
+    pub(crate) fn report(
+        &mut self,
+        (node, address): (NodeId, SocketAddr),
+        requests: u64,
+        parts: Parts<'_>,
+    ) -> GateReport {
+        let (id, store, now) = (parts.1.me, self.store, parts.2);
+        let (mut events, mut partitions) = (Vec::new(), Partition::all());
+        self.with_all(parts, |role, row, cx| {
+            let event = partitions.next().zip(role.event(row, cx));
+            let version = row.version;
+            events.extend(event.map(|(partition, kind)| RowEvent {
+                partition,
+                version,
+                kind,
+            }));
+        });
+        GateReport {
+            gate: Gate {
+                id,
+                node,
+                store,
+                address,
+            },
+            at: Nanos(nanos(now.monotonic)),
+            unix_s: now.unix.as_secs(),
+            answered: self.lease.anchor,
+            table: self.lease.table.version,
+            requests,
+            phase: self.phase,
+            has_disk: self.has_disk(),
+            events,
+        }
+    }
+
+    fn with_role<T>(
+        &mut self,
+        partition: Partition,
+        (counts, links, now): Parts<'_>,
+        step: impl FnOnce(&mut Role, &Row, &mut Context<'_>) -> T,
+    ) -> Option<T> {
+        let (role, row) = (
+            self.roles.get_mut(partition.index())?,
+            self.lease.table.row(partition)?,
+        );
+        let common = &mut self.common;
+        let result = step(
+            role,
+            row,
+            &mut Context {
+                common,
+                counts,
+                links,
+                now,
+            },
+        );
+        self.common.journal.flush(links, now);
+        Some(result)
+    }
+
+    fn with_all(
+        &mut self,
+        (counts, links, now): Parts<'_>,
+        mut step: impl FnMut(&mut Role, &Row, &mut Context<'_>),
+    ) {
+        let common = &mut self.common;
+        let mut cx = Context {
+            common,
+            counts,
+            links,
+            now,
+        };
+        for (role, (_, row)) in self.roles.iter_mut().zip(&self.lease.table.rows) {
+            step(role, row, &mut cx);
+        }
+        self.common.journal.flush(links, now);
+    }
+}

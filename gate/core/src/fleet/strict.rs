@@ -1,0 +1,254 @@
+//! Marks of strict limits, and the answers that wait for them.
+//!
+//! An admission leaves the owner when two things hold. The backup has the new count in memory, so the death of one
+//! gate loses no token. And both disks have a *mark* at or above that count, so a power cut admits nothing twice. A
+//! mark runs ahead of the count by up to one step, and is renewed halfway, so few answers wait for a disk.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
+
+use super::{context::Context, stream::Outgoing};
+use crate::{
+    counter::Counter,
+    key::Key,
+    limit::{Limit, Outcome},
+    message::{Record, RecordKind},
+    peer::Pending,
+};
+
+/// A step is one part in this number of the quota or burst, and at least one token.
+const STEP_DIVISOR: u64 = 100;
+/// The least time by which the mark of a bucket runs ahead. The bucket refills that much while the next owner starts.
+const MIN_BUCKET_LEAD: Duration = Duration::from_millis(500);
+/// The time after which the mark of an unused key is set back to its count, and leaves the memory.
+const MAX_IDLE: Duration = Duration::from_secs(60);
+/// Maximum number of held answers of one partition. Further requests are refused.
+const MAX_HELD: usize = 4_096;
+/// The time after which a held answer becomes a refusal. Its hits stay counted.
+const MAX_HOLD: Duration = Duration::from_secs(2);
+
+/// The conditions under which a change is safe.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Barrier {
+    /// Replicas have received this change.
+    received: u64,
+    /// Replicas have stored the marks up to this change.
+    stored: u64,
+    /// This gate has finished this write.
+    write: u64,
+}
+
+impl Barrier {
+    pub(super) fn is_passed(self, streams: &[Outgoing], cx: &Context<'_>) -> bool {
+        let allows = |stream: &Outgoing| stream.allows(self.received, self.stored);
+        cx.common.journal.has_finished(self.write) && streams.iter().all(allows)
+    }
+}
+
+/// The last two marks of a key. `latest` covers `previous`, so the disk has at least that once it is stored.
+#[derive(Debug)]
+struct Marks {
+    previous: (Counter, Barrier),
+    latest: (Counter, Barrier),
+    used_at: Duration,
+}
+
+#[derive(Debug)]
+struct Held {
+    id: u64,
+    pending: Pending,
+    outcome: Outcome,
+    barrier: Barrier,
+    since: Duration,
+}
+
+/// The strict limits of a partition at its owner. A key without an entry needs a new mark.
+#[derive(Debug, Default)]
+pub(super) struct Strict {
+    marks: BTreeMap<Key, Marks>,
+    held: Vec<Held>,
+    swept_at: Duration,
+}
+
+impl Strict {
+    pub(super) const fn is_full(&self) -> bool {
+        self.held.len() >= MAX_HELD
+    }
+
+    /// Copies a count that has risen, with a new mark if it comes close to the last one.
+    pub(super) fn raise(
+        &mut self,
+        key: Key,
+        limit: Limit,
+        streams: &mut [Outgoing],
+        cx: &mut Context<'_>,
+    ) -> Barrier {
+        let Some(count) = cx.counts.strict.get(key) else {
+            return Barrier::default();
+        };
+        let received = cx.common.next_sequence();
+        let mut records = alloc::vec![Record::new(key, count, RecordKind::Strict, cx.now)];
+        let lead = (limit.capacity() / STEP_DIVISOR).saturating_sub(1);
+        let ahead =
+            |divisor: u32| count.ahead(limit, lead / u64::from(divisor), MIN_BUCKET_LEAD / divisor);
+        let known = self
+            .marks
+            .get(&key)
+            .map(|marks| (marks.previous, marks.latest));
+        let (previous, latest) = match known {
+            Some((previous, latest)) if latest.0.covers(ahead(2)) => (previous, latest),
+            known => {
+                let (mark, stored) = (ahead(1), received);
+                let write = cx.common.journal.add_mark(key, mark);
+                records.push(Record::new(key, mark, RecordKind::Mark, cx.now));
+                let new = (
+                    mark,
+                    Barrier {
+                        received,
+                        stored,
+                        write,
+                    },
+                );
+                let replaced = known.map(|(_, latest)| latest);
+                (
+                    replaced.filter(|(old, _)| mark.covers(*old)).unwrap_or(new),
+                    new,
+                )
+            }
+        };
+        let used_at = cx.now.monotonic;
+        self.marks.insert(
+            key,
+            Marks {
+                previous,
+                latest,
+                used_at,
+            },
+        );
+        for stream in streams {
+            stream.send(&records, received, cx);
+        }
+        let (_, barrier) = if previous.0.covers(count) {
+            previous
+        } else {
+            latest
+        };
+        Barrier {
+            received,
+            ..barrier
+        }
+    }
+
+    /// Copies counts with marks that equal them.
+    pub(super) fn pin(
+        &mut self,
+        keys: &[Key],
+        streams: &mut [Outgoing],
+        cx: &mut Context<'_>,
+    ) -> Barrier {
+        let received = cx.common.next_sequence();
+        let (mut records, mut write) = (Vec::new(), 0);
+        for &key in keys {
+            self.marks.remove(&key);
+            if let Some(count) = cx.counts.strict.get(key) {
+                write = cx.common.journal.add_mark(key, count);
+                let kinds = [RecordKind::Strict, RecordKind::Mark];
+                records.extend(kinds.map(|kind| Record::new(key, count, kind, cx.now)));
+            }
+        }
+        for stream in streams {
+            stream.send(&records, received, cx);
+        }
+        Barrier {
+            received,
+            stored: received,
+            write,
+        }
+    }
+
+    /// Returns the keys whose marks run ahead.
+    pub(super) fn keys(&self) -> Vec<Key> {
+        self.marks.keys().copied().collect()
+    }
+
+    /// Returns the mark that goes with the record of a count in a whole copy.
+    pub(super) fn mark_of(&self, count: Record, cx: &Context<'_>) -> Record {
+        let kind = RecordKind::Mark;
+        let marks = self.marks.get(&count.key);
+        marks.map_or(Record { kind, ..count }, |marks| {
+            Record::new(count.key, marks.latest.0, kind, cx.now)
+        })
+    }
+
+    /// Drops all marks from memory, since another gate may write lower ones.
+    pub(super) fn forget_marks(&mut self) {
+        self.marks.clear();
+    }
+
+    /// Sets the marks of unused keys back to their counts.
+    pub(super) fn sweep(&mut self, streams: &mut [Outgoing], cx: &mut Context<'_>) {
+        let now = cx.now.monotonic;
+        if now < self.swept_at + MAX_IDLE / 4 {
+            return;
+        }
+        self.swept_at = now;
+        let idle = self
+            .marks
+            .iter()
+            .filter(|(_, marks)| now > marks.used_at + MAX_IDLE);
+        let idle: Vec<Key> = idle.map(|(&key, _)| key).collect();
+        if !idle.is_empty() {
+            self.pin(&idle, streams, cx);
+        }
+    }
+
+    pub(super) fn hold(
+        &mut self,
+        id: u64,
+        pending: Pending,
+        outcome: Outcome,
+        barrier: Barrier,
+        since: Duration,
+    ) {
+        self.held.push(Held {
+            id,
+            pending,
+            outcome,
+            barrier,
+            since,
+        });
+    }
+
+    /// Returns a held request.
+    pub(super) fn request_mut(&mut self, id: u64) -> Option<&mut Pending> {
+        let held = self.held.iter_mut().find(|held| held.id == id);
+        held.map(|held| &mut held.pending)
+    }
+
+    /// Lets the answers leave that are safe, and refuses those that have waited for too long.
+    pub(super) fn release(&mut self, streams: &[Outgoing], cx: &mut Context<'_>) {
+        self.held.retain(|held| {
+            let outcome = if held.barrier.is_passed(streams, cx) {
+                held.outcome
+            } else if cx.common.journal.is_failing || cx.now.monotonic > held.since + MAX_HOLD {
+                Outcome::unavailable(held.pending.ask.charge)
+            } else {
+                return true;
+            };
+            cx.common.released.push((held.id, held.pending, outcome));
+            false
+        });
+    }
+
+    /// Refuses all held answers, since no confirmation can make them safe.
+    pub(super) fn refuse_all(&mut self, cx: &mut Context<'_>) {
+        let refusal = |held: Held| {
+            (
+                held.id,
+                held.pending,
+                Outcome::unavailable(held.pending.ask.charge),
+            )
+        };
+        cx.common.released.extend(self.held.drain(..).map(refusal));
+    }
+}

@@ -1,0 +1,137 @@
+//! The limits of one request to the gateway: all admit it, or none counts it.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+use weir_gate_core::{Charge, Limit, Outcome, Verdict};
+
+use super::handle::Counting;
+
+/// The pause before the cost of an answer is sent to the owner of a strict limit again.
+const SETTLE_PAUSE: Duration = Duration::from_millis(250);
+/// The time after which that cost is dropped.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The outcomes of a request's charges. Dropping it releases the request's slots; other hits stay counted.
+pub struct Admission {
+    counting: Counting,
+    /// Each charge with the hits that are counted now.
+    charges: Vec<Charge>,
+    outcomes: Vec<Outcome>,
+}
+
+impl Counting {
+    /// Asks the owners of all charges at once, for at most `patience`. If one refuses, the others get their hits
+    /// back.
+    pub async fn admit(&self, charges: &[Charge], patience: Duration) -> Admission {
+        let outcomes = self.charge_all(charges, patience).await;
+        let counted = charges.iter().zip(&outcomes).map(|(charge, outcome)| {
+            let is_within = outcome.verdict == Verdict::Within;
+            charge.with_hits(if is_within { charge.hits } else { 0 })
+        });
+        let mut admission = Admission {
+            counting: self.clone(),
+            charges: counted.collect(),
+            outcomes,
+        };
+        if !admission.is_admitted() {
+            admission.refund();
+        } else if admission.slots().next().is_some() {
+            self.hub().with_engine(|engine, _| {
+                admission
+                    .slots()
+                    .for_each(|(charge, outcome)| engine.hold(charge, outcome.receipt));
+            });
+        }
+        admission
+    }
+
+    /// Sends hits to the owner of a strict limit until it has counted them. A repetition may count them twice,
+    /// which errs on the side of the limit.
+    async fn charge_strictly(self, charge: Charge) {
+        let attempts = async {
+            while let Some(waiting) = self.hub().charge_afterwards(charge)
+                && waiting
+                    .outcome
+                    .await
+                    .is_ok_and(|outcome| !outcome.has_owner())
+            {
+                sleep(SETTLE_PAUSE).await;
+            }
+        };
+        if timeout(SETTLE_TIMEOUT, attempts).await.is_err() {
+            warn!(
+                hits = charge.hits,
+                "a strict limit has no owner; the cost of an answer stays uncounted"
+            );
+        }
+    }
+}
+
+impl Admission {
+    /// Returns true if all limits admit the request.
+    #[must_use]
+    pub fn is_admitted(&self) -> bool {
+        (self.outcomes.iter()).all(|outcome| outcome.verdict == Verdict::Within)
+    }
+
+    /// Returns an outcome for each charge, in the same order.
+    #[must_use]
+    pub fn outcomes(&self) -> &[Outcome] {
+        &self.outcomes
+    }
+
+    /// Returns the time for which an admitted request has to wait, since it has overdrawn a bucket.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        let pairs = self.charges.iter().zip(&self.outcomes);
+        let overdrawn = pairs.filter(|(charge, outcome)| {
+            matches!(charge.limit, Limit::Bucket { .. }) && outcome.after > charge.limit.capacity()
+        });
+        overdrawn
+            .map(|(_, outcome)| outcome.reset)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Gives all hits back.
+    pub fn refund(&mut self) {
+        (0..self.charges.len()).for_each(|index| self.settle(index, 0));
+    }
+
+    /// Sets the hits of one charge to their true number: refunds the rest, or counts more, also beyond the limit.
+    pub fn settle(&mut self, index: usize, hits: i64) {
+        let (charge, hub) = (self.charges[index], self.counting.hub());
+        self.charges[index].hits = hits;
+        let more = charge.with_hits(hits.saturating_sub(charge.hits));
+        if more.hits < 0 {
+            let (unused, receipt) = (charge.with_hits(-more.hits), self.outcomes[index].receipt);
+            hub.with_engine(|engine, now| engine.refund(unused, receipt, now));
+        } else if more.hits > 0 && !charge.is_strict {
+            hub.charge_afterwards(more);
+        } else if more.hits > 0 {
+            self.counting
+                .spawn(self.counting.clone().charge_strictly(more));
+        }
+    }
+
+    /// Returns the charges that hold a slot.
+    fn slots(&self) -> impl Iterator<Item = (Charge, Outcome)> {
+        let pairs = self
+            .charges
+            .iter()
+            .copied()
+            .zip(self.outcomes.iter().copied());
+        pairs.filter(|(charge, _)| matches!(charge.limit, Limit::Slots { .. }) && charge.hits > 0)
+    }
+}
+
+impl Drop for Admission {
+    fn drop(&mut self) {
+        for (charge, outcome) in self.slots() {
+            (self.counting.hub())
+                .with_engine(|engine, now| engine.refund(charge, outcome.receipt, now));
+        }
+    }
+}

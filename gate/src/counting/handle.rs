@@ -1,0 +1,194 @@
+//! A server's handle to the counters.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout_at},
+};
+use weir_gate_core::{Charge, Key, Outcome, Verdict};
+use weir_proto::gate::v1::Level;
+
+use super::{
+    membership::Membership,
+    metrics::{self, Metric},
+    settings::{Settings, StartError},
+};
+use crate::peers::hub::{Hub, Waiting};
+
+/// Maximum time that an operator's question waits for owners.
+const OPERATOR_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The rule for a request with several charges, of which some are over their limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// All charges count.
+    CountAll,
+    /// Only the charges that are over their limit count, and none if one is [`Verdict::OverCached`].
+    StopWhenOver,
+}
+
+/// A server's handle to the counters. Clones share them; the last one closes all links.
+#[derive(Clone)]
+pub struct Counting(Arc<Shared>);
+
+struct Shared {
+    membership: Membership,
+    timeout: Duration,
+    /// The runtime of the background tasks, which outlives those of clients.
+    runtime: Handle,
+    has_published_levels: AtomicBool,
+}
+
+impl Counting {
+    /// Starts the counters, and links this server to those that are reachable. They hand over its
+    /// partitions in the background.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] names the setting that cannot be used.
+    pub async fn start(settings: Settings) -> Result<Self, StartError> {
+        Ok(Self(Arc::new(Shared {
+            membership: Membership::start(&settings).await?,
+            timeout: settings.timeout,
+            runtime: Handle::current(),
+            has_published_levels: AtomicBool::new(false),
+        })))
+    }
+
+    /// Returns the key of a counter. Keys of one `limit_name` share a bound of keys.
+    pub fn key<'a>(&self, limit_name: &str, values: impl IntoIterator<Item = &'a str>) -> Key {
+        self.0.membership.seed.load().key(limit_name, values)
+    }
+
+    /// Counts the charges of one request, within [`Settings::timeout`]. Returns an outcome for each, in
+    /// the same order.
+    pub async fn charge(&self, charges: &[Charge], mode: Mode) -> Vec<Outcome> {
+        if mode == Mode::StopWhenOver && charges.len() > 1 {
+            // Boxed, so that the common future stays small.
+            Box::pin(self.charge_unless_over(charges)).await
+        } else {
+            self.charge_all(charges, self.0.timeout).await
+        }
+    }
+
+    /// Returns the counts of keys, and changes nothing.
+    pub async fn read(&self, charges: &[Charge]) -> Vec<Outcome> {
+        let reads: Vec<_> = charges.iter().map(|charge| charge.with_hits(0)).collect();
+        self.charge_all(&reads, OPERATOR_PATIENCE).await
+    }
+
+    /// Gives a key its whole limit again. Returns false if its owner has not confirmed that.
+    pub async fn reset(&self, charge: Charge) -> bool {
+        let outcomes = self
+            .charge_all(&[charge.with_hits(-i64::MAX)], OPERATOR_PATIENCE)
+            .await;
+        outcomes.iter().all(|outcome| outcome.has_owner())
+    }
+
+    /// Sends the levels of this gate's throttles to the other gates. Call it with each tick.
+    pub fn publish_levels(&self, levels: Vec<Level>) {
+        let has_levels = !levels.is_empty();
+        if self
+            .0
+            .has_published_levels
+            .swap(has_levels, Ordering::Relaxed)
+            || has_levels
+        {
+            self.hub().publish_levels(&levels);
+        }
+    }
+
+    /// Returns the levels of the last second, one for each other gate and service.
+    #[must_use]
+    pub fn levels(&self) -> Vec<Level> {
+        self.hub().levels()
+    }
+
+    /// Returns true from the time when this server first reached the owners. It stays true without a lease, since
+    /// all gates of a fleet may lose theirs at once.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        *self.0.membership.is_ready.borrow()
+    }
+
+    /// Returns the present values of all metrics.
+    #[must_use]
+    pub fn metrics(&self) -> Vec<Metric> {
+        let is_in_fleet = self.0.membership.file.is_some();
+        self.hub().with_engine(|engine, now| {
+            let fleet = is_in_fleet.then(|| (engine.has_lease(now), engine.has_disk()));
+            metrics::of(engine.statistics(now), fleet)
+        })
+    }
+
+    /// Hands all counters to the other servers, or else writes them to the disk. Later charges go to the others.
+    pub async fn shutdown(&self) {
+        self.0.membership.leave().await;
+    }
+
+    pub(super) fn hub(&self) -> &Hub {
+        &self.0.membership.hub
+    }
+
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.runtime.spawn(task);
+    }
+
+    /// Asks all owners at once.
+    pub(super) async fn charge_all(&self, charges: &[Charge], patience: Duration) -> Vec<Outcome> {
+        let hub = self.hub();
+        let (mut outcomes, waiting) = hub.charge(charges);
+        if waiting.is_empty() {
+            return outcomes;
+        }
+        let deadline = Instant::now() + patience;
+        for Waiting {
+            index,
+            ticket,
+            mut outcome,
+        } in waiting
+        {
+            let decided = match timeout_at(deadline, &mut outcome).await {
+                Ok(decided) => decided.ok(),
+                Err(_) => hub.give_up(ticket).or_else(|| outcome.try_recv().ok()),
+            };
+            // The hub passes on an outcome for every ticket that was not given up.
+            let refusal = || Outcome::refusal(Verdict::Over, charges[index], Duration::ZERO);
+            outcomes.insert(index, decided.unwrap_or_else(refusal));
+        }
+        outcomes
+    }
+
+    /// Reads all counters, then charges those that [`Mode::StopWhenOver`] selects.
+    async fn charge_unless_over(&self, charges: &[Charge]) -> Vec<Outcome> {
+        let begun = Instant::now();
+        let reads: Vec<_> = charges.iter().map(|charge| charge.with_hits(0)).collect();
+        let mut outcomes = self.charge_all(&reads, self.0.timeout / 2).await;
+        let is_over = |index: usize| charges[index].exceeds(outcomes[index].after);
+        let indices = || 0..charges.len();
+        let is_any_over = indices().any(is_over);
+        let is_cached =
+            |index: usize| is_over(index) && outcomes[index].verdict == Verdict::OverCached;
+        let is_any_cached = indices().any(is_cached);
+        let is_counted = |&index: &usize| {
+            charges[index].hits < 0 || !is_any_over || (is_over(index) && !is_any_cached)
+        };
+        let counted: Vec<_> = indices().filter(is_counted).collect();
+        let selected: Vec<_> = counted.iter().map(|&index| charges[index]).collect();
+        let patience = self.0.timeout.saturating_sub(begun.elapsed());
+        for (index, outcome) in counted
+            .into_iter()
+            .zip(self.charge_all(&selected, patience).await)
+        {
+            outcomes[index] = outcome;
+        }
+        outcomes
+    }
+}

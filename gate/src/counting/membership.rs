@@ -1,0 +1,262 @@
+//! A server's start among the others, and its leave: alone, with a list of peers, or in a fleet.
+
+use std::{
+    fs,
+    hash::{BuildHasher as _, RandomState},
+    net::{Ipv6Addr, SocketAddr},
+    path::PathBuf,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use tokio::{
+    net::TcpListener,
+    sync::watch,
+    task::{AbortHandle, JoinSet},
+    time::{MissedTickBehavior, interval, sleep},
+};
+use tracing::warn;
+use weir_gate_core::{Engine, Phase, TICK};
+use weir_model::partition::StoreId;
+use weir_tls::{Credentials, Security, TlsFiles};
+
+use super::{
+    seed::Seed,
+    settings::{FleetSettings, Settings, StartError},
+};
+use crate::{
+    disk::{store::Store, writer},
+    node::lease::LeaseClient,
+    peers::{
+        hub::{Hub, now},
+        link::{Greeting, Links, gate_id},
+        listed, named,
+    },
+};
+
+/// The port on which gates of a fleet listen for each other by default.
+const DEFAULT_PORT: u16 = 7947;
+/// Maximum time for the hand-over of a stopping server. Counters that are left then are lost.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time in which a stopping server still passes on requests that were on their way to it.
+const LINGER: Duration = TICK;
+/// Maximum time that a stopping gate waits for its last write.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a gate with a lease waits for links to all owners, before it counts as ready.
+const LINK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The engine with its background tasks. They end when it is dropped.
+pub(super) struct Membership {
+    pub(super) hub: Arc<Hub>,
+    pub(super) seed: Arc<ArcSwap<Seed>>,
+    /// True from the time when the server first reached the owners.
+    pub(super) is_ready: watch::Receiver<bool>,
+    /// The file of counters, in a fleet.
+    pub(super) file: Option<PathBuf>,
+    accepting: Option<AbortHandle>,
+    _tasks: JoinSet<()>,
+}
+
+impl Membership {
+    pub(super) async fn start(settings: &Settings) -> Result<Self, StartError> {
+        match &settings.fleet {
+            Some(fleet) => Self::in_fleet(settings, fleet).await,
+            None => Self::with_peers(settings).await,
+        }
+    }
+
+    async fn with_peers(settings: &Settings) -> Result<Self, StartError> {
+        let seed = Seed::new(settings.secret.as_deref());
+        let greeting = Greeting {
+            number: random(),
+            seed_check: seed.check(),
+            is_in_fleet: false,
+        };
+        let me = gate_id(greeting.number, None);
+        let hub = Arc::new(Hub::new(me, Engine::new(me, settings.max_keys), None));
+        let (mut tasks, mut accepting) = (JoinSet::new(), None);
+        tasks.spawn(tick(hub.clone()));
+        if !settings.peers.is_empty() {
+            let links = Links::new(hub.clone(), greeting, settings.timeout);
+            let (shared, security) = (shared_listener(settings)?, security(settings)?);
+            accepting = Some(listed::join(settings, shared, (links, security), &mut tasks).await?);
+        }
+        hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
+        Ok(Self {
+            hub,
+            seed: Arc::new(ArcSwap::from_pointee(seed)),
+            is_ready: watch::channel(true).1,
+            file: None,
+            accepting,
+            _tasks: tasks,
+        })
+    }
+
+    /// Returns at once. The gate enforces whole limits by itself until its first table arrives.
+    async fn in_fleet(settings: &Settings, fleet: &FleetSettings) -> Result<Self, StartError> {
+        let security = security(settings)?;
+        let certified = match &security {
+            Security::Tls(credentials) => credentials.identity().gate,
+            Security::Plain => None,
+        };
+        let address = settings
+            .listen
+            .unwrap_or((Ipv6Addr::UNSPECIFIED, DEFAULT_PORT).into());
+        let failed = |source| StartError::Listen { address, source };
+        let listener = match shared_listener(settings)? {
+            Some(listener) => listener,
+            None => TcpListener::bind(address).await.map_err(failed)?,
+        };
+        // The table has the real seed, so this check only keeps servers without a fleet out.
+        let seed = Seed::of_fleet([0; 2]);
+        let greeting = Greeting {
+            number: random(),
+            seed_check: seed.check(),
+            is_in_fleet: true,
+        };
+        let me = gate_id(greeting.number, certified);
+        let (store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
+        let engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
+        let (writes, requested) = mpsc::channel();
+        let hub = Arc::new(Hub::new(me, engine, Some(writes)));
+        let (file, weak) = (Some(store.path()), Arc::downgrade(&hub));
+        thread::spawn(move || writer::run(store, &requested, &weak));
+
+        let seed = Arc::new(ArcSwap::from_pointee(seed));
+        let (gates, named_gates) = watch::channel(named::Named::new());
+        let client = LeaseClient {
+            hub: hub.clone(),
+            settings: fleet.clone(),
+            certified,
+            listening: listener.local_addr().map_err(failed)?,
+            seed: seed.clone(),
+            gates,
+        };
+        let links = Links::new(hub.clone(), greeting, settings.timeout);
+        let (ready, is_ready) = watch::channel(false);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(tick(hub.clone()));
+        tasks.spawn(client.run());
+        tasks.spawn(named::run(links.clone(), security.clone(), named_gates));
+        let starting = hub.clone();
+        let accepting = Some(tasks.spawn(async move {
+            // An earlier process may share the listener. Until this one accepts, its address leads there.
+            reach_owners(&starting).await;
+            ready.send_replace(true);
+            links.serve(listener, security).await;
+        }));
+        Ok(Self {
+            hub,
+            seed,
+            is_ready,
+            file,
+            accepting,
+            _tasks: tasks,
+        })
+    }
+
+    /// Hands all partitions over. The server still asks the other owners afterwards.
+    pub(super) async fn leave(&self) {
+        let hub = &self.hub;
+        self.accepting.iter().for_each(AbortHandle::abort);
+        hub.with_engine(|engine, now| engine.enter(Phase::Leaving, now));
+        if !hub.wait_until(LEAVE_TIMEOUT, Engine::has_left).await {
+            warn!("the other servers did not take all counters in time");
+        } else if hub.statistics().peers > 0 {
+            sleep(LINGER).await;
+            hub.wait_until(LINGER, Engine::has_left).await;
+        }
+        hub.with_engine(Engine::retire);
+        let is_written = |engine: &Engine, _| engine.is_stored() || !engine.has_disk();
+        hub.wait_until(WRITE_TIMEOUT, is_written).await;
+        if let Some(file) = &self.file
+            && !hub.with_engine(|engine, _| engine.is_store_needed())
+        {
+            // The next start must not prefer it to the file of a gate that has replaced this one.
+            let _ = fs::remove_file(file);
+        }
+    }
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        self.hub.close();
+    }
+}
+
+/// Waits for the first lease, and then for links to all owners.
+async fn reach_owners(hub: &Hub) {
+    while !hub.with_engine(|engine, now| engine.has_lease(now)) {
+        sleep(TICK / 4).await;
+    }
+    let has_links = |engine: &Engine, _| {
+        let mut rows = engine.table().into_iter().flat_map(|table| &table.rows);
+        rows.all(|(_, row)| row.owner.id == hub.me() || engine.has_rows_of(row.owner.id))
+    };
+    hub.wait_until(LINK_TIMEOUT, has_links).await;
+}
+
+fn shared_listener(settings: &Settings) -> Result<Option<TcpListener>, StartError> {
+    let Some(shared) = &settings.listener else {
+        return Ok(None);
+    };
+    let listener = shared
+        .set_nonblocking(true)
+        .and_then(|()| TcpListener::from_std(shared.try_clone()?));
+    listener.map(Some).map_err(|source| {
+        let address = shared
+            .local_addr()
+            .unwrap_or(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)));
+        StartError::Listen { address, source }
+    })
+}
+
+fn security(settings: &Settings) -> Result<Security, StartError> {
+    let is_in_fleet = settings.fleet.is_some();
+    let Some(files) = settings.tls.clone() else {
+        let remedy = match settings.listener {
+            Some(_) => "[peers.tls]",
+            None => "WEIR_PEERS_TLS_CACERT, WEIR_PEERS_TLS_CERT and WEIR_PEERS_TLS_KEY",
+        };
+        warn!(
+            "the servers talk in plain text, and whoever reaches their port can change counters; set {remedy}"
+        );
+        return Ok(Security::Plain);
+    };
+    let load = if is_in_fleet {
+        Credentials::load
+    } else {
+        Credentials::load_unnamed
+    };
+    let credentials = load(TlsFiles {
+        ca: Some(files.ca),
+        certificate: files.certificate.clone(),
+        key: files.key,
+    })?;
+    if is_in_fleet && credentials.identity().gate.is_none() {
+        return Err(StartError::NotAGate(files.certificate));
+    }
+    if let Err(reason) = credentials.check_own() {
+        warn!(
+            reason,
+            "the other servers will refuse this server's certificate"
+        );
+    }
+    Ok(Security::Tls(credentials))
+}
+
+async fn tick(hub: Arc<Hub>) {
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        hub.with_engine(Engine::tick);
+    }
+}
+
+fn random() -> u64 {
+    // The standard library seeds this state from the system's random numbers.
+    RandomState::new().hash_one(())
+}

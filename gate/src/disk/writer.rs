@@ -1,0 +1,47 @@
+//! The thread that writes the file.
+
+use std::{
+    sync::{Weak, mpsc::Receiver},
+    thread::sleep,
+    time::Duration,
+};
+
+use tracing::{error, info};
+use weir_gate_core::Record;
+
+use super::store::Store;
+use crate::peers::hub::{Hub, now};
+
+/// The pause before a failed write is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Carries out the engine's writes until the hub is gone. An empty write at the start shows whether the disk works.
+pub(crate) fn run(mut store: Store, writes: &Receiver<Vec<Record>>, hub: &Weak<Hub>) -> Option<()> {
+    write(&mut store, &[], hub)?;
+    loop {
+        write(&mut store, &writes.recv().ok()?, hub)?;
+        hub.upgrade()?.with_engine(|engine, now| engine.stored(now));
+    }
+}
+
+/// Repeats a write until it succeeds.
+fn write(store: &mut Store, records: &[Record], hub: &Weak<Hub>) -> Option<()> {
+    let set_has_disk = |has_disk| {
+        hub.upgrade()
+            .map(|hub| hub.with_engine(|engine, now| engine.set_has_disk(has_disk, now)))
+    };
+    let mut has_failed = false;
+    while let Err(error) = store.write(records, now().unix) {
+        if !std::mem::replace(&mut has_failed, true) {
+            let file = store.path();
+            error!(file = %file.display(), %error, "cannot write the state directory; strict limits refuse requests here");
+        }
+        set_has_disk(false)?;
+        sleep(RETRY_PAUSE);
+    }
+    if has_failed {
+        info!("the state directory can be written again");
+        set_has_disk(true)?;
+    }
+    Some(())
+}

@@ -1,0 +1,71 @@
+//! Conversions of counters, for messages and for the file.
+
+use std::num::NonZeroU32;
+
+use weir_gate_core::{Bucket, Counter, Key, Record, RecordKind, Window};
+use weir_proto::{
+    WireError,
+    gate::v1::{self, Meaning, counter::Kind},
+};
+
+pub(crate) fn encode_counter((Key([key_high, key_low]), counter): (Key, Counter)) -> v1::Counter {
+    let kind = Some(match counter {
+        Counter::Window(Window { count, end_s }) => Kind::Window(v1::Window { count, end_s }),
+        Counter::Bucket(bucket) => Kind::Bucket(v1::Bucket {
+            full_in_ns: bucket.full_at_ns,
+            tokens: bucket.tokens.get(),
+            burst: bucket.burst,
+        }),
+    });
+    v1::Counter {
+        key_high,
+        key_low,
+        kind,
+        ..v1::Counter::default()
+    }
+}
+
+pub(crate) fn decode_counter(counter: v1::Counter) -> Result<(Key, Counter), WireError> {
+    let state = match required(counter.kind, "Counter.kind")? {
+        Kind::Window(v1::Window { count, end_s }) => Counter::Window(Window { count, end_s }),
+        Kind::Bucket(bucket) => Counter::Bucket(Bucket {
+            full_at_ns: bucket.full_in_ns,
+            tokens: required(NonZeroU32::new(bucket.tokens), "Bucket.tokens")?,
+            burst: bucket.burst,
+        }),
+    };
+    Ok((Key([counter.key_high, counter.key_low]), state))
+}
+
+pub(crate) fn encode_records<'r>(
+    records: impl IntoIterator<Item = &'r Record>,
+) -> Vec<v1::Counter> {
+    let encode = |record: &Record| {
+        let meaning = match record.kind {
+            RecordKind::Elastic => Meaning::Elastic,
+            RecordKind::Strict => Meaning::Strict,
+            RecordKind::Mark => Meaning::Mark,
+        };
+        v1::Counter {
+            meaning: meaning.into(),
+            ..encode_counter((record.key, record.counter))
+        }
+    };
+    records.into_iter().map(encode).collect()
+}
+
+pub(crate) fn decode_records(records: Vec<v1::Counter>) -> Result<Vec<Record>, WireError> {
+    let decode = |record: v1::Counter| {
+        let kind = match required(Meaning::try_from(record.meaning).ok(), "Counter.meaning")? {
+            Meaning::Elastic => RecordKind::Elastic,
+            Meaning::Strict => RecordKind::Strict,
+            Meaning::Mark => RecordKind::Mark,
+        };
+        decode_counter(record).map(|(key, counter)| Record { key, counter, kind })
+    };
+    records.into_iter().map(decode).collect()
+}
+
+pub(crate) fn required<T>(value: Option<T>, field: &'static str) -> Result<T, WireError> {
+    value.ok_or(WireError::Missing { field })
+}
