@@ -214,12 +214,13 @@ fn each_mistake_has_one_message() {
 #[test]
 fn registries_and_strict_limits_depend_on_the_scope() {
     let registry = "service \"orders\" needs a fleet for \"registry\"; list \"endpoints\" instead";
-    assert_one_error(EDGE, Scope::OneHost, registry);
-    let strict = with_limit("quota = \"5000 requests/month\"\npromise = \"strict\"");
     let elastic = "without ZooKeeper limits are elastic; remove promise = \"strict\"";
-    assert_one_error(&strict, Scope::Peers, elastic);
-    assert!(parse(&strict, Scope::OneHost).is_ok());
-    assert_eq!(parse(EDGE, Scope::Peers).unwrap_err().len(), 2);
+    let strict = with_limit("quota = \"5000 requests/month\"\npromise = \"strict\"");
+    for scope in [Scope::OneHost, Scope::Peers] {
+        assert_one_error(&edge("promise = \"strict\"", ""), scope, registry);
+        assert_one_error(&strict, scope, elastic);
+    }
+    assert!(valid(&strict).limits[0].is_strict);
 }
 
 #[test]

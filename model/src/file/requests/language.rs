@@ -27,8 +27,8 @@ pub(super) const MAX_TEXT_BYTES: usize = 1_024;
 pub enum Scope {
     /// The gates of a fleet, each beside a node.
     Fleet,
-    /// One gate without a node. It has no registries.
+    /// One gate without a node. It has no registries, and no backup for strict limits.
     OneHost,
-    /// Several gates without ZooKeeper. They have neither registries nor strict limits.
+    /// Several gates without ZooKeeper. They have no registries, and no leases for strict limits.
     Peers,
 }

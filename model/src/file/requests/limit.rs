@@ -245,7 +245,7 @@ impl<'d> Keys<'d> {
             return Some(false);
         };
         let is_strict = promise.one_of(&[("elastic", false), ("strict", true)])?;
-        if is_strict && scope == Scope::Peers {
+        if is_strict && scope != Scope::Fleet {
             promise.error(
                 Diagnostic::new("without ZooKeeper limits are elastic")
                     .suggest("remove promise = \"strict\""),

@@ -1,0 +1,162 @@
+//! Commands that need no fleet.
+
+use std::{fs, thread};
+
+use serde_json::json;
+use tempfile::TempDir;
+use weir_coord::testing::wait_until;
+
+use crate::support::{EDGE, Gate, document, service, weir_in};
+
+fn with_edge(text: &str) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("edge.toml"), text).unwrap();
+    directory
+}
+
+#[test]
+fn check_shows_routes_and_limits() {
+    let directory = with_edge(EDGE);
+    let text = weir_in(directory.path(), "check edge.toml").text();
+    for expected in [
+        "edge.toml:77:11: warning: the cost is known only",
+        "/v1/orders/export",
+        "gold: 200 requests/s",
+    ] {
+        assert!(text.contains(expected), "{text}");
+    }
+    let report = weir_in(directory.path(), "check edge.toml --json").json();
+    assert_eq!(
+        (&report["ok"], &report["document"]),
+        (&json!(true), &json!("requests"))
+    );
+    assert_eq!(report["routes"][2]["limits"][3], "assistant-tokens");
+}
+
+#[test]
+fn a_file_with_errors_goes_no_further() {
+    let directory = with_edge(&EDGE.replacen("service  = \"orders\"", "service = \"ordres\"", 1));
+    for command in ["check", "diff", "apply", "replay"] {
+        weir_in(directory.path(), &format!("{command} edge.toml"))
+            .fails_with("edge.toml:32:11: error: no service \"ordres\"; did you mean \"orders\"?");
+    }
+}
+
+#[test]
+fn a_file_of_keys_has_only_hashes_and_loses_none() {
+    let directory = with_edge(EDGE);
+    let key = |words: &str| weir_in(directory.path(), &format!("key {words} --file edge.toml"));
+    key("add partnerz acme").fails_with("no [[auth]] \"partnerz\" with api_keys");
+    key("add partners acme --plan platinum")
+        .fails_with("no limit has the plan \"platinum\"; plans: gold, internal");
+    let secrets = thread::scope(|scope| {
+        let add = || key("add partners acme --plan gold --scopes orders,export").text();
+        [(); 6]
+            .map(|()| scope.spawn(add))
+            .map(|added| added.join().unwrap())
+    });
+    let stored = fs::read_to_string(directory.path().join("edge.keys")).unwrap();
+    assert_eq!(stored.lines().count(), 6);
+    assert!(secrets.iter().all(|secret| !stored.contains(secret.trim())));
+
+    let listed = key("list --json").json();
+    assert_eq!(listed["keys"][0]["scopes"], json!(["orders", "export"]));
+    key(&format!("revoke {}", secrets[0].trim())).text();
+    key(&format!("revoke {}", secrets[0].trim())).fails_with("no key has the id");
+    let revoked = key("revoke partners acme --json").json();
+    assert_eq!(revoked["revoked"].as_array().unwrap().len(), 5);
+    assert!(key("list").text().starts_with("no API keys"));
+}
+
+#[test]
+fn a_gate_without_a_node_follows_its_keys_and_its_log_can_be_replayed() {
+    let text = document(service(), "first");
+    let gate = Gate::alone(&text);
+    let here = gate.directory.path();
+    let added = weir_in(here, "key add partners acme --file edge.toml --json").json();
+    let [id, key] = ["id", "key"].map(|field| added[field].as_str().unwrap());
+    for _ in 0..3 {
+        gate.answers("/closed", key, "200 acme");
+    }
+    weir_in(here, &format!("key revoke {id} --file edge.toml")).text();
+    gate.answers("/closed", key, "401");
+
+    wait_until("the log has the last request", || {
+        let log = fs::read_to_string(here.join("access.log")).unwrap_or_default();
+        log.contains("acme")
+            && log
+                .lines()
+                .last()
+                .is_some_and(|line| line.contains("\"status\":401"))
+    });
+    let limit = "[[limit]]\nname = \"daily\"\nper = \"customer\"\nrate = \"1 request/day\"";
+    fs::write(here.join("new.toml"), text + limit).unwrap();
+    let outcome = weir_in(here, "replay new.toml --log access.log --json").json();
+    let acme = &outcome["limits"][0]["keys"][0];
+    assert_eq!(
+        (&acme["key"], &outcome["unreadable_lines"]),
+        (&json!("partners/acme"), &json!(0))
+    );
+    assert_eq!(acme["requests"], acme["limited"].as_u64().unwrap() + 1);
+}
+
+#[test]
+fn a_replay_applies_costs_plans_windows_and_slots() {
+    let line = |time: &str, path: &str, customer: &str, more: &str| {
+        format!(
+            "{{\"time\":\"2026-12-{time}Z\",\"address\":\"192.0.2.1\",\"method\":\"GET\",\"path\":\"{path}\",\
+             \"host\":\"api.example.net\",\"auth\":\"partners\",\"customer\":\"{customer}\"{more}}}\n"
+        )
+    };
+    let log = [
+        // Out of order: by the time of this one the bucket is full again.
+        line("25T10:00:09", "/v1/orders/export", "acme", ""),
+        line("25T10:00:00", "/v1/orders/export", "acme", "").repeat(5),
+        line(
+            "25T10:00:00",
+            "/v1/orders/export",
+            "rich",
+            ",\"plan\":\"gold\"",
+        )
+        .repeat(5),
+        line(
+            "25T11:00:00",
+            "/v1/orders",
+            "slow",
+            ",\"duration_ms\":500.5",
+        )
+        .repeat(12),
+        line("25T12:00:00", "/v1/assistant", "chatty", ",\"cost\":600000").repeat(3),
+        line("26T00:00:00", "/v1/assistant", "chatty", ""),
+        line("26T00:00:00", "/unknown", "acme", ""),
+        line("26T00:00:00", "/v1/orders", "acme", "").replace("partners", "former"),
+        "\r\nhalf a li".to_owned(),
+    ];
+    let directory = with_edge(EDGE);
+    fs::write(directory.path().join("log"), log.concat()).unwrap();
+    let outcome = weir_in(directory.path(), "replay edge.toml --log log --json").json();
+    let keys = |limit: usize| &outcome["limits"][limit]["keys"];
+    assert_eq!(*keys(0), json!([]));
+    assert_eq!(
+        *keys(1),
+        json!([{"key": "partners/acme", "requests": 6, "limited": 3}])
+    );
+    assert_eq!(
+        *keys(2),
+        json!([{"key": "partners/slow,orders", "requests": 12, "limited": 2}])
+    );
+    assert_eq!(
+        *keys(3),
+        json!([{"key": "partners/chatty", "requests": 4, "limited": 1}])
+    );
+    let others = ["without_route", "without_customer", "unreadable_lines"];
+    assert_eq!(others.map(|field| outcome[field].as_u64()), [Some(1); 3]);
+
+    let text = weir_in(directory.path(), "replay edge.toml --log log").text();
+    assert!(
+        text.contains("6 of 29 requests would have been limited"),
+        "{text}"
+    );
+    weir_in(directory.path(), "replay edge.toml --log edge.toml")
+        .fails_with("is not a gate's access log");
+}
