@@ -38,6 +38,10 @@ impl Parts {
         let obstacles = [
             (self.is_stopping.load(Relaxed), "the gate is stopping"),
             (
+                !self.counting.is_ready(),
+                "it has no lease from the fleet's leader",
+            ),
+            (
                 self.serves_http && self.gateway.policy_version().is_none(),
                 "no requests document has arrived from the node",
             ),

@@ -1,6 +1,6 @@
 //! Start, reload and stop.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, net::TcpListener, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use nix::{
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     admin::{self, Parts},
-    counting::Counting,
+    counting::{Counting, FleetSettings},
     node::{feed, keys_file},
     proxy::{self, Gateway},
     ratelimit::Embedded,
@@ -68,13 +68,7 @@ async fn serve(
 ) -> Result<(), StartError> {
     let mut signals = Signals::new()?;
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
-    if let Some(listener) = ports.peers.take() {
-        // The counters open this port themselves.
-        plan.environment.counting.listen = Some(listener.local_addr()?);
-        let own = crate::config::SocketAddress::Tcp(listener.local_addr()?);
-        inheritance.sockets.used.retain(|one| one.address != own);
-    }
-    let parts = Arc::new(start_parts(&mut plan).await?);
+    let parts = Arc::new(start_parts(&mut plan, ports.peers.take()).await?);
     let addresses = ports.addresses.clone();
     let (mut clients, mut operators) = (Servers::new(), Servers::new());
     let admin = ports.admin.take();
@@ -116,8 +110,15 @@ async fn serve(
 }
 
 /// Starts the counters and the sources of limits. No port accepts clients yet.
-async fn start_parts(plan: &mut Plan) -> Result<Parts, StartError> {
-    let counting = Counting::start(plan.environment.counting.clone()).await?;
+async fn start_parts(plan: &mut Plan, peers: Option<TcpListener>) -> Result<Parts, StartError> {
+    let mut settings = plan.environment.counting.clone();
+    settings.listener = peers.map(Arc::new);
+    settings.fleet = plan.is_in_fleet().then(|| FleetSettings {
+        socket: plan.config.node_socket.clone(),
+        state_dir: plan.config.state_dir.clone(),
+        advertise: plan.config.advertise.clone(),
+    });
+    let counting = Counting::start(settings).await?;
     let gateway = Gateway::new(counting.clone());
     if let Some(file) = plan.requests.take() {
         tokio::spawn(keys_file::follow(

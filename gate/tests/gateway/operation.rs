@@ -166,6 +166,18 @@ async fn reloads_under_load_fail_no_request() {
 }
 
 #[tokio::test]
+async fn reloads_of_several_gates_keep_their_counters() {
+    let backend = Backend::echo().await;
+    let gates = Gate::start_all(Gate::several::<3>(&backend.requests(FIVE_A_MONTH))).await;
+    let mut statuses = Vec::new();
+    for gate in gates.iter().chain(&gates) {
+        gate.reload().await;
+        statuses.push(gate.get("/", &[]).await.status);
+    }
+    assert_eq!(statuses, [200, 200, 200, 200, 200, 429]);
+}
+
+#[tokio::test]
 async fn a_reload_uses_a_new_host_file_unless_it_is_broken() {
     let backend = Backend::echo().await;
     let gate = Gate::new(&backend.requests("")).start().await;
