@@ -121,11 +121,11 @@ impl Counting {
     /// Returns the present values of all metrics.
     #[must_use]
     pub fn metrics(&self) -> Vec<Metric> {
-        let is_in_fleet = self.0.membership.file.is_some();
-        self.hub().with_engine(|engine, now| {
-            let fleet = is_in_fleet.then(|| (engine.has_lease(now), engine.has_disk()));
-            metrics::of(engine.statistics(now), fleet)
-        })
+        let mut all = metrics::of(self.hub().statistics());
+        if self.0.membership.file.is_some() {
+            all.extend(metrics::of_fleet(self.hub()));
+        }
+        all
     }
 
     /// Hands all counters to the other servers, or else writes them to the disk. Later charges go to the others.

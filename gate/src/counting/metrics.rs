@@ -1,6 +1,9 @@
 //! Metrics of the counters.
 
 use weir_gate_core::Statistics;
+use weir_model::partition::Row;
+
+use crate::peers::hub::Hub;
 
 /// One metric of the counters.
 #[derive(Clone, Copy, Debug)]
@@ -15,21 +18,42 @@ pub struct Metric {
     pub value: u64,
 }
 
-/// Returns all metrics. `fleet` says for a gate of a fleet whether it has a lease, and whether it has a disk.
-pub(super) fn of(statistics: Statistics, fleet: Option<(bool, bool)>) -> Vec<Metric> {
-    let plain = |name, help, value| Metric {
+const fn plain(name: &'static str, help: &'static str, value: u64) -> Metric {
+    Metric {
         name,
         help,
         label: None,
         value,
-    };
+    }
+}
+
+/// Returns the further metrics of a gate in a fleet.
+pub(super) fn of_fleet(hub: &Hub) -> Vec<Metric> {
+    let writes = hub.writes();
+    hub.with_engine(|engine, now| {
+        let owned = |has: fn(&Row) -> bool| {
+            let rows = engine.table().into_iter().flat_map(|table| &table.rows);
+            rows.filter(|(partition, row)| engine.owns(*partition, now) && has(row)).count() as u64
+        };
+        vec![
+            plain("weir_gate_has_lease", "1 while the gate has a lease from the leader.", engine.has_lease(now).into()),
+            plain("weir_partitions_without_backup", "Partitions of this gate of which no other has a copy.", owned(|row| row.backup.is_none())),
+            plain("weir_partitions_incomplete", "Partitions of this gate that lack counters, so that strict limits refuse.", owned(|row| !row.gaps.is_empty())),
+            plain("weir_state_writable", "1 while the gate can write its state directory. Strict limits need that.", engine.has_disk().into()),
+            plain("weir_state_writes_total", "Writes to the file of counters.", writes),
+            plain("weir_strict_unavailable_total", "Requests that a strict limit refused for lack of an owner, a disk or its counters.", engine.statistics(now).unavailable),
+        ]
+    })
+}
+
+pub(super) fn of(statistics: Statistics) -> Vec<Metric> {
     let requests = |outcome, value| Metric {
         name: "weir_peer_requests_total",
         help: "Requests to the owners of keys.",
         label: Some(("outcome", outcome)),
         value,
     };
-    let mut metrics = vec![
+    vec![
         plain(
             "weir_partitions_owned",
             "Partitions that this server counts, of 256.",
@@ -58,13 +82,5 @@ pub(super) fn of(statistics: Statistics, fleet: Option<(bool, bool)>) -> Vec<Met
             "Decisions by this server's share of a limit.",
             statistics.without_owner,
         ),
-    ];
-    if let Some((has_lease, has_disk)) = fleet {
-        metrics.extend([
-            plain("weir_gate_has_lease", "1 while the gate has a lease from the leader.", has_lease.into()),
-            plain("weir_state_writable", "1 while the gate can write its state directory. Strict limits need that.", has_disk.into()),
-            plain("weir_strict_unavailable_total", "Requests that a strict limit refused for lack of an owner, a disk or its counters.", statistics.unavailable),
-        ]);
-    }
-    metrics
+    ]
 }

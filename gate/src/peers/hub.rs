@@ -53,6 +53,7 @@ struct State {
     callers: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
     /// The thread that writes the file. The engine requests one write at a time.
     writes: Option<sync::mpsc::Sender<Vec<Record>>>,
+    write_count: u64,
     is_closed: bool,
 }
 
@@ -84,6 +85,7 @@ impl Hub {
             last_link: 0,
             callers: BTreeMap::new(),
             writes,
+            write_count: 0,
             is_closed: false,
         });
         let report = Notify::new();
@@ -126,6 +128,11 @@ impl Hub {
 
     pub(crate) fn statistics(&self) -> Statistics {
         self.with_engine(|engine, now| engine.statistics(now))
+    }
+
+    /// Returns the number of writes that the engine has requested.
+    pub(crate) fn writes(&self) -> u64 {
+        self.lock().write_count
     }
 
     /// Calls the engine, and carries out its outputs.
@@ -280,6 +287,7 @@ impl State {
                     }
                 }
                 Output::Store(records) => {
+                    self.write_count += 1;
                     // Without the thread the write never finishes, and strict limits refuse.
                     let _ = self.writes.as_ref().map(|writes| writes.send(records));
                 }

@@ -82,6 +82,16 @@ impl Gate {
     /// Sets a key of the host file to a TOML value: `set("http.redirect", true)`.
     pub(crate) fn set(mut self, key: &str, value: impl ToString) -> Self {
         self.settings.insert(key.to_owned(), value.to_string());
+        self.with_host_file()
+    }
+
+    /// Removes a key of the host file.
+    pub(crate) fn without(mut self, key: &str) -> Self {
+        self.settings.remove(key);
+        self.with_host_file()
+    }
+
+    fn with_host_file(self) -> Self {
         let lines = self.settings.iter();
         let lines = lines.map(|(key, value)| format!("{key} = {value}\n"));
         self.write("gate.toml", &lines.collect::<String>());

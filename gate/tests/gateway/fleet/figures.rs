@@ -1,0 +1,151 @@
+//! The figures of `cargo xtask bench fleet`. Each test prints its own, and asserts only what is no time.
+
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+
+use super::{
+    hosts::Fleet,
+    strict::{spend_with_kills, strict_quota},
+    traffic::{Answers, Traffic},
+};
+use crate::support::until;
+
+const ELASTIC: &str = "[[limit]]\nname = \"all\"\nquota = \"100M requests/month\"";
+/// Clients and their period for 1,000 requests/s.
+const CLIENTS: usize = 20;
+const PERIOD: Duration = Duration::from_millis(20);
+const ROUNDS: usize = 6;
+
+fn print(figure: &str, value: impl std::fmt::Debug) {
+    println!("\n{figure}: {value:.1?}");
+}
+
+/// Returns the median, the 99th percentile and the maximum of the admitted requests.
+fn latencies(answers: &Answers) -> [Duration; 3] {
+    let mut all = answers.0[&200].clone();
+    all.sort_unstable();
+    [50, 99, 100].map(|percent| all[(all.len() - 1) * percent / 100])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures times"]
+async fn placement_and_failures() {
+    let mut fleet = Fleet::<3>::start(ELASTIC, |gate| gate).await;
+    let addresses = fleet.gates.each_ref().map(|gate| gate.http);
+    let traffic = Traffic::start(&addresses, CLIENTS, PERIOD);
+    let (mut moves, mut gates, mut hosts) = (Vec::new(), Vec::new(), Vec::new());
+    for round in 0..2 * ROUNDS {
+        let (host, is_whole_host) = (round % 3, round >= ROUNDS);
+        let others = [(host + 1) % 3, (host + 2) % 3];
+        let begun = Instant::now();
+        traffic.redirect(&addresses[host..=host]).await;
+        fleet.owned_by(host).await;
+        moves.push(begun.elapsed());
+        fleet.settled(0..3).await;
+        traffic.redirect(&[]).await;
+        let status = fleet.nodes[host].page("/metrics").unwrap();
+        let leads = status.contains("weir_is_leader 1");
+        let begun = Instant::now();
+        if is_whole_host {
+            fleet.nodes[host].kill();
+        }
+        fleet.gates[host].signal(Signal::SIGKILL);
+        until("all keys have an owner", async || {
+            fleet.sum(others, "weir_partitions_owned").await == 256.0
+        })
+        .await;
+        if is_whole_host {
+            hosts.push((
+                begun.elapsed(),
+                if leads { "the leader" } else { "a follower" },
+            ));
+            fleet.nodes[host].restart();
+            // A voter that has started abstains for a lease.
+            tokio::time::sleep(Duration::from_secs(3)).await;
+        } else {
+            gates.push(begun.elapsed());
+        }
+        fleet.start_again(host).await;
+        fleet.settled(0..3).await;
+    }
+    print("all partitions at the host with all requests", moves);
+    print("owners after kill -9 of a gate", gates);
+    print("owners after kill -9 of a host", hosts);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures times"]
+async fn planned_moves() {
+    let mut fleet = Fleet::<3>::start(ELASTIC, |gate| gate).await;
+    let addresses = fleet.gates.each_ref().map(|gate| gate.http);
+    let traffic = Traffic::start(&addresses, CLIENTS, PERIOD);
+    for host in (0..3).cycle().take(ROUNDS) {
+        traffic.gets(1_000, 200).await;
+        traffic
+            .redirect(&[addresses[(host + 1) % 3], addresses[(host + 2) % 3]])
+            .await;
+        fleet.stop(host, Signal::SIGTERM).await;
+        fleet.start_again(host).await;
+        traffic.redirect(&addresses).await;
+    }
+    for host in (0..3).cycle().take(30) {
+        fleet.gates[host].reload().await;
+        traffic.gets(1_000, 200).await;
+    }
+    assert!(
+        fleet.nodes[0]
+            .weir(&["drain", "node-2"])
+            .status()
+            .unwrap()
+            .success()
+    );
+    fleet.settled([0, 2]).await;
+    let answers = traffic.finish().await;
+    assert_eq!(answers.statuses(), [200]);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let reply = fleet.gates[0].get("/", &[]).await;
+    print(
+        "requests during restarts, reloads and a drain",
+        answers.count(200) + 1,
+    );
+    print(
+        "of 100M, the limit has left",
+        reply.header("ratelimit").unwrap(),
+    );
+    print("median, p99 and slowest answer", latencies(&answers));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes"]
+async fn strict_quota_with_twenty_kills() {
+    let (answers, admitted) = spend_with_kills(10_000, (20, 200), (100, 5 * PERIOD)).await;
+    assert!(admitted <= 10_000, "{admitted}");
+    print("admitted of 10,000", admitted);
+    print("answers with 503", answers.count(503));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures times"]
+async fn strict_decisions() {
+    for (name, limits) in [
+        ("no limit", String::new()),
+        ("a strict quota", strict_quota(20_000)),
+    ] {
+        let fleet = Fleet::<3>::start(&limits, |gate| gate).await;
+        let traffic = Traffic::start(
+            &fleet.gates.each_ref().map(|gate| gate.http),
+            CLIENTS,
+            PERIOD,
+        );
+        traffic.gets(10_000, 200).await;
+        print(
+            &format!("median, p99 and slowest request with {name}"),
+            latencies(&traffic.finish().await),
+        );
+        print(
+            "writes to all disks, for 10,000 requests",
+            fleet.sum(0..3, "weir_state_writes_total").await,
+        );
+    }
+}

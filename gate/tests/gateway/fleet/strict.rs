@@ -1,0 +1,130 @@
+//! Strict quotas while gates and hosts fail.
+
+use std::{fs, time::Duration};
+
+use nix::sys::signal::Signal;
+
+use super::{
+    hosts::{Fleet, gate_beside, ready},
+    traffic::{Answers, Traffic},
+};
+use crate::support::{Gate, until};
+
+pub(super) fn strict_quota(requests: usize) -> String {
+    format!(
+        "[[limit]]\nname = \"exports\"\nquota = \"{requests} requests/month\"\npromise = \"strict\""
+    )
+}
+
+/// Spends a quota, and kills its owner after every `between` admitted requests. Returns the answers, and the
+/// number of requests that the backend has received.
+pub(super) async fn spend_with_kills(
+    quota: usize,
+    (kills, between): (usize, usize),
+    (clients, period): (usize, Duration),
+) -> (Answers, usize) {
+    let mut fleet = Fleet::<3>::start(&strict_quota(quota), |gate| gate).await;
+    let addresses = fleet.gates.each_ref().map(|gate| gate.http);
+    let traffic = Traffic::start(&[], clients, period);
+    for _ in 0..kills {
+        let mut owner = 0;
+        until("a gate owns the key", async || {
+            owner = (owner + 1) % 3;
+            let gate = &fleet.gates[owner];
+            let asked = async || gate.metric("weir_peer_requests_total").await;
+            let before = asked().await;
+            gate.get("/", &[]).await.status == 200 && asked().await == before
+        })
+        .await;
+        traffic.redirect(&addresses).await;
+        traffic.gets(between, 200).await;
+        fleet.gates[owner].signal(Signal::SIGKILL);
+        traffic.redirect(&[]).await;
+        fleet.gates[owner].ended().await;
+        fleet.start_again(owner).await;
+        fleet.settled(0..3).await;
+    }
+    traffic.redirect(&addresses).await;
+    traffic.gets(clients, 429).await;
+    (traffic.finish().await, fleet.backend.received().len())
+}
+
+/// Returns the requests that a gate says are left, once it admits one.
+async fn left(gate: &Gate) -> usize {
+    let mut left = None;
+    until("a request is admitted", async || {
+        let reply = gate.get("/", &[]).await;
+        let header = reply.header("ratelimit").filter(|_| reply.status == 200);
+        left = header.and_then(|text| text.split(';').nth(1)?.strip_prefix("r=")?.parse().ok());
+        left.is_some()
+    })
+    .await;
+    left.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_owner_costs_only_the_requests_in_flight() {
+    const QUOTA: usize = 1_500;
+    let (kills, clients) = (2, 6);
+    let (_, admitted) =
+        spend_with_kills(QUOTA, (kills, 100), (clients, Duration::from_millis(15))).await;
+    assert!(
+        (QUOTA - kills * clients..=QUOTA).contains(&admitted),
+        "{admitted}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
+    const STEP: usize = 100;
+    let mut fleet = Fleet::<3>::start(&strict_quota(100 * STEP), |gate| gate).await;
+    for _ in 0..STEP + 20 {
+        assert_eq!(fleet.gates[0].get("/", &[]).await.status, 200);
+    }
+    fleet.owned_by(0).await;
+    fleet.settled(0..3).await;
+    let before = left(&fleet.gates[0]).await;
+    fleet.nodes.iter_mut().for_each(|node| node.kill());
+    for host in 0..3 {
+        fleet.stop(host, Signal::SIGKILL).await;
+    }
+    fleet.nodes.iter_mut().for_each(|node| node.restart());
+    let mut empty = gate_beside(&fleet.nodes[1]);
+    empty.spawn();
+    ready(&mut empty).await;
+    empty.metric_reaches("weir_partitions_owned", 256.0).await;
+    assert_eq!(empty.metric("weir_partitions_incomplete").await, 256.0);
+    assert_eq!(empty.get("/", &[]).await.status, 503);
+    for host in 0..3 {
+        fleet.start_again(host).await;
+    }
+    let after = left(&empty).await;
+    assert!(
+        (before - STEP..before).contains(&after),
+        "{before} before, {after} after"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
+    let block = |gate: Gate| {
+        gate.write("state", "a file in place of the directory");
+        gate
+    };
+    let mut fleet = Fleet::<1>::start(&strict_quota(10_000), block).await;
+    let gate = &fleet.gates[0];
+    gate.logs("cannot write the state directory").await;
+    assert_eq!(gate.get("/", &[]).await.status, 503);
+    assert_eq!(gate.metric("weir_state_writable").await, 0.0);
+    assert_eq!(gate.metric("weir_strict_unavailable_total").await, 1.0);
+    until("the status names the cause", async || {
+        let status = fleet.nodes[0].weir(&["status"]).output().unwrap();
+        String::from_utf8_lossy(&status.stdout).contains("state directory")
+    })
+    .await;
+    fs::remove_file(gate.directory().join("state")).unwrap();
+    let before = left(gate).await;
+    fleet.stop(0, Signal::SIGTERM).await;
+    fleet.start_again(0).await;
+    assert_eq!(left(&fleet.gates[0]).await, before - 1);
+}
