@@ -87,6 +87,8 @@ enum Chore {
     ///
     /// Example: cargo xtask bench control --nodes 10,100
     ///
+    /// Example: cargo xtask bench fleet
+    ///
     /// Example: cargo xtask bench gateway --rivals nginx,envoy
     ///
     /// Example: cargo xtask bench idle
@@ -157,6 +159,7 @@ fn run(chore: Chore) -> Result<bool> {
             Some((what, rest)) if what == "control" => {
                 programs::become_pure("weir-control-bench", rest, true)
             }
+            Some((what, rest)) if what == "fleet" => programs::become_fleet_bench(rest),
             Some((what, rest)) if what == "gateway" => programs::become_gateway_bench(rest),
             Some((what, rest)) if what == "ratelimit" => programs::become_ratelimit_bench(rest),
             _ => programs::become_lab("weir-bench", forwarded.arguments),
