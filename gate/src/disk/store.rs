@@ -8,7 +8,7 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use tracing::error;
@@ -105,6 +105,13 @@ impl Store {
 
     fn path_of(&self, id: StoreId) -> PathBuf {
         self.directory.join(format!("{PREFIX}{:016x}", id.0))
+    }
+
+    /// Keeps the file the newest one. The new process of a failed reload may have left another.
+    pub(crate) fn touch(&self) {
+        if let Some(file) = &self.file {
+            let _ = file.set_modified(SystemTime::now());
+        }
     }
 
     /// Returns once the records are on the disk.

@@ -1,7 +1,7 @@
 //! The thread that writes the file.
 
 use std::{
-    sync::{Weak, mpsc::Receiver},
+    sync::{Weak, mpsc::{Receiver, RecvTimeoutError}},
     thread::sleep,
     time::Duration,
 };
@@ -12,6 +12,8 @@ use weir_gate_core::Record;
 use super::store::Store;
 use crate::peers::hub::{Hub, now};
 
+/// The time without a write after which the file is touched.
+const TOUCH_PERIOD: Duration = Duration::from_secs(10);
 /// The pause before a failed write is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -19,7 +21,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) fn run(mut store: Store, writes: &Receiver<Vec<Record>>, hub: &Weak<Hub>) -> Option<()> {
     write(&mut store, &[], hub)?;
     loop {
-        write(&mut store, &writes.recv().ok()?, hub)?;
+        match writes.recv_timeout(TOUCH_PERIOD) {
+            Ok(records) => write(&mut store, &records, hub)?,
+            Err(RecvTimeoutError::Timeout) => {
+                store.touch();
+                continue;
+            }
+            Err(RecvTimeoutError::Disconnected) => return None,
+        }
         hub.upgrade()?.with_engine(|engine, now| engine.stored(now));
     }
 }
