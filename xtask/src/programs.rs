@@ -137,13 +137,17 @@ pub(crate) fn build_broken() -> Result<()> {
 pub(crate) fn become_fleet_bench(arguments: &[OsString]) -> Result<bool> {
     const PACKAGES: &str = "--package weir-node --package weir-gate --package weir";
     if asks_for_help(arguments) {
-        println!("Measures moves, failures and strict quotas in a fleet of three hosts on loopback.\n");
+        println!(
+            "Measures moves, failures and strict quotas in a fleet of three hosts on loopback.\n"
+        );
         println!("Example: cargo xtask bench fleet planned_moves");
         return Ok(true);
     }
     setup::run()?;
     shell::run(&mut shell::cargo(&format!("build {PACKAGES}")))?;
     let name = arguments.first().map(|name| name.to_string_lossy());
-    let mut tests = shell::cargo(&format!("test {PACKAGES} --test gateway -- --ignored --nocapture --test-threads 1"));
+    let mut tests = shell::cargo(&format!(
+        "test {PACKAGES} --test gateway -- --ignored --nocapture --test-threads 1"
+    ));
     replace(tests.arg(format!("fleet::figures::{}", name.unwrap_or_default())))
 }

@@ -1,10 +1,10 @@
 //! Recent answers of other owners, which decide many requests without a message.
 
 use alloc::{
-    collections::{BTreeMap, btree_map},
+    collections::{BTreeMap, BTreeSet, BinaryHeap, btree_map},
     vec::Vec,
 };
-use core::{mem, num::NonZeroU32, time::Duration};
+use core::{cmp::Reverse, mem, num::NonZeroU32, time::Duration};
 
 use crate::{
     counter::Counter,
@@ -27,6 +27,11 @@ const BLOCK_LIFETIME: Duration = TICK.saturating_mul(2);
 /// Number of requests in a tick from which a server asks for a block.
 const MIN_REQUESTS_FOR_BLOCK: u32 = 4;
 
+/// Maximum number of entries whose expiry one tick checks, since requests wait meanwhile.
+const CHECKS_PER_TICK: usize = 256;
+/// The number of checks with each request, so that they keep up with any number of keys.
+const CHECKS_PER_REQUEST: usize = 2;
+
 /// The way to decide a charge of another server's key.
 pub(crate) enum Plan {
     /// A block or a recent "over" has decided.
@@ -41,9 +46,15 @@ pub(crate) enum Plan {
 ///
 /// A request is admitted in advance only when it creates an entry that stays until the window ends.
 /// So each server exceeds a window by at most one request.
+///
+/// Invariants: `expiries` has each key of `entries` once, and `borrowed` those with a block.
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
     entries: BTreeMap<Key, Entry>,
+    /// The keys by the time at which their entries were to expire when last checked.
+    expiries: BinaryHeap<Reverse<(Duration, Key)>>,
+    borrowed: BTreeSet<Key>,
+    ticks: u64,
 }
 
 #[derive(Debug)]
@@ -57,8 +68,9 @@ struct Entry {
     block: Option<Block>,
     block_ends_at: Duration,
     is_borrowing: bool,
-    /// Requests in this tick and in the last one.
+    /// Requests in the tick `tick` and in the one before.
     requests: [u32; 2],
+    tick: u64,
     /// True if the entry stays until the window ends.
     is_kept: bool,
     expires_at: Duration,
@@ -66,10 +78,11 @@ struct Entry {
 
 impl Recent {
     pub(crate) fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Time) -> Plan {
-        let keys = self.entries.len();
+        self.remove_expired(CHECKS_PER_REQUEST, now.monotonic);
+        let (keys, tick) = (self.entries.len(), self.ticks);
         let slot = match self.entries.entry(charge.key) {
             btree_map::Entry::Occupied(slot) if slot.get().expires_at > now.monotonic => {
-                return slot.into_mut().plan(charge, servers, now.monotonic);
+                return slot.into_mut().plan(charge, servers, tick, now.monotonic);
             }
             btree_map::Entry::Vacant(_) if keys >= MAX_KEYS => return Plan::Ask { wanted: 0 },
             slot => slot,
@@ -79,10 +92,14 @@ impl Recent {
             charge.limit,
             keys < MAX_KEPT_KEYS,
             first.reset,
+            tick,
             now.monotonic,
         );
         let hits = charge.hits.unsigned_abs();
         let is_advanced = entry.is_kept && charge.hits > 0 && charge.limit.tolerates(hits, servers);
+        if matches!(slot, btree_map::Entry::Vacant(_)) {
+            self.expiries.push(Reverse((entry.expires_at, charge.key)));
+        }
         slot.insert_entry(entry);
         if is_advanced {
             Plan::Advance(first)
@@ -108,6 +125,7 @@ impl Recent {
         let unused = is_replaced.then(|| entry.take_block(charge.key)).flatten();
         entry.note(request, outcome, now);
         if block.is_some() {
+            self.borrowed.insert(charge.key);
             entry.block = block;
             entry.block_ends_at = request.asked_at + BLOCK_LIFETIME;
             if charge.limit.is_window() {
@@ -127,21 +145,46 @@ impl Recent {
     /// Starts a new tick and removes old entries. Returns the unused part of the blocks that end by
     /// the time `blocks_until`.
     pub(crate) fn tick(&mut self, now: Duration, blocks_until: Duration) -> Vec<(Charge, Block)> {
+        self.ticks += 1;
         let mut unused = Vec::new();
-        self.entries.retain(|&key, entry| {
-            entry.requests = [0, entry.requests[0]];
-            let is_kept = now < entry.expires_at;
-            if entry.block.is_some() && (!is_kept || entry.block_ends_at <= blocks_until) {
+        self.borrowed.retain(|&key| {
+            let Some(entry) = self.entries.get_mut(&key) else {
+                return false;
+            };
+            if entry.expires_at <= now || entry.block_ends_at <= blocks_until {
                 unused.extend(entry.take_block(key));
             }
-            is_kept
+            entry.block.is_some()
         });
+        self.remove_expired(CHECKS_PER_TICK, now);
         unused
+    }
+
+    fn remove_expired(&mut self, checks: usize, now: Duration) {
+        for _ in 0..checks {
+            let Some(&Reverse((_, key))) =
+                self.expiries.peek().filter(|Reverse((at, _))| *at <= now)
+            else {
+                return;
+            };
+            self.expiries.pop();
+            let btree_map::Entry::Occupied(slot) = self.entries.entry(key) else {
+                continue;
+            };
+            let entry = slot.get();
+            // The next tick returns its block.
+            if entry.expires_at > now || entry.block.is_some() {
+                self.expiries
+                    .push(Reverse((entry.expires_at.max(now + TICK), key)));
+            } else {
+                slot.remove();
+            }
+        }
     }
 }
 
 impl Entry {
-    fn new(limit: Limit, is_kept: bool, reset: Duration, now: Duration) -> Self {
+    fn new(limit: Limit, is_kept: bool, reset: Duration, tick: u64, now: Duration) -> Self {
         let lifetime = match limit {
             _ if !is_kept => BLOCK_LIFETIME,
             Limit::Window { .. } | Limit::Quota { .. } => reset,
@@ -157,12 +200,18 @@ impl Entry {
             block_ends_at: now,
             is_borrowing: false,
             requests: [1, 0],
+            tick,
             is_kept,
             expires_at: now.saturating_add(lifetime),
         }
     }
 
-    fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Duration) -> Plan {
+    fn plan(&mut self, charge: Charge, servers: NonZeroU32, tick: u64, now: Duration) -> Plan {
+        match tick - mem::replace(&mut self.tick, tick) {
+            0 => {}
+            1 => self.requests = [0, self.requests[0]],
+            _ => self.requests = [0, 0],
+        }
         self.requests[0] = self.requests[0].saturating_add(1);
         let Ok(hits) = u32::try_from(charge.hits) else {
             return Plan::Ask { wanted: 0 };

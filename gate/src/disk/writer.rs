@@ -1,7 +1,10 @@
 //! The thread that writes the file.
 
 use std::{
-    sync::{Weak, mpsc::{Receiver, RecvTimeoutError}},
+    sync::{
+        Weak,
+        mpsc::{Receiver, RecvTimeoutError},
+    },
     thread::sleep,
     time::Duration,
 };
