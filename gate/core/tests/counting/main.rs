@@ -1,6 +1,7 @@
 //! Tests of the engine: one server, properties, and seeded simulations of several servers.
 
 mod alone;
+mod gateway;
 mod network;
 mod properties;
 mod simulation;
