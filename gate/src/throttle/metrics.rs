@@ -1,6 +1,7 @@
 //! Metrics of the throttles.
 
 use super::report::Snapshot;
+use crate::prometheus::Page;
 
 /// A metric's name, its description, and its value. Names of counters end in `_total`.
 type Family = (&'static str, &'static str, fn(&Snapshot) -> f64);
@@ -36,31 +37,23 @@ const FAMILIES: [Family; 6] = [
     ),
 ];
 
-/// Appends the metrics in the text format of Prometheus. Names of services need no escaping.
-pub(super) fn write(snapshots: &[Snapshot], page: &mut String) {
-    if snapshots.is_empty() {
-        return;
-    }
+pub(super) fn write(snapshots: &[Snapshot], mut page: Page<'_>) {
     for (name, help, value) in FAMILIES {
-        *page += &head(name, help);
+        let is_counter = name.ends_with("_total");
+        page.family(name, if is_counter { "counter" } else { "gauge" }, help);
         for one in snapshots {
-            *page += &format!("{name}{{service=\"{}\"}} {}\n", one.service, value(one));
+            page.sample(name, &[("service", &one.service)], value(one));
         }
     }
     let name = "weir_throttle_refused_total";
-    *page += &head(name, "Requests that the throttle refused.");
-    for Snapshot {
-        service, refused, ..
-    } in snapshots
-    {
-        for (reason, count) in refused {
-            *page += &format!("{name}{{service=\"{service}\",reason=\"{reason}\"}} {count}\n");
+    page.family(name, "counter", "Requests that the throttle refused.");
+    for one in snapshots {
+        for (reason, count) in &one.refused {
+            page.sample(
+                name,
+                &[("service", &one.service), ("reason", reason)],
+                count,
+            );
         }
     }
-}
-
-fn head(name: &str, help: &str) -> String {
-    let is_counter = name.ends_with("_total");
-    let kind = if is_counter { "counter" } else { "gauge" };
-    format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
 }

@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
-use weir_gate_core::throttle::{Level, Reason, Status};
-use weir_model::requests::Priority;
+use weir_gate_core::throttle::{Reason, Status};
 
 /// The state of one service's throttle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,12 +49,7 @@ impl Snapshot {
         waited: u64,
         refused: [u64; Reason::ALL.len()],
     ) -> Self {
-        let level: Level = status.level.max(status.fleet_level);
-        let refusing = level.priority().map(|priority| match priority {
-            Priority::Low => "low",
-            Priority::Normal => "normal",
-            Priority::Critical => "critical",
-        });
+        let level = status.level.max(status.fleet_level);
         let reasons = Reason::ALL.map(|reason| reason.as_str().to_owned());
         Self {
             service: service.to_owned(),
@@ -64,7 +58,7 @@ impl Snapshot {
             queued: status.queued,
             base_latency_ms: status.base_latency.map(|one| one.as_micros() as f64 / 1e3),
             level: level.0,
-            refusing: refusing.map(str::to_owned),
+            refusing: level.priority().map(|priority| priority.name().to_owned()),
             waited,
             refused: reasons.into_iter().zip(refused).collect(),
         }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use tokio::{sync::oneshot, time::timeout};
-use weir_gate_core::throttle::{self as pure, Arrival, Level, Outcome, Reason, Request, Ticket};
+use weir_gate_core::throttle::{self as pure, Arrival, Fleet, Outcome, Reason, Request, Ticket};
 use weir_model::requests::Priority;
 
 use super::report::{Explanation, Snapshot};
@@ -99,9 +99,9 @@ impl Throttle {
     }
 
     /// Adapts to the last tick.
-    pub(super) fn tick(self: &Arc<Self>, fleet_level: Level) -> pure::Status {
+    pub(super) fn tick(self: &Arc<Self>, fleet: Fleet) -> pure::Status {
         self.change(Instant::now(), |state, now| {
-            state.tick(fleet_level, now);
+            state.tick(fleet, now);
             state.status()
         })
     }
@@ -210,8 +210,9 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let ended = Instant::now();
         let latency = ended.saturating_duration_since(self.granted);
-        self.throttle
-            .change(ended, |state, _| state.finish(self.outcome, latency));
+        self.throttle.change(ended, |state, _| {
+            state.finish(self.outcome, latency, self.waited)
+        });
     }
 }
 

@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, hash::Hash, sync::Arc};
 
 use arc_swap::ArcSwap;
 use tokio::time::{MissedTickBehavior, interval};
-use weir_gate_core::{TICK, throttle::Level};
+use weir_gate_core::{
+    TICK,
+    throttle::{Fleet, Level},
+};
 use weir_model::requests::{Priority, Requests};
 
 use super::{
@@ -12,7 +15,10 @@ use super::{
     report::{Explanation, Snapshot},
     service::Throttle,
 };
-use crate::counting::Counting;
+use crate::{
+    counting::{self, Counting},
+    prometheus::Page,
+};
 
 /// The throttles of a gate. Clones share them.
 #[derive(Clone)]
@@ -82,12 +88,24 @@ impl Throttles {
 
     /// Appends the metrics in the text format of Prometheus.
     pub fn write_metrics(&self, page: &mut String) {
-        metrics::write(&self.snapshot(), page);
+        metrics::write(&self.snapshot(), Page(page));
     }
 
     fn tick(&self) {
-        for throttle in self.by_service.load().values() {
-            throttle.tick(Level::OPEN);
-        }
+        let others = self.counting.levels();
+        let throttles = self.by_service.load();
+        let levels = throttles.values().filter_map(|throttle| {
+            let rows = others.iter().filter(|row| row.service == throttle.id);
+            let add = |fleet: Fleet, row: &counting::Level| fleet.with(Level(row.level), row.limit);
+            let status = throttle.tick(rows.fold(Fleet::default(), add));
+            let is_in_use = status.in_flight > 0 || status.level != Level::OPEN;
+            is_in_use.then_some(counting::Level {
+                service: throttle.id,
+                level: status.level.0,
+                // Only the part of a limit that is in use loads the service.
+                limit: status.in_flight,
+            })
+        });
+        self.counting.publish_levels(levels.collect());
     }
 }

@@ -6,3 +6,4 @@ mod host_file;
 mod operation;
 mod proxy;
 mod support;
+mod throttling;

@@ -16,6 +16,7 @@ pub struct Level(pub u32);
 
 /// Differences in use below this number of requests are chance.
 const NOISE_REQUESTS: f32 = 8.0;
+const CLASSES_PER_DOUBLING: u8 = 4;
 
 impl Level {
     /// The level that every request is above.
@@ -23,8 +24,9 @@ impl Level {
 
     /// Returns the level of a request whose customer has recently made `usage` requests.
     pub(super) fn of(request: &Request, usage: f32) -> Self {
-        // The exponent and two more bits: four classes for each doubling.
-        let class = |requests: f32| requests.to_bits() >> (f32::MANTISSA_DIGITS - 3);
+        // The exponent and the first bits of the fraction are a logarithm.
+        let shift = f32::MANTISSA_DIGITS - 1 - CLASSES_PER_DOUBLING.ilog2();
+        let class = |requests: f32| requests.to_bits() >> shift;
         let weight = class(NOISE_REQUESTS + usage).saturating_sub(class(NOISE_REQUESTS));
         let lightness = u8::MAX - u8::try_from(weight).unwrap_or(u8::MAX);
         let priority = match request.priority {
@@ -34,6 +36,14 @@ impl Level {
         };
         let [cohort, ..] = request.customer.to_be_bytes();
         Self(u32::from_be_bytes([0, priority, lightness, cohort]))
+    }
+
+    /// Returns the level for other gates. It admits all cohorts and twice the use, because the levels of
+    /// gates with equal traffic differ by chance, and the strictest would starve the service.
+    pub(super) const fn for_fleet(self) -> Self {
+        let [_, priority, lightness, _] = self.0.to_be_bytes();
+        let lightness = lightness.saturating_sub(CLASSES_PER_DOUBLING);
+        Self(u32::from_be_bytes([0, priority, lightness, 0]))
     }
 
     /// Returns the priority that this level belongs to, or nothing for [`Level::OPEN`].

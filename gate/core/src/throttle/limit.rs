@@ -1,49 +1,58 @@
 //! The adaptive limit of requests in flight.
 //!
-//! The limit shrinks while latency exceeds the service's base latency by more than a slack, or while
+//! The limit shrinks while the service is slower than its [`Base`] by more than a slack, or while
 //! requests fail from overload. It grows while it is in use and neither happens.
 
 use core::time::Duration;
 
 use super::{
+    base::{Base, FAILURE_SLACK},
     request::Outcome,
     window::{Measurement, Window},
 };
+use crate::time::TICK;
 
 /// The smallest limit. These requests show when a service has recovered.
-pub const MIN_LIMIT: u32 = 4;
+pub const MIN_LIMIT: u32 = 2;
 /// The largest limit.
 pub const MAX_LIMIT: u32 = 4_096;
-/// The limit at the start. Only a limit that is reached shrinks below it.
+/// The limit at the start.
 const START_LIMIT: f32 = 32.0;
-/// The largest limit for a service that has not answered yet. It may be slow, or dead.
-const MAX_BLIND_LIMIT: f32 = 256.0;
+/// Without congestion, a limit that is not reached shrinks to this at most.
+const IDLE_LIMIT: f32 = 16.0;
+/// The largest limit that needs no proof by throughput. A service without answers may be slow, or dead.
+const UNPROVEN_LIMIT: f32 = 256.0;
+/// A larger limit is at most the answers in this number of seconds, and in two base latencies.
+const PROOF_SECONDS: f32 = 0.5;
+/// The bounds of the factor for one window.
+const GRADIENTS: (f32, f32) = (0.35, 1.5);
+/// The smallest factor without congestion, where a burst may be the cause.
+const CALM_GRADIENT: f32 = 0.6;
+/// With more failures than this part, the few answers are no sample of the latency.
+const MOST: f32 = 0.5;
+/// Cuts are useless if this part of the limit, after [`TRIAL_WINDOWS`], is no better.
+const TRIAL_PART: f32 = 0.25;
+const TRIAL_WINDOWS: u32 = 3;
+/// After this number of windows a trial ignores other gates that refuse nothing.
+const MAX_TRIAL_WINDOWS: u32 = 30;
 
-/// The tolerated delay at the service during an overload, as a part of its mean latency.
-const SLACK: f32 = 0.33;
-/// The smallest slack, in seconds. Schedulers and networks cause such delays.
-const MIN_SLACK: f32 = 0.008;
-/// The factor of the slack while no request is refused.
-const CALM_SLACK: f32 = 5.0;
-/// The tolerated part of failures.
-const FAILURE_SLACK: f32 = 0.1;
-/// The seconds in which the base follows a service that has become slower, below the limit.
-const BASE_MEMORY: f32 = 10.0;
-
-/// The service without load. It comes from normal traffic, and never rises while the limit is reached,
-/// unless a cut proves it wrong. So it does not drift in a long overload.
+/// The circumstances of a tick.
 #[derive(Clone, Copy, Debug)]
-struct Base {
-    quartile: f32,
-    mean: f32,
-    failures: f32,
+pub(super) struct Demand {
+    pub(super) in_flight: u32,
+    /// True while some gate refuses requests, or this one has a lasting queue.
+    pub(super) is_congested: bool,
+    pub(super) is_fleet_refusing: bool,
+    /// The most requests that another gate has in flight.
+    pub(super) fleet_in_flight: u32,
 }
 
-/// The state before a series of cuts.
+/// A series of cuts that has not helped yet.
 #[derive(Clone, Copy, Debug)]
 struct Trial {
     limit: f32,
-    before: Measurement,
+    worst: Measurement,
+    windows: u32,
 }
 
 /// The limit, always from [`MIN_LIMIT`] to [`MAX_LIMIT`].
@@ -55,9 +64,13 @@ pub(super) struct AdaptiveLimit {
     trial: Option<Trial>,
     /// The number of coming ends that still show the state before the last cut.
     stale: u32,
-    /// Answers within this latency raise the limit at once. Zero while the service has a queue.
-    prompt: f32,
-    has_ended_any: bool,
+    /// The bound of quick growth.
+    proven: f32,
+    is_failing: bool,
+    /// The latency of the first request that ended. It stands in for the base during the first window.
+    first_latency: Option<f32>,
+    /// The seconds of the first window in which requests were in flight.
+    warming: f32,
 }
 
 impl AdaptiveLimit {
@@ -68,8 +81,10 @@ impl AdaptiveLimit {
             base: None,
             trial: None,
             stale: 0,
-            prompt: 0.0,
-            has_ended_any: false,
+            proven: UNPROVEN_LIMIT,
+            is_failing: false,
+            first_latency: None,
+            warming: 0.0,
         }
     }
 
@@ -82,148 +97,131 @@ impl AdaptiveLimit {
         Duration::try_from_secs_f32(self.base?.mean).ok()
     }
 
+    /// Returns true if the last tick found that most requests fail.
+    pub(super) const fn is_failing(&self) -> bool {
+        self.is_failing
+    }
+
     pub(super) fn note_in_flight(&mut self, in_flight: u32) {
         self.window.note_in_flight(in_flight);
     }
 
-    /// Records the end of one of `in_flight` requests.
-    pub(super) fn record(&mut self, outcome: Outcome, latency: Duration, in_flight: u32) {
+    /// Records the end of a request.
+    pub(super) fn record(&mut self, outcome: Outcome, latency: Duration, waited: Duration) {
+        let patience = (waited + latency).as_secs_f32();
         let latency = latency.as_secs_f32();
-        self.has_ended_any = true;
+        self.first_latency.get_or_insert(latency);
         if self.stale > 0 {
             self.stale -= 1;
             return;
         }
         match outcome {
-            Outcome::Answered => {
-                self.window.add_answer(latency);
-                if latency < self.prompt && 2 * in_flight > self.value() {
-                    self.set(self.limit + 1.0);
-                }
-            }
+            Outcome::Answered => self.window.add_answer(latency),
             // A client that leaves early says nothing about the service.
-            Outcome::Abandoned if self.base.is_some_and(|base| latency < 2.0 * base.mean) => {}
+            Outcome::Abandoned if self.base.is_some_and(|base| patience < 2.0 * base.mean) => {}
             Outcome::Overloaded | Outcome::Abandoned => self.window.add_failure(),
             Outcome::Failed => {}
         }
     }
 
     /// Adapts the limit. Call it once a tick.
-    pub(super) fn tick(&mut self, in_flight: u32, is_overloaded: bool, now: Duration) {
-        if !self.has_ended_any && in_flight >= self.value() {
-            self.set((2.0 * self.limit).min(MAX_BLIND_LIMIT));
+    pub(super) fn tick(&mut self, demand: Demand, now: Duration) {
+        self.is_failing = false;
+        if self.base.is_none() && demand.in_flight > 0 {
+            self.warming += TICK.as_secs_f32();
         }
-        let Some(measured) = self.window.close(in_flight, now) else {
-            return;
-        };
+        let is_prompt = self.has_prompt_answer();
+        if let Some(measured) = self.window.close(demand.in_flight, now) {
+            self.adapt(&measured, demand);
+        }
+        let has_room = is_prompt && self.trial.is_none() && self.stale == 0;
+        if self.first_latency.is_none() || (has_room && !demand.is_congested) {
+            let doubled = (2.0 * demand.in_flight as f32).min(self.proven);
+            self.set(self.limit.max(doubled));
+        }
+    }
+
+    fn has_prompt_answer(&mut self) -> bool {
+        self.window.take_fastest().is_some_and(|(fastest, mean)| {
+            let base = self.base.or(self.first_latency.map(Base::at));
+            // In a queue that has grown since the start, all requests wait for most of that time.
+            let has_overtaken = self.base.is_none() && fastest < self.warming / 2.0;
+            has_overtaken || base.is_some_and(|base| fastest < base.prompt_latency(mean))
+        })
+    }
+
+    fn adapt(&mut self, measured: &Measurement, demand: Demand) {
+        let used = self.limit.min(measured.peak as f32);
+        if measured.failures > MOST {
+            self.trial = None;
+            self.is_failing = true;
+            return self.cut(used * (1.0 - measured.failures).max(TRIAL_PART), demand);
+        }
         let is_reached = measured.peak >= self.value();
-        let factor = if measured.failures > 0.5 {
-            // The few answers are no sample of the latency.
+        let holds_back = is_reached || demand.is_congested;
+        let base = self.base.get_or_insert_with(|| Base::estimate(measured));
+        base.follow(measured, !holds_back && !measured.is_filling);
+        self.proven = UNPROVEN_LIMIT.max(measured.throughput * (PROOF_SECONDS + 2.0 * base.mean));
+        let gradient = base.gradient(measured, demand.is_congested);
+        let gradient = gradient.clamp(GRADIENTS.0, GRADIENTS.1);
+        if gradient >= 1.0 {
             self.trial = None;
-            0.5
-        } else {
-            self.judge(&measured, is_reached, is_overloaded)
-        };
-        if factor >= 1.0 {
-            self.trial = None;
-            if is_reached {
-                self.set(self.limit + self.value().isqrt() as f32 / 2.0);
+            if is_reached && self.limit < self.proven {
+                // The constant part makes the limits of several gates converge.
+                self.set(self.limit * gradient + 0.5);
             }
-            return;
-        }
-        self.prompt = 0.0;
-        let peak = measured.peak as f32;
-        if is_reached || measured.failures > 0.5 {
-            self.set(self.limit.min(peak) * factor);
-            self.stale = in_flight;
-        } else {
-            self.set(self.limit.min(START_LIMIT.max(1.5 * peak)));
-        }
-    }
-
-    /// Updates the base, and returns the factor for the limit: 1 if the service is well.
-    fn judge(&mut self, measured: &Measurement, is_reached: bool, is_overloaded: bool) -> f32 {
-        let mut base = self.base.unwrap_or(Base {
-            // The first window may already contain a queue.
-            quartile: measured.fastest,
-            mean: measured.mean,
-            failures: 0.0,
-        });
-        base.follow(measured, is_reached);
-        let tight = (SLACK * base.mean).max(MIN_SLACK);
-        let slack = tight * if is_overloaded { 1.0 } else { CALM_SLACK };
-        let delay = measured.quartile - base.quartile;
-        // The mean must confirm the delay, because the quartile can jump between two modes.
-        let excess = (delay - slack).min(measured.mean - base.mean + tight - slack);
-        // Fast answers that bypass the queue of the service hide it from the quartile.
-        let hidden = measured.mean - 2.0 * (base.mean + CALM_SLACK * tight);
-        let mut factor = 1.0 - excess.max(hidden) / measured.mean.max(MIN_SLACK);
-        if measured.failures > base.failures + FAILURE_SLACK {
-            factor = factor.min(1.0 - measured.failures);
-        }
-        self.prompt = if delay < tight / 2.0 || (!is_overloaded && delay < slack / 2.0) {
-            base.mean + slack
-        } else {
-            0.0
-        };
-        if factor < 1.0
-            && is_reached
-            && let Some(limit) = self.limit_before_useless_cuts(measured)
-        {
-            base = Base {
-                quartile: base.quartile.max(measured.quartile - tight / 2.0),
-                mean: measured.mean,
-                failures: measured.failures,
+        } else if !is_reached {
+            // The limit may date from a peak long ago.
+            let least = if demand.is_congested {
+                used + 1.0
+            } else {
+                IDLE_LIMIT.max(2.0 * used)
             };
+            self.set(self.limit.min(least));
+        } else if let Some(limit) = self.limit_before_useless_cuts(measured, demand) {
+            self.base = Some(Base::equal_to(measured));
+            self.trial = None;
             self.set(limit);
-            factor = 1.0;
+        } else {
+            let deepest = if demand.is_congested {
+                0.0
+            } else {
+                CALM_GRADIENT
+            };
+            self.cut(used * gradient.max(deepest), demand);
         }
-        self.base = Some(base);
-        factor.max(0.5)
     }
 
-    /// Returns the former limit if half of it is no better. Then the service is slow, but not from load.
-    fn limit_before_useless_cuts(&mut self, measured: &Measurement) -> Option<f32> {
-        let now = Trial {
-            limit: self.limit,
-            before: *measured,
+    fn cut(&mut self, limit: f32, demand: Demand) {
+        self.set(limit);
+        self.stale = demand.in_flight;
+    }
+
+    /// Returns the former limit if far fewer requests fare no better. Then the service is slow, but not
+    /// from load.
+    fn limit_before_useless_cuts(&mut self, measured: &Measurement, demand: Demand) -> Option<f32> {
+        let first = Trial {
+            limit: self.limit.min(measured.peak as f32),
+            worst: *measured,
+            windows: 0,
         };
-        let trial = self.trial.get_or_insert(now);
-        let is_worse = measured.mean > 1.5 * trial.before.mean;
-        let is_better = measured.mean < 0.75 * trial.before.mean
-            || measured.failures < trial.before.failures - FAILURE_SLACK;
-        if is_worse || is_better {
-            *trial = now;
-            return None;
+        let trial = self.trial.get_or_insert(first);
+        if measured.mean < 0.6 * trial.worst.mean
+            || measured.failures < trial.worst.failures - 2.0 * FAILURE_SLACK
+        {
+            *trial = first;
+        } else if measured.mean > trial.worst.mean {
+            trial.worst = *measured;
         }
-        let is_over = self.limit <= (trial.limit / 2.0).max(MIN_LIMIT as f32);
-        is_over.then_some(trial.limit)
+        trial.windows += 1;
+        let small = (TRIAL_PART * trial.limit).max(MIN_LIMIT as f32);
+        // The load of another gate would hide the effect of the cuts.
+        let is_alone = demand.fleet_in_flight as f32 <= small
+            || (!demand.is_fleet_refusing && trial.windows > MAX_TRIAL_WINDOWS);
+        (trial.windows > TRIAL_WINDOWS && self.limit <= small && is_alone).then_some(trial.limit)
     }
 
     fn set(&mut self, limit: f32) {
         self.limit = limit.clamp(MIN_LIMIT as f32, MAX_LIMIT as f32);
-    }
-}
-
-impl Base {
-    fn follow(&mut self, measured: &Measurement, is_reached: bool) {
-        let towards = |from: f32, to: f32, down: f32, up: f32| {
-            from + (to - from) * if to < from { down } else { up }
-        };
-        let up = if is_reached {
-            0.0
-        } else {
-            (measured.duration / BASE_MEMORY).min(0.5)
-        };
-        // Without a queue at the service, the mean changes only with the mix of requests.
-        let has_no_queue = measured.quartile < self.quartile + MIN_SLACK;
-        let mean_up = if has_no_queue && !is_reached {
-            0.25
-        } else {
-            up
-        };
-        self.quartile = towards(self.quartile, measured.quartile, 1.0, up);
-        self.mean = towards(self.mean, measured.mean, 0.25, mean_up);
-        self.failures = towards(self.failures, measured.failures, 0.25, up);
     }
 }

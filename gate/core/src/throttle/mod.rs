@@ -5,11 +5,12 @@
 //!
 //! | part | file | after |
 //! | --- | --- | --- |
-//! | limit | `limit.rs`, `window.rs` | Netflix's Gradient2; slow start of TCP (RFC 5681) |
+//! | limit | `limit.rs`, `base.rs`, `window.rs` | Netflix's Gradient2; slow start of TCP (RFC 5681) |
 //! | overload | `overload.rs` | Maurer, "Fail at Scale" (ACM Queue, 2015) |
 //! | levels | `level.rs` | Zhou et al., "Overload Control for Scaling WeChat Microservices" (SoCC 2018) |
 //! | fairness | `usage.rs`, `queue.rs` | Zhang, "VirtualClock" (SIGCOMM 1990) |
 
+mod base;
 mod level;
 mod limit;
 mod overload;
@@ -23,4 +24,4 @@ pub use level::Level;
 pub use limit::{MAX_LIMIT, MIN_LIMIT};
 pub use queue::{MAX_QUEUED, Ticket};
 pub use request::{Outcome, Reason, Request};
-pub use state::{Arrival, Status, Throttle};
+pub use state::{Arrival, Fleet, Status, Throttle};

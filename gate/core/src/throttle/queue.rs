@@ -83,6 +83,13 @@ impl<W> Queue<W> {
         self.remove(ticket)
     }
 
+    /// Removes the oldest request if it arrived before `time`, and no lower priority is waiting.
+    pub(super) fn pop_older_than(&mut self, time: Duration) -> Option<Entry<W>> {
+        let (&ticket, oldest) = self.by_arrival.first_key_value()?;
+        let is_lowest = oldest.level.priority() == self.lowest_level()?.priority();
+        (is_lowest && oldest.arrived < time).then(|| self.remove(ticket))?
+    }
+
     pub(super) fn lowest_level(&self) -> Option<Level> {
         Some(self.by_level.first()?.0)
     }

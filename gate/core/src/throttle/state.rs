@@ -4,22 +4,27 @@ use core::time::Duration;
 
 use super::{
     level::Level,
-    limit::AdaptiveLimit,
+    limit::{AdaptiveLimit, Demand},
     overload::Overload,
     queue::{Entry, MAX_QUEUED, Queue, Ticket},
     request::{Outcome, Reason, Request},
-    usage::{MEMORY, Usage},
+    usage::Usage,
 };
 
 /// A wait that is too long if the queue keeps growing. Slow services get twice their latency.
-const LONG_WAIT: Duration = Duration::from_millis(120);
+const LONG_WAIT: Duration = Duration::from_millis(150);
 /// A request waits at most this number of long waits, and at most half the time to its deadline.
-const MAX_LONG_WAITS: u32 = 8;
+const MAX_LONG_WAITS: u32 = 6;
+/// The longest wait in an overload, so that the service gets requests whose clients still wait. Slow
+/// services get their latency.
+const SHORT_WAIT: Duration = Duration::from_millis(200);
 /// The latency that is assumed until the service has answered.
 const UNKNOWN_LATENCY: Duration = Duration::from_millis(250);
 /// The length of the queue in an overload, in addition to half the limit. It keeps the service busy,
 /// and lets the requests of higher levels wait for a slot.
 const SHORT_QUEUE: usize = 16;
+/// The requests of a customer with all the traffic let those of others pass for this time.
+const MAX_OVERTAKING: Duration = Duration::from_secs(3);
 /// A level is in force for this number of ticks after a refusal.
 const LEVEL_TICKS: usize = 3;
 
@@ -50,10 +55,30 @@ pub struct Status {
     pub queued: usize,
     /// The mean latency of the service without load, once it is known.
     pub base_latency: Option<Duration>,
-    /// The level below which this gate has served nothing lately, if it has refused requests.
+    /// The level below which the other gates are to refuse requests. Open unless this gate refuses some.
     pub level: Level,
     /// The highest level of the other gates.
     pub fleet_level: Level,
+}
+
+/// The other gates before the service.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Fleet {
+    /// Their highest level.
+    pub level: Level,
+    /// The most requests that one of them has in flight.
+    pub in_flight: u32,
+}
+
+impl Fleet {
+    /// Returns the fleet with one more gate.
+    #[must_use]
+    pub fn with(self, level: Level, in_flight: u32) -> Self {
+        Self {
+            level: self.level.max(level),
+            in_flight: self.in_flight.max(in_flight),
+        }
+    }
 }
 
 /// The requests that were served and refused in one tick.
@@ -78,6 +103,8 @@ pub struct Throttle<W> {
     served: [Served; LEVEL_TICKS],
     fleet_level: Level,
     ticked: Duration,
+    /// The last tick with an empty queue.
+    emptied: Duration,
 }
 
 impl<W> Default for Throttle<W> {
@@ -91,6 +118,7 @@ impl<W> Default for Throttle<W> {
             served: Default::default(),
             fleet_level: Level::OPEN,
             ticked: Duration::ZERO,
+            emptied: Duration::ZERO,
         }
     }
 }
@@ -123,8 +151,7 @@ impl<W> Throttle<W> {
             customer: request.customer,
             level,
             arrived: now,
-            // A share fades no faster than time passes, so the requests of a customer keep their order.
-            turn: now + MEMORY.mul_f32(self.usage.share(request.customer)),
+            turn: now + MAX_OVERTAKING.mul_f32(self.usage.share(request.customer)),
         });
         let patience = (MAX_LONG_WAITS * self.long_wait()).min(request.time_left / 2);
         Arrival::Queued { ticket, patience }
@@ -149,18 +176,24 @@ impl<W> Throttle<W> {
 
     /// Returns a waiting request that has got a slot, or is refused.
     pub fn next_decision(&mut self, now: Duration) -> Option<(W, Result<(), Reason>)> {
-        if self.in_flight < self.limit.value() {
+        let (entry, reason) = if self.overload.is_on()
+            && let Some(late) = self
+                .queue
+                .pop_older_than(now.saturating_sub(self.short_wait()))
+        {
+            (late, Reason::QueueTimeout)
+        } else if self.in_flight < self.limit.value() {
             let entry = self.queue.pop_next()?;
             self.take_slot(entry.level);
-            Some((entry.waiter, Ok(())))
+            return Some((entry.waiter, Ok(())));
         } else if self.queue.len() > self.max_queued() {
-            let entry = self.queue.pop_lowest()?;
-            self.usage.refund(entry.customer);
-            self.note_refusal(now);
-            Some((entry.waiter, Err(Reason::Overload)))
+            (self.queue.pop_lowest()?, Reason::Overload)
         } else {
-            None
-        }
+            return None;
+        };
+        self.usage.refund(entry.customer);
+        self.note_refusal(now);
+        Some((entry.waiter, Err(reason)))
     }
 
     /// Removes a waiting request whose client has left. Returns nothing if it is decided already.
@@ -181,22 +214,35 @@ impl<W> Throttle<W> {
         Some(waiter)
     }
 
-    /// Frees a slot that was held for `latency`.
-    pub fn finish(&mut self, outcome: Outcome, latency: Duration) {
-        self.limit.record(outcome, latency, self.in_flight);
+    /// Frees a slot that was held for `latency`, by a request that had `waited` for it.
+    pub fn finish(&mut self, outcome: Outcome, latency: Duration, waited: Duration) {
+        self.limit.record(outcome, latency, waited);
         self.in_flight -= 1;
     }
 
-    /// Adapts to the last tick, and takes the highest level of the other gates. Call it every
-    /// [`TICK`](crate::TICK).
-    pub fn tick(&mut self, fleet_level: Level, now: Duration) {
+    /// Adapts to the last tick. Call it every [`TICK`](crate::TICK).
+    pub fn tick(&mut self, fleet: Fleet, now: Duration) {
         self.usage.fade(now.saturating_sub(self.ticked));
         self.ticked = now;
-        self.fleet_level = fleet_level;
+        self.fleet_level = fleet.level;
+        if self.queue.len() == 0 {
+            self.emptied = now;
+        }
         let backlog = self.in_flight as usize + self.queue.len();
         let is_wait_long = self.queue.longest_wait(now) > self.long_wait();
         self.overload.tick(backlog, is_wait_long, now);
-        self.limit.tick(self.in_flight, self.overload.is_on(), now);
+        let is_queue_lasting = now.saturating_sub(self.emptied) > MAX_LONG_WAITS * self.long_wait();
+        let is_fleet_refusing = fleet.level != Level::OPEN;
+        let demand = Demand {
+            in_flight: self.in_flight,
+            is_congested: self.overload.is_on() || is_fleet_refusing || is_queue_lasting,
+            is_fleet_refusing,
+            fleet_in_flight: fleet.in_flight,
+        };
+        self.limit.tick(demand, now);
+        if self.limit.is_failing() && self.queue.len() > 0 {
+            self.overload.note_refusal(now);
+        }
         self.served.rotate_right(1);
         self.served[0] = Served::default();
     }
@@ -211,7 +257,9 @@ impl<W> Throttle<W> {
             in_flight: self.in_flight,
             queued: self.queue.len(),
             base_latency: self.limit.base_latency(),
-            level: lowest.filter(|_| has_refused).unwrap_or(Level::OPEN),
+            level: lowest
+                .filter(|_| has_refused)
+                .map_or(Level::OPEN, Level::for_fleet),
             fleet_level: self.fleet_level,
         }
     }
@@ -222,6 +270,10 @@ impl<W> Throttle<W> {
 
     fn long_wait(&self) -> Duration {
         LONG_WAIT.max(2 * self.limit.base_latency().unwrap_or(UNKNOWN_LATENCY))
+    }
+
+    fn short_wait(&self) -> Duration {
+        SHORT_WAIT.max(self.limit.base_latency().unwrap_or_default())
     }
 
     fn max_queued(&self) -> usize {

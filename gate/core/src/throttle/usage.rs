@@ -6,7 +6,7 @@ use core::time::Duration;
 /// The number of counters. Customers whose hashes collide share one.
 const COUNTERS: usize = 2_048;
 /// The age at which a request has lost about two thirds of its weight.
-pub(super) const MEMORY: Duration = Duration::from_secs(1);
+const MEMORY: Duration = Duration::from_secs(1);
 
 /// Fading counts of the requests that were not refused.
 #[derive(Debug)]

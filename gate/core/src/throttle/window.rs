@@ -15,6 +15,8 @@ const MAX_STORED: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Measurement {
     pub(super) duration: f32,
+    /// The answers in a second.
+    pub(super) throughput: f32,
     pub(super) fastest: f32,
     /// The first quartile of latency. A queue at the service raises it; some slow requests do not.
     pub(super) quartile: f32,
@@ -23,12 +25,16 @@ pub(super) struct Measurement {
     pub(super) failures: f32,
     /// The most requests in flight.
     pub(super) peak: u32,
+    /// True if more requests began than ended.
+    pub(super) is_filling: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Window {
     begun: Duration,
+    in_flight_at_start: u32,
     latencies: Vec<f32>,
+    fastest: Option<f32>,
     sum: f32,
     samples: usize,
     failures: usize,
@@ -48,6 +54,7 @@ impl Window {
             Some(oldest) => *oldest = latency,
             None => self.latencies.push(latency),
         }
+        self.fastest = Some(self.fastest.map_or(latency, |other| other.min(latency)));
         self.sum += latency;
         self.samples += 1;
     }
@@ -55,6 +62,12 @@ impl Window {
     pub(super) fn add_failure(&mut self) {
         self.failures += 1;
         self.samples += 1;
+    }
+
+    /// Ends a tick. Returns its fastest answer, and the mean of the window so far.
+    pub(super) fn take_fastest(&mut self) -> Option<(f32, f32)> {
+        let mean = self.sum / (self.samples - self.failures) as f32;
+        Some((self.fastest.take()?, mean))
     }
 
     /// Returns the measurement and starts the next window, if this one has enough samples.
@@ -68,14 +81,17 @@ impl Window {
         let at = |index: usize| self.latencies.get(index).copied().unwrap_or_default();
         let measurement = Measurement {
             duration: duration.as_secs_f32(),
+            throughput: (self.samples - self.failures) as f32 / duration.as_secs_f32(),
             fastest: at(0),
             quartile: at(self.latencies.len() / 4),
             mean: self.sum / (self.samples - self.failures).max(1) as f32,
             failures: self.failures as f32 / self.samples as f32,
             peak: self.peak,
+            is_filling: in_flight > self.in_flight_at_start,
         };
         *self = Self {
             begun: now,
+            in_flight_at_start: in_flight,
             peak: in_flight,
             ..Self::default()
         };

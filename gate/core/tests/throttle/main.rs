@@ -1,0 +1,8 @@
+//! Seeded simulations of clients, gates with throttles, and one service.
+
+mod calm;
+mod faults;
+mod overload;
+mod records;
+mod scenario;
+mod simulation;
