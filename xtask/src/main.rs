@@ -94,6 +94,8 @@ enum Chore {
     /// Example: cargo xtask bench idle
     ///
     /// Example: cargo xtask bench ratelimit --parts speed
+    ///
+    /// Example: cargo xtask bench throttle --scenarios step,flood
     #[command(disable_help_flag = true)]
     Bench(ForwardedArguments),
     /// Build the Debian package: programs, unit, examples
@@ -160,7 +162,12 @@ fn run(chore: Chore) -> Result<bool> {
                 programs::become_pure("weir-control-bench", rest, true)
             }
             Some((what, rest)) if what == "fleet" => programs::become_fleet_bench(rest),
-            Some((what, rest)) if what == "gateway" => programs::become_gateway_bench(rest),
+            Some((what, rest)) if what == "gateway" => {
+                programs::become_proxy_bench("weir-gateway-bench", rest)
+            }
+            Some((what, rest)) if what == "throttle" => {
+                programs::become_proxy_bench("weir-throttle-bench", rest)
+            }
             Some((what, rest)) if what == "ratelimit" => programs::become_ratelimit_bench(rest),
             _ => programs::become_lab("weir-bench", forwarded.arguments),
         },

@@ -86,17 +86,16 @@ pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
 
 /// Installs other proxies and `h2load`, builds the gate and its benchmark, and replaces this process with the
 /// benchmark. Returns only on failure.
-pub(crate) fn become_gateway_bench(arguments: &[OsString]) -> Result<bool> {
-    const BENCH: &str = "weir-gateway-bench";
+pub(crate) fn become_proxy_bench(package: &str, arguments: &[OsString]) -> Result<bool> {
     if asks_for_help(arguments) {
-        return become_pure(BENCH, arguments, false);
+        return become_pure(package, arguments, false);
     }
     setup::run()?;
     setup::rival_proxies()?;
     let release = shell::beside("release")?;
     let build = "build --release --bin weir-gate --package weir-gate --bin";
-    shell::run(shell::cargo(build).args([BENCH, "--package", BENCH]))?;
-    let mut bench = Command::new(release.join(BENCH));
+    shell::run(shell::cargo(build).args([package, "--package", package]))?;
+    let mut bench = Command::new(release.join(package));
     bench
         .env("WEIR_GATE", release.join("weir-gate"))
         .env("WEIR_TOOLS", setup::tools());

@@ -32,6 +32,7 @@ weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
 weir-gateway-bench: weir-bench-servers
 weir-ratelimit-bench: weir-bench-servers
+weir-throttle-bench: weir-bench-servers weir-chaos
 weir-model-check: weir-coord-core weir-model weir-sim
 xtask:
 weir-xdp: weir-abi weir-bucket weir-limiter

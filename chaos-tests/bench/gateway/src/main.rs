@@ -8,11 +8,11 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context as _, Result};
 use clap::Parser;
-use weir_bench_servers::Cpus;
+use weir_bench_servers::{Cpus, Programs};
 
 use crate::{
     load::Case,
-    proxies::{Programs, Proxy, Server},
+    proxies::{Proxy, start_backend, start_proxy},
     report::{Report, Row},
 };
 
@@ -78,11 +78,11 @@ async fn run(arguments: Arguments) -> Result<bool> {
     // The proxies take turns on one CPU. The backend and the load share another.
     let cpus = Cpus::new()?;
     cpus.pin(0)?;
-    let backend = Server::backend(&programs).await?;
+    let backend = start_backend(&programs).await?;
     cpus.pin(1)?;
     let mut entrants = Vec::new();
     for (proxy, case) in plan {
-        let server = Server::proxy(&programs, proxy, case, backend.port).await?;
+        let server = start_proxy(&programs, proxy, case, backend.port).await?;
         entrants.push((proxy, case, server, Vec::new()));
     }
     cpus.pin(0)?;

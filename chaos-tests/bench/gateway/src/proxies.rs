@@ -4,14 +4,13 @@
 //! `X-Forwarded-For`, `-Host` and `-Proto`, and gives the request and its answer an `X-Request-Id`.
 //! Traefik cannot do the last.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::process::Command;
 
 use anyhow::Result;
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::{Map, json};
-use tempfile::TempDir;
-use weir_bench_servers::{Process, command, envoy, free_ports};
+use weir_bench_servers::{Programs, Server, Setup, envoy};
 
 use crate::load::Case;
 
@@ -27,95 +26,47 @@ pub(crate) enum Proxy {
     Traefik,
 }
 
-pub(crate) struct Programs {
-    pub(crate) gate: PathBuf,
-    pub(crate) tools: PathBuf,
+/// Starts an nginx that answers every request with 64 bytes.
+pub(crate) async fn start_backend(programs: &Programs) -> Result<Server> {
+    let setup = Setup::new(programs)?;
+    let (port, answer) = (setup.port, "x".repeat(64));
+    let server = format!("server {{ listen 127.0.0.1:{port}; return 200 {answer}; }}");
+    let command = setup.nginx(&server)?;
+    setup.start(command).await
 }
 
-pub(crate) struct Server {
-    pub(crate) process: Process,
-    pub(crate) port: u16,
-    _files: TempDir,
+pub(crate) async fn start_proxy(
+    programs: &Programs,
+    proxy: Proxy,
+    case: Case,
+    backend: u16,
+) -> Result<Server> {
+    let setup = Setup::new(programs)?;
+    let files = Files {
+        setup: &setup,
+        case,
+        port: setup.port,
+        backend,
+    };
+    let command = match proxy {
+        Proxy::Weir => files.weir(),
+        Proxy::Nginx => files.nginx(),
+        Proxy::Envoy => files.envoy(),
+        Proxy::Haproxy => files.haproxy(),
+        Proxy::Caddy => files.caddy(),
+        Proxy::Traefik => files.traefik(),
+    };
+    setup.start(command?).await
 }
 
-impl Server {
-    /// Starts an nginx that answers every request with 64 bytes.
-    pub(crate) async fn backend(programs: &Programs) -> Result<Self> {
-        let setup = Setup::new(programs, Case::Http1, 0)?;
-        let (port, answer) = (setup.port, "x".repeat(64));
-        let server = format!("server {{ listen 127.0.0.1:{port}; return 200 {answer}; }}");
-        let command = setup.nginx_with(&server)?;
-        setup.start(command).await
-    }
-
-    pub(crate) async fn proxy(
-        programs: &Programs,
-        proxy: Proxy,
-        case: Case,
-        backend: u16,
-    ) -> Result<Self> {
-        let setup = Setup::new(programs, case, backend)?;
-        let command = match proxy {
-            Proxy::Weir => setup.weir(),
-            Proxy::Nginx => setup.nginx(),
-            Proxy::Envoy => setup.envoy(),
-            Proxy::Haproxy => setup.haproxy(),
-            Proxy::Caddy => setup.caddy(),
-            Proxy::Traefik => setup.traefik(),
-        };
-        setup.start(command?).await
-    }
-}
-
-struct Setup<'a> {
-    programs: &'a Programs,
+struct Files<'a> {
+    setup: &'a Setup<'a>,
     case: Case,
     port: u16,
     backend: u16,
-    files: TempDir,
 }
 
-impl<'a> Setup<'a> {
-    fn new(programs: &'a Programs, case: Case, backend: u16) -> Result<Self> {
-        let (port, files) = (free_ports(1)?[0], tempfile::tempdir()?);
-        Ok(Self {
-            programs,
-            case,
-            port,
-            backend,
-            files,
-        })
-    }
-
-    async fn start(self, mut command: Command) -> Result<Server> {
-        command.current_dir(self.files.path());
-        for name in [
-            "HOME",
-            "XDG_CONFIG_HOME",
-            "XDG_DATA_HOME",
-            "XDG_RUNTIME_DIR",
-        ] {
-            command.env(name, self.files.path());
-        }
-        Ok(Server {
-            process: Process::start(&mut command, self.port).await?,
-            port: self.port,
-            _files: self.files,
-        })
-    }
-
-    fn write(&self, name: &str, text: impl ToString) -> Result<PathBuf> {
-        let path = self.files.path().join(name);
-        fs::write(&path, text.to_string())?;
-        Ok(path)
-    }
-
-    fn tool(&self, path: &str, arguments: &str) -> Command {
-        let mut tool = command(&self.programs.tools.join(path));
-        tool.args(arguments.split(' '));
-        tool
-    }
-
+impl Files<'_> {
     /// Joins a text for each route, from its number and its path.
     fn routes(&self, text: impl Fn(usize, &str) -> String) -> String {
         let paths = self.case.paths();
@@ -127,24 +78,19 @@ impl<'a> Setup<'a> {
     }
 
     fn weir(&self) -> Result<Command> {
-        let Self { port, backend, .. } = self;
+        let backend = self.backend;
         let mut requests = format!(
             "version = 1\n[[service]]\nname = 'backend'\nendpoints = ['http://127.0.0.1:{backend}']\n"
         );
         requests += &self.routes(|number, path| {
             format!("[[route]]\nname = 'route-{number}'\npath = '{path}'\nservice = 'backend'\n")
         });
-        let mut host = format!("http.listen = '127.0.0.1:{port}'\n");
-        host += &format!("admin.listen = '127.0.0.1:{}'\n", free_ports(1)?[0]);
+        let mut host = String::new();
         if self.case == Case::Limited {
             requests += "[[limit]]\nname = 'wide'\nper = ['address']\nrate = '10M requests/s'\n";
-            host += &format!("log.access = {:?}\n", self.write("access.log", "")?);
+            host += &format!("log.access = {:?}\n", self.setup.write("access.log", "")?);
         }
-        let mut gate = command(&self.programs.gate);
-        gate.arg("--config").arg(self.write("gate.toml", host)?);
-        gate.arg("--requests")
-            .arg(self.write("edge.toml", requests)?);
-        Ok(gate)
+        self.setup.gate(&requests, &host)
     }
 
     fn nginx(&self) -> Result<Command> {
@@ -156,7 +102,7 @@ impl<'a> Setup<'a> {
         };
         let routes =
             self.routes(|_, path| format!("location {path}/ {{ proxy_pass http://backend; }}\n"));
-        self.nginx_with(&format!(
+        self.setup.nginx(&format!(
             "upstream backend {{ server 127.0.0.1:{backend}; keepalive 256; keepalive_requests 1000000000; }}
             server {{
                 listen 127.0.0.1:{port} {protocol};
@@ -171,19 +117,6 @@ impl<'a> Setup<'a> {
                 {routes}
             }}"
         ))
-    }
-
-    fn nginx_with(&self, http: &str) -> Result<Command> {
-        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-        let temporary = temporary
-            .map(|kind| format!("{kind}_temp_path .;"))
-            .concat();
-        let file = format!(
-            "daemon off; master_process off; pid nginx.pid; events {{ worker_connections 4096; }}
-            http {{ access_log off; keepalive_requests 1000000000; {temporary} {http} }}"
-        );
-        self.write("nginx.conf", file)?;
-        Ok(self.tool("nginx/usr/sbin/nginx", "-e stderr -p . -c nginx.conf"))
     }
 
     fn envoy(&self) -> Result<Command> {
@@ -203,31 +136,18 @@ impl<'a> Setup<'a> {
         }
         http["route_config"]["request_headers_to_add"] =
             json!([{"header": {"key": "x-forwarded-host", "value": "%REQ(:authority)%"}}]);
-        let clusters = [envoy::cluster("backend", &[self.backend])];
-        let file = json!({"static_resources": {"listeners": [listener], "clusters": clusters}});
-        let mut envoy = envoy::command(&self.programs.tools.join("envoy/_bin/envoy"));
-        envoy.arg("-c").arg(self.write("envoy.json", file)?);
-        Ok(envoy)
+        self.setup
+            .envoy(&listener, &envoy::cluster("backend", &[self.backend]))
     }
 
     fn haproxy(&self) -> Result<Command> {
-        let Self { port, backend, .. } = self;
-        self.write(
+        let backend = self.backend;
+        self.setup.write(
             "routes.map",
             self.routes(|_, path| format!("{path}/ service\n")),
         )?;
         let file = format!(
-            "global
-                nbthread 1
-                maxconn 400
-            defaults
-                mode http
-                timeout connect 5s
-                timeout client 30s
-                timeout server 15s
-            frontend clients
-                bind 127.0.0.1:{port}
-                option forwardfor
+            "option forwardfor
                 unique-id-format %[uuid()]
                 unique-id-header X-Request-Id
                 http-request set-header X-Forwarded-Host %[req.hdr(host)]
@@ -236,10 +156,9 @@ impl<'a> Setup<'a> {
                 use_backend %[path,map_beg(routes.map)]
             backend service
                 http-reuse always
-                server one 127.0.0.1:{backend}\n"
+                server one 127.0.0.1:{backend}"
         );
-        self.write("haproxy.cfg", file)?;
-        Ok(self.tool("haproxy/usr/sbin/haproxy", "-db -f haproxy.cfg"))
+        self.setup.haproxy(400, &file)
     }
 
     fn caddy(&self) -> Result<Command> {
@@ -259,8 +178,10 @@ impl<'a> Setup<'a> {
         });
         let file =
             json!({"admin": {"disabled": true}, "apps": {"http": {"servers": {"all": server}}}});
-        self.write("caddy.json", file)?;
-        Ok(self.tool("caddy/bin/caddy", "run --config caddy.json"))
+        self.setup.write("caddy.json", file)?;
+        Ok(self
+            .setup
+            .tool("caddy/bin/caddy", "run --config caddy.json"))
     }
 
     fn traefik(&self) -> Result<Command> {
@@ -269,17 +190,7 @@ impl<'a> Setup<'a> {
             (format!("route-{number}"), router)
         };
         let routers = Map::from_iter(self.case.paths().into_iter().enumerate().map(router));
-        let servers = [json!({"url": format!("http://127.0.0.1:{}", self.backend)})];
-        let services = json!({"backend": {"loadBalancer": {"servers": servers}}});
-        self.write(
-            "routes.yaml",
-            json!({"http": {"routers": routers, "services": services}}),
-        )?;
-        let arguments = format!(
-            "--global.checkNewVersion=false --global.sendAnonymousUsage=false \
-             --entryPoints.web.address=127.0.0.1:{} --providers.file.filename=routes.yaml",
-            self.port
-        );
-        Ok(self.tool("traefik/bin/traefik", &arguments))
+        self.setup
+            .traefik(json!({"routers": routers}), self.backend)
     }
 }

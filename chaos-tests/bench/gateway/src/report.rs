@@ -4,12 +4,9 @@ use std::{collections::BTreeMap, fmt};
 
 use anyhow::Result;
 use serde::Serialize;
-use weir_bench_servers::{Check, median};
+use weir_bench_servers::{Check, Server, median};
 
-use crate::{
-    load::Case,
-    proxies::{Proxy, Server},
-};
+use crate::{load::Case, proxies::Proxy};
 
 const MIB: f64 = 1_048_576.0;
 
