@@ -18,12 +18,14 @@ pub const MIN_LIMIT: u32 = 2;
 pub const MAX_LIMIT: u32 = 4_096;
 /// The limit at the start.
 const START_LIMIT: f32 = 32.0;
-/// Without congestion, a limit that is not reached shrinks to this at most.
+/// Without congestion, a limit that is not reached shrinks no further than this.
 const IDLE_LIMIT: f32 = 16.0;
 /// The largest limit that needs no proof by throughput. A service without answers may be slow, or dead.
 const UNPROVEN_LIMIT: f32 = 256.0;
 /// A larger limit is at most the answers in this number of seconds, and in two base latencies.
 const PROOF_SECONDS: f32 = 0.5;
+/// After this number of errors in a row, the load of the service is as unknown as at the start.
+const BLINDING_ERRORS: u32 = 24;
 /// The bounds of the factor for one window.
 const GRADIENTS: (f32, f32) = (0.35, 1.5);
 /// The smallest factor without congestion, where a burst may be the cause.
@@ -67,6 +69,8 @@ pub(super) struct AdaptiveLimit {
     /// The bound of quick growth.
     proven: f32,
     is_failing: bool,
+    /// The errors since the last end that said something about the load.
+    errors: u32,
     /// The latency of the first request that ended. It stands in for the base during the first window.
     first_latency: Option<f32>,
     /// The seconds of the first window in which requests were in flight.
@@ -83,6 +87,7 @@ impl AdaptiveLimit {
             stale: 0,
             proven: UNPROVEN_LIMIT,
             is_failing: false,
+            errors: BLINDING_ERRORS,
             first_latency: None,
             warming: 0.0,
         }
@@ -111,6 +116,10 @@ impl AdaptiveLimit {
         let patience = (waited + latency).as_secs_f32();
         let latency = latency.as_secs_f32();
         self.first_latency.get_or_insert(latency);
+        self.errors = match outcome {
+            Outcome::Failed => self.errors.saturating_add(1),
+            _ => 0,
+        };
         if self.stale > 0 {
             self.stale -= 1;
             return;
@@ -135,9 +144,11 @@ impl AdaptiveLimit {
             self.adapt(&measured, demand);
         }
         let has_room = is_prompt && self.trial.is_none() && self.stale == 0;
-        if self.first_latency.is_none() || (has_room && !demand.is_congested) {
-            let doubled = (2.0 * demand.in_flight as f32).min(self.proven);
-            self.set(self.limit.max(doubled));
+        let doubled = 2.0 * demand.in_flight as f32;
+        if self.errors >= BLINDING_ERRORS {
+            self.set(self.limit.max(doubled.min(UNPROVEN_LIMIT)));
+        } else if has_room && !demand.is_congested {
+            self.set(self.limit.max(doubled.min(self.proven)));
         }
     }
 
@@ -223,5 +234,33 @@ impl AdaptiveLimit {
 
     fn set(&mut self, limit: f32) {
         self.limit = limit.clamp(MIN_LIMIT as f32, MAX_LIMIT as f32);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the limit after 10 s in which it is always reached, and all requests have one outcome.
+    fn after(limit: &mut AdaptiveLimit, outcome: Outcome, second: u32) -> u32 {
+        for tick in 10 * second..10 * second + 100 {
+            let demand = Demand {
+                in_flight: limit.value(),
+                is_congested: true,
+                is_fleet_refusing: false,
+                fleet_in_flight: 0,
+            };
+            limit.note_in_flight(demand.in_flight);
+            (0..demand.in_flight).for_each(|_| limit.record(outcome, TICK, Duration::ZERO));
+            limit.tick(demand, TICK * (tick + 1));
+        }
+        limit.value()
+    }
+
+    #[test]
+    fn slow_errors_reopen_a_closed_limit_within_a_bound() {
+        let mut limit = AdaptiveLimit::new();
+        assert_eq!(after(&mut limit, Outcome::Overloaded, 0), MIN_LIMIT);
+        assert_eq!(after(&mut limit, Outcome::Failed, 10), 256);
     }
 }

@@ -82,13 +82,16 @@ impl Load {
     }
 }
 
+/// The service's reaction to a request, by the time of its arrival.
+type Behaviour = dyn Fn(f64, &mut Random) -> Reply;
+
 pub(crate) struct Scenario {
     pub(crate) loads: Vec<Load>,
     /// Zero: clients reach the service without a throttle.
     pub(crate) gates: usize,
     /// Workers serve one queue in order, also requests whose client has left.
     pub(crate) workers: usize,
-    pub(crate) reply: Box<dyn Fn(f64, &mut Random) -> Reply>,
+    pub(crate) reply: Box<Behaviour>,
     pub(crate) client_timeout: f64,
 }
 
@@ -112,7 +115,6 @@ impl Scenario {
         Self { workers, ..self }
     }
 
-    /// Sets the service's reaction, by the time of arrival.
     pub(crate) fn reply(self, reply: impl Fn(f64, &mut Random) -> Reply + 'static) -> Self {
         let reply = Box::new(reply);
         Self { reply, ..self }
