@@ -15,13 +15,16 @@ use super::{
 };
 use crate::{admission::Admission, counting::Counting, throttle::Throttles};
 
+/// Maximum number of services outside the policy whose endpoints are kept. Further ones are forgotten.
+const MAX_UNUSED_SERVICES: usize = 4_096;
+
 /// A handle to a gate's policy. Clones share it.
 #[derive(Clone)]
 pub struct Gateway(Arc<State>);
 
 struct State {
     policy: ArcSwapOption<Policy>,
-    /// The services of the policy, and those whose endpoints arrived before their policy. Its lock
+    /// The services of the policy, and others that a registry has reported. Its lock
     /// also orders changes of the policy.
     services: Mutex<BTreeMap<String, Arc<Service>>>,
     admission: Admission,
@@ -62,6 +65,11 @@ impl Gateway {
             service
         });
         let services = services.collect();
+        // A registry may already have reported for the next policy, and reports only changes.
+        let waiting = before
+            .into_iter()
+            .filter(|(_, service)| service.has_registered());
+        known.extend(waiting.take(MAX_UNUSED_SERVICES));
         self.0.throttles.set_policy(&requests);
         let rules = self.0.admission.compile(&requests);
         let previous = self.policy();

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{
@@ -35,11 +36,10 @@ pub(super) async fn serve(
     transport: Box<dyn Transport>,
 ) -> io::Result<()> {
     let client = Rc::new(Client { worker, peer });
-    let tunnel = Rc::new(Cell::new(None));
+    let tunnel = Cell::new(None);
     let service = service_fn(|request| {
-        let (client, watch, tunnel) = (client.clone(), watch.clone(), tunnel.clone());
-        Box::pin(async move {
-            let mut response = request::handle(client, watch, request).await;
+        let tunnel = &tunnel;
+        request::handle(client.clone(), watch.clone(), request).map(move |mut response| {
             tunnel.set(response.body_mut().take_tunnel());
             Ok::<_, Infallible>(response)
         })

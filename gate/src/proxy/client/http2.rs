@@ -46,8 +46,7 @@ pub(super) async fn serve(
     let service = service_fn(|request| {
         let watch = client.worker.watches.add(Phase::Deciding);
         streams.arriving.set(Some(watch.clone()));
-        // hyper and tokio move a stream's future several times.
-        Box::pin(request::handle(client.clone(), watch, request)).map(Ok::<_, Infallible>)
+        request::handle(client.clone(), watch, request).map(Ok::<_, Infallible>)
     });
     let mut connection = pin!(
         Builder::new(Spawner(streams.clone()))

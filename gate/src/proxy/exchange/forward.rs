@@ -1,6 +1,7 @@
 //! An admitted request on its way to a service: throttle, choice of an endpoint, retry, timeout.
 
 use std::{
+    mem::take,
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Instant,
@@ -29,6 +30,12 @@ use crate::{
     },
     throttle::{self, Permit, Throttle},
 };
+
+/// The answers that do not simply go to the client.
+const UNCOMMON: [StatusCode; 2] = [
+    StatusCode::SWITCHING_PROTOCOLS,
+    StatusCode::SERVICE_UNAVAILABLE,
+];
 
 /// The kind of a request, which selects the version of HTTP towards the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +69,7 @@ pub(super) async fn forward(
     exchange: &mut Exchange,
     policy: &Policy,
     route: &Route,
-    head: Parts,
+    head: &mut Parts,
     body: &mut Option<Incoming>,
     protocol: Protocol,
 ) -> Result<Response<Content>, Refusal> {
@@ -84,17 +91,19 @@ pub(super) async fn forward(
         );
     };
     service.budget.earn();
-    let request = prepare(exchange, route, head, body.take(), protocol);
+    let upload = prepare(exchange, route, head, body.take(), protocol);
     let mut call = Call {
         pools: &exchange.client.worker.pools,
         service,
         target,
         protocol,
         begun: exchange.begun,
-        upload: request.body().report(),
+        head,
+        report: upload.report(),
+        upload,
         is_sent: false,
     };
-    let result = timeout_at(deadline.into(), pin!(call.run(request))).await;
+    let result = timeout_at(deadline.into(), pin!(call.run())).await;
     let Call {
         target, is_sent, ..
     } = call;
@@ -155,11 +164,11 @@ async fn pass_throttle(
 fn prepare(
     exchange: &Exchange,
     route: &Route,
-    mut head: Parts,
+    head: &mut Parts,
     body: Option<Incoming>,
     protocol: Protocol,
-) -> Request<Upload> {
-    let is_http2 = std::mem::replace(&mut head.version, Version::HTTP_11) == Version::HTTP_2;
+) -> Upload {
+    let is_http2 = head.version == Version::HTTP_2;
     let upload =
         body.map(|body| Upload::new(body, is_http2, route.max_body_bytes, exchange.watch.clone()));
     let upload = upload.unwrap_or_default();
@@ -171,8 +180,7 @@ fn prepare(
     if protocol == Protocol::WebSocket {
         headers::set_websocket(&mut head.headers);
     }
-    head.extensions.clear();
-    Request::from_parts(head, upload)
+    upload
 }
 
 /// The attempts of one request.
@@ -183,7 +191,9 @@ struct Call<'a> {
     target: Arc<Target>,
     protocol: Protocol,
     begun: Instant,
-    upload: Option<UploadReport>,
+    head: &'a mut Parts,
+    upload: Upload,
+    report: Option<UploadReport>,
     /// True once an endpoint may have received the request.
     is_sent: bool,
 }
@@ -192,7 +202,7 @@ struct Call<'a> {
 enum Attempt {
     Answered(Response<Incoming>, Lease),
     /// There was no connection, so the request is intact.
-    Unsent(Box<Request<Upload>>),
+    Unsent,
     /// The connection ended before the answer. If it was reused, the endpoint may have closed it
     /// just before.
     Broken {
@@ -202,93 +212,95 @@ enum Attempt {
 
 impl Call<'_> {
     /// Sends the request, and once more if that is safe and may help.
-    async fn run(&mut self, mut request: Request<Upload>) -> Result<Response<Content>, Refusal> {
+    async fn run(&mut self) -> Result<Response<Content>, Refusal> {
         // An empty body of HTTP/2 may still grow, and then the service must not have a request.
-        if self.upload.is_some() && request.body().size_hint().exact() == Some(0) {
-            request.body_mut().frame().await.transpose()?;
+        if self.report.is_some() && self.upload.size_hint().exact() == Some(0) {
+            self.upload.frame().await.transpose()?;
         }
-        let is_repeatable = request.method().is_idempotent() && request.body().is_end_stream();
-        let spare = is_repeatable.then(|| copy(&request));
-        let first = self.attempt(request).await?;
-        let last = match first {
-            Attempt::Answered(ref response, _)
+        let is_repeatable = self.head.method.is_idempotent() && self.upload.is_end_stream();
+        match self.attempt(is_repeatable).await? {
+            Attempt::Answered(response, lease) if !UNCOMMON.contains(&response.status()) => {
+                Ok(relay(response, lease))
+            }
+            first => Box::pin(self.conclude(first, is_repeatable)).await,
+        }
+    }
+
+    /// Goes on after a first attempt that has failed, or opens a tunnel.
+    async fn conclude(
+        &mut self,
+        mut last: Attempt,
+        is_repeatable: bool,
+    ) -> Result<Response<Content>, Refusal> {
+        if let Some(next) = self.next_target(&last, is_repeatable) {
+            drop(last);
+            self.target = next;
+            self.service.retries.fetch_add(1, Relaxed);
+            last = self.attempt(false).await?;
+        }
+        let failure = |reason| Refusal::new(StatusCode::BAD_GATEWAY, reason);
+        match last {
+            Attempt::Answered(response, lease)
+                if response.status() != StatusCode::SWITCHING_PROTOCOLS =>
+            {
+                Ok(relay(response, lease))
+            }
+            Attempt::Answered(mut response, lease) if self.protocol == Protocol::WebSocket => {
+                let upgraded = hyper::upgrade::on(&mut response).await;
+                let upgraded = upgraded.map_err(|_| failure("broken"))?;
+                headers::clean_answer(response.headers_mut());
+                headers::set_websocket(response.headers_mut());
+                Ok(response.map(|_| Content::Tunnel(upgraded, lease)))
+            }
+            Attempt::Answered(..) | Attempt::Broken { .. } => Err(failure("broken")),
+            Attempt::Unsent => Err(failure("unreachable")),
+        }
+    }
+
+    /// Returns the endpoint for a second attempt, if one is allowed. A request that was never sent
+    /// adds no load, so it needs no budget.
+    fn next_target(&self, first: &Attempt, is_repeatable: bool) -> Option<Arc<Target>> {
+        let other = || self.service.choose(Some(&self.target), Instant::now());
+        let next = match first {
+            Attempt::Unsent => return other(),
+            Attempt::Answered(response, _)
                 if response.status() != StatusCode::SERVICE_UNAVAILABLE =>
             {
-                first
+                None
             }
-            _ => Box::pin(self.retry(first, spare)).await?,
+            Attempt::Broken { was_reused: true } => other().or_else(|| Some(self.target.clone())),
+            _ => other(),
         };
-        let reason = match last {
-            Attempt::Answered(mut response, lease) => {
-                headers::clean_answer(response.headers_mut());
-                *response.version_mut() = Version::HTTP_11;
-                if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-                    return Ok(response.map(|body| Content::Service(body, lease)));
-                } else if self.protocol == Protocol::WebSocket
-                    && let Ok(upgraded) = hyper::upgrade::on(&mut response).await
-                {
-                    headers::set_websocket(response.headers_mut());
-                    return Ok(response.map(|_| Content::Tunnel(upgraded, lease)));
-                }
-                "broken"
-            }
-            Attempt::Unsent(_) => "unreachable",
-            Attempt::Broken { .. } => "broken",
-        };
-        Err(Refusal::new(StatusCode::BAD_GATEWAY, reason))
+        next.filter(|_| is_repeatable && self.service.budget.spend())
     }
 
-    /// Returns a second attempt on another endpoint, or `first` if none is allowed. A request that
-    /// was never sent adds no load, so it needs no budget.
-    async fn retry(
-        &mut self,
-        first: Attempt,
-        spare: Option<Request<Upload>>,
-    ) -> Result<Attempt, Refusal> {
-        let was_stale = matches!(first, Attempt::Broken { was_reused: true });
-        let other = self.service.choose(Some(&self.target), Instant::now());
-        let Some(next) = other.or_else(|| was_stale.then(|| self.target.clone())) else {
-            return Ok(first);
-        };
-        let request = match (first, spare) {
-            (Attempt::Unsent(request), _) => *request,
-            (_, Some(spare)) if self.service.budget.spend() => spare,
-            (first, _) => return Ok(first),
-        };
-        self.target = next;
-        self.service.retries.fetch_add(1, Relaxed);
-        self.attempt(request).await
-    }
-
-    /// Fails if the client's body does.
-    async fn attempt(&mut self, mut request: Request<Upload>) -> Result<Attempt, Refusal> {
+    /// Fails if the client's body does. With `keeps_head`, another attempt may follow.
+    async fn attempt(&mut self, keeps_head: bool) -> Result<Attempt, Refusal> {
         let is_http2 = self.protocol.uses_http2(self.target.endpoint.scheme);
         // Each further round has used up a closed connection of the pool.
         let (attempt, outcome) = loop {
             let Some(mut lease) = self.pools.lease(&self.target, is_http2).await else {
-                break (Attempt::Unsent(request.into()), Outcome::Unreachable);
+                break (Attempt::Unsent, Outcome::Unreachable);
             };
             self.is_sent = true;
-            let mut failure = match lease.send(request).await {
-                Ok(response) => {
-                    let is_error = response.status().is_server_error();
-                    let outcome = if is_error {
-                        Outcome::ServerError
-                    } else {
-                        Outcome::Answered
-                    };
-                    break (Attempt::Answered(response, lease), outcome);
+            let sending = lease.send(self.take_request(keeps_head));
+            let mut failure = match sending.await {
+                Ok(response) if response.status().is_server_error() => {
+                    break (Attempt::Answered(response, lease), Outcome::ServerError);
                 }
+                Ok(response) => break (Attempt::Answered(response, lease), Outcome::Answered),
                 Err(failure) => failure,
             };
-            if let Some(error) = self.upload.as_ref().and_then(|report| report.get()) {
+            if let Some(error) = self.report.as_ref().and_then(|report| report.get()) {
                 return Err(error.into());
             }
             let was_reused = lease.is_reused;
-            match failure.take_message() {
-                Some(unsent) if was_reused => request = unsent,
-                Some(unsent) => break (Attempt::Unsent(unsent.into()), Outcome::Unreachable),
-                None => break (Attempt::Broken { was_reused }, Outcome::Broken),
+            let Some(unsent) = failure.take_message() else {
+                break (Attempt::Broken { was_reused }, Outcome::Broken);
+            };
+            (*self.head, self.upload) = unsent.into_parts();
+            if !was_reused {
+                break (Attempt::Unsent, Outcome::Unreachable);
             }
         };
         // Only a failure needs the exact time.
@@ -300,13 +312,22 @@ impl Call<'_> {
         self.service.record(&self.target, outcome, now);
         Ok(attempt)
     }
+
+    fn take_request(&mut self, keeps_head: bool) -> Request<Upload> {
+        let mut request = Request::new(take(&mut self.upload));
+        *request.method_mut() = self.head.method.clone();
+        (*request.uri_mut(), *request.headers_mut()) = if keeps_head {
+            (self.head.uri.clone(), self.head.headers.clone())
+        } else {
+            (take(&mut self.head.uri), take(&mut self.head.headers))
+        };
+        request
+    }
 }
 
-/// Copies a request that has no body.
-fn copy(request: &Request<Upload>) -> Request<Upload> {
-    let mut copy = Request::new(Upload::default());
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.headers_mut() = request.headers().clone();
-    copy
+/// Turns the answer of a service into that for the client.
+fn relay(mut response: Response<Incoming>, lease: Lease) -> Response<Content> {
+    headers::clean_answer(response.headers_mut());
+    *response.version_mut() = Version::HTTP_11;
+    response.map(|body| Content::Service(body, lease))
 }

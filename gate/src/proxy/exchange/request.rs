@@ -3,6 +3,7 @@
 
 use std::{borrow::Cow, pin::pin, rc::Rc, time::Duration};
 
+use futures::FutureExt as _;
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
     header::{EXPECT, HOST, LOCATION},
@@ -46,58 +47,75 @@ enum Plan<'a> {
 }
 
 /// Answers a request.
-pub(in crate::proxy) async fn handle(
+///
+/// The steps borrow the head, since each `async fn` would keep copies of an argument that it owns.
+pub(in crate::proxy) fn handle(
     client: Rc<Client>,
     watch: Rc<Watch>,
     request: Request<Incoming>,
-) -> Response<Answer> {
-    let (head, body) = request.into_parts();
+) -> impl Future<Output = Response<Answer>> + Unpin {
+    let (mut head, body) = request.into_parts();
     let is_question = head.uri.path() == authorize::PATH;
     // A proxy that asks would take the status 200 of gRPC for a permission.
     let is_grpc = head::is_grpc(&head.headers) && !is_question;
-    let is_http1 = head.version != Version::HTTP_2;
-    let is_connect = head.method == Method::CONNECT;
+    let (is_http1, method) = (head.version != Version::HTTP_2, head.method.clone());
     // `body` stays here until it is forwarded.
     let mut body = (!body.is_end_stream()).then_some(body);
     let has_body = body.is_some();
     let awaits_consent = has_body && head.headers.contains_key(EXPECT);
     let client_header = is_question.then_some(&X_FORWARDED_FOR);
     let mut exchange = Box::new(Exchange::begin(client, watch, &head, client_header));
-    let (mut response, status, verdict) =
-        match decide(&mut exchange, head, &mut body, is_grpc).await {
+    Box::pin(async move {
+        let mut refusal = match decide(&mut exchange, &mut head, &mut body, is_grpc).await {
             Ok(response) => {
-                let status = response.status();
-                (response, status, Verdict::Admitted)
+                return finish(exchange, response.status(), Verdict::Admitted, response);
             }
-            Err(mut refusal) => {
-                let (status, verdict) = (refusal.status, refusal.verdict());
-                let is_sound = status != StatusCode::BAD_REQUEST && !is_connect && !awaits_consent;
-                if is_http1 && !(is_sound && (!has_body || Box::pin(discard(body)).await)) {
-                    refusal = refusal.closing();
-                }
-                refusal
-                    .limit
-                    .iter()
-                    .for_each(|limit| exchange.log("limit", &**limit));
-                (
-                    refusal.into_response(is_grpc).map(Content::Own),
-                    status,
-                    verdict,
-                )
+            Err(refusal) => refusal,
+        };
+        let (status, verdict) = (refusal.status, refusal.verdict());
+        let is_sound =
+            status != StatusCode::BAD_REQUEST && method != Method::CONNECT && !awaits_consent;
+        if is_http1 && !(is_sound && (!has_body || Box::pin(discard(body)).await)) {
+            refusal = refusal.closing();
+        }
+        if let Some(limit) = &refusal.limit {
+            exchange.log("limit", &**limit);
+        }
+        let content = |bytes| {
+            if method == Method::HEAD {
+                Content::default()
+            } else {
+                Content::Own(bytes)
             }
         };
+        finish(
+            exchange,
+            status,
+            verdict,
+            refusal.into_response(is_grpc).map(content),
+        )
+    })
+}
+
+/// Completes the head of an answer. `status` is that of the log, also for a refusal in gRPC.
+fn finish(
+    mut exchange: Box<Exchange>,
+    status: StatusCode,
+    verdict: Verdict,
+    mut response: Response<Content>,
+) -> Response<Answer> {
     exchange.answer(status, verdict, response.headers_mut());
     response.map(|content| Answer::new(content, exchange))
 }
 
 async fn decide(
     exchange: &mut Exchange,
-    mut head: Parts,
+    head: &mut Parts,
     body: &mut Option<Incoming>,
     is_grpc: bool,
 ) -> Result<Response<Content>, Refusal> {
     let host =
-        head::check(&head).inspect_err(|_| exchange.log_target(&head.method, "", &head.uri))?;
+        head::check(head).inspect_err(|_| exchange.log_target(&head.method, "", &head.uri))?;
     let host_text = host.to_str().unwrap_or_default();
     let client = exchange.client.clone();
     let (settings, peer) = (&client.worker.shared.settings, &client.peer);
@@ -111,7 +129,7 @@ async fn decide(
     if settings.redirect && !is_https && !is_question {
         return redirect(host_text, client.worker.shared.https_port, &head.uri);
     }
-    let protocol = Protocol::of(&head, is_grpc, body.is_some());
+    let protocol = Protocol::of(head, is_grpc, body.is_some());
     let address = if exchange.address == peer.address {
         peer.text.clone()
     } else {
@@ -123,7 +141,7 @@ async fn decide(
     let plan = if is_question {
         Err(Refusal::not_found())
     } else {
-        plan(exchange, &policy, host_text, &head)
+        plan(exchange, &policy, host_text, head)
     };
     let route = match plan {
         Ok(Plan::Forward(index, _)) => Some(index),
@@ -207,11 +225,15 @@ async fn admit(
     route: Option<usize>,
     headers: &mut HeaderMap,
 ) -> Result<(), Refusal> {
+    let mut deciding = pin!(policy.rules.admit(exchange.arrival(route, headers)));
+    // Most decisions are ready at once, and need no timer.
+    if let Some(decision) = deciding.as_mut().now_or_never() {
+        return exchange.take_decision(decision);
+    }
     let patience = exchange
         .route()
         .map_or(Route::DEFAULT_TIMEOUT, |route| route.timeout);
-    let decision = pin!(policy.rules.admit(exchange.arrival(route, headers)));
-    let decision = timeout_at((exchange.begun + patience).into(), decision).await;
+    let decision = timeout_at((exchange.begun + patience).into(), deciding).await;
     exchange.take_decision(decision.map_err(|_| Refusal::timeout())?)
 }
 

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use http::Request;
 use tokio::{sync::OnceCell, task::spawn_local, time::timeout};
 
@@ -188,11 +189,16 @@ enum Connection {
 
 impl Lease {
     /// Sends a request, and returns the head of its answer.
-    pub(in crate::proxy) async fn send(&mut self, request: Request<Upload>) -> Sent {
+    pub(in crate::proxy) fn send(
+        &mut self,
+        request: Request<Upload>,
+    ) -> impl Future<Output = Sent> + use<> {
         match &mut self.connection {
-            Connection::Own(own) => own.link.send(request).await,
+            Connection::Own(own) => own.link.send(request).left_future(),
             Connection::Shared(shared) => match shared.link.get() {
-                Some(Some(link)) => link.send(request, self.load.0.endpoint.scheme).await,
+                Some(Some(link)) => link
+                    .send(request, self.load.0.endpoint.scheme)
+                    .right_future(),
                 _ => unreachable!("a lease is made after its connection"),
             },
         }

@@ -112,6 +112,12 @@ impl Service {
         self.change(|sources| sources.registered = endpoints);
     }
 
+    pub(in crate::proxy) fn has_registered(&self) -> bool {
+        self.sources
+            .lock()
+            .is_ok_and(|sources| !sources.registered.is_empty())
+    }
+
     /// Chooses an endpoint other than `except`.
     pub(in crate::proxy) fn choose(
         &self,

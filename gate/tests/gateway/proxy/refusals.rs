@@ -77,6 +77,11 @@ async fn each_refusal_has_its_status_in_http_and_in_grpc() {
     );
     let reply = gate.send(request("PUT", "/read", &[], "")).await;
     assert_eq!(reply.header("allow"), Some("GET, HEAD"));
+    let reply = Client::http2(gate.http)
+        .await
+        .send(request("HEAD", "/other", &[], ""))
+        .await;
+    assert_eq!((reply.status, &*reply.body), (404, ""));
     assert_eq!(gate.get("/slow", &[("x-a", "a"); 100]).await.status, 431);
     let slow = r#"weir_request_duration_seconds_bucket{route="slow",le="0.05"}"#;
     assert_eq!(gate.metric(slow).await, 0.0);
