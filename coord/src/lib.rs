@@ -5,6 +5,7 @@ pub mod embedded;
 pub mod fleet;
 pub mod grpc;
 pub mod locks;
+pub mod registry;
 #[cfg(feature = "test-support")]
 pub mod testing;
 pub mod traces;

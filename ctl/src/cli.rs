@@ -1,6 +1,7 @@
 //! The command line.
 
 mod key;
+mod register;
 
 use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -8,6 +9,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_model::file::quantity;
 
 pub(crate) use self::key::{AddKey, KeyCommand, Keys};
+pub(crate) use register::RegisterArguments;
+
 use crate::{address::Address, source::Source};
 
 /// The shortest interval of a live view. Hosts do not count more often.
@@ -134,6 +137,8 @@ pub(crate) enum Command {
                       free; 126 or 127 if the command cannot be run. Locks need the local socket as --address."
     )]
     Lock(LockArguments),
+    /// Register a service of this host in ZooKeeper, so that gates and Curator clients find it.
+    Register(RegisterArguments),
     /// List the locks that somebody holds.
     #[command(after_help = "Example: weir locks backup")]
     Locks(LocksArguments),

@@ -1,6 +1,11 @@
 //! The connection to a daemon.
 
-use std::{error::Error as StdError, io, time::Duration};
+use std::{
+    error::Error as StdError,
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use thiserror::Error;
 use tonic::{
@@ -33,9 +38,9 @@ pub(crate) enum ClientError {
          in `[admin] socket`, or to another node"
     )]
     NoSocket(Address),
-    /// Only the local daemon keeps locks.
+    /// Only the local daemon keeps locks and registrations.
     #[error(
-        "only the daemon of this host keeps its locks: --address has to be its socket, not {0}"
+        "only the daemon of this host keeps its locks and registrations: --address has to be its socket, not {0}"
     )]
     NotLocal(Address),
     /// The user has no access to the socket.
@@ -145,6 +150,17 @@ pub(crate) async fn connect_to_locks(
     address: &Address,
     timeout: Duration,
 ) -> Result<LocksClient<Channel>, ClientError> {
+    connect_beside(address, socket_beside, timeout)
+        .await
+        .map(LocksClient::new)
+}
+
+/// Connects to another socket of the local daemon, whose path follows from that of the operators' socket.
+pub(crate) async fn connect_beside(
+    address: &Address,
+    socket_beside: fn(&Path) -> PathBuf,
+    timeout: Duration,
+) -> Result<Channel, ClientError> {
     let Address::Socket(path) = address else {
         return Err(ClientError::NotLocal(address.clone()));
     };
@@ -153,10 +169,9 @@ pub(crate) async fn connect_to_locks(
         .map_err(|error| unreachable(&address, &error))?
         .connect_timeout(CONNECT_TIMEOUT.min(timeout))
         .timeout(timeout);
-    let channel = weir_tls::connect(&endpoint, &Security::Plain, Expected::AnyNode)
+    weir_tls::connect(&endpoint, &Security::Plain, Expected::AnyNode)
         .await
-        .map_err(|error| not_connected(&address, &error))?;
-    Ok(LocksClient::new(channel))
+        .map_err(|error| not_connected(&address, &error))
 }
 
 fn not_connected(address: &Address, error: &transport::Error) -> ClientError {

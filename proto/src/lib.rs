@@ -10,6 +10,7 @@ mod error;
 pub mod gate;
 pub mod locks;
 pub mod partitions;
+pub mod registration;
 mod socket;
 
 pub use error::WireError;

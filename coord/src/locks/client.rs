@@ -15,10 +15,9 @@ use super::{
     lock::{Lock, REVOKED, children},
     name::{Directories, LockName},
     places::{LockState, Place},
-    session::Sessions,
 };
 use crate::zookeeper::{
-    RETRY_PAUSE, Settings, is_definite_no,
+    RETRY_PAUSE, Settings, is_definite_no, keep_session,
     queue::{before, retried},
 };
 
@@ -52,20 +51,17 @@ impl Locks {
         clock: fn() -> Nanos,
     ) -> Self {
         let settings = settings.with_session_timeout(LOCK_SESSION_TIMEOUT);
-        let (sender, sessions) = watch::channel(None);
-        let locks = Self {
+        Self {
             directories: Arc::new(Directories {
                 fleet: settings.root(),
                 fleets: settings.parent(),
                 shared: paths.to_vec(),
             }),
             holder: holder.into(),
-            acls: settings.acls_of_locks(),
-            sessions,
+            acls: settings.readable_acls(),
+            sessions: keep_session(settings, "locks"),
             clock,
-        };
-        tokio::spawn(Sessions { settings, sender }.run());
-        locks
+        }
     }
 
     /// Returns a request for a lock, by its name or absolute path. Await it to take the lock.

@@ -24,7 +24,6 @@ mod lock;
 mod name;
 mod once;
 mod places;
-mod session;
 mod slots;
 
 pub use client::{LOCK_SESSION_TIMEOUT, Locks, Take};

@@ -36,6 +36,7 @@ mod outcome;
 mod partitions;
 mod path;
 mod plain;
+mod plain_session;
 mod policy;
 pub(crate) mod queue;
 mod registration;
@@ -63,6 +64,7 @@ pub use event::{Busy, Event, Refusal, TakeOverFailure};
 pub use lock::{Guard, LockError, LockName};
 pub use mailbox::{ANSWERS_MAX, Events};
 pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
+pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
 pub use requests::{RequestsState, RequestsStore, StoredRequests};
 pub use roster::RosterError;
@@ -71,15 +73,14 @@ pub use settings::{
 };
 
 pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
-pub(crate) use outcome::{explain, is_definite_no};
+pub(crate) use outcome::{FailureLog, explain, is_definite_no};
 pub(crate) use path::{live as live_path, member as member_path};
-pub(crate) use plain::PlainConnection;
+pub(crate) use plain_session::keep_session;
 
 use document_cache::DocumentCache;
 use leader_term::LeaderTerm;
 use leadership::{LeaderCommand, Leadership};
 use link::Link;
-use outcome::FailureLog;
 use partitions::PartitionWriter;
 use policy::{Policies, PolicyCommand};
 use roster::{Admission, Admissions, RosterCommand};

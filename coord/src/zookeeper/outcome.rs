@@ -29,18 +29,18 @@ pub(crate) fn explain(error: &Error) -> String {
 
 /// The latest reported failure, so that a repeated one is reported only once.
 #[derive(Debug, Default)]
-pub(super) struct FailureLog(Option<String>);
+pub(crate) struct FailureLog(Option<String>);
 
 impl FailureLog {
     /// Returns true if this failure differs from the latest one.
-    pub(super) fn is_new(&mut self, failure: String) -> bool {
+    pub(crate) fn is_new(&mut self, failure: String) -> bool {
         let is_new = self.0.as_ref() != Some(&failure);
         self.0 = Some(failure);
         is_new
     }
 
     /// Forgets the latest failure, after a success.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0 = None;
     }
 }

@@ -1,4 +1,4 @@
-//! A connection without a registration, for locks.
+//! A connection without a registration, for locks and services.
 
 use std::{convert::Infallible, time::Duration};
 

@@ -190,8 +190,8 @@ impl Settings {
         }
     }
 
-    /// Returns the ACL of locks for users. Clients with other credentials have to see who is before them.
-    pub(crate) fn acls_of_locks(&self) -> Acls<'static> {
+    /// Returns the ACL of locks for users and of services, which clients with other credentials have to read.
+    pub(crate) fn readable_acls(&self) -> Acls<'static> {
         static READABLE: [Acl; 2] = [
             Acl::new_const(Permission::ALL, "auth", ""),
             Acl::new_const(Permission::READ, "world", "anyone"),

@@ -78,7 +78,9 @@ const MAX_OTHER_HOSTS: usize = 8;
 
 /// Returns true if packets of the source were sampled here.
 fn is_seen(explained: &Explained) -> bool {
-    !explained.drops.is_empty() || explained.limits.iter().any(has_offered)
+    explained.offence.is_some()
+        || !explained.drops.is_empty()
+        || explained.limits.iter().any(has_offered)
 }
 
 fn has_offered(limit: &ExplainedLimit) -> bool {
@@ -193,6 +195,14 @@ fn reasons(minute: &PastMinute) -> String {
 fn verdict(explained: &Explained) -> Vec<String> {
     let Explained { address, node, .. } = explained;
     let node = &node.name;
+    if let Some(offence) = &explained.offence {
+        return vec![format!(
+            "{address} is being dropped at {node} for another {}: the request limit {} has `drop_for`, and refused {} without a pause",
+            span(offence.left_ms),
+            offence.limit,
+            offence.source
+        )];
+    }
     if explained.limits.is_empty() {
         return vec![format!("{address}: {node} enforces no limits")];
     }

@@ -3,6 +3,7 @@
 mod apply;
 mod cert;
 mod check;
+mod child;
 mod confirm;
 mod explain;
 mod history;
@@ -12,6 +13,7 @@ mod lock;
 mod manual;
 mod membership;
 mod nodes;
+mod register;
 mod replay;
 mod replay_requests;
 mod rollback;
@@ -51,6 +53,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Lock(arguments) => lock::run(&cli, arguments),
         Command::Locks(arguments) => lock::list(&cli, arguments),
         Command::Unlock(arguments) => lock::unlock(&cli, arguments),
+        Command::Register(arguments) => register::run(&cli, arguments),
         Command::Status => status::run(&cli),
         Command::Limits(arguments) => limits::run(&cli, arguments),
         Command::Nodes => nodes::run(&cli),

@@ -25,6 +25,17 @@ pub(crate) struct Explained {
     pub(crate) management: Vec<String>,
     /// Packets of all sources that passed without a limit, by reason.
     pub(crate) unjudged: BTreeMap<String, u64>,
+    /// The reason why all its packets are dropped for a time; left out if they are not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) offence: Option<Offence>,
+}
+
+/// A drop because of `drop_for` in a request limit.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Offence {
+    pub(crate) source: String,
+    pub(crate) limit: String,
+    pub(crate) left_ms: u64,
 }
 
 /// The effect of one limit on the source. Rates are tokens per second.
@@ -110,6 +121,17 @@ impl From<v1::ExplainReply> for Explained {
             sampled_one_in: reply.sampled_one_in,
             samples_lost: reply.samples_lost,
             management: reply.management,
+            offence: reply.offence.map(
+                |v1::Offence {
+                     source,
+                     limit,
+                     left_ms,
+                 }| Offence {
+                    source,
+                    limit,
+                    left_ms,
+                },
+            ),
             unjudged: reply
                 .unjudged
                 .into_iter()

@@ -1,6 +1,8 @@
 //! The gate's side of the socket of its node.
 
+pub mod endpoints;
 pub mod feed;
 pub mod keys_file;
 pub(crate) mod lease;
 mod link;
+pub mod offenders;

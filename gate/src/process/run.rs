@@ -25,7 +25,7 @@ use super::{
 use crate::{
     admin::{self, Parts},
     counting::{Counting, FleetSettings},
-    node::{feed, keys_file},
+    node::{endpoints, feed, keys_file, offenders},
     proxy::{self, Gateway},
     ratelimit::Embedded,
     serving::listen::{Closing, Listener},
@@ -128,6 +128,13 @@ async fn start_parts(plan: &mut Plan, peers: Option<TcpListener>) -> Result<Part
         file.follow(gateway.clone());
     } else if plan.serves_http() {
         let (socket, state_dir) = (&plan.config.node_socket, &plan.config.state_dir);
+        tokio::spawn(endpoints::follow(
+            socket.clone(),
+            state_dir,
+            gateway.clone(),
+        ));
+        let trusted = plan.config.proxy.trusted_proxies.clone();
+        tokio::spawn(offenders::report(socket.clone(), trusted, gateway.clone()));
         tokio::spawn(feed::follow(
             socket.clone(),
             state_dir.clone(),

@@ -99,6 +99,13 @@ impl NodeConfig {
         let is_member = matches!(self.coordinator, Coordinator::ZooKeeper(_));
         is_member.then(|| weir_proto::gate::socket_beside(&self.admin_socket))
     }
+
+    /// Returns the path of the socket for `weir register`, beside that of operators; `None` on a host alone.
+    #[must_use]
+    pub fn services_socket(&self) -> Option<PathBuf> {
+        let is_member = matches!(self.coordinator, Coordinator::ZooKeeper(_));
+        is_member.then(|| weir_proto::registration::socket_beside(&self.admin_socket))
+    }
 }
 
 /// `[node]`: the node's identity, weight and user.

@@ -27,8 +27,10 @@ use weir_model::{
 use super::{
     lists::Lists,
     observation::Observation,
+    offenders::Offenders,
     state_file::{LocalTrial, StateFile},
 };
+use crate::{config::ManagementEntry, serve::Offender};
 use host::LocalHost;
 
 /// The limits that this host enforces.
@@ -198,6 +200,27 @@ impl Enforcement {
             self.host.follow_lists(active);
         }
         self.limits.retry_preparation(&mut self.host);
+    }
+
+    /// Records offenders that a gate has reported. A host without interfaces cannot drop them.
+    pub fn add_offenders(&mut self, offenders: Vec<Offender>, management: &[ManagementEntry]) {
+        if self.host.dataplane.is_some() {
+            for offender in offenders {
+                self.host
+                    .offenders
+                    .add(offender, management, weir_loader::now());
+            }
+        }
+    }
+
+    /// Lets the kernel drop the present offenders. Call it about once a second.
+    pub fn drop_offenders(&mut self) {
+        self.host.drop_offenders(self.limits.policy());
+    }
+
+    /// Returns the addresses that are dropped because of `drop_for`.
+    pub(super) const fn offenders(&self) -> &Offenders {
+        &self.host.offenders
     }
 
     /// Returns the saved policy, which a restart would activate.

@@ -62,6 +62,15 @@ impl View<'_> {
             samples_lost: totals.as_ref().map_or(0, |totals| totals.events_lost),
             term: self.term(),
             management: self.managed_from(source),
+            offence: self
+                .enforcement
+                .offenders()
+                .find(source)
+                .map(|(prefix, offence)| v1::Offence {
+                    source: prefix.to_string(),
+                    limit: offence.limit.clone(),
+                    left_ms: millis(offence.until - now),
+                }),
             unjudged: totals
                 .as_ref()
                 .map(packets_without_check)

@@ -4,6 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use prometheus::{Histogram, HistogramOpts, TextEncoder, core::Collector as _};
 use weir_abi::Tally;
+use weir_coord::registry::Discovered;
 use weir_coord_core::follower::{Follower, Grant};
 use weir_loader::{Counters, LimitCount};
 use weir_model::{
@@ -15,6 +16,8 @@ use weir_proto::admin::v1;
 use super::{
     coordination::LeaderView,
     exposition::{Exposition, Kind},
+    gateway_metrics,
+    offenders::OffenderCounts,
     outages::OutageCounts,
     view::View,
 };
@@ -71,6 +74,8 @@ pub(super) struct Snapshot {
     tick_period: Duration,
     outages: OutageCounts,
     clock_error: f64,
+    discovered: Discovered,
+    offenders: OffenderCounts,
 }
 
 impl Snapshot {
@@ -79,6 +84,7 @@ impl Snapshot {
         view: &View<'_>,
         attachments: &Attachments,
         (ticks, outages): (&TickTimes, OutageCounts),
+        discovered: Discovered,
     ) -> Self {
         let enforcement = view.enforcement;
         let dataplane = enforcement.dataplane();
@@ -108,6 +114,8 @@ impl Snapshot {
             tick_period: view.tick_period(),
             outages,
             clock_error: view.clock.error(),
+            discovered,
+            offenders: enforcement.offenders().counts,
         }
     }
 
@@ -120,7 +128,9 @@ impl Snapshot {
         if let Some(key_table) = self.key_table {
             Self::table(key_table, &mut text);
             self.grants(&mut text);
+            gateway_metrics::offenders(self.offenders, &mut text);
         }
+        gateway_metrics::registries(&self.discovered, &mut text);
         self.fleet(&mut text);
         self.protocol(&mut text);
         let mut attached = text.family(

@@ -8,12 +8,14 @@ mod coordination;
 mod enforcement;
 mod explain;
 mod exposition;
+mod gateway_metrics;
 mod history;
 mod hot;
 mod lists;
 mod membership;
 mod metrics;
 mod observation;
+mod offenders;
 mod outages;
 mod overview;
 mod rates;
@@ -28,12 +30,16 @@ mod view;
 
 use std::time::{Duration, Instant};
 
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{
+    sync::{mpsc, watch},
+    time::sleep,
+};
 use tracing::info;
 use weir_coord::{
     embedded::EMBEDDED_TERM,
     fleet::Notice,
     grpc::Inbound,
+    registry::Discovered,
     zookeeper::{Event, Events},
 };
 use weir_coord_core::trial::Countdown;
@@ -85,6 +91,8 @@ pub struct Daemon {
     thread_time: ThreadTime,
     outages: OutageTracker,
     traffic_history: TrafficHistory,
+    /// The content of service registries, for metrics.
+    discovered: watch::Receiver<Discovered>,
 }
 
 /// The sources of events.
@@ -132,6 +140,7 @@ impl Daemon {
             thread_time: ThreadTime::default(),
             outages: OutageTracker::default(),
             traffic_history: TrafficHistory::default(),
+            discovered: watch::Sender::default().subscribe(),
         };
         if matches!(daemon.coordination, Coordination::Embedded { .. }) {
             daemon
@@ -146,6 +155,11 @@ impl Daemon {
     /// Reports the gates of this host from now on, and passes their leases on.
     pub fn set_gates(&mut self, gates: Leases) {
         self.gates = Some(gates);
+    }
+
+    /// Adds the content of service registries to the metrics.
+    pub fn set_discovered(&mut self, discovered: watch::Receiver<Discovered>) {
+        self.discovered = discovered;
     }
 
     /// Uses the saved policy, also to lead, until ZooKeeper reports the active one.
@@ -197,6 +211,7 @@ impl Daemon {
                 if self.last_maintenance.elapsed() >= MAINTENANCE_PERIOD {
                     self.last_maintenance = Instant::now();
                     self.enforcement.retry_persisting();
+                    self.enforcement.drop_offenders();
                     self.attachments.check()?;
                 }
             }
@@ -355,11 +370,15 @@ impl Daemon {
             DaemonRequest::Ready(reply_to) => {
                 let _ = reply_to.send(self.readiness());
             }
+            DaemonRequest::Drop(offenders) => self
+                .enforcement
+                .add_offenders(offenders, &self.node_info.management),
             DaemonRequest::Metrics(reply_to) => {
                 let snapshot = Snapshot::take(
                     &self.view(),
                     &self.attachments,
                     (&self.ticks, self.outages.counts()),
+                    self.discovered.borrow().clone(),
                 );
                 tokio::task::spawn_blocking(|| {
                     let _ = reply_to.send(snapshot.text());

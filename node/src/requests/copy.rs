@@ -11,7 +11,7 @@ use weir_model::{
         Outcome,
         requests::{self, Scope},
     },
-    requests::{ApiKey, Requests},
+    requests::{ApiKey, Requests, Service},
 };
 
 use super::saved::SavedFile;
@@ -27,6 +27,17 @@ pub struct RequestsDocument {
 
 /// The latest value of something that is unknown at first.
 type Latest<T> = watch::Receiver<Option<Arc<T>>>;
+
+/// The document in force on this host, with notice of its changes.
+pub type DocumentWatch = Latest<RequestsDocument>;
+
+/// Returns the services of a document, if there is one.
+#[must_use]
+pub fn services_of(document: &Option<Arc<RequestsDocument>>) -> &[Service] {
+    document
+        .as_ref()
+        .map_or(&[], |document| &document.requests.services)
+}
 
 /// The copy. Its tasks run until the node's ZooKeeper shell ends.
 #[derive(Clone, Debug)]
@@ -69,7 +80,7 @@ impl LocalCopy {
 
     /// Returns the document in force on this host, and notice of its changes.
     #[must_use]
-    pub fn document(&self) -> watch::Receiver<Option<Arc<RequestsDocument>>> {
+    pub fn document(&self) -> DocumentWatch {
         self.document.clone()
     }
 

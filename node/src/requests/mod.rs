@@ -7,6 +7,6 @@ mod saved;
 mod service;
 mod versions;
 
-pub use copy::{LocalCopy, RequestsDocument};
+pub use copy::{DocumentWatch, LocalCopy, RequestsDocument, services_of};
 pub use feed::FeedService;
 pub use service::RequestsService;

@@ -7,8 +7,11 @@ pub mod gate;
 pub mod http;
 pub mod locks;
 mod merge;
+pub mod registration;
 mod request;
 mod request_limiter;
 pub mod sockets;
 
-pub use request::{DaemonRequest, Leader, MAX_WAITING_REQUESTS, Reply, RequestSender, TimeLine};
+pub use request::{
+    DaemonRequest, Leader, MAX_WAITING_REQUESTS, Offender, Reply, RequestSender, TimeLine,
+};

@@ -1,6 +1,6 @@
 //! Requests to the daemon's loop, and its replies.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use tokio::sync::{mpsc, oneshot};
 use weir_model::NodeId;
@@ -46,12 +46,25 @@ pub enum DaemonRequest {
     TimeLine(String, oneshot::Sender<Option<TimeLine>>),
     /// Get all nodes.
     Nodes(oneshot::Sender<Reply<v1::NodesReply>>),
+    /// Drop the packets of these addresses for a time.
+    Drop(Vec<Offender>),
     /// Get the metrics.
     Metrics(oneshot::Sender<String>),
     /// Check that the daemon's loop runs.
     Alive(oneshot::Sender<()>),
     /// Check that the host enforces a policy and has a grant; the error describes what is missing.
     Ready(oneshot::Sender<Result<(), &'static str>>),
+}
+
+/// An address that a request limit with `drop_for` has refused without a pause.
+#[derive(Clone, Debug)]
+pub struct Offender {
+    /// The address; in IPv6 it stands for its /64.
+    pub address: IpAddr,
+    /// The name of the request limit.
+    pub limit: String,
+    /// The time for which its packets are dropped.
+    pub drop_for: Duration,
 }
 
 /// The last minutes of a limit on one host.

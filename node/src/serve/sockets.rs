@@ -31,6 +31,8 @@ use crate::{
 pub const OPERATORS: &str = "weir";
 /// The group whose members may take locks without being root.
 pub const LOCKERS: &str = "weir-locks";
+/// The group whose members may register services without being root.
+pub const SERVICES: &str = "weir-services";
 /// The group of the gates, which may use the socket for gates.
 pub const GATES: &str = "weir-gate";
 /// Permissions that are removed from the local socket: only owner and group may read and write.

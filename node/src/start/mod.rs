@@ -25,7 +25,9 @@ use weir_model::file;
 
 pub use alone::{Alone, alone};
 use resources::OpenedResources;
-use services::{runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks};
+use services::{
+    runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks, serve_registries,
+};
 
 #[cfg(feature = "otlp")]
 use crate::traces::Exporter;
@@ -180,7 +182,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
             let inbound = serve_fleet(
                 listener,
                 streams.clone(),
-                request_sender,
+                request_sender.clone(),
                 security.clone(),
                 copy.clone(),
             )?;
@@ -206,10 +208,14 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     };
     let advertise = node_info.address.clone();
     let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments);
-    if let Some((listener, locks)) = sockets.gates {
-        let leases = Leases::new(config.node.id, advertise, locks);
-        serve_gates(listener, &leases, copy)?;
-        daemon.set_gates(leases);
+    if let Some((ensemble, copy)) = ensemble.zip(copy) {
+        let discovered = serve_registries(sockets.services, ensemble, &copy, &advertise)?;
+        daemon.set_discovered(discovered.clone());
+        if let Some((listener, locks)) = sockets.gates {
+            let leases = Leases::new(config.node.id, advertise, locks);
+            serve_gates(listener, &leases, copy, discovered, request_sender)?;
+            daemon.set_gates(leases);
+        }
     }
     let mut inputs = Inputs {
         ticks: Ticks::new(config.timing.tick).context("no timer")?,

@@ -50,10 +50,14 @@ impl OpenedResources {
         let security = security(config, user)?;
         let guard = guard(config, user)?;
         let sockets = Sockets::bind(config, user)?;
-        let (locks, gates) = (config.locks_socket(), config.gate_socket());
-        let unlink = [Some(&config.admin_socket), locks.as_ref(), gates.as_ref()];
+        let unlink = [
+            Some(config.admin_socket.clone()),
+            config.locks_socket(),
+            config.gate_socket(),
+            config.services_socket(),
+        ];
         let unlink = unlink.into_iter().flatten();
-        let unlink = unlink.map(|path| sockets::Unlink::on_drop(path)).collect();
+        let unlink = unlink.map(|path| sockets::Unlink::on_drop(&path)).collect();
         let dataplane = if config.interfaces.is_empty() {
             None
         } else {
@@ -91,6 +95,8 @@ pub(super) struct Sockets {
     pub(super) locks: Option<UnixListener>,
     /// For gates, with the file of their locks; `None` with the embedded coordinator.
     pub(super) gates: Option<(UnixListener, File)>,
+    /// For `weir register`; `None` with the embedded coordinator.
+    pub(super) services: Option<UnixListener>,
     pub(super) http: Option<TcpListener>,
     pub(super) fleet: Option<TcpListener>,
 }
@@ -120,6 +126,12 @@ impl Sockets {
                 });
                 let warn = |error| warn!(%error, "`weir-gate` does not work on this host");
                 opened.map_err(warn).ok()
+            }),
+            services: config.services_socket().and_then(|path| {
+                let warn = |error| warn!(%error, "`weir register` does not work on this host");
+                sockets::unix(&path, sockets::SERVICES, user)
+                    .map_err(warn)
+                    .ok()
             }),
             http,
             fleet,

@@ -3,14 +3,26 @@
 use std::{net::TcpListener, os::unix::net::UnixListener, time::Duration};
 
 use anyhow::Context;
+use tokio::sync::watch;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 use tracing::error;
-use weir_coord::grpc::{self, AttachService, Inbound, Security, Streams};
+use weir_coord::{
+    grpc::{self, AttachService, Inbound, Security, Streams},
+    registry::{Discovered, Registrar, follow_registries},
+    zookeeper::{self, PlainSession},
+};
 
 use crate::{
-    requests::{FeedService, LocalCopy, RequestsService},
-    serve::{RequestSender, admin::AdminService, gate::Leases, http, locks::LocksService},
+    requests::{FeedService, LocalCopy, RequestsService, services_of},
+    serve::{
+        RequestSender,
+        admin::AdminService,
+        gate::{EndpointsService, Leases, OffendersService},
+        http,
+        locks::LocksService,
+        registration::RegistrationService,
+    },
 };
 
 /// Time after which a peer that does not answer a ping is disconnected.
@@ -65,12 +77,16 @@ pub(super) fn serve_locks(listener: UnixListener, locks: LocksService) -> anyhow
 pub(super) fn serve_gates(
     listener: UnixListener,
     leases: &Leases,
-    copy: Option<LocalCopy>,
+    copy: LocalCopy,
+    discovered: watch::Receiver<Discovered>,
+    request_sender: RequestSender,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let services = Server::builder()
         .add_service(leases.server())
-        .add_optional_service(copy.map(FeedService::server));
+        .add_service(EndpointsService::server(discovered))
+        .add_service(OffendersService::server(copy.document(), request_sender))
+        .add_service(FeedService::server(copy));
     tokio::spawn(async move {
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = services.serve_with_incoming(incoming).await {
@@ -78,6 +94,42 @@ pub(super) fn serve_gates(
         }
     });
     Ok(())
+}
+
+/// Follows the registries that the `requests` document names, and serves `weir register` if it has a socket.
+pub(super) fn serve_registries(
+    listener: Option<UnixListener>,
+    ensemble: zookeeper::Settings,
+    copy: &LocalCopy,
+    advertise: &str,
+) -> anyhow::Result<watch::Receiver<Discovered>> {
+    let session = PlainSession::new(ensemble.clone(), "services");
+    if let Some(listener) = listener {
+        let listener =
+            tokio::net::UnixListener::from_std(listener).context("socket for services")?;
+        let registrar = Registrar::start(session.clone(), &ensemble);
+        let service = Server::builder().add_service(RegistrationService::server(
+            registrar,
+            copy.document(),
+            advertise,
+        ));
+        tokio::spawn(async move {
+            if let Err(error) = service
+                .serve_with_incoming(UnixListenerStream::new(listener))
+                .await
+            {
+                error!(%error, "the service of registrations has failed");
+            }
+        });
+    }
+    let (sender, discovered) = watch::channel(Discovered::new());
+    tokio::spawn(follow_registries(
+        session,
+        copy.document(),
+        services_of,
+        sender,
+    ));
+    Ok(discovered)
 }
 
 /// Serves other nodes, and requests that they forward from their operators.

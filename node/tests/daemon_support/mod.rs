@@ -180,11 +180,16 @@ impl Host {
 
     /// Returns `weir-node` in the host's network namespace, as an argument of another command.
     pub fn command_within(&self, wrapper: &[&str]) -> Command {
+        let mut command = self.enter();
+        command.args(wrapper).arg(env!("CARGO_BIN_EXE_weir-node"));
+        command
+    }
+
+    /// Returns a command that runs its arguments in the host's network namespace.
+    pub fn enter(&self) -> Command {
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net=/run/netns/{}", self.namespace))
-            .args(wrapper)
-            .arg(env!("CARGO_BIN_EXE_weir-node"))
             .stdin(Stdio::null());
         command
     }

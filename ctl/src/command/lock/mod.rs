@@ -1,6 +1,5 @@
 //! `weir lock`, `weir locks` and `weir unlock`.
 
-mod child;
 mod drain;
 mod list;
 mod run;

@@ -11,13 +11,16 @@ use tonic::Code;
 use weir_proto::locks::v1::{HoldRequest, Keep};
 
 use super::{
-    child::{Child, Signals},
     drain::Drain,
     session::{Failure, Session, now, within},
 };
 use crate::{
     cli::{Cli, LockArguments},
-    command::{WRONG_USAGE, with_runtime},
+    command::{
+        WRONG_USAGE,
+        child::{Child, Signals},
+        with_runtime,
+    },
     number::millis,
 };
 

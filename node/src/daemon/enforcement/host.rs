@@ -14,7 +14,9 @@ use weir_model::{
 };
 
 use super::trace::PolicyTrace;
-use crate::daemon::{observation::Observation, rates::LocalRates, state_file::StateFile};
+use crate::daemon::{
+    observation::Observation, offenders::Offenders, rates::LocalRates, state_file::StateFile,
+};
 
 /// The kernel's maps and the state file, with what the daemon reads from the kernel.
 pub(super) struct LocalHost {
@@ -24,6 +26,7 @@ pub(super) struct LocalHost {
     pub(super) state_file: StateFile,
     pub(super) rates: LocalRates,
     pub(super) observation: Observation,
+    pub(super) offenders: Offenders,
     /// The tables of the prepared policy, until something overwrites them.
     prepared: Option<(PolicyDocument, PreparedTables)>,
     /// The saved policy before the latest change.
@@ -50,6 +53,7 @@ impl LocalHost {
             state_file,
             rates: LocalRates::new(),
             observation: Observation::new(weir_loader::now()),
+            offenders: Offenders::default(),
             prepared: None,
             former: None,
             trace: None,
@@ -63,6 +67,25 @@ impl LocalHost {
         }
         if let Err(error) = self.load(active) {
             error!(%error, "cannot enforce the changed lists here; keeping the previous ones");
+        }
+    }
+
+    /// Adds the present offenders to the active policy.
+    pub(super) fn drop_offenders(&mut self, active: Option<&PolicyDocument>) {
+        let Some(dataplane) = &mut self.dataplane else {
+            return;
+        };
+        let version = dataplane.active_policy();
+        let whole = || match active {
+            Some(active) if active.version == version => {
+                Some(self.state_file.lists.expand(&active.policy).into_owned())
+            }
+            None if version == PolicyVersion(0) => Some(Policy::default()),
+            // The kernel has a policy that this daemon could not activate. It has to stay.
+            _ => None,
+        };
+        if self.offenders.enforce(dataplane, whole, weir_loader::now()) {
+            self.prepared = None;
         }
     }
 

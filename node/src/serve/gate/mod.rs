@@ -1,5 +1,9 @@
 //! The services for the gates of this host, on a local socket of their own.
 
+mod endpoints;
 mod leases;
+mod offenders;
 
+pub use endpoints::EndpointsService;
 pub use leases::Leases;
+pub use offenders::OffendersService;

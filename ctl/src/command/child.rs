@@ -1,4 +1,4 @@
-//! The command that runs while the lock is held, with all processes that it starts.
+//! The command that runs while a lock or a registration is held, with all processes that it starts.
 //!
 //! This process adopts what the command leaves behind, so it finds daemons too. Like that of `flock`, the lock is
 //! held until the last of them has ended.
@@ -131,17 +131,27 @@ impl Child {
 
     /// Waits until all processes have ended, and passes signals on. Returns the command's exit code.
     pub(super) async fn ended(&mut self) -> io::Result<u8> {
-        loop {
-            if self.reap()? {
-                return Ok(self.code.unwrap_or_default());
-            }
-            let Some(signal) = self.signals.next().await else {
-                continue;
-            };
-            // A terminal sends these to the whole group, which must not get them twice.
-            let is_typed = matches!(signal, Signal::SIGINT | Signal::SIGQUIT);
-            self.send(signal, is_typed.then(foreground_group).flatten());
+        while let Some(signal) = self.interruption().await? {
+            self.pass_on(signal);
         }
+        Ok(self.code.unwrap_or_default())
+    }
+
+    /// Waits for a signal that would end this process. Returns `None` once all processes have ended.
+    pub(super) async fn interruption(&mut self) -> io::Result<Option<Signal>> {
+        while !self.reap()? {
+            if let Some(signal) = self.signals.next().await {
+                return Ok(Some(signal));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Passes a signal that this process has received to the command.
+    pub(super) fn pass_on(&self, signal: Signal) {
+        // A terminal sends these to the whole group, which must not get them twice.
+        let is_typed = matches!(signal, Signal::SIGINT | Signal::SIGQUIT);
+        self.send(signal, is_typed.then(foreground_group).flatten());
     }
 
     /// Ends all processes: with SIGTERM, and after `within` with SIGKILL.
