@@ -20,7 +20,7 @@ use crate::{
 const NEVER_RESERVED: [HeaderName; 2] = [header::HOST, header::AUTHORIZATION];
 
 /// A policy. Its lists have the order of those in `requests`.
-pub(super) struct Policy {
+pub(crate) struct Policy {
     pub(super) version: u64,
     pub(super) requests: Arc<Requests>,
     pub(super) table: Table,

@@ -17,7 +17,7 @@ pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The event for which a connection or an HTTP/2 stream waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     /// The first byte of a request.
     Idle,
     /// The rest of a handshake, or of a request's head.
@@ -71,7 +71,7 @@ impl Phase {
 }
 
 /// The phase of one connection or stream.
-pub(super) struct Watch {
+pub(crate) struct Watch {
     phase: Cell<Phase>,
     /// The number of sweeps since the last progress.
     age: Cell<u32>,
@@ -126,7 +126,7 @@ impl Watch {
 
 /// The watches of one worker, oldest first.
 #[derive(Default)]
-pub(super) struct Watches(RefCell<Vec<Weak<Watch>>>);
+pub(crate) struct Watches(RefCell<Vec<Weak<Watch>>>);
 
 impl Watches {
     pub(super) fn add(&self, phase: Phase) -> Rc<Watch> {

@@ -11,7 +11,7 @@ use super::{
 
 /// The parts that all workers get from the start of the proxy.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub(super) gateway: Gateway,
     pub(super) settings: Settings,
     pub(super) tls: Option<TlsAcceptor>,
@@ -21,7 +21,7 @@ pub(super) struct Shared {
 }
 
 /// The state that the connections of one core share.
-pub(super) struct Worker {
+pub(crate) struct Worker {
     pub(super) shared: Shared,
     pub(super) watches: Watches,
     pub(super) pools: Rc<Pools>,

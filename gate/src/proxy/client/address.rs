@@ -6,15 +6,15 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use weir_model::prefix::Prefix;
 
 /// The other end of a connection: the socket's peer, or the source in the PROXY protocol.
-pub(in crate::proxy) struct Peer {
-    pub(in crate::proxy) address: IpAddr,
+pub(crate) struct Peer {
+    pub(crate) address: IpAddr,
     /// The address as the value of a header.
-    pub(in crate::proxy) text: HeaderValue,
+    pub(crate) text: HeaderValue,
     /// True if its headers may name the client.
-    pub(in crate::proxy) is_trusted: bool,
+    pub(crate) is_trusted: bool,
     /// True if it is the client, and packets from it carry its address.
-    pub(in crate::proxy) is_direct: bool,
-    pub(in crate::proxy) is_tls: bool,
+    pub(crate) is_direct: bool,
+    pub(crate) is_tls: bool,
 }
 
 pub(super) fn is_trusted(proxies: &[Prefix], address: IpAddr) -> bool {
@@ -22,13 +22,13 @@ pub(super) fn is_trusted(proxies: &[Prefix], address: IpAddr) -> bool {
     proxies.iter().any(covers)
 }
 
-pub(in crate::proxy) fn to_header(address: IpAddr) -> HeaderValue {
+pub(crate) fn to_header(address: IpAddr) -> HeaderValue {
     HeaderValue::try_from(address.to_string()).unwrap_or(HeaderValue::from_static("unknown"))
 }
 
 /// Returns the last address that is no trusted proxy: of `peer`, and before it those in the header
 /// `name`. The search ends at an unreadable entry, since no trusted proxy wrote those before it.
-pub(in crate::proxy) fn client(
+pub(crate) fn client(
     peer: IpAddr,
     headers: &HeaderMap,
     name: &HeaderName,

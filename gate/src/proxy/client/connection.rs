@@ -10,17 +10,15 @@ use super::{
     proxy_protocol::{self, Header},
     stream::{ClientStream, Transport},
 };
-use crate::proxy::{
-    settings::Settings,
-    watch::{Phase, Watch},
-    worker::Worker,
-};
+use crate::proxy::settings::Settings;
+use crate::proxy::watch::{Phase, Watch};
+use crate::proxy::worker::Worker;
 
 /// The first line of HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
 
 /// Serves a connection until it ends.
-pub(in crate::proxy) async fn serve(
+pub(crate) async fn serve(
     worker: Rc<Worker>,
     socket: std::net::TcpStream,
     from: SocketAddr,

@@ -18,16 +18,14 @@ use tokio::{
 };
 
 use super::{address::Peer, stream::Transport};
-use crate::proxy::{
-    exchange::{
-        answer::Tunnel,
-        head::MAX_READ_HEAD_BYTES,
-        request::{self, DISCARD_TIMEOUT, MAX_DISCARDED_BYTES},
-        state::Client,
-    },
-    watch::{Phase, Watch},
-    worker::Worker,
+use crate::proxy::exchange::{
+    answer::Tunnel,
+    head::MAX_READ_HEAD_BYTES,
+    request::{self, DISCARD_TIMEOUT, MAX_DISCARDED_BYTES},
+    state::Client,
 };
+use crate::proxy::watch::{Phase, Watch};
+use crate::proxy::worker::Worker;
 
 pub(super) async fn serve(
     worker: Rc<Worker>,

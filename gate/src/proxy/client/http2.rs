@@ -8,15 +8,13 @@ use hyper_util::rt::TokioIo;
 use tokio::{task::spawn_local, time::timeout};
 
 use super::{address::Peer, stream::Transport};
-use crate::proxy::{
-    exchange::{
-        head::MAX_READ_HEAD_BYTES,
-        request::{self, DISCARD_TIMEOUT},
-        state::Client,
-    },
-    watch::{Phase, Watch},
-    worker::Worker,
+use crate::proxy::exchange::{
+    head::MAX_READ_HEAD_BYTES,
+    request::{self, DISCARD_TIMEOUT},
+    state::Client,
 };
+use crate::proxy::watch::{Phase, Watch};
+use crate::proxy::worker::Worker;
 
 /// Maximum number of open streams. Further ones are refused.
 const MAX_STREAMS: u32 = 100;

@@ -10,7 +10,8 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::{body::Incoming, upgrade::Upgraded};
 
 use super::state::Exchange;
-use crate::proxy::{upstream::pool::Lease, watch::Phase};
+use crate::proxy::upstream::pool::Lease;
+use crate::proxy::watch::Phase;
 
 /// The content of an answer.
 pub(super) enum Content {
@@ -29,12 +30,12 @@ impl Default for Content {
 }
 
 /// A WebSocket. It counts as a request in flight until it ends.
-pub(in crate::proxy) struct Tunnel {
-    pub(in crate::proxy) upgraded: Upgraded,
+pub(crate) struct Tunnel {
+    pub(crate) upgraded: Upgraded,
     _held: (Box<Exchange>, Lease),
 }
 
-pub(in crate::proxy) struct Answer {
+pub(crate) struct Answer {
     content: Content,
     /// `None` after [`Self::take_tunnel`].
     exchange: Option<Box<Exchange>>,
@@ -53,7 +54,7 @@ impl Answer {
         answer
     }
 
-    pub(in crate::proxy) fn take_tunnel(&mut self) -> Option<Box<Tunnel>> {
+    pub(crate) fn take_tunnel(&mut self) -> Option<Box<Tunnel>> {
         if matches!(self.content, Content::Tunnel(..))
             && let Content::Tunnel(upgraded, lease) = std::mem::take(&mut self.content)
         {

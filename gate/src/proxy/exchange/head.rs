@@ -15,7 +15,7 @@ const MAX_HEADER_BYTES: usize = 16 << 10;
 /// Maximum number of headers. More get 431.
 const MAX_HEADERS: usize = 100;
 /// The most that hyper reads of a head. Above it, hyper answers 431 without a body.
-pub(in crate::proxy) const MAX_READ_HEAD_BYTES: usize = 128 << 10;
+pub(crate) const MAX_READ_HEAD_BYTES: usize = 128 << 10;
 /// The length of `: ` and the line break.
 const LINE_OVERHEAD_BYTES: usize = 4;
 /// The `Allow` of a refusal that belongs to no route.

@@ -13,12 +13,12 @@ use crate::{
 
 /// An answer that the gate gives in place of a service.
 #[derive(Debug)]
-pub(in crate::proxy) struct Refusal {
-    pub(in crate::proxy) status: StatusCode,
+pub(crate) struct Refusal {
+    pub(crate) status: StatusCode,
     /// The label in metrics and logs.
-    pub(in crate::proxy) reason: &'static str,
+    pub(crate) reason: &'static str,
     /// The cause in words, where the status does not tell it.
-    pub(in crate::proxy) detail: Option<String>,
+    pub(crate) detail: Option<String>,
     pub(super) limit: Option<Arc<str>>,
     headers: Vec<(HeaderName, HeaderValue)>,
 }

@@ -27,15 +27,16 @@ use super::{
     refusal::Refusal,
     state::{Client, Exchange},
 };
-use crate::proxy::{
-    client::address, policy::Policy, report::figures::Verdict, upstream::upload::UploadError,
-    watch::Watch,
-};
+use crate::proxy::client::address;
+use crate::proxy::policy::Policy;
+use crate::proxy::report::figures::Verdict;
+use crate::proxy::upstream::upload::UploadError;
+use crate::proxy::watch::Watch;
 
 /// The most that is read of a refused body, to keep its connection. With more, it is closed.
-pub(in crate::proxy) const MAX_DISCARDED_BYTES: u64 = 64 << 10;
+pub(crate) const MAX_DISCARDED_BYTES: u64 = 64 << 10;
 /// The time for it.
-pub(in crate::proxy) const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const HTTPS_PORT: u16 = 443;
 
 /// The next step of a request with a sound head.
@@ -49,7 +50,7 @@ enum Plan<'a> {
 /// Answers a request.
 ///
 /// The steps borrow the head, since each `async fn` would keep copies of an argument that it owns.
-pub(in crate::proxy) fn handle(
+pub(crate) fn handle(
     client: Rc<Client>,
     watch: Rc<Watch>,
     request: Request<Incoming>,

@@ -30,9 +30,9 @@ use crate::{
 const CLIENT_LEFT: u16 = 499;
 
 /// A client's connection.
-pub(in crate::proxy) struct Client {
-    pub(in crate::proxy) worker: Rc<Worker>,
-    pub(in crate::proxy) peer: Peer,
+pub(crate) struct Client {
+    pub(crate) worker: Rc<Worker>,
+    pub(crate) peer: Peer,
 }
 
 pub(super) struct Exchange {

@@ -34,7 +34,7 @@ const STANDARD_OUTPUT: &str = "-";
 
 /// A worker's handle to the log. Each clone collects its own lines.
 #[derive(Clone)]
-pub(in crate::proxy) struct AccessLog {
+pub(crate) struct AccessLog {
     lines: RefCell<Vec<u8>>,
     batches: SyncSender<Vec<u8>>,
     figures: Arc<GateFigures>,
@@ -42,7 +42,7 @@ pub(in crate::proxy) struct AccessLog {
 
 impl AccessLog {
     /// Opens the file. The receiver fails when all handles are dropped and their lines are written.
-    pub(in crate::proxy) fn open(
+    pub(crate) fn open(
         path: &Path,
         figures: Arc<GateFigures>,
     ) -> Result<(Self, oneshot::Receiver<()>), StartError> {
@@ -76,7 +76,7 @@ impl AccessLog {
         ))
     }
 
-    pub(in crate::proxy) fn write(&self, line: &Line) {
+    pub(crate) fn write(&self, line: &Line) {
         line.append_to(&mut self.lines.borrow_mut());
         if self.lines.borrow().len() >= BATCH_BYTES {
             self.flush();
@@ -84,7 +84,7 @@ impl AccessLog {
     }
 
     /// Passes the collected lines to the writer.
-    pub(in crate::proxy) fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let lines = self.lines.take();
         if !lines.is_empty()
             && let Err(TrySendError::Full(lost)) = self.batches.try_send(lines)

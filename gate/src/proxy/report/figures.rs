@@ -17,7 +17,7 @@ pub(super) const DURATION_BOUNDS: [u64; 13] = [
 
 /// The treatment of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::proxy) enum Verdict {
+pub(crate) enum Verdict {
     /// It got the answer that it asked for, with any status.
     Admitted,
     /// The gate did not let it pass, for this reason.
@@ -28,7 +28,7 @@ pub(in crate::proxy) enum Verdict {
 
 /// The requests of one route.
 #[derive(Default)]
-pub(in crate::proxy) struct RouteFigures {
+pub(crate) struct RouteFigures {
     pub(super) admitted: AtomicU64,
     /// The other verdicts. Reasons are constants, which bounds the map.
     others: Mutex<BTreeMap<Verdict, u64>>,
@@ -39,7 +39,7 @@ pub(in crate::proxy) struct RouteFigures {
 
 impl RouteFigures {
     /// Counts a request, with the time to the head of its answer.
-    pub(in crate::proxy) fn count(&self, verdict: Verdict, duration: Duration) {
+    pub(crate) fn count(&self, verdict: Verdict, duration: Duration) {
         if verdict == Verdict::Admitted {
             self.admitted.fetch_add(1, Relaxed);
         } else {
@@ -58,10 +58,10 @@ impl RouteFigures {
 
 /// The counters that belong to no route.
 #[derive(Default)]
-pub(in crate::proxy) struct GateFigures {
-    pub(in crate::proxy) unrouted: RouteFigures,
+pub(crate) struct GateFigures {
+    pub(crate) unrouted: RouteFigures,
     /// New connections that were closed, because all others were busy at the bound.
-    pub(in crate::proxy) dropped_connections: AtomicU64,
+    pub(crate) dropped_connections: AtomicU64,
     /// Lines of the access log that could not be written.
     pub(super) lost_lines: AtomicU64,
 }

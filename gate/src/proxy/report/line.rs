@@ -11,11 +11,11 @@ use serde::Serialize;
 const EXPECTED_BYTES: usize = 384;
 const SECONDS_PER_DAY: u64 = 86_400;
 
-pub(in crate::proxy) struct Line(Vec<u8>);
+pub(crate) struct Line(Vec<u8>);
 
 impl Line {
     /// Begins the line of a request that arrives now.
-    pub(in crate::proxy) fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         Self::at(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
     }
 
@@ -32,7 +32,7 @@ impl Line {
         Self(text)
     }
 
-    pub(in crate::proxy) fn add(&mut self, key: &'static str, value: impl Serialize) {
+    pub(crate) fn add(&mut self, key: &'static str, value: impl Serialize) {
         for part in [",\"", key, "\":"] {
             self.0.extend_from_slice(part.as_bytes());
         }

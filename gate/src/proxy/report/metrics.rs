@@ -7,7 +7,7 @@ use super::{
 use crate::prometheus::Page;
 
 /// Formats a snapshot. Routes appear with their first request, since there may be thousands.
-pub(in crate::proxy) fn format(snapshot: &Snapshot) -> String {
+pub(crate) fn format(snapshot: &Snapshot) -> String {
     let mut text = String::new();
     let page = &mut Page(&mut text);
     let routes = snapshot.routes.iter().chain([&snapshot.unrouted]);

@@ -85,11 +85,7 @@ pub struct EndpointSnapshot {
 }
 
 impl Snapshot {
-    pub(in crate::proxy) fn new(
-        policy: Option<&Policy>,
-        gate: &GateFigures,
-        throttles: &Throttles,
-    ) -> Self {
+    pub(crate) fn new(policy: Option<&Policy>, gate: &GateFigures, throttles: &Throttles) -> Self {
         let routes = policy.into_iter().flat_map(|policy| {
             let routes = policy.requests.routes.iter().zip(&policy.figures);
             routes.map(|(route, figures)| {
@@ -142,7 +138,7 @@ impl RouteSnapshot {
 }
 
 impl ServiceSnapshot {
-    pub(in crate::proxy) fn new(service: &Service) -> Self {
+    pub(crate) fn new(service: &Service) -> Self {
         let (members, now) = (service.members.load(), clock(Instant::now()));
         let endpoints = members.iter().map(|member| EndpointSnapshot {
             url: member.0.url.clone(),

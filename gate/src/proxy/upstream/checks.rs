@@ -21,7 +21,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CHECKS: usize = 64;
 
 /// Checks all endpoints of the services with `health`, forever.
-pub(in crate::proxy) async fn run(gateway: Gateway, period: Duration) {
+pub(crate) async fn run(gateway: Gateway, period: Duration) {
     let mut rounds = interval(period);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

@@ -46,7 +46,7 @@ static TLS_HTTP2: LazyLock<Tls> = LazyLock::new(|| system_tls::connector("h2"));
 type Tls = Result<TlsConnector, rustls::Error>;
 type ConnectError = Box<dyn Error + Send + Sync>;
 /// The head of an answer. An error has the request, if nothing of it was sent.
-pub(in crate::proxy) type Sent = Result<Response<Incoming>, TrySendError<Request<Upload>>>;
+pub(crate) type Sent = Result<Response<Incoming>, TrySendError<Request<Upload>>>;
 
 trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 

@@ -32,7 +32,7 @@ const MAX_IDLE_CONNECTIONS: usize = 1_024;
 const LATE_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(in crate::proxy) struct Pools {
+pub(crate) struct Pools {
     by_target: RefCell<BTreeMap<u64, Pool>>,
     /// The time that the sweeps have counted.
     now: Cell<Duration>,
@@ -72,7 +72,7 @@ impl<T> Pooled<T> {
 
 impl Pools {
     /// Closes the connections that have expired.
-    pub(in crate::proxy) fn sweep(&self) {
+    pub(crate) fn sweep(&self) {
         self.now.update(|now| now + SWEEP_INTERVAL);
         let now = self.now.get();
         self.by_target.borrow_mut().retain(|_, pool| {
@@ -90,11 +90,7 @@ impl Pools {
     }
 
     /// Returns a connection for one request, or `None` if the endpoint is unreachable.
-    pub(in crate::proxy) async fn lease(
-        &self,
-        target: &Arc<Target>,
-        is_http2: bool,
-    ) -> Option<Lease> {
+    pub(crate) async fn lease(&self, target: &Arc<Target>, is_http2: bool) -> Option<Lease> {
         let load = Load::begin(target.clone());
         // Connecting is boxed, so that the future of the common request stays small.
         let (connection, is_reused) = if is_http2 {
@@ -123,7 +119,7 @@ impl Pools {
     }
 
     /// Takes a connection back whose answer is complete.
-    pub(in crate::proxy) fn release(self: &Rc<Self>, lease: Lease) {
+    pub(crate) fn release(self: &Rc<Self>, lease: Lease) {
         let (Connection::Own(mut own), id) = (lease.connection, lease.load.0.id) else {
             return;
         };
@@ -175,10 +171,10 @@ impl Pools {
 }
 
 /// A connection for one request. Dropping it, in place of [`Pools::release`], cancels the request.
-pub(in crate::proxy) struct Lease {
+pub(crate) struct Lease {
     connection: Connection,
     /// True if the endpoint may have closed the connection while it was unused.
-    pub(in crate::proxy) is_reused: bool,
+    pub(crate) is_reused: bool,
     load: Load,
 }
 
@@ -189,10 +185,7 @@ enum Connection {
 
 impl Lease {
     /// Sends a request, and returns the head of its answer.
-    pub(in crate::proxy) fn send(
-        &mut self,
-        request: Request<Upload>,
-    ) -> impl Future<Output = Sent> + use<> {
+    pub(crate) fn send(&mut self, request: Request<Upload>) -> impl Future<Output = Sent> + use<> {
         match &mut self.connection {
             Connection::Own(own) => own.link.send(request).left_future(),
             Connection::Shared(shared) => match shared.link.get() {

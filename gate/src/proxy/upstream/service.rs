@@ -20,13 +20,13 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 static NEXT_TARGET: AtomicU64 = AtomicU64::new(0);
 
 /// Returns a time on the clock of [`Health`].
-pub(in crate::proxy) fn clock(now: Instant) -> Duration {
+pub(crate) fn clock(now: Instant) -> Duration {
     now.saturating_duration_since(*START)
 }
 
 /// The result of one attempt at an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::proxy) enum Outcome {
+pub(crate) enum Outcome {
     Answered,
     ServerError,
     Unreachable,
@@ -36,7 +36,7 @@ pub(in crate::proxy) enum Outcome {
 
 impl Outcome {
     /// The labels in metrics, in the order of the variants.
-    pub(in crate::proxy) const NAMES: [&str; 5] = [
+    pub(crate) const NAMES: [&str; 5] = [
         "answered",
         "server_error",
         "unreachable",
@@ -46,14 +46,14 @@ impl Outcome {
 }
 
 /// An endpoint of one service.
-pub(in crate::proxy) struct Target {
+pub(crate) struct Target {
     /// The key of its connections in the pools.
     pub(super) id: u64,
-    pub(in crate::proxy) endpoint: Endpoint,
-    pub(in crate::proxy) url: String,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) url: String,
     /// True if its host is a name, whose addresses may change.
     pub(super) is_named: bool,
-    pub(in crate::proxy) health: Health,
+    pub(crate) health: Health,
     is_unreachable: AtomicBool,
 }
 
@@ -69,7 +69,7 @@ impl Target {
 
 /// A shared [`Target`], in the form that the balancer takes.
 #[derive(Clone)]
-pub(in crate::proxy) struct Member(pub(in crate::proxy) Arc<Target>);
+pub(crate) struct Member(pub(crate) Arc<Target>);
 
 impl AsRef<Health> for Member {
     fn as_ref(&self) -> &Health {
@@ -86,51 +86,47 @@ struct Sources {
 }
 
 #[derive(Default)]
-pub(in crate::proxy) struct Service {
-    pub(in crate::proxy) name: String,
+pub(crate) struct Service {
+    pub(crate) name: String,
     sources: Mutex<Sources>,
-    pub(in crate::proxy) members: ArcSwap<Vec<Member>>,
-    pub(in crate::proxy) budget: RetryBudget,
+    pub(crate) members: ArcSwap<Vec<Member>>,
+    pub(crate) budget: RetryBudget,
     /// The number of attempts for each [`Outcome`].
-    pub(in crate::proxy) attempts: [AtomicU64; Outcome::NAMES.len()],
-    pub(in crate::proxy) retries: AtomicU64,
+    pub(crate) attempts: [AtomicU64; Outcome::NAMES.len()],
+    pub(crate) retries: AtomicU64,
 }
 
 impl Service {
-    pub(in crate::proxy) fn new(name: &str) -> Arc<Self> {
+    pub(crate) fn new(name: &str) -> Arc<Self> {
         Arc::new(Self {
             name: name.to_owned(),
             ..Self::default()
         })
     }
 
-    pub(in crate::proxy) fn set_fixed(&self, endpoints: Option<&Vec<Endpoint>>) {
+    pub(crate) fn set_fixed(&self, endpoints: Option<&Vec<Endpoint>>) {
         self.change(|sources| sources.fixed = endpoints.cloned());
     }
 
-    pub(in crate::proxy) fn set_registered(&self, endpoints: Vec<Endpoint>) {
+    pub(crate) fn set_registered(&self, endpoints: Vec<Endpoint>) {
         self.change(|sources| sources.registered = endpoints);
     }
 
-    pub(in crate::proxy) fn has_registered(&self) -> bool {
+    pub(crate) fn has_registered(&self) -> bool {
         self.sources
             .lock()
             .is_ok_and(|sources| !sources.registered.is_empty())
     }
 
     /// Chooses an endpoint other than `except`.
-    pub(in crate::proxy) fn choose(
-        &self,
-        except: Option<&Target>,
-        now: Instant,
-    ) -> Option<Arc<Target>> {
+    pub(crate) fn choose(&self, except: Option<&Target>, now: Instant) -> Option<Arc<Target>> {
         let (members, except) = (self.members.load(), except.map(|target| &target.health));
         let chosen = balancing::choose(&members, except, clock(now), fastrand::u64(..));
         chosen.map(|member| member.0.clone())
     }
 
     /// Counts an attempt, which may eject its endpoint.
-    pub(in crate::proxy) fn record(&self, target: &Target, outcome: Outcome, now: Instant) {
+    pub(crate) fn record(&self, target: &Target, outcome: Outcome, now: Instant) {
         self.attempts[outcome as usize].fetch_add(1, Relaxed);
         let has_failed = outcome != Outcome::Answered;
         if balancing::record_answer(&self.members.load(), &target.health, has_failed, clock(now)) {

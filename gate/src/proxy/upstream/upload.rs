@@ -16,7 +16,7 @@ use crate::proxy::watch::{Phase, Watch};
 
 /// The reason why the client's body was not forwarded to its end.
 #[derive(Clone, Copy, Debug, Error)]
-pub(in crate::proxy) enum UploadError {
+pub(crate) enum UploadError {
     #[error("the body exceeds max_body")]
     TooLarge,
     #[error("the body is malformed or incomplete")]
@@ -24,11 +24,11 @@ pub(in crate::proxy) enum UploadError {
 }
 
 /// The place where an upload leaves its error. hyper does not always pass it on.
-pub(in crate::proxy) type UploadReport = Rc<Cell<Option<UploadError>>>;
+pub(crate) type UploadReport = Rc<Cell<Option<UploadError>>>;
 
 /// A body, or by default none. Trailers are dropped, since they could forge headers.
 #[derive(Default)]
-pub(in crate::proxy) struct Upload(Option<Box<Reading>>);
+pub(crate) struct Upload(Option<Box<Reading>>);
 
 struct Reading {
     body: Incoming,
@@ -42,7 +42,7 @@ struct Reading {
 }
 
 impl Upload {
-    pub(in crate::proxy) fn new(
+    pub(crate) fn new(
         body: Incoming,
         is_http2: bool,
         max_bytes: Option<u64>,
@@ -58,7 +58,7 @@ impl Upload {
         })))
     }
 
-    pub(in crate::proxy) fn report(&self) -> Option<UploadReport> {
+    pub(crate) fn report(&self) -> Option<UploadReport> {
         self.0.as_ref().map(|reading| reading.report.clone())
     }
 }
