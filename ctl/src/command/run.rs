@@ -33,7 +33,7 @@ pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
 /// Replaces this process by `weir-gate`. Returns only if that fails.
 pub(super) fn gate(cli: &Cli, arguments: &Gate) -> anyhow::Error {
     let mut command = daemon("weir-gate");
-    command.args(["run", "--requests"]).arg(&arguments.file);
+    command.arg("--requests").arg(&arguments.file);
     if let Some(address) = &arguments.listen {
         command.args(["--listen", address]);
     }
