@@ -64,10 +64,13 @@ fn all_formats_are_read_and_unusable_znodes_are_counted() {
         .block_on(make_path(&servers, "/teams/edge"))
         .unwrap();
     let [node] = Node::fleet(&format!("{servers}/teams/edge"));
+    let (mut curator, mut kazoo) = (Process::curator(&servers), Process::kazoo(&servers));
+    kazoo.ask("put /services/orders/broken {");
+    // Only a listing finds this one: ZooKeeper sends no events for znodes that a client may not read.
+    kazoo.ask("hide /services/orders/hidden");
     apply(&node.path(""), &orders(REGISTRY, GREETER));
     wait_for(&node, "orders", "");
 
-    let (mut curator, mut kazoo) = (Process::curator(&servers), Process::kazoo(&servers));
     let kinds = [
         "plain",
         "tls",
@@ -83,12 +86,10 @@ fn all_formats_are_read_and_unusable_znodes_are_counted() {
     curator.ask("add orders 198.51.100.7 8 plain");
     curator.ask("add orders localhost 9 plain");
     curator.ask("add orders/archive 192.0.2.7 10 plain");
-    kazoo.ask("put /services/orders/broken {");
     kazoo.ask(&format!(
         "put /services/orders/large {}",
         "7".repeat(100_000)
     ));
-    kazoo.ask("hide /services/orders/hidden");
     kazoo.ask(
         "provider org.example.Greeter tri://192.0.2.8:50051/org.example.Greeter?side=provider",
     );
