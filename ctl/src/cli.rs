@@ -1,16 +1,19 @@
 //! The command line.
 
 mod key;
+mod questions;
 mod register;
 
-use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_model::file::quantity;
 
-pub(crate) use self::key::{AddKey, KeyCommand, Keys};
-pub(crate) use register::RegisterArguments;
-
+pub(crate) use self::{
+    key::{AddKey, KeyCommand, Keys},
+    questions::{Explain, LimitsCommand, Subject},
+    register::RegisterArguments,
+};
 use crate::{address::Address, source::Source};
 
 /// The shortest interval of a live view. Hosts do not count more often.
@@ -170,9 +173,11 @@ pub(crate) enum Command {
                       Sources are those of the answering node."
     )]
     Top(Top),
-    /// Explain how the answering node treats a source, and why.
+    /// Explain how the answering node treats a source of packets, or its gate a request.
     #[command(after_help = "Examples:\n  weir explain 198.51.100.7\n  \
-                      weir --address http://edge-1:7946 explain 2001:db8::7\n\n\
+                      weir --address http://edge-1:7946 explain 2001:db8::7\n  \
+                      weir explain GET https://api.example.net/v1/orders -H \"x-api-key: $KEY\"\n\n\
+                      A request is neither sent nor counted.\n\
                       Each node answers for itself: ask the one that receives the source's packets. Rates \
                       are estimates from sampled packets. Management traffic passes before limits \
                       apply.")]
@@ -372,6 +377,8 @@ pub(crate) struct Limits {
         value_parser = clap::value_parser!(u32).range(1..=100)
     )]
     pub(crate) top: Option<u32>,
+    #[command(subcommand)]
+    pub(crate) command: Option<LimitsCommand>,
 }
 
 #[derive(Args, Debug)]
@@ -388,13 +395,6 @@ pub(crate) struct Top {
     /// Start with this limit: every node's share of it, and its heaviest sources.
     #[arg(long, value_name = "NAME")]
     pub(crate) limit: Option<String>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Explain {
-    /// The source's IPv4 or IPv6 address.
-    #[arg(value_name = "ADDRESS", value_parser = source_address)]
-    pub(crate) source: IpAddr,
 }
 
 #[derive(Args, Debug)]
@@ -570,18 +570,6 @@ fn confirmation(text: &str) -> Result<Duration, String> {
 fn slots(text: &str) -> Result<u32, String> {
     let number = quantity::whole(text).map_err(|complaint| complaint.to_string())?;
     u32::try_from(number).map_err(|_| String::from("expected at most 134217728"))
-}
-
-fn source_address(text: &str) -> Result<IpAddr, String> {
-    let text = text.trim_matches(['[', ']']);
-    // Programs may display IPv4 addresses as ::ffff:192.0.2.1. Packets do not contain this form.
-    let address = text.parse().map(|address: IpAddr| address.to_canonical());
-    address.map_err(|_| match text.split_once('/') {
-        Some((address, _)) if address.parse::<IpAddr>().is_ok() => {
-            format!("expected one address, not a prefix: try {address}")
-        }
-        _ => String::from("expected an IPv4 or IPv6 address"),
-    })
 }
 
 fn interval(text: &str) -> Result<Duration, String> {

@@ -118,7 +118,8 @@ pub(crate) async fn connect_to_requests(
     Ok(RequestsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
 }
 
-async fn channel(
+/// Connects to the server at an address, for any of its services.
+pub(crate) async fn channel(
     address: &Address,
     certificates: &Certificates,
     timeout: Duration,

@@ -10,6 +10,7 @@ mod peers;
 pub mod process;
 mod prometheus;
 pub mod proxy;
+mod questions;
 pub mod ratelimit;
 mod records;
 mod serving;

@@ -1,6 +1,9 @@
 //! The messages of gates, which `weir-gate` checks, and the socket of their node.
 
-use std::path::{Path, PathBuf};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 use weir_model::partition::GateId;
 
@@ -14,6 +17,19 @@ pub mod v1 {
 #[must_use]
 pub fn socket_beside(admin: &Path) -> PathBuf {
     crate::socket::beside(admin, "gate")
+}
+
+/// Returns the socket on which a gate without a node answers its user, from that user's variables.
+/// No other user can write to these directories.
+#[must_use]
+pub fn socket_of_user(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
+    [
+        ("XDG_RUNTIME_DIR", "weir-gate.sock"),
+        ("HOME", ".weir-gate.sock"),
+    ]
+    .into_iter()
+    .filter_map(|(directory, name)| Some(Path::new(&variable(directory)?).join(name)))
+    .find(|socket| socket.is_absolute())
 }
 
 /// Returns the path of the file in which each gate locks one byte while it runs.

@@ -3,13 +3,13 @@
 mod advice;
 mod unjudged;
 
-use std::{fmt::Write as _, process::ExitCode};
+use std::{fmt::Write as _, net::IpAddr, process::ExitCode};
 
 use weir_proto::admin::v1;
 
 use super::{print_json, with_client};
 use crate::{
-    cli::{self, Cli},
+    cli::Cli,
     client::{Client, ClientError},
     number::{about, for_each, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour},
@@ -17,8 +17,8 @@ use crate::{
 };
 
 /// Prints a node's data about a source.
-pub(super) fn run(cli: &Cli, arguments: &cli::Explain) -> anyhow::Result<ExitCode> {
-    let address = arguments.source.to_string();
+pub(super) fn run(cli: &Cli, source: IpAddr) -> anyhow::Result<ExitCode> {
+    let address = source.to_string();
     let (explained, elsewhere) = with_client(cli, async |mut client| {
         let reply = client.explain(v1::ExplainRequest { address }).await;
         let reply = reply.map_err(ClientError::from)?.into_inner();

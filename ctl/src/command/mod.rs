@@ -13,6 +13,7 @@ mod lock;
 mod manual;
 mod membership;
 mod nodes;
+mod questions;
 mod register;
 mod replay;
 mod replay_requests;
@@ -30,7 +31,7 @@ use tonic::{Response, Status, transport::Channel};
 use weir_proto::admin::v1::requests_client::RequestsClient;
 
 use crate::{
-    cli::{Cli, Command},
+    cli::{Cli, Command, LimitsCommand},
     client::{self, Client, ClientError},
 };
 
@@ -55,10 +56,15 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Unlock(arguments) => lock::unlock(&cli, arguments),
         Command::Register(arguments) => register::run(&cli, arguments),
         Command::Status => status::run(&cli),
-        Command::Limits(arguments) => limits::run(&cli, arguments),
+        Command::Limits(arguments) => match &arguments.command {
+            Some(LimitsCommand::Reset { limit, key }) => {
+                questions::reset(&cli, limit, key.as_deref())
+            }
+            None => limits::run(&cli, arguments),
+        },
         Command::Nodes => nodes::run(&cli),
         Command::Top(arguments) => top::run(&cli, arguments),
-        Command::Explain(arguments) => explain::run(&cli, arguments),
+        Command::Explain(arguments) => questions::explain(&cli, arguments),
         Command::Cert(arguments) => cert::run(&cli, arguments),
         Command::Replay(arguments) => replay::run(&cli, arguments),
         Command::Completions(arguments) => Ok(manual::completions(arguments.shell)),

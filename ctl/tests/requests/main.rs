@@ -4,5 +4,6 @@
 
 mod files;
 mod gates;
+mod questions;
 mod support;
 mod versions;

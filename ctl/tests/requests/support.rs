@@ -202,6 +202,7 @@ impl Gate {
         let mut command = Command::new(program("weir-gate"));
         command
             .env_clear()
+            .env("XDG_RUNTIME_DIR", here)
             .arg("--config")
             .arg(here.join("gate.toml"));
         command

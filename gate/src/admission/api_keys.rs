@@ -22,9 +22,9 @@ impl FromIterator<ApiKey> for ApiKeys {
     fn from_iter<I: IntoIterator<Item = ApiKey>>(keys: I) -> Self {
         let owners = keys.into_iter().map(|key| {
             let identity = Identity {
-                auth: key.auth.into(),
-                customer: key.customer.into(),
-                plan: key.plan.map(Into::into),
+                auth: key.auth,
+                customer: key.customer,
+                plan: key.plan,
                 scopes: key.scopes,
             };
             (key.hash, Arc::new(identity))

@@ -24,6 +24,8 @@ pub(super) enum Denial {
     Repeated,
     #[error("the API key is unknown or revoked")]
     UnknownApiKey,
+    #[error("the route does not accept customers of this [[auth]]")]
+    OtherEntry,
     #[error(transparent)]
     Token(#[from] TokenError),
     #[error("the scope {scope} is missing")]
@@ -46,7 +48,7 @@ impl Denial {
 
 /// An `[[auth]]` entry.
 pub(super) struct Entry {
-    pub(super) name: Arc<str>,
+    pub(super) name: String,
     /// The header with the credential.
     header: HeaderName,
     /// `None` for API keys.
@@ -59,7 +61,7 @@ impl Entry {
             Credential::Jwt(jwt) => (AUTHORIZATION, Some((jwt.clone(), admission.issuer(jwt)))),
             Credential::ApiKeys { header } => (header.parse().unwrap_or(AUTHORIZATION), None),
         };
-        let name = auth.name.as_str().into();
+        let name = auth.name.clone();
         Self { name, header, jwt }
     }
 
@@ -147,6 +149,18 @@ impl Access {
             Some(scope) => Err(Denial::Scope { scope, identity }),
             None => Ok(Some(identity)),
         }
+    }
+
+    /// Returns the result of [`Access::check`] for a valid credential with all scopes.
+    pub(super) fn assume(&self, mut identity: Identity) -> Result<Option<Arc<Identity>>, Denial> {
+        if self.entries.is_empty() {
+            return Ok(None);
+        }
+        identity.scopes.clone_from(&self.scopes);
+        let is_accepted = self.entries.iter().any(|entry| entry.name == identity.auth);
+        is_accepted
+            .then(|| Some(Arc::new(identity)))
+            .ok_or(Denial::OtherEntry)
     }
 
     /// Checks the first credential that is present, with each entry that reads its header.

@@ -1,11 +1,10 @@
 //! The figures of each limit on this gate.
 
-use std::{
-    fmt::Write as _,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use serde::Serialize;
+
+use crate::prometheus::Page;
 
 /// An event that is counted for a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,15 +63,10 @@ pub struct LimitFigures {
     pub cost_estimated: u64,
 }
 
-/// Appends the metrics. Names of limits need no escaping.
-pub(super) fn write_metrics(page: &mut String, limits: &[LimitFigures], waiting: usize) {
-    let family = |page: &mut String, name: &str, kind: &str, help: &str| {
-        let _ = writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    };
+pub(super) fn write_metrics(mut page: Page<'_>, limits: &[LimitFigures], waiting: usize) {
     let name = "weir_request_limit_total";
-    family(page, name, "counter", "Decisions of request limits.");
+    page.family(name, "counter", "Decisions of request limits.");
     for figures in limits {
-        let limit = &figures.limit;
         for (verdict, count) in [
             ("admitted", figures.admitted),
             ("delayed", figures.delayed),
@@ -80,28 +74,25 @@ pub(super) fn write_metrics(page: &mut String, limits: &[LimitFigures], waiting:
             ("too_many_keys", figures.too_many_keys),
             ("unavailable", figures.unavailable),
         ] {
-            let _ = writeln!(
-                page,
-                "{name}{{limit=\"{limit}\",verdict=\"{verdict}\"}} {count}"
+            page.sample(
+                name,
+                &[("limit", &figures.limit), ("verdict", verdict)],
+                count,
             );
         }
     }
     let name = "weir_answer_cost_total";
-    family(page, name, "counter", "Costs of answers.");
+    page.family(name, "counter", "Costs of answers.");
     for figures in limits {
-        let limit = &figures.limit;
         let costs = [
             ("read", figures.cost_read),
             ("estimated", figures.cost_estimated),
         ];
         for (source, cost) in costs.into_iter().filter(|&(_, cost)| cost > 0) {
-            let _ = writeln!(
-                page,
-                "{name}{{limit=\"{limit}\",source=\"{source}\"}} {cost}"
-            );
+            page.sample(name, &[("limit", &figures.limit), ("source", source)], cost);
         }
     }
     let name = "weir_requests_waiting";
-    family(page, name, "gauge", "Requests that limits hold with wait.");
-    let _ = writeln!(page, "{name} {waiting}");
+    page.family(name, "gauge", "Requests that limits hold with wait.");
+    page.sample(name, &[], waiting);
 }

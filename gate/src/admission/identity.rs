@@ -1,19 +1,19 @@
 //! An authenticated client, and its names in headers.
 
-use std::{fmt::Write as _, sync::Arc};
+use std::fmt::Write as _;
 
 use http::HeaderValue;
 use weir_model::requests::HeaderPart;
 
 /// An authenticated client.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Identity {
     /// The name of the `[[auth]]` entry that accepted it.
-    pub auth: Arc<str>,
+    pub auth: String,
     /// Its name within that entry; any text.
-    pub customer: Arc<str>,
+    pub customer: String,
     /// Its plan; any text.
-    pub plan: Option<Arc<str>>,
+    pub plan: Option<String>,
     /// The scopes that it was granted.
     pub scopes: Vec<String>,
 }

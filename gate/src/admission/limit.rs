@@ -77,12 +77,7 @@ impl Rule {
                 (Per::Customer, Some(identity)) => {
                     key.extend([&identity.auth, "/", &identity.customer])
                 }
-                (Per::Customer | Per::Address, _) => {
-                    let _ = match client_network(subject.address) {
-                        IpAddr::V4(address) => write!(key, "{address}"),
-                        IpAddr::V6(network) => write!(key, "{network}/64"),
-                    };
-                }
+                (Per::Customer | Per::Address, _) => push_address(&mut key, subject.address),
             }
         }
         key
@@ -105,6 +100,14 @@ impl Rule {
             ..Charge::new(key, numbers(allowance), hits.into())
         }
     }
+}
+
+/// Appends the part of a key that stands for an address.
+pub(super) fn push_address(key: &mut String, address: IpAddr) {
+    let _ = match client_network(address) {
+        IpAddr::V4(address) => write!(key, "{address}"),
+        IpAddr::V6(network) => write!(key, "{network}/64"),
+    };
 }
 
 /// Returns an IPv4 address, or the first address of an IPv6 client's network.

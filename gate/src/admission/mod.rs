@@ -14,7 +14,9 @@ mod jwt;
 mod limit;
 mod offenders;
 mod pass;
+mod preview;
 mod refusal;
+mod reset;
 mod rules;
 mod shared;
 mod standing;
@@ -29,6 +31,10 @@ pub use self::{
     refusal::Refusal,
     rules::{Arrival, Rules},
     shared::Admission,
+};
+pub(crate) use self::{
+    preview::{LimitPreview, Preview},
+    reset::ResetError,
 };
 
 impl Admission {

@@ -16,7 +16,7 @@ use super::{
     jwt::{Issuer, KeySource},
     offenders::{Offender, Offenders},
 };
-use crate::counting::Counting;
+use crate::{counting::Counting, prometheus::Page};
 
 /// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
 const MAX_WAITING: usize = 10_000;
@@ -77,7 +77,7 @@ impl Admission {
     /// Appends the metrics in the text format of Prometheus.
     pub fn metrics(&self, page: &mut String) {
         let waiting = MAX_WAITING - self.0.waiting_room.available_permits();
-        figures::write_metrics(page, &self.figures(), waiting);
+        figures::write_metrics(Page(page), &self.figures(), waiting);
     }
 
     pub(super) fn counting(&self) -> &Counting {

@@ -20,7 +20,7 @@ use super::{
 use crate::counting::{self, Outcome, Verdict};
 
 /// Maximum time to wait for the owners of elastic limits. Then this gate decides by its share.
-pub(super) const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
+const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
 /// Maximum time to wait for the owner of a strict limit. Then the request gets 503.
 const STRICT_PATIENCE: Duration = Duration::from_secs(1);
 /// The time that owners get in any case. A client cannot avoid them with a short timeout.

@@ -27,6 +27,8 @@ pub struct Arguments {
     pub requests: Option<PathBuf>,
     /// The address for HTTP.
     pub listen: Option<SocketAddr>,
+    /// The socket for `weir explain` and `weir limits reset`, if there is no fleet.
+    pub socket: Option<PathBuf>,
 }
 
 /// All that a gate needs to start.
@@ -34,6 +36,7 @@ pub struct Plan {
     pub(super) config: Config,
     pub(super) environment: GateEnvironment,
     pub(super) requests: Option<RequestsFile>,
+    pub(super) socket: Option<PathBuf>,
 }
 
 impl Plan {
@@ -79,6 +82,7 @@ impl Plan {
             config,
             environment,
             requests: requests.flatten(),
+            socket: arguments.socket,
         };
         let errors = plan.errors_of_other_files(problems);
         let is_valid = errors.is_empty() && !is_broken;

@@ -25,8 +25,9 @@ use super::{
 use crate::{
     admin::{self, Parts},
     counting::{Counting, FleetSettings},
-    node::{endpoints, feed, keys_file, offenders},
+    node::{self, endpoints, feed, keys_file, offenders},
     proxy::{self, Gateway},
+    questions,
     ratelimit::Embedded,
     serving::listen::{Closing, Listener},
 };
@@ -126,6 +127,9 @@ async fn start_parts(plan: &mut Plan, peers: Option<TcpListener>) -> Result<Part
             gateway.clone(),
         ));
         file.follow(gateway.clone());
+        if let Some(socket) = plan.socket.take() {
+            tokio::spawn(questions::listen(socket, gateway.clone()));
+        }
     } else if plan.serves_http() {
         let (socket, state_dir) = (&plan.config.node_socket, &plan.config.state_dir);
         tokio::spawn(endpoints::follow(
@@ -135,6 +139,7 @@ async fn start_parts(plan: &mut Plan, peers: Option<TcpListener>) -> Result<Part
         ));
         let trusted = plan.config.proxy.trusted_proxies.clone();
         tokio::spawn(offenders::report(socket.clone(), trusted, gateway.clone()));
+        tokio::spawn(node::questions::follow(socket.clone(), gateway.clone()));
         tokio::spawn(feed::follow(
             socket.clone(),
             state_dir.clone(),

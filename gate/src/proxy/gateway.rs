@@ -9,11 +9,16 @@ use arc_swap::ArcSwapOption;
 use weir_model::requests::{Endpoint, Requests, Source};
 
 use super::{
+    exchange::explain::{Explanation, Trial},
     policy::Policy,
     report::{figures::GateFigures, metrics, snapshot::Snapshot},
     upstream::service::Service,
 };
-use crate::{admission::Admission, counting::Counting, throttle::Throttles};
+use crate::{
+    admission::{Admission, ResetError},
+    counting::Counting,
+    throttle::Throttles,
+};
 
 /// Maximum number of services outside the policy whose endpoints are kept. Further ones are forgotten.
 const MAX_UNUSED_SERVICES: usize = 4_096;
@@ -126,6 +131,16 @@ impl Gateway {
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         Snapshot::new(self.policy().as_deref(), &self.0.figures, &self.0.throttles)
+    }
+
+    /// Returns the path that a request would take; `None` without a policy.
+    pub(crate) async fn explain(&self, trial: Trial) -> Option<Explanation> {
+        Some(Explanation::new(&*self.policy()?, &self.0.throttles, trial).await)
+    }
+
+    /// Gives a key its whole limit again; `None` without a policy.
+    pub(crate) async fn reset(&self, limit: &str, key: &str) -> Option<Result<String, ResetError>> {
+        Some(self.policy()?.rules.reset(limit, key).await)
     }
 
     pub(super) fn policy(&self) -> Option<Arc<Policy>> {

@@ -15,6 +15,7 @@ mod upstream;
 mod watch;
 mod worker;
 
+pub(crate) use self::exchange::explain::{Explanation, Trial};
 pub use self::{
     gateway::Gateway,
     report::snapshot::{EndpointSnapshot, RouteSnapshot, ServiceSnapshot, Snapshot},

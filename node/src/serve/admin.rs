@@ -14,6 +14,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 use weir_coord::grpc::Security;
+use weir_model::NodeId;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     admin::{
@@ -177,25 +178,32 @@ async fn connect_to_leader(
     if is_forwarded {
         return Err(Status::unavailable("the leader is changing; try again"));
     }
-    let unreachable = |error: &(dyn std::error::Error + 'static)| {
-        let reason = weir_tls::explain(error);
-        Status::unavailable(format!(
-            "cannot reach the leader at {address}, its `[grpc] advertise`: {reason}"
-        ))
-    };
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| unreachable(&error))?
-        .connect_timeout(LEADER_CONNECT_TIMEOUT)
-        .timeout(LEADER_CONNECT_TIMEOUT * 5);
-    let channel = weir_tls::connect(&endpoint, security, Expected::Node(*node))
+    let channel = channel_to(*node, address, security)
         .await
-        .map_err(|error| unreachable(&error))?;
+        .map_err(|error| {
+            let reason = weir_tls::explain(&error);
+            Status::unavailable(format!(
+                "cannot reach the leader at {address}, its `[grpc] advertise`: {reason}"
+            ))
+        })?;
     Ok(AdminClient::new(channel)
         .max_decoding_message_size(MAX_REPLY_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
-fn forwarded_request<T>(message: T) -> Request<T> {
+/// Connects to another member, for a request that is forwarded to it.
+pub(super) async fn channel_to(
+    node: NodeId,
+    address: &str,
+    security: &Security,
+) -> Result<Channel, tonic::transport::Error> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?
+        .connect_timeout(LEADER_CONNECT_TIMEOUT)
+        .timeout(LEADER_CONNECT_TIMEOUT * 5);
+    weir_tls::connect(&endpoint, security, Expected::Node(node)).await
+}
+
+pub(super) fn forwarded_request<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request
         .metadata_mut()
@@ -203,7 +211,7 @@ fn forwarded_request<T>(message: T) -> Request<T> {
     request
 }
 
-fn is_forwarded<T>(request: &Request<T>) -> bool {
+pub(super) fn is_forwarded<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key(FORWARDED)
 }
 

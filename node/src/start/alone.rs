@@ -33,7 +33,7 @@ use crate::{
     config::{self, XdpMode},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
     privileges::Unprivileged,
-    serve::{DaemonRequest, MAX_WAITING_REQUESTS, Reply, RequestSender, sockets},
+    serve::{DaemonRequest, MAX_WAITING_REQUESTS, Reply, RequestSender, gate::GateRelay, sockets},
 };
 
 /// Time between two printed reports.
@@ -149,7 +149,13 @@ async fn enforce(
         bail!("the kernel refused this policy; see above");
     }
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);
-    serve_locally(socket, request_sender.clone(), Security::Plain, None)?;
+    serve_locally(
+        socket,
+        request_sender.clone(),
+        Security::Plain,
+        None,
+        GateRelay::default(),
+    )?;
     let printer = tokio::spawn(print(request_sender, how.json));
     let node_info = NodeInfo {
         node,

@@ -39,7 +39,7 @@ use crate::{
     requests::LocalCopy,
     serve::{
         MAX_WAITING_REQUESTS,
-        gate::Leases,
+        gate::{GateRelay, Leases},
         locks::{LockHost, LocksService},
     },
 };
@@ -136,11 +136,13 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     };
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
+    let relay = GateRelay::default();
     serve_locally(
         sockets.local,
         request_sender.clone(),
         security.clone(),
         copy.clone(),
+        relay.clone(),
     )?;
     let locks = ensemble.clone().map(|zookeeper| {
         let settings = LockHost {
@@ -185,6 +187,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
                 request_sender.clone(),
                 security.clone(),
                 copy.clone(),
+                relay.clone(),
             )?;
             tokio::spawn(expire_kept_locks(&zookeeper, weir_loader::now));
             let host = Host {
@@ -213,7 +216,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
         daemon.set_discovered(discovered.clone());
         if let Some((listener, locks)) = sockets.gates {
             let leases = Leases::new(config.node.id, advertise, locks);
-            serve_gates(listener, &leases, copy, discovered, request_sender)?;
+            serve_gates(listener, &leases, copy, discovered, request_sender, relay)?;
             daemon.set_gates(leases);
         }
     }

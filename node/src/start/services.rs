@@ -18,9 +18,10 @@ use crate::{
     serve::{
         RequestSender,
         admin::AdminService,
-        gate::{EndpointsService, Leases, OffendersService},
+        gate::{EndpointsService, GateRelay, Leases, OffendersService},
         http,
         locks::LocksService,
+        questions::QuestionsService,
         registration::RegistrationService,
     },
 };
@@ -45,11 +46,17 @@ pub(super) fn serve_locally(
     request_sender: RequestSender,
     security: Security,
     copy: Option<LocalCopy>,
+    relay: GateRelay,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
     tokio::spawn(async move {
         let admin = Server::builder()
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
+            .add_service(QuestionsService::server(
+                relay,
+                request_sender.clone(),
+                security.clone(),
+            ))
             .add_service(AdminService::server(request_sender, security))
             .add_service(RequestsService::server(copy));
         let incoming = UnixListenerStream::new(listener);
@@ -80,10 +87,12 @@ pub(super) fn serve_gates(
     copy: LocalCopy,
     discovered: watch::Receiver<Discovered>,
     request_sender: RequestSender,
+    relay: GateRelay,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let services = Server::builder()
         .add_service(leases.server())
+        .add_service(relay.server())
         .add_service(EndpointsService::server(discovered))
         .add_service(OffendersService::server(copy.document(), request_sender))
         .add_service(FeedService::server(copy));
@@ -139,6 +148,7 @@ pub(super) fn serve_fleet(
     request_sender: RequestSender,
     security: Security,
     copy: Option<LocalCopy>,
+    relay: GateRelay,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
@@ -148,6 +158,11 @@ pub(super) fn serve_fleet(
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(coordination)
+            .add_service(QuestionsService::server(
+                relay,
+                request_sender.clone(),
+                security.clone(),
+            ))
             .add_service(AdminService::server(request_sender, security.clone()))
             .add_service(RequestsService::server(copy));
         let incoming = grpc::incoming(listener, security);

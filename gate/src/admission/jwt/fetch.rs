@@ -1,6 +1,6 @@
 //! The download of an issuer's keys.
 
-use std::{error::Error, fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::{error::Error, fmt, net::IpAddr, time::Duration};
 
 use bytes::Bytes;
 use http::{
@@ -11,18 +11,17 @@ use http::{
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName};
+use rustls::pki_types::ServerName;
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
-    task::spawn_blocking,
     time::timeout,
 };
-use tokio_rustls::TlsConnector;
 use weir_model::requests::Jwt;
 
 use super::keys::KeySet;
+use crate::system_tls;
 
 /// Maximum time for a fetch, discovery included. Requests with a new key wait for it.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -111,22 +110,11 @@ async fn download(url: &Uri) -> Result<Value, FetchError> {
             return request(stream, url).await;
         }
         let name = ServerName::try_from(host(url).to_owned())?;
-        let connector = spawn_blocking(connector).await??;
+        let connector = system_tls::connector("http/1.1")?;
         request(connector.connect(name, stream).await?, url).await
     };
     let downloaded = downloaded.await;
     downloaded.map_err(|error| format!("{url}: {}", weir_tls::explain(&*error)).into())
-}
-
-/// Returns a client of TLS that trusts the system's authorities.
-fn connector() -> Result<TlsConnector, rustls::Error> {
-    let mut authorities = RootCertStore::empty();
-    authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(authorities)
-        .with_no_client_auth();
-    Ok(Arc::new(config).into())
 }
 
 async fn request(

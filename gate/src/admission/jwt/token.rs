@@ -1,6 +1,6 @@
 //! The form and the claims of a token.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, AlgorithmFamily};
@@ -82,7 +82,7 @@ impl<'a> Token<'a> {
     /// Checks the claims at a time since the Unix epoch. Returns the client that they name.
     pub(in crate::admission) fn claimed_identity(
         &self,
-        auth: &Arc<str>,
+        auth: &str,
         rules: &Jwt,
         now: Duration,
     ) -> Result<Identity, TokenError> {
@@ -105,7 +105,7 @@ impl<'a> Token<'a> {
         let scopes = self.texts("scope").flat_map(str::split_ascii_whitespace);
         let plan = rules.plan_claim.as_deref().map(|claim| self.name(claim));
         Ok(Identity {
-            auth: auth.clone(),
+            auth: auth.to_owned(),
             customer: self
                 .name(&rules.customer_claim)?
                 .ok_or(TokenError::NoCustomer)?,
@@ -125,11 +125,11 @@ impl<'a> Token<'a> {
     }
 
     /// Returns a claim that is a number, or a text that is not empty.
-    fn name(&self, claim: &str) -> Result<Option<Arc<str>>, TokenError> {
+    fn name(&self, claim: &str) -> Result<Option<String>, TokenError> {
         match self.claims.get(claim) {
             Some(Value::String(name)) if name.len() > MAX_NAME_BYTES => Err(TokenError::NoCustomer),
-            Some(Value::String(name)) if !name.is_empty() => Ok(Some(name.as_str().into())),
-            Some(Value::Number(number)) => Ok(Some(number.to_string().into())),
+            Some(Value::String(name)) if !name.is_empty() => Ok(Some(name.clone())),
+            Some(Value::Number(number)) => Ok(Some(number.to_string())),
             _ => Ok(None),
         }
     }
@@ -169,7 +169,7 @@ mod tests {
             let text = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
             let text = text.join(".");
             let token = Token::parse(text.as_bytes()).unwrap();
-            let identity = token.claimed_identity(&"a".into(), &rules, Duration::from_secs(1_000));
+            let identity = token.claimed_identity("a", &rules, Duration::from_secs(1_000));
             assert_eq!(identity.err(), expected, "{claims}");
         }
     }

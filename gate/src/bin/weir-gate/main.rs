@@ -99,6 +99,7 @@ fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
         config: cli.config,
         requests: cli.requests,
         listen: cli.listen,
+        socket: weir_proto::gate::socket_of_user(|name| env::var_os(name)),
     };
     let mut problems = Vec::new();
     let plan = Plan::read(arguments, environment, &mut problems);

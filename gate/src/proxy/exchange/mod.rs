@@ -3,6 +3,7 @@
 pub(super) mod answer;
 mod authorize;
 mod cors;
+pub(super) mod explain;
 mod forward;
 pub(super) mod head;
 mod headers;

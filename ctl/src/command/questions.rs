@@ -1,0 +1,78 @@
+//! `weir explain METHOD URL` and `weir limits reset`: questions that a gate answers.
+
+use std::{env, net::Ipv4Addr, process::ExitCode};
+
+use anyhow::{anyhow, ensure};
+use tonic::Code;
+use weir_proto::gate::{
+    socket_of_user,
+    v1::{
+        ExplainQuestion, GateQuestion, ResetQuestion, gate_question::Kind,
+        questions_client::QuestionsClient,
+    },
+};
+
+use super::{WRONG_USAGE, explain as packets, with_runtime};
+use crate::{
+    address::Address,
+    cli::{Cli, Explain, Subject},
+    client::{self, ClientError},
+};
+
+/// Explains a source of packets, or a request.
+pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode> {
+    let (method, url) = match (&arguments.subject, &arguments.url) {
+        (Subject::Source(source), None) => return packets::run(cli, *source),
+        (Subject::Method(method), Some(url)) => (method.clone(), url.clone()),
+        _ => {
+            eprintln!(
+                "weir: expected an address, or a method and a URL: weir explain GET https://api.example.net/v1/orders"
+            );
+            return Ok(ExitCode::from(WRONG_USAGE));
+        }
+    };
+    let question = ExplainQuestion {
+        method,
+        url,
+        headers: arguments.header.clone(),
+        client: arguments
+            .client
+            .unwrap_or(Ipv4Addr::LOCALHOST.into())
+            .to_string(),
+        customer: arguments.customer.clone(),
+        plan: arguments.plan.clone(),
+    };
+    ask(cli, Kind::Explain(question))
+}
+
+pub(super) fn reset(cli: &Cli, limit: &str, key: Option<&str>) -> anyhow::Result<ExitCode> {
+    let (limit, key) = (limit.to_owned(), key.unwrap_or_default().to_owned());
+    ask(cli, Kind::Reset(ResetQuestion { limit, key }))
+}
+
+fn ask(cli: &Cli, kind: Kind) -> anyhow::Result<ExitCode> {
+    let address = gate_without_node(&cli.address).unwrap_or_else(|| cli.address.clone());
+    let reply = with_runtime(async {
+        let channel = client::channel(&address, &cli.certificates, cli.timeout).await?;
+        let question = GateQuestion { kind: Some(kind) };
+        let reply = QuestionsClient::new(channel).ask(question).await;
+        reply.map_err(|status| match status.code() {
+            Code::FailedPrecondition => anyhow!("{}", status.message()),
+            _ => ClientError::from(status).into(),
+        })
+    })?;
+    let reply = reply.into_inner();
+    ensure!(reply.error.is_empty(), reply.error);
+    println!("{}", if cli.json { reply.json } else { reply.text });
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the socket of this user's `weir gate`, if it exists and the default socket of a node does not.
+fn gate_without_node(address: &Address) -> Option<Address> {
+    let Address::Socket(node) = address else {
+        return None;
+    };
+    let is_default = Address::DEFAULT.parse().as_ref() == Ok(address);
+    let gate = socket_of_user(|name| env::var_os(name))?;
+    (is_default && !node.exists() && gate.exists()).then_some(Address::Socket(gate))
+}

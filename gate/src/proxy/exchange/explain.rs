@@ -1,0 +1,110 @@
+//! The path that a request would take now. Nothing is sent or counted.
+
+use std::{net::IpAddr, time::Instant};
+
+use http::{HeaderMap, Uri};
+use serde::Serialize;
+use weir_gate_core::routing::{Match, normalize_path};
+use weir_model::requests::Route;
+
+use super::{head::check_method, refusal::Refusal};
+use crate::{
+    admission::{Identity, Preview},
+    proxy::{
+        policy::Policy,
+        report::snapshot::{EndpointSnapshot, ServiceSnapshot},
+    },
+    throttle::{self, Throttles},
+};
+
+/// A request that an operator describes.
+pub(crate) struct Trial {
+    pub(crate) method: String,
+    pub(crate) url: Uri,
+    pub(crate) headers: HeaderMap,
+    pub(crate) client: IpAddr,
+    /// The client, in place of a credential.
+    pub(crate) assumed: Option<Identity>,
+}
+
+/// The decision about a request, with each step.
+#[derive(Serialize)]
+pub(crate) struct Explanation {
+    pub(crate) policy_version: u64,
+    pub(crate) route: Option<String>,
+    #[serde(flatten)]
+    pub(crate) admission: Preview,
+    pub(crate) service: Option<String>,
+    pub(crate) endpoints: Vec<EndpointSnapshot>,
+    pub(crate) throttle: Option<throttle::Explanation>,
+    /// `admitted` or `refused`.
+    pub(crate) verdict: &'static str,
+    /// The status, reason and limit of a refusal.
+    pub(crate) status: Option<u16>,
+    pub(crate) reason: Option<&'static str>,
+    pub(crate) limit: Option<String>,
+}
+
+impl Explanation {
+    pub(in crate::proxy) async fn new(
+        policy: &Policy,
+        throttles: &Throttles,
+        trial: Trial,
+    ) -> Self {
+        let found = find_route(policy, &trial);
+        let index = found.as_ref().ok().copied();
+        let Trial {
+            headers,
+            client,
+            assumed,
+            ..
+        } = trial;
+        let mut admission = policy.rules.preview(index, client, &headers, assumed).await;
+        let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
+        let service = route.map(|route| &*policy.services[route.service]);
+        let throttle = route.zip(service).and_then(|(route, service)| {
+            let customer = admission.identity.as_ref();
+            let customer = customer.map(|known| (&*known.auth, &*known.customer));
+            throttles.explain(&service.name, route.priority, customer.ok_or(client))
+        });
+        let is_throttled = throttle
+            .as_ref()
+            .is_some_and(|throttle| throttle.reason.is_some());
+        let has_no_endpoint =
+            service.is_some_and(|service| service.choose(None, Instant::now()).is_none());
+        let refusal = (admission.refusal.take().map(Refusal::from))
+            .or(found.err())
+            .or(is_throttled.then(|| Refusal::unavailable("throttled", 0)))
+            .or(has_no_endpoint.then(|| Refusal::unavailable("no_endpoint", 0)));
+        Self {
+            policy_version: policy.version,
+            route: route.map(|route| route.name.clone()),
+            admission,
+            service: service.map(|service| service.name.clone()),
+            endpoints: service
+                .map_or_else(Vec::new, |service| ServiceSnapshot::new(service).endpoints),
+            throttle,
+            verdict: if refusal.is_some() {
+                "refused"
+            } else {
+                "admitted"
+            },
+            status: refusal.as_ref().map(|refusal| refusal.status.as_u16()),
+            reason: refusal.as_ref().map(|refusal| refusal.reason),
+            limit: refusal.and_then(|refusal| Some(refusal.limit?.to_string())),
+        }
+    }
+}
+
+fn find_route(policy: &Policy, Trial { method, url, .. }: &Trial) -> Result<usize, Refusal> {
+    check_method(method)?;
+    let path = normalize_path(url.path()).map_err(Refusal::malformed)?;
+    match policy
+        .table
+        .find(url.host().unwrap_or_default(), method, &path)
+    {
+        Match::Route(index) => Ok(index),
+        Match::MethodNotAllowed { .. } => Err(Refusal::not_allowed("")),
+        Match::NotFound => Err(Refusal::not_found()),
+    }
+}

@@ -1,0 +1,96 @@
+//! The reply to one question.
+
+use std::error::Error;
+
+use http::{HeaderName, HeaderValue};
+use serde::Serialize;
+use serde_json::json;
+use tracing::info;
+use weir_proto::gate::v1::{
+    ExplainQuestion, GateQuestion, GateReply, ResetQuestion, gate_question::Kind,
+};
+
+use super::text;
+use crate::{
+    admission::Identity,
+    proxy::{Gateway, Trial},
+};
+
+/// Maximum number of headers in a question, as in a request.
+const MAX_HEADERS: usize = 100;
+const NO_POLICY: &str = "the gate has no requests file in force; apply one";
+
+/// The reason why there is no answer, for the operator.
+type Obstacle = Box<dyn Error + Send + Sync>;
+
+/// Returns the reply to a question, or the reason why there is none.
+pub(crate) async fn answer(gateway: &Gateway, question: GateQuestion) -> GateReply {
+    let reply = match question.kind {
+        Some(Kind::Explain(question)) => explain(gateway, question).await,
+        Some(Kind::Reset(question)) => reset(gateway, question).await,
+        Some(Kind::Figures(_)) => {
+            let figures =
+                json!({ "gateway": gateway.snapshot(), "limits": gateway.admission().figures() });
+            reply(&figures, String::new())
+        }
+        None => Err("the gate does not know this command: it is older than this `weir`".into()),
+    };
+    reply.unwrap_or_else(|obstacle| GateReply {
+        error: obstacle.to_string(),
+        ..GateReply::default()
+    })
+}
+
+async fn explain(gateway: &Gateway, question: ExplainQuestion) -> Result<GateReply, Obstacle> {
+    if question.headers.len() > MAX_HEADERS {
+        return Err(format!("a request has at most {MAX_HEADERS} headers").into());
+    }
+    let headers = question.headers.iter().map(|line| {
+        let (name, value) = line.split_once(':').ok_or("a header has no colon")?;
+        Ok((
+            name.parse::<HeaderName>()?,
+            value.trim().parse::<HeaderValue>()?,
+        ))
+    });
+    let assumed = question.customer.map(|name| {
+        let names = name.split_once('/');
+        let (auth, customer) =
+            names.ok_or(format!("expected the customer as AUTH/NAME, not {name:?}"))?;
+        Ok::<_, String>(Identity {
+            auth: auth.into(),
+            customer: customer.into(),
+            plan: question.plan,
+            scopes: Vec::new(),
+        })
+    });
+    let trial = Trial {
+        method: question.method,
+        url: question.url.parse()?,
+        headers: headers.collect::<Result<_, Obstacle>>()?,
+        client: question.client.parse()?,
+        assumed: assumed.transpose()?,
+    };
+    let explanation = gateway.explain(trial).await.ok_or(NO_POLICY)?;
+    reply(&explanation, text::page(&explanation))
+}
+
+async fn reset(
+    gateway: &Gateway,
+    ResetQuestion { limit, key }: ResetQuestion,
+) -> Result<GateReply, Obstacle> {
+    let key = gateway.reset(&limit, &key).await.ok_or(NO_POLICY)??;
+    info!(limit, ?key, "reset a counter");
+    let text = match key.as_str() {
+        "" => format!("limit {limit} is whole again"),
+        key => format!("{} has the whole limit {limit} again", key.escape_debug()),
+    };
+    reply(&json!({ "limit": limit, "key": key }), text)
+}
+
+fn reply(object: &impl Serialize, text: String) -> Result<GateReply, Obstacle> {
+    Ok(GateReply {
+        json: serde_json::to_string(object)?,
+        text,
+        error: String::new(),
+    })
+}

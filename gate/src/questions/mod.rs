@@ -1,0 +1,7 @@
+//! Questions of operators. They arrive from the node, or on a socket of the gate's user.
+
+mod answer;
+mod socket;
+mod text;
+
+pub(crate) use self::{answer::answer, socket::listen};

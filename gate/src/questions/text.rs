@@ -1,0 +1,129 @@
+//! The explanation of a request, for people. Names of clients are escaped.
+
+use http::StatusCode;
+
+use crate::{
+    admission::{LimitPreview, Preview},
+    proxy::Explanation,
+};
+
+/// Maximum number of endpoints that are listed. The JSON has all.
+const MAX_ENDPOINTS: usize = 20;
+
+/// Returns one line for each step of the request.
+pub(super) fn page(explanation: &Explanation) -> String {
+    let Explanation {
+        admission,
+        endpoints,
+        policy_version,
+        ..
+    } = explanation;
+    let route = explanation.route.as_deref().unwrap_or("none");
+    let mut rows = vec![("route", format!("{route}, in version {policy_version}"))];
+    if explanation.route.is_some() {
+        rows.push(("client", client(admission)));
+    }
+    rows.extend(
+        admission
+            .limits
+            .iter()
+            .map(|preview| ("limit", limit(preview))),
+    );
+    rows.extend(
+        explanation
+            .throttle
+            .iter()
+            .map(|throttle| ("throttle", throttle.summary.clone())),
+    );
+    rows.extend(explanation.service.clone().map(|name| ("service", name)));
+    rows.extend(endpoints.iter().take(MAX_ENDPOINTS).map(|endpoint| {
+        let (url, standing) = (&endpoint.url, endpoint.standing);
+        (
+            "endpoint",
+            format!("{url}: {standing}, {} in flight", endpoint.in_flight),
+        )
+    }));
+    if let more @ 1.. = endpoints.len().saturating_sub(MAX_ENDPOINTS) {
+        rows.push(("", format!("and {more} more")));
+    }
+    rows.push(("verdict", verdict(explanation)));
+    let lines: Vec<_> = rows
+        .iter()
+        .map(|(step, text)| format!("{step:<10}{text}"))
+        .collect();
+    lines.join("\n")
+}
+
+fn client(
+    Preview {
+        auths,
+        identity,
+        denial,
+        ..
+    }: &Preview,
+) -> String {
+    let mut parts = Vec::new();
+    if let Some(identity) = identity {
+        parts.push(format!(
+            "{}/{}",
+            identity.auth,
+            identity.customer.escape_debug()
+        ));
+        parts.extend(
+            identity
+                .plan
+                .iter()
+                .map(|plan| format!("plan {}", plan.escape_debug())),
+        );
+    }
+    parts.extend(denial.clone());
+    match (identity, auths.is_empty()) {
+        (None, true) => parts.push("everyone is admitted".to_owned()),
+        (None, false) => parts.push(format!(
+            "the route accepts {} (see --header, --customer)",
+            auths.join(", ")
+        )),
+        (Some(_), _) => {}
+    }
+    parts.join("; ")
+}
+
+fn limit(preview: &LimitPreview) -> String {
+    let LimitPreview {
+        name,
+        allowance,
+        cost,
+        verdict,
+        ..
+    } = preview;
+    let Some(counter) = &preview.counter else {
+        return match *verdict {
+            "needs_customer" => format!("{name} ({allowance}): depends on the customer"),
+            "unlimited" => format!("{name}: unlimited for this plan"),
+            _ => format!("{name} ({allowance}): its counter is unavailable"),
+        };
+    };
+    let key = match counter.key.as_str() {
+        "" => String::new(),
+        key => format!(" for {}", key.escape_debug()),
+    };
+    let restored = match counter.reset_ms {
+        0 => String::new(),
+        ms => format!(", restored in {} s", ms.div_ceil(1_000)),
+    };
+    let (remaining, capacity) = (counter.remaining, counter.capacity);
+    format!(
+        "{name} ({allowance}) {verdict}: costs {cost}, {remaining} of {capacity} left{key}{restored}"
+    )
+}
+
+fn verdict(explanation: &Explanation) -> String {
+    let status = explanation
+        .status
+        .and_then(|status| StatusCode::from_u16(status).ok());
+    match (status.zip(explanation.reason), &explanation.limit) {
+        (None, _) => explanation.verdict.to_owned(),
+        (Some((status, reason)), None) => format!("refused with {status} ({reason})"),
+        (Some((status, _)), Some(limit)) => format!("refused with {status} by limit {limit}"),
+    }
+}

@@ -1,0 +1,149 @@
+//! The operators' service for questions that only a gate can answer.
+
+use tokio::task::JoinSet;
+use tonic::{Code, Request, Response, Status, transport::Channel};
+use weir_coord::grpc::Security;
+use weir_model::NodeId;
+use weir_proto::{
+    MAX_MESSAGE_BYTES,
+    admin::{
+        MAX_REPLY_BYTES,
+        v1::{Node, StatusRequest, admin_server::Admin as _},
+    },
+    gate::v1::{
+        GateQuestion, GateReply,
+        gate_question::Kind,
+        questions_client::QuestionsClient,
+        questions_server::{Questions, QuestionsServer},
+    },
+};
+use weir_tls::Role;
+
+use super::{
+    admin::{AdminService, channel_to, check_permission, forwarded_request, is_forwarded},
+    gate::GateRelay,
+    request::RequestSender,
+};
+
+/// The gRPC service for operators.
+#[derive(Clone, Debug)]
+pub struct QuestionsService {
+    relay: GateRelay,
+    admin: AdminService,
+    security: Security,
+}
+
+impl QuestionsService {
+    /// Creates the gRPC server. `security` is used for connections to other members.
+    #[must_use]
+    pub fn server(
+        relay: GateRelay,
+        request_sender: RequestSender,
+        security: Security,
+    ) -> QuestionsServer<Self> {
+        let admin = AdminService::new(request_sender, security.clone());
+        QuestionsServer::new(Self {
+            relay,
+            admin,
+            security,
+        })
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Asks the live members, in the order in which they accept a connection, until one has a gate.
+    async fn ask_members(&self, question: GateQuestion) -> Result<Response<GateReply>, Status> {
+        let status = self.admin.status(Request::new(StatusRequest {})).await?;
+        let members = status.into_inner().members.into_iter();
+        let live = members
+            .filter(|member| member.live)
+            .filter_map(|member| member.node);
+        let mut connections: JoinSet<_> = live
+            .map(|node| connect(node, self.security.clone()))
+            .collect();
+        while let Some(connection) = connections.join_next().await {
+            let Ok(Some(mut member)) = connection else {
+                continue;
+            };
+            match member.ask(forwarded_request(question.clone())).await {
+                Err(status)
+                    if matches!(
+                        status.code(),
+                        Code::FailedPrecondition | Code::Unimplemented
+                    ) => {}
+                reply => return reply,
+            }
+        }
+        Err(Status::failed_precondition(
+            "no reachable member of the fleet runs a gate; start weir-gate on one",
+        ))
+    }
+}
+
+#[tonic::async_trait]
+impl Questions for QuestionsService {
+    async fn ask(&self, request: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
+        check_permission(&request, role_for(request.get_ref())?)?;
+        match self.relay.ask(request.get_ref().clone()).await {
+            Err(status) if status.code() == Code::FailedPrecondition && !is_forwarded(&request) => {
+                self.ask_members(request.into_inner()).await
+            }
+            reply => reply.map(Response::new),
+        }
+    }
+}
+
+async fn connect(member: Node, security: Security) -> Option<QuestionsClient<Channel>> {
+    let id = NodeId::from_u128(u128::from_be_bytes(member.id.try_into().ok()?));
+    let channel = channel_to(id, &member.address, &security).await.ok()?;
+    Some(QuestionsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
+}
+
+fn role_for(question: &GateQuestion) -> Result<Role, Status> {
+    match question.kind {
+        Some(Kind::Explain(_) | Kind::Figures(_)) => Ok(Role::Read),
+        Some(Kind::Reset(_)) => Ok(Role::Operate),
+        None => Err(Status::unimplemented(
+            "this node does not know the question",
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_proto::gate::v1::{ExplainQuestion, ResetQuestion};
+    use weir_tls::{Identity, Peer};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn readers_may_explain_but_not_reset() {
+        let service = QuestionsService {
+            relay: GateRelay::default(),
+            admin: AdminService::new(tokio::sync::mpsc::channel(1).0, Security::Plain),
+            security: Security::Plain,
+        };
+        let explain = Kind::Explain(ExplainQuestion::default());
+        let reset = Kind::Reset(ResetQuestion::default());
+        let without_gate = Code::FailedPrecondition;
+        for (role, kind, expected) in [
+            (None, &explain, Code::PermissionDenied),
+            (Some(Role::Read), &explain, without_gate),
+            (Some(Role::Read), &reset, Code::PermissionDenied),
+            (Some(Role::Operate), &reset, without_gate),
+        ] {
+            let mut request = forwarded_request(GateQuestion {
+                kind: Some(kind.clone()),
+            });
+            request.extensions_mut().insert(Peer {
+                address: ([192, 0, 2, 1], 7946).into(),
+                identity: Some(Identity {
+                    role,
+                    ..Identity::default()
+                }),
+                name: None,
+            });
+            let refusal = service.ask(request).await.unwrap_err();
+            assert_eq!(refusal.code(), expected, "{role:?}");
+        }
+    }
+}
