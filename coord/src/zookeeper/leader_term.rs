@@ -9,7 +9,7 @@ pub(crate) const ANY_VERSION: i32 = -1;
 
 /// The term that this node took over. Another node may have replaced it since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LeaderTerm {
+pub(crate) struct LeaderTerm {
     pub(super) term: Term,
     /// The version of `term` after this node's last write.
     pub(super) term_version: i32,

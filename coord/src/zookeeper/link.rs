@@ -16,7 +16,7 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The current session, if there is one, and the state of its connection.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Link {
+pub(crate) struct Link {
     pub(super) client: Option<Client>,
     pub(super) is_up: bool,
 }

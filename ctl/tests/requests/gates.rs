@@ -126,9 +126,9 @@ fn keys_and_routes_outlast_each_process_and_zookeeper() {
     gate.answers("/closed", &other, "401");
 }
 
-/// With `--nocapture` it prints the time from the start of `weir apply` until all gates serve the route.
+/// With `--nocapture` it prints the time from the start of each command until all gates follow it.
 #[test]
-fn a_new_route_reaches_three_hosts_also_among_five_thousand() {
+fn changes_reach_three_hosts_also_among_five_thousand_routes() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let nodes: [Node; 3] = Node::fleet(&zookeeper.connect_string());
     let route = |n| {
@@ -143,7 +143,20 @@ fn a_new_route_reaches_three_hosts_also_among_five_thousand() {
     gates
         .iter()
         .for_each(|gate| gate.answers("/g0/0", "", "404"));
-    for last in (0..5).chain(5_000..5_003) {
+    let key = weir(&nodes[0], "key add partners acme")
+        .text()
+        .trim()
+        .to_owned();
+    gates
+        .iter()
+        .for_each(|gate| gate.answers("/closed", &key, "200 acme"));
+    let begun = Instant::now();
+    weir(&nodes[0], "key revoke partners acme").text();
+    gates
+        .iter()
+        .for_each(|gate| gate.answers("/closed", &key, "401"));
+    println!("revoked key: {:?}", begun.elapsed());
+    for last in (0..5).chain(5_000..5_002) {
         let text = base.clone() + &(0..=last).map(route).collect::<String>();
         let (path, begun) = (format!("/g{}/{last}", last % 50), Instant::now());
         with_file(&nodes[last % 3], "apply -", &text).text();

@@ -10,12 +10,8 @@ use weir_coord_core::trial::{Countdown, Trial, TrialAction};
 use weir_model::{Nanos, PolicyVersion};
 use weir_proto::admin::v1;
 
-use super::{
-    Daemon,
-    apply::{change_list, policy_status},
-    state_file::LocalTrial,
-    view::millis,
-};
+use super::{Daemon, apply::change_list, state_file::LocalTrial, view::millis};
+use crate::serve::versions::policy_status;
 
 const NOT_SAVED: &str =
     "the change could not be saved, so nothing was changed; see the daemon's log";

@@ -1,6 +1,6 @@
 //! Applies a limits document.
 
-use std::{ops::RangeInclusive, time::Duration};
+use std::time::Duration;
 
 use tokio::{sync::oneshot, time::timeout};
 use tonic::Status;
@@ -13,21 +13,19 @@ use weir_coord::{
 use weir_coord_core::record::LiveNode;
 use weir_model::{
     Policy, PolicyVersion,
-    change::{Change, changes},
+    change::changes,
     file::{self, Draft, NamedList, Severity},
 };
 use weir_proto::admin::v1;
 
 use super::{Coordination, Daemon, list_text};
-use crate::serve::{Reply, author};
-
-/// Maximum number of hosts that an error message lists.
-const MAX_LISTED_NAMES: usize = 8;
+use crate::serve::{
+    Reply, author,
+    versions::{change_to_proto, join_names, policy_status, trial_time},
+};
 
 /// Time that a request waits until its document is active.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(8);
-/// Shortest and longest time for a trial.
-const TRIAL_TIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(86_400);
 
 type ReplySender = oneshot::Sender<Reply<v1::ApplyReply>>;
 
@@ -196,18 +194,6 @@ impl Daemon {
     }
 }
 
-/// Returns the time for a trial, if one is requested.
-pub(crate) fn trial_time(confirm_within_ms: Option<u64>) -> Result<Option<Duration>, Status> {
-    match confirm_within_ms.map(Duration::from_millis) {
-        Some(within) if !TRIAL_TIMES.contains(&within) => Err(Status::out_of_range(format!(
-            "a trial of {within:?} is not possible; choose {:?} to {:?}",
-            TRIAL_TIMES.start(),
-            TRIAL_TIMES.end()
-        ))),
-        trial => Ok(trial),
-    }
-}
-
 /// Returns an error if one of these lists has errors on this host. This may take seconds.
 async fn check_lists(lists: Vec<NamedList>, node: String) -> Result<(), Status> {
     let checked = tokio::task::spawn_blocking(move || list_errors(&lists, &node)).await;
@@ -234,16 +220,6 @@ fn list_errors(lists: &[NamedList], node: &str) -> Option<String> {
             lines.join(", ")
         ))
     })
-}
-
-/// Joins the first names; `None` if there are none.
-pub(crate) fn join_names(names: Vec<String>) -> Option<String> {
-    let more = match names.len().saturating_sub(MAX_LISTED_NAMES) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    let first = names[..names.len().min(MAX_LISTED_NAMES)].join(", ");
-    (!names.is_empty()).then(|| first + &more)
 }
 
 /// Returns an error that lists running daemons which are too old to read this document.
@@ -280,49 +256,11 @@ pub(super) async fn wait_until_active(
     }
 }
 
-pub(crate) fn policy_status(error: &PolicyError) -> Status {
-    let message = error.to_string();
-    match error {
-        PolicyError::Conflict { .. } => Status::aborted(message),
-        PolicyError::TooLarge { .. } => Status::invalid_argument(message),
-        PolicyError::NoSuchVersion(_) => Status::not_found(message),
-        PolicyError::OnTrial(_)
-        | PolicyError::Pending(_)
-        | PolicyError::NoTrial
-        | PolicyError::NothingBefore => Status::failed_precondition(message),
-        PolicyError::NotLeader
-        | PolicyError::Lock(_)
-        | PolicyError::Busy(_)
-        | PolicyError::Refused(_)
-        | PolicyError::Unknown(_) => Status::unavailable(message),
-    }
-}
-
 pub(super) fn change_list(before: &Policy, after: &Policy) -> Vec<v1::LimitChange> {
     let changes = changes(before, after).into_iter();
     changes
         .map(|(name, change)| change_to_proto("", name, change))
         .collect()
-}
-
-/// Converts the change of an entry in a table of a requests file, or without a table that of a limit.
-pub(crate) fn change_to_proto(table: &str, name: String, change: Change) -> v1::LimitChange {
-    let (kind, fields) = match change {
-        Change::Added => (v1::ChangeKind::Added, Vec::new()),
-        Change::Removed => (v1::ChangeKind::Removed, Vec::new()),
-        Change::Changed(fields) => (v1::ChangeKind::Changed, fields),
-    };
-    let fields = fields.into_iter().map(|field| v1::FieldChange {
-        field: field.field.to_owned(),
-        before: field.before,
-        after: field.after,
-    });
-    v1::LimitChange {
-        name,
-        kind: kind.into(),
-        fields: fields.collect(),
-        table: table.to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use tokio::sync::oneshot;
 use tonic::Status;
 use weir_coord::{
     fleet::Fleet,
-    zookeeper::{NO_LIMITS, PolicyEntry, PolicyError, Publication, ZooKeeperHandle},
+    zookeeper::{NO_LIMITS, PolicyError, Publication, ZooKeeperHandle},
 };
 use weir_coord_core::record::LiveNode;
 use weir_model::{Policy, PolicyVersion, file};
@@ -12,10 +12,13 @@ use weir_proto::admin::v1;
 
 use super::{
     Coordination, Daemon,
-    apply::{change_list, check_readers, policy_status, wait_until_active},
+    apply::{change_list, check_readers, wait_until_active},
     view::millis,
 };
-use crate::serve::{Reply, author};
+use crate::serve::{
+    Reply, author,
+    versions::{entry_to_proto, policy_status},
+};
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
 
@@ -137,19 +140,6 @@ impl Daemon {
         };
         let _ = reply_to.send(refused);
         None
-    }
-}
-
-/// Converts an entry of a history. `confirm_within_ms` is the rest of its trial.
-pub(crate) fn entry_to_proto(entry: &PolicyEntry, confirm_within_ms: Option<u64>) -> v1::Version {
-    v1::Version {
-        version: entry.version.0,
-        stored_at_ms: entry.stored_at_ms,
-        in_force: entry.is_in_force,
-        confirm_within_ms,
-        author: entry.origin.author.as_ref().map(author::to_proto),
-        restores: entry.origin.restores.map(|version| version.0),
-        confirmed_by: entry.origin.confirmed_by.as_ref().map(author::to_proto),
     }
 }
 

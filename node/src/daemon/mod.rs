@@ -49,10 +49,8 @@ use weir_model::{
 };
 use weir_proto::admin::v1;
 
-pub(crate) use apply::{change_to_proto, join_names, policy_status, trial_time};
 pub use coordination::Coordination;
 pub use enforcement::Enforcement;
-pub(crate) use history::entry_to_proto;
 pub use lists::text as list_text;
 pub use state_file::{StateFile, StateFileError};
 pub use ticks::Ticks;

@@ -13,9 +13,9 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::copy::{LocalCopy, RequestsDocument, check};
-use crate::{
-    daemon::{change_to_proto, entry_to_proto, join_names, policy_status, trial_time},
-    serve::author,
+use crate::serve::{
+    author,
+    versions::{change_to_proto, entry_to_proto, join_names, policy_status, trial_time},
 };
 
 /// Time that a reply waits until this host has its own change.
@@ -48,7 +48,7 @@ impl LocalCopy {
         if expected != current {
             return Err(status(PolicyError::Conflict { expected, current }));
         }
-        let changes = self.changes(current, requests).await?;
+        let before = self.version(current).await?;
         let publication = Publication {
             trial,
             origin: author::origin(request.author, None),
@@ -60,7 +60,7 @@ impl LocalCopy {
         };
         Ok(v1::ApplyReply {
             version: version.0,
-            changes,
+            changes: change_list(before, requests).await?,
             warnings,
         })
     }
@@ -81,9 +81,7 @@ impl LocalCopy {
             )));
         }
         let document = self.version(target).await?;
-        let changes = self
-            .changes(state.version, document.requests.clone())
-            .await?;
+        let before = self.version(state.version).await?;
         let publication = Publication {
             ends_trial: true,
             origin: author::origin(request.author, Some(target)),
@@ -91,7 +89,7 @@ impl LocalCopy {
         };
         Ok(v1::ApplyReply {
             version: self.publish(&publication).await?.0,
-            changes,
+            changes: change_list(before, document.requests.clone()).await?,
             warnings: Vec::new(),
         })
     }
@@ -135,20 +133,6 @@ impl LocalCopy {
         Ok(Arc::new(RequestsDocument { stored, requests }))
     }
 
-    async fn changes(
-        &self,
-        from: PolicyVersion,
-        to: Requests,
-    ) -> Result<Vec<v1::LimitChange>, Status> {
-        let before = self.version(from).await?;
-        let found = spawn_blocking(move || changes(&before.requests, &to)).await;
-        let found = found.map_err(|error| Status::internal(error.to_string()))?;
-        let found = found.into_iter();
-        Ok(found
-            .map(|entry| change_to_proto(entry.table, entry.name, entry.change))
-            .collect())
-    }
-
     async fn publish(&self, publication: &Publication) -> Result<PolicyVersion, Status> {
         let version = self.store.publish(publication).await.map_err(status)?;
         let mut document = self.document();
@@ -178,6 +162,22 @@ impl LocalCopy {
             format!("not running, and without this document until they return: {names}")
         }))
     }
+}
+
+/// Lists the differences in another thread. Callers publish first, so that gates do not wait for this.
+async fn change_list(
+    before: Arc<RequestsDocument>,
+    after: Requests,
+) -> Result<Vec<v1::LimitChange>, Status> {
+    let found = spawn_blocking(move || {
+        let found = changes(&before.requests, &after).into_iter();
+        found
+            .map(|entry| change_to_proto(entry.table, entry.name, entry.change))
+            .collect()
+    });
+    found
+        .await
+        .map_err(|error| Status::internal(error.to_string()))
 }
 
 fn lines(problems: &[impl ToString]) -> String {

@@ -12,6 +12,7 @@ pub mod registration;
 mod request;
 mod request_limiter;
 pub mod sockets;
+pub(crate) mod versions;
 
 pub use request::{
     DaemonRequest, Leader, MAX_WAITING_REQUESTS, Offender, Reply, RequestSender, TimeLine,

@@ -6,15 +6,13 @@ use weir_model::PolicyVersion;
 use zookeeper_client::{Client, Error, MultiWriter};
 
 use super::store::{MAX_ATTEMPTS, RequestsStore, contended, if_present};
-use crate::zookeeper::{
-    confirmation,
-    link::parse,
-    origin::{Author, Origin},
-    path::{self, REQUESTS},
-    policy::{
-        self, HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX,
-        json, unread,
-    },
+use crate::zookeeper::confirmation;
+use crate::zookeeper::link::parse;
+use crate::zookeeper::origin::{Author, Origin};
+use crate::zookeeper::path::{self, REQUESTS};
+use crate::zookeeper::policy::{
+    self, HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX, json,
+    unread,
 };
 
 /// The record `requests`.

@@ -7,13 +7,11 @@ use tokio::sync::watch;
 use weir_coord_core::record::{LiveRecord, MemberRecord};
 use zookeeper_client::{Acls, CreateMode, CreateOptions, Error, MultiWriter};
 
-use crate::zookeeper::{
-    leader_term::LeaderTerm,
-    link::{Access, Link, parse, read_all},
-    outcome::{Failure, explain},
-    path,
-    policy::{PolicyError, unread},
-};
+use crate::zookeeper::leader_term::LeaderTerm;
+use crate::zookeeper::link::{Access, Link, parse, read_all};
+use crate::zookeeper::outcome::{Failure, explain};
+use crate::zookeeper::path;
+use crate::zookeeper::policy::{PolicyError, unread};
 
 /// Time limit for one operation.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -29,7 +27,7 @@ pub struct RequestsStore {
 }
 
 impl RequestsStore {
-    pub(in crate::zookeeper) const fn new(
+    pub(crate) const fn new(
         link: watch::Receiver<Link>,
         acls: Acls<'static>,
         leader_term: watch::Receiver<Option<LeaderTerm>>,

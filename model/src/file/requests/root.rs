@@ -21,7 +21,10 @@ const OWN_KEYS: [&str; 5] = ["route", "routes", "service", "services", "auth"];
 /// Returns true if a text is a requests file, valid or not, rather than a limits file.
 #[must_use]
 pub fn is_requests_file(text: &str) -> bool {
-    // Most limits files need not be parsed.
+    // Most files need not be parsed.
+    if text.lines().any(|line| line.starts_with("[[route]]")) {
+        return true;
+    }
     OWN_KEYS.iter().any(|key| text.contains(key)) && {
         let document = Document::parse(text);
         OWN_KEYS.iter().any(|key| document.has(key))

@@ -1,0 +1,89 @@
+//! The parts of requests and replies about versions that both policy documents share.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use tonic::Status;
+use weir_coord::zookeeper::{PolicyEntry, PolicyError};
+use weir_model::change::Change;
+use weir_proto::admin::v1;
+
+use super::author;
+
+/// Maximum number of hosts that an error message lists.
+const MAX_LISTED_NAMES: usize = 8;
+/// Shortest and longest time for a trial.
+const TRIAL_TIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(86_400);
+
+/// Returns the time for a trial, if one is requested.
+pub(crate) fn trial_time(confirm_within_ms: Option<u64>) -> Result<Option<Duration>, Status> {
+    match confirm_within_ms.map(Duration::from_millis) {
+        Some(within) if !TRIAL_TIMES.contains(&within) => Err(Status::out_of_range(format!(
+            "a trial of {within:?} is not possible; choose {:?} to {:?}",
+            TRIAL_TIMES.start(),
+            TRIAL_TIMES.end()
+        ))),
+        trial => Ok(trial),
+    }
+}
+
+/// Joins the first names; `None` if there are none.
+pub(crate) fn join_names(names: Vec<String>) -> Option<String> {
+    let more = match names.len().saturating_sub(MAX_LISTED_NAMES) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let first = names[..names.len().min(MAX_LISTED_NAMES)].join(", ");
+    (!names.is_empty()).then(|| first + &more)
+}
+
+/// Converts an error of the store.
+pub(crate) fn policy_status(error: &PolicyError) -> Status {
+    let message = error.to_string();
+    match error {
+        PolicyError::Conflict { .. } => Status::aborted(message),
+        PolicyError::TooLarge { .. } => Status::invalid_argument(message),
+        PolicyError::NoSuchVersion(_) => Status::not_found(message),
+        PolicyError::OnTrial(_)
+        | PolicyError::Pending(_)
+        | PolicyError::NoTrial
+        | PolicyError::NothingBefore => Status::failed_precondition(message),
+        PolicyError::NotLeader
+        | PolicyError::Lock(_)
+        | PolicyError::Busy(_)
+        | PolicyError::Refused(_)
+        | PolicyError::Unknown(_) => Status::unavailable(message),
+    }
+}
+
+/// Converts the change of an entry in a table of a requests file, or without a table that of a limit.
+pub(crate) fn change_to_proto(table: &str, name: String, change: Change) -> v1::LimitChange {
+    let (kind, fields) = match change {
+        Change::Added => (v1::ChangeKind::Added, Vec::new()),
+        Change::Removed => (v1::ChangeKind::Removed, Vec::new()),
+        Change::Changed(fields) => (v1::ChangeKind::Changed, fields),
+    };
+    let fields = fields.into_iter().map(|field| v1::FieldChange {
+        field: field.field.to_owned(),
+        before: field.before,
+        after: field.after,
+    });
+    v1::LimitChange {
+        name,
+        kind: kind.into(),
+        fields: fields.collect(),
+        table: table.to_owned(),
+    }
+}
+
+/// Converts an entry of a history. `confirm_within_ms` is the rest of its trial.
+pub(crate) fn entry_to_proto(entry: &PolicyEntry, confirm_within_ms: Option<u64>) -> v1::Version {
+    v1::Version {
+        version: entry.version.0,
+        stored_at_ms: entry.stored_at_ms,
+        in_force: entry.is_in_force,
+        confirm_within_ms,
+        author: entry.origin.author.as_ref().map(author::to_proto),
+        restores: entry.origin.restores.map(|version| version.0),
+        confirmed_by: entry.origin.confirmed_by.as_ref().map(author::to_proto),
+    }
+}
