@@ -7,6 +7,7 @@ pub mod gate;
 pub mod http;
 pub mod locks;
 mod merge;
+pub mod offenders;
 pub mod questions;
 pub mod registration;
 mod request;

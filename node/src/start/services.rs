@@ -18,9 +18,10 @@ use crate::{
     serve::{
         RequestSender,
         admin::AdminService,
-        gate::{EndpointsService, GateRelay, Leases, OffendersService},
+        gate::{EndpointsService, GateRelay, Leases},
         http,
         locks::LocksService,
+        offenders::OffendersService,
         questions::QuestionsService,
         registration::RegistrationService,
     },

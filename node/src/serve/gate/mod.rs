@@ -2,10 +2,8 @@
 
 mod endpoints;
 mod leases;
-mod offenders;
 mod relay;
 
 pub use endpoints::EndpointsService;
 pub use leases::Leases;
-pub use offenders::OffendersService;
 pub use relay::GateRelay;
