@@ -542,3 +542,18 @@ tests:
               summary: "eu: orders is overloaded"
               description: "Gates refuse the requests that it cannot take, those of low priority first."
               runbook: "docs/runbook.md#a-service-is-throttled"
+
+  - name: "WeirGateWithoutDisk"
+    interval: 10s
+    input_series:
+      - { series: 'weir_state_writable{fleet="eu",instance="a"}', values: "1x5 0x30" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirGateWithoutDisk, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirGateWithoutDisk
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, instance: a }
+            exp_annotations:
+              summary: "eu: the gate on a cannot write its state directory"
+              description: "Strict limits refuse the requests whose keys it counts, and elastic quotas would not outlast a power cut."
+              runbook: "docs/runbook.md#requests-cannot-be-counted"

@@ -188,3 +188,11 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.service }} is overloaded"
           description: "Gates refuse the requests that it cannot take, those of low priority first."
           runbook: "docs/runbook.md#a-service-is-throttled"
+      - alert: WeirGateWithoutDisk
+        expr: min by (fleet, instance) (weir_state_writable) == 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} cannot write its state directory"
+          description: "Strict limits refuse the requests whose keys it counts, and elastic quotas would not outlast a power cut."
+          runbook: "docs/runbook.md#requests-cannot-be-counted"

@@ -11,6 +11,8 @@ const STALE_MS = 3500;
 const AGAIN_MS = 5000;
 // Timeout for the request that finds out why there are no events.
 const REASON_MS = 3000;
+// Pause before the page about requests is fetched again.
+const REFRESH_MS = 2000;
 // Maximum number of performance entries for tests.
 const MEASURES = 600;
 
@@ -132,6 +134,24 @@ function live() {
     : heard > 0 ? `This data is ${span(age / 1000)} old: ${why}` : `No data yet: ${why}`);
 }
 
+// Replaces the content of a page that the node renders.
+async function refresh() {
+  let main = null;
+  try {
+    const answer = await fetch(location.pathname, { signal: AbortSignal.timeout(AGAIN_MS) });
+    if (answer.redirected || answer.status === 401) location.assign("/login");
+    main = new DOMParser().parseFromString(await answer.text(), "text/html").getElementById("figures");
+  } catch { /* The page shows that there is no answer. */ }
+  if (main) {
+    const scrolled = [...document.querySelectorAll(".scroll")].map((table) => table.scrollLeft);
+    at("figures").replaceWith(main);
+    main.querySelectorAll(".scroll").forEach((table, index) => { table.scrollLeft = scrolled[index] ?? 0; });
+  }
+  write(at("live"), main ? "live" : "this node does not answer", `live ${main ? "good" : "bad"}`);
+  document.body.classList.toggle("stale", !main);
+  setTimeout(refresh, REFRESH_MS);
+}
+
 function theme() {
   const signs = { auto: "◐", dark: "●", light: "○" };
   write(at("theme"), signs[document.documentElement.dataset.theme]);
@@ -167,12 +187,13 @@ function keys(event) {
     k: () => list?.step(-1), ArrowUp: () => list?.step(-1),
     Enter: () => event.target.closest?.("a, button") ? undefined : list?.openSelected(),
     Backspace: () => {
-      const list = { node: "/nodes", limit: "/", changes: "/" }[viewName];
+      const list = { node: "/nodes", limit: "/", changes: "/", requests: "/" }[viewName];
       if (list) location.assign(list);
     },
     "/": () => search?.focus(),
     s: () => list?.nextSort(),
     1: () => location.assign("/"), 2: () => location.assign("/nodes"), 3: () => location.assign("/changes"),
+    4: () => location.assign("/requests"),
     t: () => { window.weirNextTheme(); },
     "?": () => dialog.showModal(),
   }[event.key];
@@ -197,6 +218,7 @@ if (view) {
   live();
   setInterval(live, 1000);
 }
+if (at("figures")) refresh();
 for (const time of document.querySelectorAll("time[data-ms]")) {
   const stored = new Date(Number(time.dataset.ms));
   const ago = time.textContent;

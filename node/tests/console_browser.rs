@@ -167,6 +167,37 @@ async fn limits_can_be_used_with_the_keyboard() {
 }
 
 #[tokio::test]
+async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
+    let served = serve(FLEET, None, OFTEN).await;
+    in_browser(move |browser| {
+        browser.looks(1440, 960, "light");
+        browser.open(&format!("http://{}/changes", served.address));
+        browser.press("4");
+        browser.until("document.getElementById('live')?.textContent === 'live'");
+        let text = browser.value("document.querySelector('main').innerText");
+        for part in [
+            "3792",
+            "2 of 4",
+            "20 requests/s\t3876\t183",
+            "no_credential 5400",
+            "http://192.0.2.22:8080 is out at 1 of 3 gates",
+            "108\t108\t15\tlevel 41",
+            "edge-03\tit cannot write its state directory",
+            "edge-04\tit does not run",
+        ] {
+            assert!(text.as_str().unwrap().contains(part), "{part} in {text}");
+        }
+        browser.picture("console-requests");
+        served.is(Mood::Silent);
+        browser.until("document.querySelector('main > .notice')");
+        served.is(Mood::Well);
+        browser.until("document.querySelectorAll('table').length === 4");
+        assert_well(browser, &served);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn pages_fit_all_window_sizes() {
     let served = serve(FLEET, None, OFTEN).await;
     in_browser(move |browser| {
@@ -177,6 +208,7 @@ async fn pages_fit_all_window_sizes() {
             ("/nodes", "nodes", true),
             ("/nodes/edge-02", "node", true),
             ("/changes", "changes", false),
+            ("/requests", "requests", false),
             ("/login", "login", false),
         ] {
             browser.looks(1440, 900, "dark");

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, print_json};
+use super::{ask, gates::Gates, print_json};
 use crate::{
     cli::{self, Cli},
     number::{about, for_each, short},
@@ -19,8 +19,13 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
         client.limits(v1::LimitsRequest { top }).await
     })?;
     let limits = Limits::of(reply, top > 0);
+    let gates = Gates::ask(cli);
     if cli.json {
-        print_json(&limits)?;
+        print_json(&gates.beside(&limits))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if limits.limits.is_empty() && gates.has_limits() {
+        println!("no packet limits");
     } else if limits.limits.is_empty() {
         println!("no limits; apply some with `weir apply FILE`");
     } else {
@@ -43,6 +48,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
             }
         }
     }
+    gates.print_limits();
     Ok(ExitCode::SUCCESS)
 }
 

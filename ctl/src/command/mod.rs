@@ -6,6 +6,7 @@ mod check;
 mod child;
 mod confirm;
 mod explain;
+mod gates;
 mod history;
 mod key;
 mod limits;

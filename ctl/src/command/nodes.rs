@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, print_json};
+use super::{ask, gates::Gates, print_json};
 use crate::{
     cli::Cli,
     number::{for_each, short, span},
@@ -18,12 +18,14 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         client.nodes(v1::NodesRequest {}).await
     })?;
     let nodes = Nodes::from(reply);
+    let gates = Gates::ask(cli);
     if cli.json {
-        print_json(&nodes)?;
+        print_json(&gates.beside(&nodes))?;
     } else if nodes.nodes.is_empty() {
         println!("no nodes");
     } else {
         print!("{}", table(&nodes, output_has_colour()));
+        gates.print_gates();
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -7,7 +7,7 @@ use tonic::Code;
 use weir_proto::gate::{
     socket_of_user,
     v1::{
-        ExplainQuestion, GateQuestion, ResetQuestion, gate_question::Kind,
+        ExplainQuestion, GateQuestion, GateReply, ResetQuestion, gate_question::Kind,
         questions_client::QuestionsClient,
     },
 };
@@ -51,6 +51,13 @@ pub(super) fn reset(cli: &Cli, limit: &str, key: Option<&str>) -> anyhow::Result
 }
 
 fn ask(cli: &Cli, kind: Kind) -> anyhow::Result<ExitCode> {
+    let reply = reply_to(cli, kind)?;
+    println!("{}", if cli.json { reply.json } else { reply.text });
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the reply of a gate.
+pub(super) fn reply_to(cli: &Cli, kind: Kind) -> anyhow::Result<GateReply> {
     let address = gate_without_node(&cli.address).unwrap_or_else(|| cli.address.clone());
     let reply = with_runtime(async {
         let channel = client::channel(&address, &cli.certificates, cli.timeout).await?;
@@ -63,8 +70,7 @@ fn ask(cli: &Cli, kind: Kind) -> anyhow::Result<ExitCode> {
     })?;
     let reply = reply.into_inner();
     ensure!(reply.error.is_empty(), reply.error);
-    println!("{}", if cli.json { reply.json } else { reply.text });
-    Ok(ExitCode::SUCCESS)
+    Ok(reply)
 }
 
 /// Returns the socket of this user's `weir gate`, if it exists and the default socket of a node does not.

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, print_json};
+use super::{ask, gates::Gates, print_json};
 use crate::{
     FAILED,
     cli::Cli,
@@ -18,11 +18,19 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let reply = ask(cli, async |mut client| {
         client.status(v1::StatusRequest {}).await
     })?;
+    let has_gates = reply.members.iter().any(|member| member.gate.is_some());
+    let gates = if has_gates {
+        Gates::ask(cli)
+    } else {
+        Gates::default()
+    };
     let status = Status::from(reply);
     if cli.json {
-        print_json(&status)?;
+        print_json(&gates.beside(&status))?;
     } else {
         print!("{}", summary(&status, output_has_colour()));
+        gates.print_gates();
+        gates.print_limits();
     }
     let is_kept = status.limits.iter().all(|limit| limit.promise_kept);
     Ok(if is_kept {

@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod figures;
 mod files;
 mod gates;
 mod questions;
+mod start;
 mod support;
 mod versions;

@@ -33,6 +33,7 @@ impl Feed {
             is_leader: number == 2,
             on_floor: number == 17,
             has_no_interfaces: false,
+            gate: None,
             last_report_ms: (number != 17).then_some(80),
             policy_version: 12,
             lists: Vec::new(),

@@ -400,6 +400,7 @@ fn status(
         is_leader: node == host2,
         on_floor: last_report_ms.is_none(),
         has_no_interfaces: false,
+        gate: None,
         last_report_ms,
         policy_version: if last_report_ms.is_some() { 3 } else { 2 },
         lists: Vec::new(),

@@ -6,4 +6,4 @@ pub mod keys_file;
 pub(crate) mod lease;
 mod link;
 pub mod offenders;
-pub mod questions;
+pub(crate) mod questions;

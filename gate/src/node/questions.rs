@@ -3,6 +3,7 @@
 use std::{
     convert::Infallible,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use tokio::{sync::mpsc, time::sleep};
@@ -12,25 +13,25 @@ use tracing::debug;
 use weir_proto::gate::v1::relay_client::RelayClient;
 
 use super::link::{RECONNECT_PAUSE, connect};
-use crate::{proxy::Gateway, questions::answer};
+use crate::{parts::Parts, questions::answer};
 
 /// Answers the questions of the node with this socket.
-pub async fn follow(socket: PathBuf, gateway: Gateway) -> Infallible {
+pub(crate) async fn follow(socket: PathBuf, parts: Arc<Parts>) -> Infallible {
     loop {
-        if let Err(status) = converse(&socket, &gateway).await {
+        if let Err(status) = converse(&socket, &parts).await {
             debug!(error = status.message(), "the node relays no questions");
         }
         sleep(RECONNECT_PAUSE).await;
     }
 }
 
-async fn converse(socket: &Path, gateway: &Gateway) -> Result<(), Status> {
+async fn converse(socket: &Path, parts: &Parts) -> Result<(), Status> {
     let mut node = RelayClient::new(connect(socket).await?);
     let (replies, sent) = mpsc::channel(1);
     let mut questions = node.answer(ReceiverStream::new(sent)).await?.into_inner();
     while let Some(question) = questions.message().await? {
         // A broken stream ends the questions too.
-        let _ = replies.send(answer(gateway, question).await).await;
+        let _ = replies.send(answer(parts, question).await).await;
     }
     Ok(())
 }

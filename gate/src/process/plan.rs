@@ -29,6 +29,8 @@ pub struct Arguments {
     pub listen: Option<SocketAddr>,
     /// The socket for `weir explain` and `weir limits reset`, if there is no fleet.
     pub socket: Option<PathBuf>,
+    /// Also check the files of the rate limit service. A gate starts without them, and follows them.
+    pub checks_all: bool,
 }
 
 /// All that a gate needs to start.
@@ -84,7 +86,7 @@ impl Plan {
             requests: requests.flatten(),
             socket: arguments.socket,
         };
-        let errors = plan.errors_of_other_files(problems);
+        let errors = plan.errors_of_other_files(arguments.checks_all, problems);
         let is_valid = errors.is_empty() && !is_broken;
         problems.extend(errors.iter().map(|error| format!("error: {error}")));
         is_valid.then_some(plan)
@@ -99,7 +101,7 @@ impl Plan {
         !self.config.http.is_empty() || !self.config.https.is_empty()
     }
 
-    fn errors_of_other_files(&self, problems: &mut Vec<String>) -> Vec<String> {
+    fn errors_of_other_files(&self, checks_all: bool, problems: &mut Vec<String>) -> Vec<String> {
         let mut errors = Vec::new();
         let mut add = |error: &dyn Display| errors.push(error.to_string());
         if self.serves_http() && self.config.requests.is_none() && !self.is_in_fleet() {
@@ -111,7 +113,7 @@ impl Plan {
         if let Err(error) = self.config.proxy.check() {
             add(&error);
         }
-        if let Some(service) = &self.config.ratelimit {
+        if let Some(service) = self.config.ratelimit.as_ref().filter(|_| checks_all) {
             match Embedded::check(service.files.clone()) {
                 Ok(found) => problems.extend(found.iter().map(|one| format!("warning: {one}"))),
                 Err(error) => add(&error),

@@ -23,11 +23,11 @@ use super::{
     system,
 };
 use crate::{
-    admin::{self, Parts},
+    admin,
     counting::{Counting, FleetSettings},
     node::{self, endpoints, feed, keys_file, offenders},
-    proxy::{self, Gateway},
-    questions,
+    parts::Parts,
+    proxy, questions,
     ratelimit::Embedded,
     serving::listen::{Closing, Listener},
 };
@@ -69,7 +69,7 @@ async fn serve(
 ) -> Result<(), StartError> {
     let mut signals = Signals::new()?;
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
-    let parts = Arc::new(start_parts(&mut plan, ports.peers.take()).await?);
+    let parts = start_parts(&mut plan, ports.peers.take()).await?;
     let addresses = ports.addresses.clone();
     let (mut clients, mut operators) = (Servers::new(), Servers::new());
     let admin = ports.admin.take();
@@ -111,7 +111,10 @@ async fn serve(
 }
 
 /// Starts the counters and the sources of limits. No port accepts clients yet.
-async fn start_parts(plan: &mut Plan, peers: Option<TcpListener>) -> Result<Parts, StartError> {
+async fn start_parts(
+    plan: &mut Plan,
+    peers: Option<TcpListener>,
+) -> Result<Arc<Parts>, StartError> {
     let mut settings = plan.environment.counting.clone();
     settings.listener = peers.map(Arc::new);
     settings.fleet = plan.is_in_fleet().then(|| FleetSettings {
@@ -120,32 +123,6 @@ async fn start_parts(plan: &mut Plan, peers: Option<TcpListener>) -> Result<Part
         advertise: plan.config.advertise.clone(),
     });
     let counting = Counting::start(settings).await?;
-    let gateway = Gateway::new(counting.clone());
-    if let Some(file) = plan.requests.take() {
-        tokio::spawn(keys_file::follow(
-            file.path.with_extension("keys"),
-            gateway.clone(),
-        ));
-        file.follow(gateway.clone());
-        if let Some(socket) = plan.socket.take() {
-            tokio::spawn(questions::listen(socket, gateway.clone()));
-        }
-    } else if plan.serves_http() {
-        let (socket, state_dir) = (&plan.config.node_socket, &plan.config.state_dir);
-        tokio::spawn(endpoints::follow(
-            socket.clone(),
-            state_dir,
-            gateway.clone(),
-        ));
-        let trusted = plan.config.proxy.trusted_proxies.clone();
-        tokio::spawn(offenders::report(socket.clone(), trusted, gateway.clone()));
-        tokio::spawn(node::questions::follow(socket.clone(), gateway.clone()));
-        tokio::spawn(feed::follow(
-            socket.clone(),
-            state_dir.clone(),
-            gateway.clone(),
-        ));
-    }
     let ratelimit = match plan.config.ratelimit.clone() {
         Some(service) => {
             let options = plan.environment.options.clone();
@@ -153,13 +130,34 @@ async fn start_parts(plan: &mut Plan, peers: Option<TcpListener>) -> Result<Part
         }
         None => None,
     };
-    Ok(Parts {
-        counting,
-        gateway,
-        serves_http: plan.serves_http(),
-        ratelimit,
-        is_stopping: false.into(),
-    })
+    let parts = Arc::new(Parts::new(counting, plan.serves_http(), ratelimit));
+    let (gateway, node_socket) = (parts.gateway.clone(), plan.config.node_socket.clone());
+    if plan.is_in_fleet() {
+        tokio::spawn(node::questions::follow(node_socket.clone(), parts.clone()));
+    } else if let Some(socket) = plan.socket.take() {
+        tokio::spawn(questions::listen(socket, parts.clone()));
+    }
+    if let Some(file) = plan.requests.take() {
+        let keys = file.path.with_extension("keys");
+        tokio::spawn(keys_file::follow(keys, gateway.clone()));
+        file.follow(gateway);
+    } else if plan.serves_http() {
+        let state_dir = plan.config.state_dir.clone();
+        let trusted = plan.config.proxy.trusted_proxies.clone();
+        tokio::spawn(endpoints::follow(
+            node_socket.clone(),
+            &state_dir,
+            gateway.clone(),
+        ));
+        tokio::spawn(offenders::report(
+            node_socket.clone(),
+            trusted,
+            gateway.clone(),
+        ));
+        tokio::spawn(feed::follow(node_socket, state_dir, gateway));
+    }
+    tokio::spawn(parts.clone().sample());
+    Ok(parts)
 }
 
 /// Waits until the gate is ready. It fails only if it would replace a process that is ready.
@@ -274,7 +272,7 @@ impl Servers {
 
     /// Begins to accept clients.
     fn start(&mut self, ports: Ports, plan: &Plan, parts: &Parts) -> Result<(), StartError> {
-        if parts.serves_http {
+        if plan.serves_http() {
             let stop = Closing(self.close.subscribe()).begun();
             let (settings, gateway) = (plan.config.proxy.clone(), parts.gateway.clone());
             self.tasks

@@ -105,6 +105,11 @@ impl Gateway {
         self.policy().map(|policy| policy.version)
     }
 
+    /// Returns the document in force, if there is one.
+    pub(crate) fn requests(&self) -> Option<Arc<Requests>> {
+        self.policy().map(|policy| policy.requests.clone())
+    }
+
     /// Returns the authentication and the limits.
     #[must_use]
     pub fn admission(&self) -> &Admission {

@@ -13,6 +13,7 @@ use weir_proto::gate::v1::{
 use super::text;
 use crate::{
     admission::Identity,
+    parts::Parts,
     proxy::{Gateway, Trial},
 };
 
@@ -24,15 +25,11 @@ const NO_POLICY: &str = "the gate has no requests file in force; apply one";
 type Obstacle = Box<dyn Error + Send + Sync>;
 
 /// Returns the reply to a question, or the reason why there is none.
-pub(crate) async fn answer(gateway: &Gateway, question: GateQuestion) -> GateReply {
+pub(crate) async fn answer(parts: &Parts, question: GateQuestion) -> GateReply {
     let reply = match question.kind {
-        Some(Kind::Explain(question)) => explain(gateway, question).await,
-        Some(Kind::Reset(question)) => reset(gateway, question).await,
-        Some(Kind::Figures(_)) => {
-            let figures =
-                json!({ "gateway": gateway.snapshot(), "limits": gateway.admission().figures() });
-            reply(&figures, String::new())
-        }
+        Some(Kind::Explain(question)) => explain(&parts.gateway, question).await,
+        Some(Kind::Reset(question)) => reset(&parts.gateway, question).await,
+        Some(Kind::Figures(question)) => reply(&parts.figures(question.with_routes), String::new()),
         None => Err("the gate does not know this command: it is older than this `weir`".into()),
     };
     reply.unwrap_or_else(|obstacle| GateReply {

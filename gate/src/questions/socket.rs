@@ -5,6 +5,7 @@ use std::{
     io,
     os::unix::fs::{FileTypeExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -26,7 +27,7 @@ use weir_proto::{
 };
 
 use super::answer::answer;
-use crate::proxy::Gateway;
+use crate::parts::Parts;
 
 /// The pause between two attempts to take over the socket of another gate.
 const TAKE_OVER_PAUSE: Duration = Duration::from_millis(250);
@@ -34,7 +35,7 @@ const OWNER_ONLY: u32 = 0o600;
 
 /// Answers this process's user and root on a socket, until the future is dropped. If another gate
 /// has the socket, as during a reload, this one waits for its end.
-pub(crate) async fn listen(path: PathBuf, gateway: Gateway) {
+pub(crate) async fn listen(path: PathBuf, parts: Arc<Parts>) {
     let socket = path.display();
     if is_in_use(&path).await {
         info!(%socket, "another gate answers `weir explain`; this one will after it");
@@ -53,8 +54,7 @@ pub(crate) async fn listen(path: PathBuf, gateway: Gateway) {
     };
     let incoming = UnixListenerStream::new(listener)
         .filter(|stream| ready(stream.as_ref().map_or(true, is_allowed)));
-    let service =
-        QuestionsServer::new(Service(gateway)).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let service = QuestionsServer::new(Service(parts)).max_decoding_message_size(MAX_MESSAGE_BYTES);
     if let Err(error) = Server::builder()
         .serve_with_incoming(service, incoming)
         .await
@@ -88,7 +88,7 @@ impl Drop for SocketFile<'_> {
     }
 }
 
-struct Service(Gateway);
+struct Service(Arc<Parts>);
 
 #[tonic::async_trait]
 impl Questions for Service {

@@ -138,9 +138,13 @@ async fn the_rate_limit_service_runs_on_a_unix_socket_and_follows_its_files() {
         ask(&url, "k=v").await == Code::Ok
     })
     .await;
-    // The next process replaces the socket that a killed one has left.
+    // The next process replaces the socket that a killed one has left, and starts despite a broken file.
+    gate.write("ratelimit/edge.yaml", "domain: [");
     gate.spawn();
     gate.serving().await;
+    assert!(gate.page("/readyz").await.body.contains("have errors"));
+    gate.write("ratelimit/edge.yaml", &limits("- {key: k, <9>}"));
+    gate.metric_reaches("weir_gate_ready", 1.0).await;
     assert_eq!(ask(&url, "k=v").await, Code::Ok);
 }
 

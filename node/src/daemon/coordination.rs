@@ -1,16 +1,18 @@
 //! The coordinator of this host: a fleet on ZooKeeper, or the embedded leader of a host alone.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use weir_coord::{embedded::Embedded, fleet::Fleet};
 use weir_coord_core::{
     leader::{Input, MemberView},
+    partitions::GateView,
     timing::Timing,
 };
 use weir_model::{
     HotKey, LimitId, Nanos, NodeId, PolicyDocument, Term, UnitsPerSecond,
     message::{FromNode, ToNode},
 };
+use weir_proto::admin::v1::GateState;
 
 /// The coordinator of this host.
 // Only one value exists in a process, so the size of the larger variant does not matter.
@@ -41,6 +43,24 @@ pub struct LeaderView {
     pub over_budget: Vec<LimitId>,
     /// Hot keys, and the rate that the fleet receives of each.
     pub hot: Vec<(HotKey, UnitsPerSecond)>,
+    /// The gates of all hosts.
+    pub gates: Vec<GateView>,
+}
+
+impl LeaderView {
+    /// Returns the state of each host's gate.
+    pub fn gate_states(&self) -> BTreeMap<NodeId, GateState> {
+        let mut states = BTreeMap::<_, GateState>::new();
+        for view in &self.gates {
+            let state = states.entry(view.gate.node).or_default();
+            state.live |= view.is_live;
+            state.lacks_disk |= view.is_live && !view.has_disk;
+            state.partitions += view.partitions;
+            state.backups += view.backups;
+            state.incomplete += view.incomplete;
+        }
+        states
+    }
 }
 
 impl Coordination {
@@ -52,12 +72,14 @@ impl Coordination {
                 members: leader.view(now),
                 over_budget: leader.over_budget().collect(),
                 hot: leader.hot_key_traffic().collect(),
+                gates: leader.gates(now),
             }),
             Self::Embedded { embedded, .. } => embedded.as_ref().map(|embedded| LeaderView {
                 term: embedded.leader().term(),
                 members: embedded.leader().view(now),
                 over_budget: embedded.leader().over_budget().collect(),
                 hot: embedded.leader().hot_key_traffic().collect(),
+                gates: Vec::new(),
             }),
         }
     }

@@ -127,6 +127,7 @@ impl View<'_> {
         };
         LeaderView {
             term: Term(0),
+            gates: Vec::new(),
             members: vec![MemberView {
                 record,
                 report_age: Some(Duration::ZERO),
@@ -250,11 +251,13 @@ impl View<'_> {
 
     fn members(&self, leader: Option<&LeaderView>) -> Vec<v1::Member> {
         let mut members: Vec<v1::Member> = match (leader, self.coordination.fleet()) {
-            (Some(leader), _) => leader
-                .members
-                .iter()
-                .map(|member| self.member(member))
-                .collect(),
+            (Some(leader), _) => {
+                let gates = leader.gate_states();
+                let member = |member: &MemberView| {
+                    self.member(member, gates.get(&member.record.node).copied())
+                };
+                leader.members.iter().map(member).collect()
+            }
             (None, Some(fleet)) => fleet
                 .members()
                 .iter()
@@ -266,7 +269,7 @@ impl View<'_> {
         members
     }
 
-    fn member(&self, member: &MemberView) -> v1::Member {
+    fn member(&self, member: &MemberView, gate: Option<v1::GateState>) -> v1::Member {
         let node = member.record.node;
         v1::Member {
             node: Some(self.node_of(member)),
@@ -277,6 +280,7 @@ impl View<'_> {
             policy_version: member.policy.unwrap_or_default().0,
             lists: self.lists(&member.lists),
             has_no_interfaces: self.has_no_interfaces(node),
+            gate,
         }
     }
 
@@ -318,6 +322,7 @@ impl View<'_> {
             on_floor: is_this && self.limits_on_local_floor() > 0,
             last_report_ms: None,
             has_no_interfaces: self.has_no_interfaces(member.node),
+            gate: None,
             policy_version: if is_this {
                 self.enforcement.policy_version().0
             } else {

@@ -25,6 +25,7 @@ use weir_proto::{
             admin_server::{Admin, AdminServer},
         },
     },
+    gate::v1::questions_client::QuestionsClient,
 };
 use weir_tls::{Expected, Peer, Role};
 
@@ -73,6 +74,11 @@ impl AdminService {
         AdminServer::new(Self::new(request_sender, security))
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_REPLY_BYTES)
+    }
+
+    /// Returns the security of connections to other members.
+    pub(super) const fn security(&self) -> &Security {
+        &self.security
     }
 
     /// Sends a request to the daemon and waits for the reply.
@@ -191,8 +197,18 @@ async fn connect_to_leader(
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
+/// Connects to the service of a member that relays questions to its gate.
+pub(super) async fn questions_of(
+    member: v1::Node,
+    security: Security,
+) -> Option<QuestionsClient<Channel>> {
+    let id = NodeId::from_u128(u128::from_be_bytes(member.id.try_into().ok()?));
+    let channel = channel_to(id, &member.address, &security).await.ok()?;
+    Some(QuestionsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
+}
+
 /// Connects to another member, for a request that is forwarded to it.
-pub(super) async fn channel_to(
+async fn channel_to(
     node: NodeId,
     address: &str,
     security: &Security,

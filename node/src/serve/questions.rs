@@ -1,26 +1,22 @@
 //! The operators' service for questions that only a gate can answer.
 
 use tokio::task::JoinSet;
-use tonic::{Code, Request, Response, Status, transport::Channel};
+use tonic::{Code, Request, Response, Status};
 use weir_coord::grpc::Security;
-use weir_model::NodeId;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
-    admin::{
-        MAX_REPLY_BYTES,
-        v1::{Node, StatusRequest, admin_server::Admin as _},
-    },
+    admin::v1::{StatusRequest, admin_server::Admin as _},
     gate::v1::{
         GateQuestion, GateReply,
         gate_question::Kind,
-        questions_client::QuestionsClient,
         questions_server::{Questions, QuestionsServer},
     },
 };
 use weir_tls::Role;
 
 use super::{
-    admin::{AdminService, channel_to, check_permission, forwarded_request, is_forwarded},
+    admin::{AdminService, check_permission, forwarded_request, is_forwarded, questions_of},
+    figures,
     gate::GateRelay,
     request::RequestSender,
 };
@@ -58,7 +54,7 @@ impl QuestionsService {
             .filter(|member| member.live)
             .filter_map(|member| member.node);
         let mut connections: JoinSet<_> = live
-            .map(|node| connect(node, self.security.clone()))
+            .map(|node| questions_of(node, self.security.clone()))
             .collect();
         while let Some(connection) = connections.join_next().await {
             let Ok(Some(mut member)) = connection else {
@@ -83,6 +79,16 @@ impl QuestionsService {
 impl Questions for QuestionsService {
     async fn ask(&self, request: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
         check_permission(&request, role_for(request.get_ref())?)?;
+        if let Some(Kind::Figures(question)) = request.get_ref().kind
+            && !is_forwarded(&request)
+        {
+            let figures = figures::of_fleet(&self.admin, question).await?;
+            let json = serde_json::json!(figures).to_string();
+            return Ok(Response::new(GateReply {
+                json,
+                ..GateReply::default()
+            }));
+        }
         match self.relay.ask(request.get_ref().clone()).await {
             Err(status) if status.code() == Code::FailedPrecondition && !is_forwarded(&request) => {
                 self.ask_members(request.into_inner()).await
@@ -90,12 +96,6 @@ impl Questions for QuestionsService {
             reply => reply.map(Response::new),
         }
     }
-}
-
-async fn connect(member: Node, security: Security) -> Option<QuestionsClient<Channel>> {
-    let id = NodeId::from_u128(u128::from_be_bytes(member.id.try_into().ok()?));
-    let channel = channel_to(id, &member.address, &security).await.ok()?;
-    Some(QuestionsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
 }
 
 fn role_for(question: &GateQuestion) -> Result<Role, Status> {

@@ -5,6 +5,7 @@
 pub(crate) mod browser;
 #[path = "../../../ctl/tests/support/feed.rs"]
 pub(crate) mod feed;
+mod gates;
 
 use std::{
     net::SocketAddr,
@@ -92,6 +93,7 @@ async fn answer(
     asked: Arc<AtomicU64>,
     mood: Arc<Mutex<Mood>>,
 ) {
+    let with_gates = gates::status().await;
     while let Some(daemon_request) = requests.recv().await {
         match daemon_request {
             DaemonRequest::Overview(request, reply_to) => {
@@ -100,6 +102,12 @@ async fn answer(
                 if mood != Mood::Silent {
                     let reply = in_mood(mood, feed.overview(moment, &request));
                     let _ = reply_to.send(Reply::Complete(reply));
+                }
+            }
+            DaemonRequest::Status(reply_to) => {
+                let is_silent = *mood.lock().unwrap() == Mood::Silent;
+                if !is_silent {
+                    let _ = reply_to.send(Reply::Complete(with_gates.clone()));
                 }
             }
             DaemonRequest::History(reply_to) => {

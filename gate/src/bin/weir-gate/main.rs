@@ -100,6 +100,7 @@ fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
         requests: cli.requests,
         listen: cli.listen,
         socket: weir_proto::gate::socket_of_user(|name| env::var_os(name)),
+        checks_all: cli.check,
     };
     let mut problems = Vec::new();
     let plan = Plan::read(arguments, environment, &mut problems);

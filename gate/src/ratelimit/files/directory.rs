@@ -11,7 +11,8 @@ use std::{
 use weir_gate_core::descriptors::Position;
 
 use super::{document, yaml::Remark};
-use crate::ratelimit::{load_error::LoadError, wire::Limits};
+use crate::ratelimit::load_error::LoadError;
+use crate::ratelimit::wire::Limits;
 
 /// Maximum size of a file. A larger one is refused.
 const MAX_FILE_BYTES: u64 = 8 << 20;

@@ -12,7 +12,8 @@ use std::{
 use tracing::warn;
 
 use super::directory::{Directory, Listed};
-use crate::ratelimit::{load_error::LoadError, service::Service};
+use crate::ratelimit::load_error::LoadError;
+use crate::ratelimit::service::Service;
 
 /// Time between two looks at the files.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,11 +30,7 @@ struct Version {
 
 /// Loads the files, and starts a thread that follows them while the service exists. With `link`, valid
 /// limits are only replaced when that link gets another target.
-pub(in crate::ratelimit) fn follow(
-    directory: Directory,
-    link: Option<PathBuf>,
-    service: &Arc<Service>,
-) {
+pub(crate) fn follow(directory: Directory, link: Option<PathBuf>, service: &Arc<Service>) {
     let service = Arc::downgrade(service);
     thread::spawn(move || poll(&directory, link.as_deref(), &service));
 }

@@ -32,10 +32,10 @@ const OTHERS: &str = "_other";
 
 /// The hits of one name, in the order of [`HIT_NAMES`].
 #[derive(Debug, Default)]
-pub(in crate::ratelimit) struct HitCounters([AtomicU64; HIT_NAMES.len()]);
+pub(crate) struct HitCounters([AtomicU64; HIT_NAMES.len()]);
 
 impl HitCounters {
-    pub(in crate::ratelimit) fn add(&self, hits: Hits, is_cached: bool) {
+    pub(crate) fn add(&self, hits: Hits, is_cached: bool) {
         let cached = if is_cached { hits.over } else { 0 };
         let all = [
             hits.total,
@@ -90,7 +90,7 @@ impl<T: Default> Named<T> {
 
 /// All metrics of a service.
 #[derive(Debug, Default)]
-pub(in crate::ratelimit) struct Metrics {
+pub(crate) struct Metrics {
     of_limits: Named<HitCounters>,
     of_requests: Named<HitCounters>,
     of_others: HitCounters,
@@ -103,7 +103,7 @@ pub(in crate::ratelimit) struct Metrics {
 
 impl Metrics {
     /// Returns the counters of limits by their paths. They continue those of earlier configurations.
-    pub(in crate::ratelimit) fn of_limits<'a>(
+    pub(crate) fn of_limits<'a>(
         &self,
         paths: impl Iterator<Item = &'a str>,
     ) -> Vec<Arc<HitCounters>> {
@@ -115,16 +115,16 @@ impl Metrics {
     }
 
     /// Returns the counters of a name with values from a request, or `None` beyond the bounds.
-    pub(in crate::ratelimit) fn of_request(&self, name: &str) -> Option<Arc<HitCounters>> {
+    pub(crate) fn of_request(&self, name: &str) -> Option<Arc<HitCounters>> {
         self.bounded(&self.of_requests, name, MAX_NAMES_FROM_REQUESTS)
     }
 
     /// Returns the counters for hits without a name.
-    pub(in crate::ratelimit) const fn of_others(&self) -> &HitCounters {
+    pub(crate) const fn of_others(&self) -> &HitCounters {
         &self.of_others
     }
 
-    pub(in crate::ratelimit) fn count_unknown_domain(&self, domain: &str) {
+    pub(crate) fn count_unknown_domain(&self, domain: &str) {
         let own = self.bounded(&self.unknown_domains, domain, MAX_UNKNOWN_DOMAINS);
         let counter = own.as_deref().unwrap_or(&self.other_unknown_domains);
         counter.fetch_add(1, Relaxed);
@@ -139,12 +139,12 @@ impl Metrics {
         found
     }
 
-    pub(in crate::ratelimit) fn count(&self, event: Event) {
+    pub(crate) fn count(&self, event: Event) {
         self.events[event as usize].fetch_add(1, Relaxed);
     }
 
     /// Counts a call over gRPC with its response time.
-    pub(in crate::ratelimit) fn count_call(&self, time: Duration) {
+    pub(crate) fn count_call(&self, time: Duration) {
         let nanoseconds = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let bucket = TIME_BOUNDS.partition_point(|bound| bound * 1_000 < nanoseconds);
         let [calls, sum] = &self.times[bucket];
@@ -152,7 +152,7 @@ impl Metrics {
         sum.fetch_add(nanoseconds, Relaxed);
     }
 
-    pub(in crate::ratelimit) fn snapshot(&self, counting: Vec<Metric>) -> Snapshot {
+    pub(crate) fn snapshot(&self, counting: Vec<Metric>) -> Snapshot {
         let read = |counter: &AtomicU64| counter.load(Relaxed);
         let mut snapshot = Snapshot {
             events: self.events.each_ref().map(read),

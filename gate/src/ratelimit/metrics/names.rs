@@ -42,7 +42,7 @@ fn is_counter(metric: &Metric) -> bool {
 
 impl Snapshot {
     /// Returns all counters by name.
-    pub(in crate::ratelimit) fn counters(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn counters(&self) -> BTreeMap<String, u64> {
         let mut counters = self.of_counting(true);
         for (key, hits) in &self.hits {
             let names = HIT_NAMES.map(|kind| format!("{SERVICE}.rate_limit.{key}.{kind}"));
@@ -71,7 +71,7 @@ impl Snapshot {
     }
 
     /// Returns all gauges by name.
-    pub(in crate::ratelimit) fn gauges(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn gauges(&self) -> BTreeMap<String, u64> {
         self.of_counting(false)
     }
 

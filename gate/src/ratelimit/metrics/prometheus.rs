@@ -9,7 +9,7 @@ const METHOD: (&str, &str) = ("grpc_method", "ShouldRateLimit");
 const RESPONSE_TIME: &str = "ratelimit_service_response_time_seconds";
 
 /// Formats all metrics. `in_milliseconds` changes the unit of response times, but not their name.
-pub(in crate::ratelimit) fn format(snapshot: &Snapshot, in_milliseconds: bool) -> String {
+pub(crate) fn format(snapshot: &Snapshot, in_milliseconds: bool) -> String {
     let mut text = String::new();
     let mut page = Page(&mut text);
     page.hits(snapshot);

@@ -24,7 +24,7 @@ pub(super) const TIME_BUCKETS: usize = TIME_BOUNDS.len() + 1;
 
 /// An event with a counter of its own.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::ratelimit) enum Event {
+pub(crate) enum Event {
     ConfigLoadSuccess,
     ConfigLoadError,
     GlobalShadowMode,
@@ -44,7 +44,7 @@ pub(super) struct Times {
 
 /// The values of all metrics at one time. Names are fit for statsd.
 #[derive(Debug, Default)]
-pub(in crate::ratelimit) struct Snapshot {
+pub(crate) struct Snapshot {
     pub(super) hits: BTreeMap<String, [u64; HIT_NAMES.len()]>,
     pub(super) unknown_domains: BTreeMap<String, u64>,
     pub(super) events: [u64; EVENTS],

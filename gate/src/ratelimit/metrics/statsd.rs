@@ -20,10 +20,8 @@ use super::{
     names::{METHOD, sanitized},
     snapshot::{Snapshot, TIME_BUCKETS, Times},
 };
-use crate::ratelimit::{
-    service::Service,
-    settings::{Address, Statsd},
-};
+use crate::ratelimit::service::Service;
+use crate::ratelimit::settings::{Address, Statsd};
 
 /// Time limit for one flush. Its increments are then sent with the next one.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,11 +29,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const DATAGRAM_BYTES: usize = 1_432;
 
 /// Sends metrics at each interval, and once more after `stop`.
-pub(in crate::ratelimit) async fn run(
-    settings: Statsd,
-    service: Arc<Service>,
-    stop: impl Future<Output = ()>,
-) {
+pub(crate) async fn run(settings: Statsd, service: Arc<Service>, stop: impl Future<Output = ()>) {
     let settings = Arc::new(settings);
     let mut sent = Arc::new(Sent::default());
     let mut connection = None;

@@ -3,6 +3,7 @@
 pub(super) mod feed;
 mod files;
 pub(super) mod page;
+mod requests;
 mod snapshot;
 mod topic;
 
@@ -17,11 +18,17 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use maud::Markup;
+use tokio::{sync::Mutex, time::Instant};
 use tonic::Request;
-use weir_proto::admin::v1::{HistoryRequest, admin_server::Admin as _};
+use weir_proto::{
+    admin::v1::{HistoryRequest, admin_server::Admin as _},
+    gate::v1::FiguresQuestion,
+};
 
 use super::{
     admin::AdminService,
+    figures,
     http::{guard::AccessControl, incoming::ConnectionEnd, login},
     request::{DaemonRequest, RequestSender, TimeLine, ask},
 };
@@ -42,6 +49,9 @@ struct Console {
     feed: Arc<Feed>,
     service: AdminService,
     request_sender: RequestSender,
+    period: Duration,
+    /// The content of the page about requests, with the time at which it is out of date.
+    requests: Arc<Mutex<Option<(Instant, Markup)>>>,
 }
 
 impl FromRef<Console> for Arc<AccessControl> {
@@ -68,12 +78,15 @@ pub(super) fn routes(
         feed: Feed::new(service.clone(), period),
         service,
         request_sender,
+        period,
+        requests: Arc::default(),
     };
     Router::new()
         .route("/", get(limits))
         .route("/nodes", get(nodes))
         .route("/limits/{name}", get(limit))
         .route("/nodes/{name}", get(node))
+        .route("/requests", get(requests))
         .route("/changes", get(changes))
         .route("/events", get(fleet_events))
         .route("/events/limits/{name}", get(limit_events))
@@ -128,6 +141,24 @@ async fn node(
     Path(name): Path<String>,
 ) -> impl IntoResponse {
     page::live(&PageSubject::Node(name), access_mode)
+}
+
+/// Gates are asked at most once in each period, however many pages are open.
+async fn requests(
+    State(console): State<Console>,
+    State(access_mode): State<AccessMode>,
+) -> impl IntoResponse {
+    let mut kept = console.requests.lock().await;
+    let content = match kept.as_ref().filter(|(until, _)| Instant::now() < *until) {
+        Some((_, content)) => content.clone(),
+        None => {
+            let question = FiguresQuestion { with_routes: true };
+            let content = requests::content(&figures::of_fleet(&console.service, question).await);
+            *kept = Some((Instant::now() + console.period, content.clone()));
+            content
+        }
+    };
+    page::page("requests", "requests", "", content, access_mode)
 }
 
 /// ZooKeeper has the versions, and every node can read them.

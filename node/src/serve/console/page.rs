@@ -55,7 +55,8 @@ pub(super) fn live(about: &PageSubject, access_mode: AccessMode) -> impl IntoRes
     page(title, view, name, content, access_mode)
 }
 
-fn page(
+/// Returns a page with this content below the bar.
+pub(super) fn page(
     title: &str,
     view: &str,
     name: &str,
@@ -93,6 +94,7 @@ fn bar(view: &str) -> Markup {
         ("/", "Limits", ["limits", "limit"]),
         ("/nodes", "Nodes", ["nodes", "node"]),
         ("/changes", "Changes", ["changes", ""]),
+        ("/requests", "Requests", ["requests", ""]),
     ];
     html! {
         header.bar {
@@ -184,7 +186,7 @@ fn keys(access_mode: AccessMode) -> Markup {
         ("/", "filter"),
         ("Esc", "clear the filter, close this"),
         ("s", "sort by the next column"),
-        ("1 2 3", "limits, nodes, changes"),
+        ("1 2 3 4", "limits, nodes, changes, requests"),
         ("t", "dark, light, as the system"),
         ("?", "this"),
     ];

@@ -1,0 +1,132 @@
+//! Gates and request limits, as parts of `weir status`, `weir nodes` and `weir limits`.
+
+use serde::Serialize;
+use weir_model::figures::{Figures, Gate, Limit};
+use weir_proto::gate::v1::{FiguresQuestion, gate_question::Kind};
+
+use super::questions::reply_to;
+use crate::{
+    cli::Cli,
+    number::short,
+    table::{Align, Cell, Table, Tone, output_has_colour},
+};
+
+/// A command's object with the keys about gates.
+#[derive(Serialize)]
+pub(super) struct WithGates<'a, T> {
+    #[serde(flatten)]
+    own: &'a T,
+    gates: &'a [Gate],
+    request_limits: Vec<NamedLimit<'a>>,
+}
+
+#[derive(Serialize)]
+struct NamedLimit<'a> {
+    name: &'a str,
+    #[serde(flatten)]
+    limit: &'a Limit,
+}
+
+/// The figures of all gates. They are empty without gates, and if the node is too old to know any.
+#[derive(Default)]
+pub(super) struct Gates(Figures);
+
+impl Gates {
+    pub(super) fn ask(cli: &Cli) -> Self {
+        let reply = reply_to(cli, Kind::Figures(FiguresQuestion { with_routes: false }));
+        let figures = reply
+            .ok()
+            .and_then(|reply| serde_json::from_str(&reply.json).ok());
+        Self(figures.unwrap_or_default())
+    }
+
+    pub(super) fn has_limits(&self) -> bool {
+        !self.0.limits.is_empty()
+    }
+
+    pub(super) fn beside<'a, T>(&'a self, own: &'a T) -> WithGates<'a, T> {
+        let limits = self.0.limits.iter();
+        WithGates {
+            own,
+            gates: &self.0.gates,
+            request_limits: limits
+                .map(|(name, limit)| NamedLimit { name, limit })
+                .collect(),
+        }
+    }
+
+    /// Prints the table of gates after an empty line, if there are any.
+    pub(super) fn print_gates(&self) {
+        let columns = [
+            ("GATE", Align::Left),
+            ("REQUESTS VERSION", Align::Right),
+            ("PARTITIONS", Align::Right),
+            ("BACKUPS", Align::Right),
+            ("FORWARDED/S", Align::Right),
+            ("REFUSED/S", Align::Right),
+            ("STATE", Align::Left),
+        ];
+        let mut table = Table::new(&columns, output_has_colour());
+        for gate in &self.0.gates {
+            table.row([
+                gate.node.clone().into(),
+                gate.version.to_string().into(),
+                gate.partitions.to_string().into(),
+                gate.backups.to_string().into(),
+                short(gate.forwarded.rate).into(),
+                short(gate.refused.rate).into(),
+                match &gate.problem {
+                    Some(problem) => Cell::new(problem, Tone::Bad),
+                    None => Cell::new("ready", Tone::Good),
+                },
+            ]);
+        }
+        if !self.0.gates.is_empty() {
+            print!("\n{table}");
+        }
+    }
+
+    /// Prints the table of request limits after an empty line, if there are any.
+    pub(super) fn print_limits(&self) {
+        let columns = [
+            ("REQUEST LIMIT", Align::Left),
+            ("PROMISE", Align::Left),
+            ("PER", Align::Left),
+            ("ALLOWS", Align::Right),
+            ("ADMITTED/S", Align::Right),
+            ("REFUSED/S", Align::Right),
+            ("ADMITTED", Align::Right),
+            ("REFUSED", Align::Right),
+            ("UNDECIDED", Align::Right),
+        ];
+        let mut table = Table::new(&columns, output_has_colour());
+        for (name, limit) in &self.0.limits {
+            let texts = [
+                name.clone(),
+                limit.promise.clone(),
+                limit.per.join(","),
+                limit.allows.clone(),
+                short(limit.admitted.rate),
+                short(limit.refused.rate),
+                short(limit.admitted.total as f64),
+                short(limit.refused.total as f64),
+            ];
+            let tone = if limit.undecided.rate > 0.0 {
+                Tone::Bad
+            } else {
+                Tone::Plain
+            };
+            let undecided = Cell::new(short(limit.undecided.total as f64), tone);
+            table.row(texts.map(Cell::from).into_iter().chain([undecided]));
+        }
+        if self.has_limits() {
+            print!("\n{table}");
+        }
+        if self.0.gates_left_out > 0 {
+            println!(
+                "\n{} more gates are not in these sums",
+                self.0.gates_left_out
+            );
+        }
+    }
+}

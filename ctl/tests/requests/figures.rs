@@ -1,0 +1,55 @@
+//! Gates and request limits in `weir status`, `weir nodes` and `weir limits`.
+
+use serde_json::Value;
+use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
+
+use crate::support::{Client, Gate, document, service, weir, with_file};
+
+const LIMIT: &str = "[[limit]]\nname = \"few\"\nroutes = [\"closed\"]\nper = [\"address\"]\n\
+                     rate = \"1 requests/day\"\nburst = \"3 requests\"";
+
+fn sum(rows: &Value, pointer: &str) -> f64 {
+    let rows = rows.as_array().unwrap().iter();
+    rows.filter_map(|row| row.pointer(pointer)?.as_f64()).sum()
+}
+
+#[test]
+fn a_node_without_a_gate_shows_the_sums_of_all_gates() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [first, second, third] = Node::fleet(&zookeeper.connect_string());
+    let status = || weir(&third, "status --json").json();
+    assert_eq!(status()["gates"], Value::Array(Vec::new()));
+    with_file(&third, "apply -", &(document(service(), "mark") + LIMIT)).text();
+    let mut gates = [&first, &second].map(Gate::beside);
+    wait_until("two gates are ready and share all partitions", || {
+        let gates = &status()["gates"];
+        let is_ready =
+            |index: usize| gates[index]["version"] == 1 && gates[index]["problem"].is_null();
+        is_ready(0) && is_ready(1) && sum(gates, "/partitions") == 256.0
+    });
+    for gate in gates.iter().cycle().take(8) {
+        let mut client = Client::connect(gate.http).unwrap();
+        client.get("/closed", "wrong").unwrap();
+    }
+    let limits = &weir(&third, "limits --json").json()["request_limits"];
+    let [admitted, refused] = ["/admitted/total", "/refused/total"].map(|key| sum(limits, key));
+    assert!(admitted + refused == 8.0 && refused > 0.0, "{limits}");
+    wait_until("the rate of forwarded requests shows", || {
+        gates[0].answers("/open", "", "200 mark");
+        let nodes = weir(&third, "nodes --json").json();
+        sum(&nodes["gates"], "/forwarded/rate") > 0.0
+    });
+    for (command, parts) in [
+        ("status", &["PARTITIONS", "ready", "1 requests/day"][..]),
+        ("nodes", &["PARTITIONS"]),
+        ("limits", &["no packet limits", "few", "elastic"]),
+    ] {
+        let text = weir(&third, command).text();
+        assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+    }
+    gates[1].kill();
+    wait_until("one gate has all partitions", || {
+        let gates = &status()["gates"];
+        gates[0]["partitions"] == 256 && gates[1].is_null()
+    });
+}

@@ -1,0 +1,116 @@
+//! A running gate as operators see it: readiness, metrics and figures.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use tokio::{task::spawn_blocking, time::sleep};
+use weir_model::figures::Figures;
+
+use crate::{
+    counting::Counting,
+    figures::{self, SAMPLE_INTERVAL, Samples},
+    prometheus::Page,
+    proxy::Gateway,
+    ratelimit::Embedded,
+};
+
+/// The parts of a running gate.
+pub(crate) struct Parts {
+    pub counting: Counting,
+    pub gateway: Gateway,
+    /// True if the gateway has a port.
+    serves_http: bool,
+    pub ratelimit: Option<Embedded>,
+    is_stopping: AtomicBool,
+    samples: Samples,
+}
+
+impl Parts {
+    pub(crate) fn new(counting: Counting, serves_http: bool, ratelimit: Option<Embedded>) -> Self {
+        Self {
+            gateway: Gateway::new(counting.clone()),
+            counting,
+            serves_http,
+            ratelimit,
+            is_stopping: AtomicBool::new(false),
+            samples: Samples::default(),
+        }
+    }
+
+    /// Returns the reason why the gate should get no requests now, if there is one.
+    pub(crate) fn obstacle(&self) -> Option<&'static str> {
+        let ratelimit = self.ratelimit.as_ref();
+        let obstacles = [
+            (self.is_stopping.load(Relaxed), "the gate is stopping"),
+            (
+                !self.counting.is_ready(),
+                "it has no lease from the fleet's leader",
+            ),
+            (
+                self.serves_http && self.gateway.policy_version().is_none(),
+                "no requests document has arrived from the node",
+            ),
+            (
+                ratelimit.is_some_and(|service| !service.has_limits()),
+                "the files of the rate limit service have errors",
+            ),
+        ];
+        let mut present = obstacles.into_iter().filter(|(is_present, _)| *is_present);
+        present.next().map(|(_, reason)| reason)
+    }
+
+    /// Fails all further checks of readiness. Requests are still answered.
+    pub(crate) fn announce_stop(&self) {
+        self.is_stopping.store(true, Relaxed);
+        self.ratelimit.iter().for_each(Embedded::announce_stop);
+    }
+
+    /// Returns the figures for operators.
+    pub(crate) fn figures(&self, with_routes: bool) -> Figures {
+        let mut figures = figures::totals(&self.gateway, self.obstacle());
+        self.samples.set_rates(&mut figures);
+        if !with_routes {
+            figures.routes.clear();
+            figures.services.clear();
+        }
+        figures
+    }
+
+    /// Takes the samples from which rates are computed, for ever.
+    pub(crate) async fn sample(self: Arc<Self>) {
+        loop {
+            let parts = self.clone();
+            // This takes milliseconds with thousands of routes, for which no call should wait.
+            spawn_blocking(move || parts.samples.add(figures::totals(&parts.gateway, None)));
+            sleep(SAMPLE_INTERVAL).await;
+        }
+    }
+
+    /// Returns all metrics for Prometheus.
+    pub(crate) fn metrics(&self) -> String {
+        let mut text = self.gateway.metrics();
+        match &self.ratelimit {
+            Some(service) => text += &service.metrics(),
+            None => Page(&mut text).counting(&self.counting.metrics()),
+        }
+        let mut page = Page(&mut text);
+        for (name, help, value) in [
+            (
+                "weir_gate_ready",
+                "1 while the gate can take requests.",
+                self.obstacle().is_none().into(),
+            ),
+            (
+                "weir_requests_version",
+                "The version of the requests document in force; 0 without one.",
+                self.gateway.policy_version().unwrap_or(0),
+            ),
+        ] {
+            page.family(name, "gauge", help);
+            page.sample(name, &[], value);
+        }
+        text
+    }
+}
