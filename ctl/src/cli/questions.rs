@@ -52,7 +52,7 @@ pub(crate) enum LimitsCommand {
         limit: String,
         /// The values of the limit's `per`, joined by commas. A limit without `per` has no key.
         #[arg(value_name = "KEY")]
-        key: Option<String>,
+        values: Option<String>,
     },
 }
 

@@ -58,8 +58,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Register(arguments) => register::run(&cli, arguments),
         Command::Status => status::run(&cli),
         Command::Limits(arguments) => match &arguments.command {
-            Some(LimitsCommand::Reset { limit, key }) => {
-                questions::reset(&cli, limit, key.as_deref())
+            Some(LimitsCommand::Reset { limit, values }) => {
+                questions::reset(&cli, limit, values.as_deref())
             }
             None => limits::run(&cli, arguments),
         },
