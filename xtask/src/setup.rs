@@ -16,7 +16,7 @@ use crate::{output, shell};
 /// A Debian package and its purpose.
 type Package = (&'static str, &'static str);
 
-const PACKAGES: [Package; 24] = [
+const PACKAGES: [Package; 25] = [
     ("rustc-web", "compiles kernel programs"),
     (
         "libstd-rust-web-dev-bpf",
