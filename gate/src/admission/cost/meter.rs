@@ -8,7 +8,7 @@ use super::{events::Events, scanner::Scanner};
 
 /// The cost of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::admission) enum Cost {
+pub(crate) enum Cost {
     /// The answer stated it.
     Read(u32),
     /// The answer stated none, or was cut off.
@@ -16,7 +16,7 @@ pub(in crate::admission) enum Cost {
 }
 
 /// A reader of one answer, for one limit.
-pub(in crate::admission) struct Meter {
+pub(crate) struct Meter {
     scanner: Scanner,
     events: Option<Events>,
     /// The amount that the request took before it was forwarded.
@@ -25,7 +25,7 @@ pub(in crate::admission) struct Meter {
 }
 
 impl Meter {
-    pub(in crate::admission) fn new(path: Arc<[String]>, taken: u32) -> Self {
+    pub(crate) fn new(path: Arc<[String]>, taken: u32) -> Self {
         Self {
             scanner: Scanner::new(path),
             events: None,
@@ -34,7 +34,7 @@ impl Meter {
         }
     }
 
-    pub(in crate::admission) fn begin(&mut self, status: StatusCode, headers: &HeaderMap) {
+    pub(crate) fn begin(&mut self, status: StatusCode, headers: &HeaderMap) {
         let media_type = headers
             .get(CONTENT_TYPE)
             .and_then(|value| value.to_str().ok()?.split(';').next());
@@ -45,7 +45,7 @@ impl Meter {
         self.is_error = status >= StatusCode::BAD_REQUEST && status != StatusCode::GATEWAY_TIMEOUT;
     }
 
-    pub(in crate::admission) fn read(&mut self, bytes: &[u8]) {
+    pub(crate) fn read(&mut self, bytes: &[u8]) {
         match &mut self.events {
             Some(events) => events.read(bytes, &mut self.scanner),
             None => bytes.iter().for_each(|&byte| self.scanner.push(byte)),
@@ -54,7 +54,7 @@ impl Meter {
 
     /// Returns the cost. Without a final number each event counts as one, and what was taken stays
     /// taken: a client gains nothing by hanging up, or by asking for a stream without the number.
-    pub(in crate::admission) fn cost(&self, is_complete: bool) -> Cost {
+    pub(crate) fn cost(&self, is_complete: bool) -> Cost {
         let later_events = self.scanner.findings.later_documents;
         match self.scanner.findings.number {
             Some(number) if is_complete || later_events == 0 => Cost::Read(number),

@@ -33,7 +33,7 @@ type FetchError = Box<dyn Error + Send + Sync>;
 
 /// The place of an issuer's keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::admission) enum KeySource {
+pub(crate) enum KeySource {
     /// An issuer with OpenID Connect Discovery.
     Discovery(String),
     /// The URL of a JWK Set.
@@ -48,7 +48,7 @@ impl fmt::Display for KeySource {
 }
 
 impl KeySource {
-    pub(in crate::admission) fn of(jwt: &Jwt) -> Self {
+    pub(crate) fn of(jwt: &Jwt) -> Self {
         let discovery = || Self::Discovery(jwt.issuer.clone());
         jwt.jwks.clone().map_or_else(discovery, Self::Jwks)
     }

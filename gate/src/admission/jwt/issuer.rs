@@ -27,7 +27,7 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 const MAX_WAITING: usize = 4_096;
 
 /// An issuer's keys. They stay while it cannot be reached. Dropping this ends the task.
-pub(in crate::admission) struct Issuer {
+pub(crate) struct Issuer {
     keys: Arc<ArcSwap<KeySet>>,
     misses: mpsc::Sender<Miss>,
 }
@@ -39,7 +39,7 @@ struct Miss {
 }
 
 impl Issuer {
-    pub(in crate::admission) fn start(source: KeySource, runtime: &Handle) -> Self {
+    pub(crate) fn start(source: KeySource, runtime: &Handle) -> Self {
         let keys = Arc::<ArcSwap<KeySet>>::default();
         let (misses, missed) = mpsc::channel(MAX_WAITING);
         runtime.spawn(keep_fresh(source, keys.clone(), missed));
@@ -47,7 +47,7 @@ impl Issuer {
     }
 
     /// Verifies a signature. For an unknown key it waits for a fetch, if one runs or may be started.
-    pub(in crate::admission) async fn verify(&self, token: &Token<'_>) -> Result<(), TokenError> {
+    pub(crate) async fn verify(&self, token: &Token<'_>) -> Result<(), TokenError> {
         let keys = self.keys.load_full();
         let verified = keys.verify(token);
         if !matches!(verified, Err(TokenError::UnknownKey | TokenError::NoKeys)) {

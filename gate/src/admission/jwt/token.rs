@@ -17,7 +17,7 @@ const MAX_NAME_BYTES: usize = 256;
 
 /// The reason why a token is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::admission) enum TokenError {
+pub(crate) enum TokenError {
     #[error("the token is no JWT with an algorithm of the families RS, PS, ES or EdDSA")]
     Malformed,
     #[error("the token has critical extensions")]
@@ -49,7 +49,7 @@ struct Header {
 }
 
 /// A token whose signature is not verified yet.
-pub(in crate::admission) struct Token<'a> {
+pub(crate) struct Token<'a> {
     pub(super) algorithm: Algorithm,
     pub(super) key_id: Option<String>,
     /// The signed part.
@@ -59,7 +59,7 @@ pub(in crate::admission) struct Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    pub(in crate::admission) fn parse(bytes: &'a [u8]) -> Result<Self, TokenError> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, TokenError> {
         let text = str::from_utf8(bytes).map_err(|_| TokenError::Malformed)?;
         let (message, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
         let (header, claims) = message.split_once('.').ok_or(TokenError::Malformed)?;
@@ -80,7 +80,7 @@ impl<'a> Token<'a> {
     }
 
     /// Checks the claims at a time since the Unix epoch. Returns the client that they name.
-    pub(in crate::admission) fn claimed_identity(
+    pub(crate) fn claimed_identity(
         &self,
         auth: &str,
         rules: &Jwt,
