@@ -14,12 +14,13 @@ pub struct Bucket {
     pub full_at_ns: u64,
     /// The tokens for each period, as of the last charge.
     pub tokens: NonZeroU32,
-    /// The size of the bucket, as of the last charge.
+    /// The largest size of any charge since the bucket was full.
     pub burst: u32,
 }
 
 impl Bucket {
-    /// Returns the bucket with new numbers. The tokens that are left stay: added burst starts empty.
+    /// Returns the bucket with new numbers. The tokens that are left stay: added burst starts empty. A smaller burst
+    /// leaves the size as it is until the bucket is full, or callers with the larger one would find it full too soon.
     pub(crate) fn settled(
         self,
         seconds: NonZeroU64,
@@ -39,15 +40,26 @@ impl Bucket {
             let missing = missing.div_ceil(self.interval_ns(seconds).into());
             debt_ns = u64::try_from(missing).unwrap_or(u64::MAX);
             let added = i64::from(burst) - i64::from(self.burst);
-            debt_ns = with_cost(debt_ns, added, interval_ns);
+            debt_ns = with_cost(debt_ns, added.max(0), interval_ns);
+            new.burst = burst.max(self.burst);
+            debt_ns = debt_ns.max(new.unused_ns(seconds, burst));
         }
         new.full_at_ns = now_ns.saturating_add(debt_ns);
         new
     }
 
-    /// Returns the number of missing tokens, rounded up.
-    pub(crate) fn missing(self, seconds: NonZeroU64, now_ns: u64) -> u64 {
-        self.debt_ns(now_ns).div_ceil(self.interval_ns(seconds))
+    /// Returns the number of tokens that are missing from `burst`, rounded up.
+    pub(crate) fn missing(self, seconds: NonZeroU64, burst: u32, now_ns: u64) -> u64 {
+        let debt_ns = self
+            .debt_ns(now_ns)
+            .saturating_sub(self.unused_ns(seconds, burst));
+        debt_ns.div_ceil(self.interval_ns(seconds))
+    }
+
+    /// Returns the time in which the part of the bucket beyond `burst` refills.
+    fn unused_ns(self, seconds: NonZeroU64, burst: u32) -> u64 {
+        let unused = self.burst.saturating_sub(burst);
+        self.interval_ns(seconds).saturating_mul(unused.into())
     }
 
     /// Returns the bucket with fewer tokens, or with more for negative hits.
@@ -70,11 +82,16 @@ impl Bucket {
         }
     }
 
-    /// Returns the time until the debt fits the burst, or else until the bucket is full.
-    pub(crate) fn reset(self, seconds: NonZeroU64, now_ns: u64) -> Duration {
+    /// Returns the time until the debt fits the burst, or else until the bucket has `burst` tokens.
+    pub(crate) fn reset(self, seconds: NonZeroU64, burst: u32, now_ns: u64) -> Duration {
         let debt_ns = self.debt_ns(now_ns);
         let burst_ns = self.interval_ns(seconds).saturating_mul(self.burst.into());
-        Duration::from_nanos(debt_ns - if debt_ns > burst_ns { burst_ns } else { 0 })
+        let allowed_ns = if debt_ns > burst_ns {
+            burst_ns
+        } else {
+            self.unused_ns(seconds, burst)
+        };
+        Duration::from_nanos(debt_ns.saturating_sub(allowed_ns))
     }
 
     /// Returns the bucket with the missing tokens of both.

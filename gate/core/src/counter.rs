@@ -63,8 +63,8 @@ impl Counter {
                     },
                 };
                 let after = before.charged(charge.hits, seconds, now_ns);
-                let missing = before.missing(seconds, now_ns);
-                let outcome = Outcome::at(charge, missing, after.reset(seconds, now_ns));
+                let missing = before.missing(seconds, burst, now_ns);
+                let outcome = Outcome::at(charge, missing, after.reset(seconds, burst, now_ns));
                 let bucket = if counts(outcome) { after } else { before };
                 (Self::Bucket(bucket), outcome)
             }
@@ -118,6 +118,16 @@ impl Counter {
             }
             (Self::Bucket(one), Self::Bucket(other)) => one.full_at_ns >= other.full_at_ns,
             _ => false,
+        }
+    }
+
+    /// Returns false for buckets with different numbers. Their times stand for different amounts of tokens.
+    pub(crate) fn has_numbers_of(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Bucket(one), Self::Bucket(other)) => {
+                (one.tokens, one.burst) == (other.tokens, other.burst)
+            }
+            _ => true,
         }
     }
 

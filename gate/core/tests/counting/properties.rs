@@ -51,13 +51,14 @@ proptest! {
 
     #[test]
     fn alternating_numbers_admit_no_more_than_the_larger_ones(
-        steps in vec((0..20_u64, any::<bool>()), 1..400),
+        smaller_rate in 3..=10_u32,
+        steps in vec((prop_oneof![9 => 0..20_u64, 1 => 0..400_u64], any::<bool>()), 1..400),
     ) {
         let (mut engine, mut ms, mut missing) = (single(1), 0, 0_u64);
         for (pause_ms, is_larger) in steps {
             ms += pause_ms;
             missing = missing.saturating_sub(pause_ms);
-            let limit = if is_larger { bucket(10, 8) } else { bucket(3, 2) };
+            let limit = if is_larger { bucket(10, 8) } else { bucket(smaller_rate, 2) };
             if decide(&mut engine, hit(0, limit), at_ms(ms)).verdict == Verdict::Within {
                 missing += 100;
             }
