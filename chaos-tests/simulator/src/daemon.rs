@@ -83,7 +83,7 @@ impl World {
             address: String::new(),
             timing: TIMING,
             rules,
-            partitions: weir_model::partition::PARTITIONS,
+            partitions: self.gates.rows,
         });
         let config = HostConfig {
             node: host_state.id,
@@ -105,6 +105,7 @@ impl World {
             stalled: VecDeque::new(),
             is_watching: false,
             report_filter: Default::default(),
+            gate_news: Default::default(),
         });
         let epoch = host_state.epoch;
         self.note(|| format!("{host}: daemon starts"));
@@ -354,6 +355,7 @@ impl World {
             let members = self.hosts.len() as u64;
             self.hosts[host].report_keys(&mut report, &self.policies, &self.sources, tick, members);
             let daemon = self.daemon(host).expect("the daemon runs");
+            report.gates = daemon.gate_news.take(local);
             // A new leader has a new stream, which starts with a full report.
             let term = daemon.member.term().map_or(Term(0), |record| record.term);
             if daemon.report_filter.0 != term {
@@ -462,6 +464,11 @@ impl World {
             (Request::DropFormer(term), None) => {
                 if self.hosts[host].leader().map(Leader::term) == Some(term) {
                     self.send_request(host, Request::DropFormer(term));
+                }
+            }
+            (Request::StorePartitions(table), None) => {
+                if self.hosts[host].leader().map(Leader::term) == Some(table.version.term) {
+                    self.send_request(host, Request::StorePartitions(table));
                 }
             }
             (Request::Stand, None) => {

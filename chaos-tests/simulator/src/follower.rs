@@ -31,10 +31,26 @@ impl World {
     }
 
     pub(super) fn follow(&mut self, from: usize, to: usize, message: ToNode) {
-        let steady = self.steady(to);
-        let Some(daemon) = self.daemon(to) else {
+        let (steady, epoch) = (self.steady(to), self.hosts[to].epoch);
+        let Some(daemon) = self.hosts[to].daemon.as_mut() else {
             return;
         };
+        match message {
+            ToNode::Lease(lease) => return self.pass_lease(to, lease),
+            ToNode::Propose(ref propose) => {
+                if let Some(table) = propose
+                    .register
+                    .as_ref()
+                    .and_then(|one| one.partitions.as_ref())
+                {
+                    self.gates
+                        .oracle
+                        .lineage
+                        .record_stored(to, epoch, table.version);
+                }
+            }
+            _ => {}
+        }
         daemon.member.record_leader_message(&message, steady);
         self.drive_limits(to, |limits, _, now| limits.handle(message, now));
         let host_state = &mut self.hosts[to];

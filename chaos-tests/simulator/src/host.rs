@@ -7,7 +7,7 @@ use std::{
 
 use weir_coord_core::{
     follower::{Command, Follower},
-    host::HostLimits,
+    host::{GateNews, HostLimits},
     leader::Leader,
     member::{Member, TakeOver},
     pace::Pace,
@@ -84,6 +84,8 @@ pub struct Daemon {
     pub is_watching: bool,
     /// Filter for reports to the leader of this term.
     pub report_filter: (Term, ReportFilter),
+    /// The news of the host's gates.
+    pub gate_news: GateNews,
 }
 
 /// A take-over in progress.

@@ -79,10 +79,8 @@ impl World {
         }
         if self.rng.one_in(120 * rarity) {
             let host = self.random_host();
-            let node = self.hosts[host].id;
             let is_drained = self.rng.one_in(2);
-            self.note(|| format!("{host}: drain requested: {is_drained}"));
-            self.tell_leaders(|member, now| member.drain(node, is_drained, now));
+            self.drain(host, is_drained);
         }
         if self.rng.one_in(200 * rarity) && self.removals.is_empty() {
             let host = self.random_host();
@@ -91,9 +89,21 @@ impl World {
                 self.power_off_until_removed(host);
             }
             self.note(|| format!("{host}: removal requested, powered off: {is_powered_off}"));
+            self.gates
+                .oracle
+                .lineage
+                .removed
+                .insert(self.hosts[host].id);
             self.faults.removals += 1;
             self.removals.insert(host, is_powered_off);
         }
+    }
+
+    /// Asks the leaders to drain a host, or to end that.
+    pub fn drain(&mut self, host: usize, is_drained: bool) {
+        let node = self.hosts[host].id;
+        self.note(|| format!("{host}: drain requested: {is_drained}"));
+        self.tell_leaders(|member, now| member.drain(node, is_drained, now));
     }
 
     /// Writes the next policy.
@@ -146,6 +156,7 @@ impl World {
     fn power_off_until_removed(&mut self, host: usize) {
         self.crash(host);
         self.hosts[host].lose_power();
+        self.cut_power_of_gates(host, Duration::ZERO);
         self.hosts[host].is_powered = false;
         self.hosts[host].stays_powered_off = true;
     }
@@ -211,6 +222,7 @@ impl World {
             let now = self.now;
             self.hosts[host].clock = Clock::new(now, shown, drift);
             self.hosts[host].lose_power();
+            self.cut_power_of_gates(host, back_after);
             self.note(|| format!("{host}: host reboots"));
         }
         self.schedule(back_after, Event::Boot { host });

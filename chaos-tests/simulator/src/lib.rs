@@ -7,6 +7,7 @@
 //! - [`injection`] injects faults;
 //! - [`oracle`] and [`checks`] are independent of the protocol. They check guarantee 1 at the receiver and the
 //!   invariants in every step; [`figures`] measures guarantees 2 and 3;
+//! - [`gates`] adds gates with request limits, their faults and their oracle;
 //! - [`mutation`] breaks rules on purpose, and [`mutations`] proves that the oracle finds each;
 //! - [`directed`] has scripted runs for broken rules that random faults seldom reveal;
 //! - [`yardstick`] repeats published experiments;
@@ -24,6 +25,7 @@ pub mod fairness;
 pub mod faults;
 pub mod figures;
 mod follower;
+pub mod gates;
 pub mod host;
 pub mod host_keys;
 pub mod injection;

@@ -36,6 +36,9 @@ struct Sim {
     /// Hosts in a fleet
     #[arg(long, default_value_t = 50)]
     nodes: usize,
+    /// Hosts with a gate; 0 leaves request limits out
+    #[arg(long, default_value_t = 5)]
+    gates: usize,
     /// Number of runs
     #[arg(long, default_value_t = 100)]
     seeds: u64,
@@ -132,6 +135,7 @@ impl Sim {
             faults: self.faults == FaultChoice::All,
             policies: self.faults == FaultChoice::All && !self.one_policy,
             keys: self.keys,
+            gates: self.gates,
             broken,
             logs: self.log,
             pattern: self.pattern,
@@ -159,8 +163,8 @@ impl Sim {
             FaultChoice::All => "all",
         };
         let mut command = format!(
-            "cargo xtask sim --faults {faults} --nodes {} --ticks {} --seed {seed} --seeds 1 --log",
-            self.nodes, self.ticks
+            "cargo xtask sim --faults {faults} --nodes {} --gates {} --ticks {} --seed {seed} --seeds 1 --log",
+            self.nodes, self.gates, self.ticks
         );
         if self.keys {
             command.push_str(" --keys");
@@ -271,6 +275,19 @@ fn show(summary: &Summary, outcomes: &[Outcome], begun: Instant) {
         total(|outcome| outcome.installs),
         total(|outcome| outcome.events),
         begun.elapsed().as_secs_f64(),
+    );
+    let gates = summary.requests;
+    eprintln!(
+        "{} requests judged: {} when healthy, {} without an owner, {} refused in gaps; {} appointments, {} moves; \
+         partitions excused: {} by a lost table, {} by a removal",
+        gates.requests,
+        gates.requests_when_healthy,
+        gates.requests_without_owner,
+        gates.requests_in_gaps,
+        gates.appointments,
+        gates.moves,
+        gates.excused_by_lost_table,
+        gates.excused_by_removal,
     );
     for pattern in Pattern::ALL {
         let of_pattern = outcomes.iter().filter(|outcome| outcome.pattern == pattern);

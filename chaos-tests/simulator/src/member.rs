@@ -96,10 +96,12 @@ impl World {
             MemberRequest::Remove(node) => Request::Remove(term, node, version(node)),
             MemberRequest::Activate(version, places) => Request::Activate(term, version, places),
             MemberRequest::Resign => Request::Resign,
+            MemberRequest::StorePartitions(table) => {
+                self.check_table(&table);
+                Request::StorePartitions(table)
+            }
             // No change is on trial.
-            MemberRequest::RollBack(_)
-            | MemberRequest::NoteTrial(_)
-            | MemberRequest::StorePartitions(_) => return,
+            MemberRequest::RollBack(_) | MemberRequest::NoteTrial(_) => return,
         };
         self.send_request(host, request);
     }
@@ -156,6 +158,12 @@ impl World {
     pub(super) fn begin_term(&mut self, host: usize, record: TermRecord, inherited: Inherited) {
         let epoch = self.hosts[host].epoch;
         self.oracle.record_leader(record.term, host, epoch);
+        if let Some(table) = &inherited.partitions {
+            self.gates
+                .oracle
+                .lineage
+                .record_received(record.term, table.version);
+        }
         self.drive(host, |daemon, now| {
             daemon.pending_take_over = None;
             daemon.member.begin_term(record.clone(), inherited, now);
@@ -184,6 +192,19 @@ impl World {
             return;
         };
         self.add_work(host, &message);
+        if let FromNode::Promise(promise) = &message
+            && let Some(table) = &promise.partitions
+            && promise.term == term
+            && !promise.abstains
+            && self.hosts[host]
+                .leader()
+                .is_some_and(Leader::is_campaigning)
+        {
+            self.gates
+                .oracle
+                .lineage
+                .record_received(term, table.version);
+        }
         let deposes = match &message {
             FromNode::Report(report) => report.promised > term,
             FromNode::Refuse(_) => true,

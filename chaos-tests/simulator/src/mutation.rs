@@ -7,6 +7,8 @@ use weir_coord_core::rules::{Mutation, Rules};
 pub enum Defect {
     /// A rule of the protocol.
     Rule(Mutation),
+    /// A rule of gates.
+    Gate(weir_gate_core::Mutation),
     /// A property of the kernel's buckets.
     Kernel(KernelFault),
     /// Daemons trust their clocks, and do not check the speed.
@@ -28,6 +30,7 @@ impl Defect {
     pub fn all() -> Vec<Self> {
         let kernel = [KernelFault::BurstOutlivesLease, KernelFault::GrantRefills];
         let rules = Mutation::ALL.into_iter().map(Self::Rule);
+        let rules = rules.chain(weir_gate_core::Mutation::ALL.map(Self::Gate));
         let others = kernel.map(Self::Kernel).into_iter();
         rules.chain(others.chain([Self::UnwatchedClock])).collect()
     }
@@ -37,8 +40,19 @@ impl Defect {
     pub fn name(self) -> String {
         match self {
             Self::Rule(mutation) => format!("{mutation:?}"),
+            Self::Gate(mutation) => format!("{mutation:?}"),
             Self::Kernel(fault) => format!("{fault:?}"),
             Self::UnwatchedClock => format!("{self:?}"),
+        }
+    }
+
+    /// Returns true if only runs with gates can reveal it.
+    #[must_use]
+    pub const fn needs_gates(self) -> bool {
+        match self {
+            Self::Rule(mutation) => mutation.concerns_gates(),
+            Self::Gate(_) => true,
+            Self::Kernel(_) | Self::UnwatchedClock => false,
         }
     }
 

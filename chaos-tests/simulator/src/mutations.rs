@@ -70,6 +70,7 @@ pub fn find_defect(broken: Defect) -> Option<Detection> {
         (1..=SEEDS).find_map(|seed| {
             let mut world = World::new(Settings {
                 broken: Some(broken),
+                gates: if broken.needs_gates() { nodes } else { 0 },
                 ..Settings::rough(seed, nodes, TICKS)
             });
             world.run();

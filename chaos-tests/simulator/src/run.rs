@@ -8,8 +8,8 @@ use std::{
 use serde::Serialize;
 
 use crate::{
-    digest::Digest, faults::Faults, load::Pattern, oracle::Violation, settings::Settings,
-    world::World,
+    digest::Digest, faults::Faults, gates::oracle::Tally, load::Pattern, oracle::Violation,
+    settings::Settings, world::World,
 };
 
 /// Result of one run.
@@ -37,6 +37,8 @@ pub struct Outcome {
     pub events: u64,
     /// Number of installed grants.
     pub installs: u64,
+    /// Figures of the gates.
+    pub requests: Tally,
     /// Hash of all hosts' decisions.
     pub digest: Digest,
 }
@@ -73,6 +75,7 @@ pub fn outcome(world: &World) -> Outcome {
         cuts: world.oracle.cuts,
         events: world.events,
         installs: figures.installs,
+        requests: world.gates.oracle.tally,
         digest,
     }
 }
@@ -90,6 +93,9 @@ pub struct Summary {
     pub convergence_ticks_p99: Option<u64>,
     /// First percentile of Jain's index, over the runs with equal demand.
     pub jain_p01: Option<f64>,
+    /// Sums of the figures of the gates.
+    #[serde(flatten)]
+    pub requests: Tally,
     /// Hash of all installed grants and admitted tokens.
     pub digest: String,
 }
@@ -121,6 +127,9 @@ impl Summary {
                 .checked_sub(shifts.len() / 100 + 1)
                 .map(|index| shifts[index]),
             jain_p01: figures(|outcome| outcome.jain),
+            requests: outcomes
+                .iter()
+                .fold(Tally::default(), |sum, one| sum + one.requests),
             digest: format!("{:016x}", digest.value()),
         }
     }

@@ -37,6 +37,8 @@ pub struct Settings {
     pub slow: bool,
     /// True to add an elastic limit and keyed limits.
     pub keys: bool,
+    /// Number of hosts with a gate.
+    pub gates: usize,
     /// Number of hosts for which keyed limits have no room.
     pub spares: usize,
     /// Policies after the first have room for all hosts.
@@ -61,6 +63,7 @@ impl Settings {
             broken: None,
             slow: false,
             keys: false,
+            gates: 0,
             spares: 0,
             has_room_later: false,
             work_per_report: Duration::ZERO,

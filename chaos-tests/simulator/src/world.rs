@@ -7,6 +7,7 @@ use std::{
 };
 
 use weir_coord_core::member::VoterAnswer;
+use weir_gate_core::GateId;
 use weir_model::{
     Nanos, NodeId, Policy, PolicyVersion, Term,
     message::{FromNode, ToNode},
@@ -14,6 +15,7 @@ use weir_model::{
 
 use crate::{
     faults::{CALM_TICKS, Faults, RARITIES},
+    gates::state::{GateEvent, Gates},
     host::{Host, Work},
     kernel::Clock,
     limits::Policies,
@@ -83,6 +85,13 @@ pub enum Event {
         host: usize,
         /// Number of the daemon on this host.
         epoch: u64,
+    },
+    /// An event of a gate.
+    Gate {
+        /// The gate.
+        gate: GateId,
+        /// The event.
+        event: GateEvent,
     },
     /// Start of a daemon.
     Boot {
@@ -168,6 +177,8 @@ pub struct World {
     pub loads: Vec<Load>,
     /// Traffic of single keys.
     pub sources: Vec<Source>,
+    /// Gates.
+    pub gates: Gates,
     /// Oracle.
     pub oracle: Oracle,
     /// Last lines of the event log.
@@ -234,6 +245,7 @@ impl World {
             zookeeper: ZooKeeper::new(),
             network,
             faults,
+            gates: Gates::new(&settings),
             oracle: Oracle::new(&policy, &settings),
             policy,
             removals: BTreeMap::new(),
@@ -313,6 +325,7 @@ impl World {
         match event {
             Event::Step => self.step(),
             Event::Boot { host } => self.boot(host),
+            Event::Gate { gate, event } => self.handle_gate_event(gate, event),
             Event::Request {
                 host,
                 epoch,
@@ -464,6 +477,7 @@ impl World {
         }
         self.offer();
         self.offer_keys(step / steps_per_tick);
+        self.step_gates(step.is_multiple_of(steps_per_tick));
         self.check_step();
     }
 

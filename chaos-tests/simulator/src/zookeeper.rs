@@ -9,7 +9,9 @@ use weir_coord_core::{
     member::Inherited,
     record::{MemberRecord, PolicyRecord, Roster, TermRecord},
 };
-use weir_model::{Incarnation, Nanos, NodeId, PolicyVersion, Term};
+use weir_model::{
+    Incarnation, Nanos, NodeId, PolicyVersion, Term, message::Shared, partition::Table,
+};
 
 /// A request of a host: one atomic operation of the server.
 #[derive(Clone, Debug)]
@@ -44,6 +46,8 @@ pub enum Request {
     Remove(Term, NodeId, u64),
     /// Stores the active policy and its member capacity if the term still matches. Neither ever goes down.
     Activate(Term, PolicyVersion, u32),
+    /// Stores the partition table if the term still matches. Its version never goes down.
+    StorePartitions(Shared<Table>),
     /// Deletes the session's candidacy.
     Resign,
     /// Adds a candidacy to the end of the queue, unless the session has one.
@@ -98,6 +102,8 @@ pub struct ZooKeeper {
     pub in_force: PolicyRecord,
     /// Newest written policy.
     pub document: PolicyVersion,
+    /// Content of the `partitions` znode.
+    partitions: Option<Shared<Table>>,
     /// End of the current outage without a quorum.
     pub down_until: Nanos,
 }
@@ -116,6 +122,7 @@ impl ZooKeeper {
             transaction: 1,
             in_force: PolicyRecord::settled(PolicyVersion(1)),
             document: PolicyVersion(1),
+            partitions: None,
             down_until: Nanos::ZERO,
         }
     }
@@ -214,7 +221,7 @@ impl ZooKeeper {
                     envelope: None,
                     roster: self.roster.clone(),
                     in_force: self.in_force,
-                    partitions: None,
+                    partitions: self.partitions.as_deref().cloned(),
                 };
                 (Answer::Inherited(record, inherited), false)
             }
@@ -274,6 +281,13 @@ impl ZooKeeper {
                     self.in_force = PolicyRecord { version, places };
                 }
                 (Answer::Done, applies)
+            }
+            Request::StorePartitions(table) => {
+                let stored = self.partitions.as_ref().map(|stored| stored.version);
+                if self.term.term == table.version.term && stored < Some(table.version) {
+                    self.partitions = Some(table);
+                }
+                (Answer::Done, false)
             }
             Request::Resign => {
                 self.queue.retain(|(_, _, owner)| *owner != session);

@@ -84,11 +84,21 @@ pub enum Mutation {
     DebtUnpaid,
     /// Elastic: the excess is lent a second time.
     LentTwice,
+    /// Rule 13: a silent owner is replaced before its lease has ended.
+    AppointBeforeRelease,
+    /// Rule 13: a new leader adopts the partition table without the ends of its leases.
+    OwnerLeaseForgotten,
+    /// Rule 13: the leader does not wait for the lease of a backup that may have taken a partition.
+    HandOverUnannounced,
+    /// Rule 14: a row names a backup before its copy is complete.
+    IncompleteBackupNamed,
+    /// Rule 14: the partition tables that come with promises are ignored.
+    TableUnread,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 42] = [
         Self::GrowBeforeShrink,
         Self::ReuseBeforeWait,
         Self::TrustSession,
@@ -126,23 +136,42 @@ impl Mutation {
         Self::HotKeysUnlearned,
         Self::DebtUnpaid,
         Self::LentTwice,
+        Self::AppointBeforeRelease,
+        Self::OwnerLeaseForgotten,
+        Self::HandOverUnannounced,
+        Self::IncompleteBackupNamed,
+        Self::TableUnread,
     ];
+
+    /// Returns true if the rule concerns the partition table, and so needs gates.
+    #[must_use]
+    pub const fn concerns_gates(self) -> bool {
+        matches!(
+            self,
+            Self::AppointBeforeRelease
+                | Self::OwnerLeaseForgotten
+                | Self::HandOverUnannounced
+                | Self::IncompleteBackupNamed
+                | Self::TableUnread
+        )
+    }
 
     /// Returns true if only the simulator can find the mutation. The explorer has no keyed or elastic
     /// limits, and its disks never fail.
     #[must_use]
     pub const fn needs_simulator(self) -> bool {
-        matches!(
-            self,
-            Self::FloorsUnsaved
-                | Self::OwnPartKept
-                | Self::PlacesForgotten
-                | Self::HotPoolWhole
-                | Self::HotPageForgotten
-                | Self::HotKeysUnlearned
-                | Self::DebtUnpaid
-                | Self::LentTwice
-        )
+        self.concerns_gates()
+            || matches!(
+                self,
+                Self::FloorsUnsaved
+                    | Self::OwnPartKept
+                    | Self::PlacesForgotten
+                    | Self::HotPoolWhole
+                    | Self::HotPageForgotten
+                    | Self::HotKeysUnlearned
+                    | Self::DebtUnpaid
+                    | Self::LentTwice
+            )
     }
 }
 

@@ -24,6 +24,7 @@ mod owners;
 mod peer;
 mod recent;
 pub mod routing;
+mod rules;
 mod slots;
 mod table;
 pub mod throttle;
@@ -41,6 +42,7 @@ pub use message::{
     Replication,
 };
 pub use owners::{Phase, Row};
+pub use rules::Mutation;
 pub use slots::Slot;
 pub use time::{MAX_CLOCK_SKEW, TICK, Time};
 pub use weir_model::partition::{GateId, PARTITIONS, Partition};

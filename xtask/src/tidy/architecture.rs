@@ -27,13 +27,13 @@ weir-node: weir-abi weir-coord weir-coord-core weir-loader weir-model weir-proto
 weir: weir-bucket weir-gate-core weir-model weir-proto weir-tls
 weir-chaos: weir-bpf-builder weir-model weir-proto weir-sim
 weir-bench: weir-chaos
-weir-sim: weir-bucket weir-coord-core weir-model
+weir-sim: weir-bucket weir-coord-core weir-gate-core weir-model
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
 weir-gateway-bench: weir-bench-servers
 weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos
-weir-model-check: weir-coord-core weir-model weir-sim
+weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim
 xtask:
 weir-xdp: weir-abi weir-bucket weir-limiter
 weir-other-bucket:

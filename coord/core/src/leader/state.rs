@@ -195,7 +195,7 @@ impl Leader {
             proposals: Proposals::new(now),
             hot: HotKeys::default(),
             debts: Debts::default(),
-            partitions: Partitions::new(record.term),
+            partitions: Partitions::new(record.term, rules),
             stored_partitions: Version::default(),
             campaign: None,
             voter_change: None,

@@ -98,7 +98,9 @@ impl Leader {
         campaign.check_majorities(now);
         self.voters
             .record_timestamp(promise.node, promise.timestamp, now);
-        if let Some(table) = &promise.partitions {
+        if let Some(table) = &promise.partitions
+            && !self.rules.breaks(Mutation::TableUnread)
+        {
             self.partitions.adopt(table);
         }
         if let Some(register) = promise.register {

@@ -8,7 +8,10 @@ use weir_model::{
     partition::{Gate, GateId, GatePhase, GateReport, Version},
 };
 
-use crate::timing::Timing;
+use crate::{
+    rules::{Mutation, Rules},
+    timing::Timing,
+};
 
 /// Maximum number of gates, ended ones included. Further ones get no lease.
 const MAX_GATES: usize = 16_384;
@@ -28,6 +31,7 @@ pub(super) struct Gates {
     /// The end of the leases of earlier terms.
     pub(super) inherited_end: Nanos,
     window_start: Nanos,
+    pub(super) rules: Rules,
 }
 
 /// The leader's state of one gate.
@@ -92,6 +96,13 @@ impl GateView {
 }
 
 impl Gates {
+    pub(super) fn new(rules: Rules) -> Self {
+        Self {
+            rules,
+            ..Self::default()
+        }
+    }
+
     /// Stores a report. Returns false if it is outdated, or claims a gate of another host.
     pub(super) fn record(&mut self, report: &GateReport, timing: Timing, now: Nanos) -> bool {
         let is_full = self.all.len() >= MAX_GATES;
@@ -152,7 +163,8 @@ impl Gates {
         self.all.get(&gate).map_or(!is_inherited, |state| {
             state.has_stopped()
                 || !(is_inherited
-                    || now < state.lease_end
+                    || (now < state.lease_end
+                        && !self.rules.breaks(Mutation::AppointBeforeRelease))
                     || state.is_live(timing, now)
                     || state.is_new(timing, now))
         })

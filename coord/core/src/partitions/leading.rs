@@ -14,7 +14,10 @@ use super::{
     placement::Placement,
     rows,
 };
-use crate::timing::{Timing, lease_expiry_wait_for};
+use crate::{
+    rules::{Mutation, Rules},
+    timing::{Timing, lease_expiry_wait_for},
+};
 
 /// The table, and the gates that report to this leader. A fleet has no table before its first gate.
 #[derive(Clone, Debug, Hash)]
@@ -31,13 +34,13 @@ pub struct Partitions {
 impl Partitions {
     /// Starts a term without a table.
     #[must_use]
-    pub fn new(term: Term) -> Self {
+    pub fn new(term: Term, rules: Rules) -> Self {
         Self {
             term,
             row_count: PARTITIONS,
             table: None,
             proposed: None,
-            gates: Gates::default(),
+            gates: Gates::new(rules),
         }
     }
 
@@ -55,7 +58,9 @@ impl Partitions {
 
     /// Begins the term: no earlier leader can commit from `now` on, and none had a lease above `lease`.
     pub fn begin(&mut self, lease: Duration, now: Nanos) {
-        self.gates.inherited_end = now + lease_expiry_wait_for(lease);
+        if !self.gates.rules.breaks(Mutation::OwnerLeaseForgotten) {
+            self.gates.inherited_end = now + lease_expiry_wait_for(lease);
+        }
         // Voters may have a table with more changes that was never committed. This one supersedes it.
         if let Some(table) = &mut self.table {
             table.version = Version {

@@ -11,7 +11,7 @@ use weir_model::{
 };
 
 use super::gates::{GateState, Gates};
-use crate::timing::Timing;
+use crate::{rules::Mutation, timing::Timing};
 
 /// The fractions of a partition in which parts are computed.
 const WHOLE: i64 = 1 << 16;
@@ -143,6 +143,9 @@ impl Placement {
             let spread = index.wrapping_add(next.change as usize);
             if let Some(gate) = destination.or_else(|| self.better_backup(row, spread)) {
                 row.next_backup = Some(Replica { gate, since: next });
+                if gates.rules.breaks(Mutation::IncompleteBackupNamed) {
+                    row.backup = row.next_backup.take();
+                }
             } else if row
                 .backup
                 .take_if(|backup| self.is_leaving(backup))

@@ -8,7 +8,7 @@ use weir_model::{
 };
 
 use super::gates::{GateState, Gates};
-use crate::timing::Timing;
+use crate::{rules::Mutation, timing::Timing};
 
 /// Returns the row after a gate's statement about its present version; `None` if that changes nothing.
 pub(super) fn after_event(row: &Row, sender: GateId, event: RowEventKind) -> Option<Row> {
@@ -50,7 +50,10 @@ pub(super) fn after_failure<'g>(
     let is_gone = |gate: Gate| gates.is_gone(gate.id, timing, now);
     let live = |gate: Gate| gates.live(gate.id, timing, now);
     let backup = row.backup.map(|backup| backup.gate);
-    let has_lost_backup = row.is_moving && backup.is_none_or(is_gone);
+    let is_unawaited =
+        |gate| gates.rules.breaks(Mutation::HandOverUnannounced) && live(gate).is_none();
+    let has_lost_backup =
+        row.is_moving && backup.is_none_or(|gate| is_gone(gate) || is_unawaited(gate));
     if !is_gone(row.owner) {
         // The backup may have counted, but not without the owner's copy.
         let owner = has_lost_backup.then(|| live(row.owner)).flatten();

@@ -12,6 +12,7 @@ use crate::{
     message::{Answer, Ask, Block, Message},
     peer::{Origin, Pending},
     recent::Plan,
+    rules::Mutation,
     slots::{RENEWAL_PERIOD, Slot},
     time::Time,
 };
@@ -46,7 +47,9 @@ impl Engine {
             Local::NotOwner => {}
         }
         let mut advance = None;
-        if !charge.is_strict && !charge.limit.is_slots() {
+        let is_lent = !charge.is_strict
+            || (self.ownership.fleet()).is_some_and(|fleet| fleet.breaks(Mutation::StrictBlocks));
+        if is_lent && !charge.limit.is_slots() {
             let epoch = self.ownership.epoch(charge.key.partition());
             let with_receipt = |outcome| Outcome {
                 receipt: deciding::receipt(charge, outcome, epoch, now),

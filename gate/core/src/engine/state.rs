@@ -401,6 +401,14 @@ impl Engine {
 
 /// The inputs and the state of a gate in a fleet. Without a leader they do nothing.
 impl Engine {
+    /// Breaks a rule from now on.
+    #[cfg(feature = "mutations")]
+    pub fn break_rule(&mut self, mutation: crate::rules::Mutation) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.break_rule(mutation);
+        }
+    }
+
     /// Handles a message of the leader.
     pub fn accept_lease(&mut self, lease: &GateLease, now: Time) {
         let Some(fleet) = self

@@ -3,7 +3,9 @@
 use alloc::vec::Vec;
 
 use super::journal::Journal;
-use crate::{counts::Counts, limit::Outcome, links::Links, peer::Pending, time::Time};
+use crate::{
+    counts::Counts, limit::Outcome, links::Links, peer::Pending, rules::Rules, time::Time,
+};
 
 /// Maximum number of counters in the whole copies that begin in one tick, so that links stay free for requests.
 pub(super) const COPY_BUDGET: usize = 32_768;
@@ -19,6 +21,7 @@ pub(super) struct Common {
     pub(super) sequence: u64,
     pub(super) copy_budget: usize,
     pub(super) released: Vec<Released>,
+    pub(super) rules: Rules,
 }
 
 /// All that one step of a partition may use.

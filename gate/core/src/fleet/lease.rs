@@ -31,11 +31,9 @@ impl Lease {
         let anchor = Duration::from_nanos(lease.anchor.0);
         let own = self.table.version;
         let is_whole = lease.base == Version::default() && lease.changes.is_some();
-        // An older table is a late message, unless it is much younger: then ZooKeeper has lost its terms.
-        let is_of_new_fleet = is_whole
-            && self
-                .anchor
-                .is_none_or(|last| last + lease.lease < lease.anchor);
+        // An older table is a late message, unless it answers a report from after the end of the lease: then
+        // ZooKeeper has lost its terms.
+        let is_of_new_fleet = is_whole && anchor >= self.end && self.anchor < Some(lease.anchor);
         let is_based = is_whole || (own.term == lease.base.term && lease.base <= own);
         if !is_based || (lease.version < own && !is_of_new_fleet) {
             return Vec::new();

@@ -16,6 +16,7 @@ use crate::{
     key::Key,
     limit::{Charge, Limit},
     message::{MAX_COUNTERS_PER_MESSAGE, Message, RecordKind, Recovered},
+    rules::Mutation,
     time::{MAX_CLOCK_SKEW, nanos},
     window::Window,
 };
@@ -24,9 +25,10 @@ use crate::{
 const RESEND_PERIOD: Duration = Duration::from_secs(1);
 
 /// Prepares a strict charge in a row with gaps. Returns false if its window may have lost hits. A bucket counts as
-/// empty at the end of the gap.
-pub(super) fn bridge(row: &Row, charge: Charge, cx: &mut Context<'_>) -> bool {
-    let Some(until_s) = row.gaps.iter().map(|gap| gap.until_s).max() else {
+/// empty at the end of the gap, which this gate's boot clock puts no later than `ended_by`.
+pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Context<'_>) -> bool {
+    let until_s = row.gaps.iter().map(|gap| gap.until_s).max();
+    let Some(until_s) = until_s.filter(|_| !cx.common.rules.breaks(Mutation::GapIgnored)) else {
         return true;
     };
     let until = Duration::from_secs(until_s).saturating_add(MAX_CLOCK_SKEW);
@@ -44,7 +46,8 @@ pub(super) fn bridge(row: &Row, charge: Charge, cx: &mut Context<'_>) -> bool {
         let refill_ns = full.charged(burst.into(), seconds, 0).full_at_ns;
         let full_at_ns = refill_ns
             .saturating_add(nanos(until))
-            .saturating_sub(nanos(cx.now.unix));
+            .saturating_sub(nanos(cx.now.unix))
+            .min(refill_ns.saturating_sub(nanos(cx.now.monotonic.saturating_sub(ended_by))));
         let least = Counter::Bucket(Bucket { full_at_ns, ..full }).imported(cx.now);
         return cx.counts.strict.raise(charge.key, least, cx.now);
     }

@@ -16,12 +16,14 @@ use super::{
     strict::Strict,
 };
 use crate::{
+    counter::Counter,
     deciding,
     key::Key,
     limit::{Charge, Outcome, Verdict},
     links::Output,
     message::{Block, Record, RecordKind, Recovered, Replication},
     peer::Pending,
+    rules::Mutation,
 };
 
 /// The time after which a backup that has asked for a partition declines it.
@@ -44,6 +46,8 @@ pub(super) struct Role {
     /// True if this gate counts while its lease holds.
     pub(super) is_counting: bool,
     epoch: u64,
+    /// The time at which this gate received the epoch. All earlier owners had stopped by then.
+    epoch_received_at: Duration,
     progress: Option<Move>,
     /// The streams to the replicas. After a hand-over they only collect confirmations.
     streams: Vec<Outgoing>,
@@ -62,6 +66,7 @@ impl Role {
             partition,
             is_counting: false,
             epoch: 0,
+            epoch_received_at: Duration::ZERO,
             progress: None,
             streams: Vec::new(),
             incoming: None,
@@ -75,8 +80,14 @@ impl Role {
     /// Adopts a new version of the row.
     pub(super) fn adopt(&mut self, row: &Row, store: StoreId, cx: &mut Context<'_>) {
         let (me, now) = (cx.links.me, cx.now.monotonic);
-        let was_counting = mem::replace(&mut self.is_counting, row.owner.id == me);
+        let is_owner = row.owner.id == me
+            || (row.owner.store == store
+                && cx.common.rules.breaks(Mutation::OldIncarnationAccepted));
+        let was_counting = mem::replace(&mut self.is_counting, is_owner);
         let has_failed = mem::replace(&mut self.epoch, row.epoch) != row.epoch;
+        if has_failed {
+            self.epoch_received_at = now;
+        }
         let is_backup = row.backup.is_some_and(|backup| backup.gate.id == me);
         self.progress = (row.is_moving && is_backup).then_some(Move::Claimed(now));
         let channels = self.channels(row, me);
@@ -165,8 +176,17 @@ impl Role {
     ) -> Option<Outcome> {
         let charge = pending.ask.charge;
         let is_blocked = cx.common.journal.is_failing || self.strict.is_full();
-        if is_blocked || !recovery::bridge(row, charge, cx) {
+        if is_blocked || !recovery::bridge(row, self.epoch_received_at, charge, cx) {
             return Some(Outcome::unavailable(charge));
+        }
+        if cx.common.rules.breaks(Mutation::NumbersRefill)
+            && let Some(Counter::Bucket(mut bucket)) = cx.counts.strict.get(charge.key)
+            && u64::from(bucket.burst) != charge.limit.capacity()
+        {
+            bucket.full_at_ns = 0;
+            cx.counts
+                .strict
+                .put(charge.key, Counter::Bucket(bucket), cx.now);
         }
         let (table, epoch) = (
             &mut cx.counts.strict,
@@ -245,6 +265,11 @@ impl Role {
             (Replication::Copy { sequence, records }, _, Some(incoming)) if !self.is_counting => {
                 incoming.accept(sequence, records, cx);
             }
+            (Replication::Copy { records, .. }, ..)
+                if cx.common.rules.breaks(Mutation::OldCopyAccepted) =>
+            {
+                Incoming::new(channel).accept(0, records, cx);
+            }
             (Replication::Confirm { received, stored }, Some(stream), _) => {
                 if stream.confirm(received, stored, cx.now.monotonic) {
                     cx.links.outputs.push(Output::Report);
@@ -276,7 +301,8 @@ impl Role {
         cx.links
             .send_slots(channel.gate, &cx.counts.slots.take(self.partition), 0);
         channel.send(Replication::HandOver(version), cx.links);
-        (self.is_counting, self.progress) = (false, Some(Move::HandedOver));
+        self.is_counting = cx.common.rules.breaks(Mutation::CountAfterHandOver);
+        self.progress = Some(Move::HandedOver);
         self.strict.forget_marks();
         self.recovery = Recovery::default();
         self.incoming
@@ -287,6 +313,9 @@ impl Role {
     fn take_over(&mut self, channel: Channel, cx: &mut Context<'_>) {
         self.strict.refuse_all(cx);
         self.streams = alloc::vec![Outgoing::reversed(channel)];
+        if cx.common.rules.breaks(Mutation::OldCopyKept) {
+            self.streams.clear();
+        }
         (self.is_counting, self.progress) = (true, Some(Move::Taken));
         cx.links.outputs.push(Output::Report);
     }
@@ -377,13 +406,7 @@ impl Role {
         for stream in &mut self.streams {
             if stream.needs_whole_copy() && cx.common.copy_budget > 0 {
                 let mut records = cx.counts.records(self.partition, cx.now);
-                let strict = records
-                    .iter()
-                    .filter(|record| record.kind == RecordKind::Strict);
-                let marks: Vec<_> = strict
-                    .map(|&count| self.strict.mark_of(count, cx))
-                    .collect();
-                records.extend(marks);
+                records.extend(self.strict.marks_for(&records, cx));
                 cx.common.copy_budget = cx.common.copy_budget.saturating_sub(records.len());
                 stream.start(&records, cx);
             }

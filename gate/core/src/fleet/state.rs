@@ -25,6 +25,7 @@ use crate::{
     links::{Links, Output},
     message::{Block, Recovered, Replication},
     peer::Pending,
+    rules::{Mutation, Rules},
     time::{Time, nanos},
 };
 
@@ -53,8 +54,18 @@ impl Fleet {
                 sequence: 0,
                 copy_budget: COPY_BUDGET,
                 released: Vec::new(),
+                rules: Rules::default(),
             },
         }
+    }
+
+    #[cfg(feature = "mutations")]
+    pub(crate) const fn break_rule(&mut self, mutation: Mutation) {
+        self.common.rules = Rules(Some(mutation));
+    }
+
+    pub(crate) fn breaks(&self, mutation: Mutation) -> bool {
+        self.common.rules.breaks(mutation)
     }
 
     pub(crate) fn table(&self) -> Option<&Table> {
@@ -84,7 +95,8 @@ impl Fleet {
     /// Rule 13, *one owner*: returns true if this gate may count a partition now.
     pub(crate) fn owns(&self, partition: Partition, now: Duration) -> bool {
         let role = self.roles.get(partition.index());
-        role.is_some_and(|role| role.is_counting) && self.has_lease(now)
+        role.is_some_and(|role| role.is_counting)
+            && (self.has_lease(now) || self.breaks(Mutation::LeaseUnchecked))
     }
 
     pub(crate) fn route(&self, partition: Partition) -> Option<GateId> {

@@ -14,6 +14,7 @@ use crate::{
     limit::{Limit, Outcome},
     message::{Record, RecordKind},
     peer::Pending,
+    rules::Mutation,
 };
 
 /// A step is one part in this number of the quota or burst, and at least one token.
@@ -40,7 +41,15 @@ pub(super) struct Barrier {
 
 impl Barrier {
     pub(super) fn is_passed(self, streams: &[Outgoing], cx: &Context<'_>) -> bool {
-        let allows = |stream: &Outgoing| stream.allows(self.received, self.stored);
+        let rules = cx.common.rules;
+        if rules.breaks(Mutation::SpendBeforeMark) {
+            return streams.iter().all(|stream| stream.allows(self.received, 0));
+        }
+        let allows = |stream: &Outgoing| {
+            stream.allows(self.received, self.stored)
+                || (rules.breaks(Mutation::ContinueWithoutBackup)
+                    && stream.is_silent(cx.links, cx.now.monotonic))
+        };
         cx.common.journal.has_finished(self.write) && streams.iter().all(allows)
     }
 }
@@ -94,6 +103,7 @@ impl Strict {
         let known = self
             .marks
             .get(&key)
+            .filter(|marks| marks.latest.0.has_numbers_of(count))
             .map(|marks| (marks.previous, marks.latest));
         let (previous, latest) = match known {
             Some((previous, latest)) if latest.0.covers(ahead(2)) => (previous, latest),
@@ -171,13 +181,18 @@ impl Strict {
         self.marks.keys().copied().collect()
     }
 
-    /// Returns the mark that goes with the record of a count in a whole copy.
-    pub(super) fn mark_of(&self, count: Record, cx: &Context<'_>) -> Record {
+    /// Returns the marks that go with the records of a whole copy. That of a bucket may outlive its count.
+    pub(super) fn marks_for(&self, records: &[Record], cx: &Context<'_>) -> Vec<Record> {
         let kind = RecordKind::Mark;
-        let marks = self.marks.get(&count.key);
-        marks.map_or(Record { kind, ..count }, |marks| {
-            Record::new(count.key, marks.latest.0, kind, cx.now)
-        })
+        let is_own_mark =
+            |one: &&Record| one.kind == RecordKind::Strict && !self.marks.contains_key(&one.key);
+        let pinned = records
+            .iter()
+            .filter(is_own_mark)
+            .map(|&count| Record { kind, ..count });
+        let ahead =
+            (self.marks.iter()).map(|(&key, marks)| Record::new(key, marks.latest.0, kind, cx.now));
+        pinned.chain(ahead).collect()
     }
 
     /// Drops all marks from memory, since another gate may write lower ones.

@@ -1,0 +1,250 @@
+//! The checks of owners, files and committed tables.
+
+use std::time::Duration;
+
+use weir_gate_core::{Counter, GateId, Limit, Partition};
+use weir_model::{
+    NodeId,
+    partition::{Row, StoreId, Table},
+};
+
+use super::{
+    limits::{Customer, USED_PARTITIONS},
+    state::{Process, Stage},
+};
+use crate::{faults::RECOVERY_TICKS, world::World};
+
+/// The time without a message of the leader after which a gate counts as cut off from it.
+const MAX_LEASE_AGE: Duration = Duration::from_millis(450);
+
+impl World {
+    /// Returns the gates that count a partition now.
+    #[must_use]
+    pub fn owners(&self, partition: usize) -> Vec<GateId> {
+        let partition = Partition(partition as u8);
+        self.gates
+            .matching(|one| one.engine.owns(partition, self.gate_time(one.host)))
+    }
+
+    /// Returns a partition's row in the latest committed table.
+    #[must_use]
+    pub fn row(&self, partition: usize) -> Option<&Row> {
+        self.gates
+            .oracle
+            .table
+            .as_ref()?
+            .row(Partition(partition as u8))
+    }
+
+    /// Checks G1: at most one gate counts a partition.
+    pub(super) fn check_owners(&mut self) {
+        for partition in 0..USED_PARTITIONS {
+            let owners = self.owners(partition);
+            if owners.len() > 1 {
+                self.oracle
+                    .report_violation("G1", format!("{owners:?} count partition {partition}"));
+            }
+        }
+    }
+
+    /// Checks G4 for slots: a healthy owner grants no more than there are.
+    pub(super) fn check_slots(&mut self, customer: Customer) {
+        let held = self.gates.processes.values().flat_map(|one| &one.slots);
+        let oracle = &self.gates.oracle;
+        let held = held
+            .filter(|&&(of, at)| of == customer && oracle.is_recovered(of.partition, at))
+            .count();
+        if matches!(customer.limit().larger, Limit::Slots { slots } if held > slots as usize) {
+            self.oracle
+                .report_violation("G4", format!("{held} slots of {customer:?} are held"));
+        }
+    }
+
+    /// Checks G5: the files of owner and backup cover the confirmed hits of each strict quota.
+    pub(super) fn check_marks(&mut self) {
+        let oracle = &self.gates.oracle;
+        let mut counts = oracle
+            .counts
+            .iter()
+            .filter(|(_, count)| count.confirmed.1 > 0);
+        let lacking = counts.find_map(|(&customer, count)| {
+            let row = self
+                .row(customer.partition)
+                .filter(|row| row.gaps.is_empty())?;
+            let is_over = self.gate_time(0).unix.as_secs() >= count.confirmed.0;
+            if is_over || oracle.histories[customer.partition].is_excused {
+                return None;
+            }
+            let lacks = |&(_, store): &_| self.mark(store, customer) < Some(count.confirmed);
+            let (_, store) = holders(row).into_iter().find(lacks)?;
+            let (mark, confirmed) = (self.mark(store, customer), count.confirmed);
+            Some(format!(
+                "{store:?} has the mark {mark:?} for {confirmed:?} of {customer:?}"
+            ))
+        });
+        if let Some(details) = lacking {
+            self.oracle.report_violation("G5", details);
+        }
+    }
+
+    /// Returns the end of the window and the count that a file has for a quota.
+    fn mark(&self, store: StoreId, customer: Customer) -> Option<(u64, u64)> {
+        let mut records = self.gates.files[&store].records.values();
+        match records
+            .find(|(one, _)| customer.has_key(one.key))?
+            .0
+            .counter
+        {
+            Counter::Window(window) => Some((window.end_s, window.count)),
+            Counter::Bucket(_) => None,
+        }
+    }
+
+    /// Records a committed table, and checks it against the last one.
+    pub(crate) fn check_table(&mut self, table: &Table) {
+        let before = self.gates.oracle.table.as_ref();
+        if before.is_some_and(|before| before.version >= table.version) {
+            return;
+        }
+        let before = self.gates.oracle.table.replace(table.clone());
+        for (partition, (_, row)) in table.rows.iter().enumerate().take(USED_PARTITIONS) {
+            let old = before.as_ref().and_then(|table| table.rows.get(partition));
+            if let Some((_, old)) = old.filter(|(_, old)| old != row) {
+                self.note(|| format!("committed row {partition}: {row:?}"));
+                self.check_row(partition, old, row, table);
+            }
+        }
+    }
+
+    fn check_row(&mut self, partition: usize, old: &Row, row: &Row, table: &Table) {
+        let runs = |host: usize, daemon| self.hosts[host].epoch == daemon;
+        let lineage = &self.gates.oracle.lineage;
+        let is_lost = !lineage.has_kept(table.version, old.version)
+            && lineage.has_lost_voter(old.version, runs);
+        let has_lease = |gate| {
+            (self.gates.processes.get(&gate))
+                .is_some_and(|one| one.engine.has_lease(self.gate_time(one.host)))
+        };
+        // G7: only the failure of one of its own gates ends a row's epoch.
+        let is_unfounded = row.epoch != old.epoch && old.gates().all(|gate| has_lease(gate.id));
+        if !is_lost && (is_unfounded || row.version < old.version) {
+            self.oracle
+                .report_violation("G7", format!("{row:?} follows {old:?}"));
+        }
+        let is_forgotten = |holders: &Vec<(NodeId, StoreId)>| {
+            let is_kept = |&(_, store): &_| row.awaits(store) || row.owner.store == store;
+            !holders.is_empty()
+                && !holders.iter().any(is_kept)
+                && holders
+                    .iter()
+                    .all(|(node, _)| lineage.removed.contains(node))
+        };
+        let failures = row.epoch.abs_diff(old.epoch);
+        let is_removed = old.gaps.iter().any(|gap| is_forgotten(&gap.holders))
+            || (failures > 0 && is_forgotten(&holders(old)));
+        let oracle = &mut self.gates.oracle;
+        let (tally, history) = (&mut oracle.tally, &mut oracle.histories[partition]);
+        if !history.is_excused {
+            history.is_excused = is_lost || is_removed;
+            tally.excused_by_lost_table += u64::from(is_lost);
+            tally.excused_by_removal += u64::from(is_removed && !is_lost);
+        }
+        tally.appointments += failures;
+        tally.moves += u64::from(failures == 0 && row.owner != old.owner);
+        history.failures.extend((0..failures).map(|_| self.now));
+        let continues = failures == 1 && old.gates().any(|gate| gate == row.owner);
+        history.lost_steps += if continues { 0 } else { failures };
+        if failures > 0 && oracle.is_undisturbed {
+            self.oracle
+                .report_violation("G6", format!("a planned change ends the epoch of {old:?}"));
+        }
+    }
+
+    /// Notes which partitions have all that their requests need, and checks that the faults' end brings this.
+    pub(super) fn observe_health(&mut self) {
+        let is_active = |one: &&Process| !matches!(one.stage.0, Stage::Starting | Stage::Retired);
+        let active: Vec<_> = self.gates.processes.values().filter(is_active).collect();
+        let are_fit = !active.is_empty() && active.iter().all(|one| self.is_fit(one, &active));
+        let states: [_; USED_PARTITIONS] = std::array::from_fn(|partition| {
+            let rows = active
+                .iter()
+                .filter_map(|one| one.engine.table()?.row(Partition(partition as u8)));
+            let runs = |gate| {
+                self.gates
+                    .processes
+                    .get(&gate)
+                    .is_some_and(|one| is_active(&one))
+            };
+            let is_current = |row: &Row| {
+                self.row(partition)
+                    .is_some_and(|committed| committed.epoch == row.epoch)
+                    && row.gates().all(|gate| runs(gate.id))
+            };
+            (
+                are_fit && rows.clone().all(is_current),
+                rows.clone().any(|row| !row.gaps.is_empty()),
+            )
+        });
+        let oracle = &mut self.gates.oracle;
+        for (history, (is_healthy, has_gap)) in oracle.histories.iter_mut().zip(states) {
+            if is_healthy {
+                history.healthy_since.get_or_insert(self.now);
+            } else if !oracle.is_undisturbed {
+                history.healthy_since = None;
+            }
+            if has_gap {
+                history.gap_seen_at = self.now;
+            }
+        }
+        let calm_from = self.faults.calm_from_tick;
+        if calm_from.is_some_and(|tick| self.oracle.steps == (tick + RECOVERY_TICKS) * 10) {
+            self.check_gates_recovered();
+        }
+    }
+
+    /// Returns true if a gate runs, has its disk and a recent lease, and reaches all others.
+    fn is_fit(&self, process: &Process, all: &[&Process]) -> bool {
+        let host = self.gates.hosts[process.host];
+        let troubled_until = process
+            .stopped_until
+            .max(host.disk_fails_until)
+            .max(host.disk_stalls_until);
+        troubled_until <= self.now
+            && self.now - process.leased_at <= MAX_LEASE_AGE
+            && process.engine.has_lease(self.gate_time(process.host))
+            && all
+                .iter()
+                .all(|other| self.gates_connect(process.host, other.host))
+    }
+
+    /// Checks G8 long after the last fault: each partition has an owner, and lacks no counters that a gate has.
+    fn check_gates_recovered(&mut self) {
+        let is_member = |one: &Process| self.is_in_roster(one.host);
+        let members = self.gates.processes.values().filter(|one| is_member(one));
+        let is_stuck = |&partition: &usize| {
+            let mut members = members.clone().peekable();
+            members.peek().is_some()
+                && (self.owners(partition).is_empty()
+                    || self.row(partition).is_none_or(|row| {
+                        row.is_moving || members.any(|one| row.awaits(one.store))
+                    }))
+        };
+        if let Some(partition) = (0..USED_PARTITIONS).find(is_stuck) {
+            let details = format!(
+                "partition {partition} has not recovered: {:?}",
+                self.row(partition)
+            );
+            self.oracle.report_violation("G8", details);
+        }
+    }
+}
+
+/// Returns the files of owner and backup, with their hosts.
+fn holders(row: &Row) -> Vec<(NodeId, StoreId)> {
+    let gates = [Some(row.owner), row.backup.map(|backup| backup.gate)];
+    gates
+        .into_iter()
+        .flatten()
+        .map(|gate| (gate.node, gate.store))
+        .collect()
+}

@@ -1,0 +1,94 @@
+//! The files of gates. A write is slow, may fail, and is lost if its process ends before it has finished.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use weir_gate_core::{Engine, GateId, Record};
+use weir_model::partition::StoreId;
+
+use super::state::{File, GateEvent};
+use crate::world::World;
+
+/// The pause before a failed write is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+impl World {
+    /// Returns the newest file of a host that no gate has open, or else a new one, with its records.
+    pub(super) fn open_file(&mut self, host: usize) -> (StoreId, Vec<Record>) {
+        let unix = self.gate_time(host).unix;
+        let is_free = |store| self.gates.processes.values().all(|one| one.store != store);
+        let files = self.gates.files.iter();
+        let free = files.filter(|&(&store, file)| {
+            file.host == host && file.modified.is_some() && is_free(store)
+        });
+        if let Some((&store, file)) = free.max_by_key(|(_, file)| file.modified) {
+            let records = file.records.values();
+            let records = records.map(|(record, written)| record.aged(*written, unix));
+            return (
+                store,
+                records.filter(|one| !one.has_expired(unix)).collect(),
+            );
+        }
+        let store = StoreId(self.gates.next_number());
+        let file = File {
+            host,
+            records: BTreeMap::new(),
+            modified: None,
+        };
+        self.gates.files.insert(store, file);
+        (store, Vec::new())
+    }
+
+    pub(super) fn delete_file(&mut self, store: StoreId) {
+        self.gates
+            .files
+            .entry(store)
+            .and_modify(|file| file.modified = None);
+    }
+
+    pub(super) fn begin_write(&mut self, gate: GateId, records: Vec<Record>, is_awaited: bool) {
+        let writes = &mut self.gates.process(gate).writes;
+        writes.push_back((records, is_awaited));
+        if writes.len() == 1 {
+            self.schedule_write(gate);
+        }
+    }
+
+    fn schedule_write(&mut self, gate: GateId) {
+        let host = self.gates.hosts[self.gates.processes[&gate].host];
+        let most_ms = if self.settings.faults { 20 } else { 3 };
+        let latency = (host.disk_stalls_until - self.now) + self.gates.rng.up_to_ms(most_ms);
+        self.schedule_gate(latency, gate, GateEvent::Write);
+    }
+
+    pub(super) fn finish_write(&mut self, gate: GateId) {
+        let has_disk = self.apply_write(gate);
+        if has_disk != self.gates.process(gate).engine.has_disk() {
+            self.with_engine(gate, |engine, now| engine.set_has_disk(has_disk, now));
+        }
+        if !has_disk {
+            return self.schedule_gate(RETRY_PAUSE, gate, GateEvent::Write);
+        }
+        let finished = self.gates.process(gate).writes.pop_front();
+        if !self.gates.process(gate).writes.is_empty() {
+            self.schedule_write(gate);
+        }
+        if finished.is_some_and(|(_, is_awaited)| is_awaited) {
+            self.with_engine(gate, Engine::stored);
+        }
+    }
+
+    /// Puts a gate's oldest write into its file. Returns false if the disk fails.
+    pub(super) fn apply_write(&mut self, gate: GateId) -> bool {
+        let process = &self.gates.processes[&gate];
+        let unix = self.gate_time(process.host).unix;
+        let works = self.gates.hosts[process.host].disk_fails_until <= self.now;
+        if let Some((records, _)) = process.writes.front().filter(|_| works)
+            && let Some(file) = self.gates.files.get_mut(&process.store)
+        {
+            file.records
+                .extend(records.iter().map(|&one| (one.key, (one, unix))));
+            file.modified = Some(self.now);
+        }
+        works
+    }
+}

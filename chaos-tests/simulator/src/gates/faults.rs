@@ -1,0 +1,137 @@
+//! Failures of gates, and planned changes. Those of hosts, nodes and the network are in `injection.rs`.
+
+use std::time::Duration;
+
+use weir_gate_core::GateId;
+
+use super::{limits::USED_PARTITIONS, state::Stage};
+use crate::world::World;
+
+/// The fewest gates of which one can restart without a refusal, and leave each partition a backup.
+const MIN_GATES_FOR_RESTART: usize = 3;
+
+impl World {
+    /// Kills a gate. Another one starts later.
+    pub fn kill_gate(&mut self, gate: GateId, back_after: Duration) {
+        self.gates.oracle.is_undisturbed = false;
+        let host = self.gates.process(gate).host;
+        self.gates.hosts[host].starts_at = self.now + back_after;
+        self.end_gate(gate);
+    }
+
+    /// Stops a gate's process for a while.
+    pub fn stop_gate(&mut self, gate: GateId, duration: Duration) {
+        self.note(|| format!("{gate:?} is stopped for {duration:?}"));
+        self.gates.oracle.is_undisturbed = false;
+        self.gates.process(gate).stopped_until = self.now + duration;
+    }
+
+    /// Holds back the messages from one host's gates to those of another. Their nodes are not affected.
+    pub fn cut_gates(&mut self, from: usize, to: usize, duration: Duration) {
+        self.note(|| format!("the gates of {from} do not reach those of {to} for {duration:?}"));
+        self.gates.oracle.is_undisturbed = false;
+        self.gates.cuts.retain(|&(.., until)| until > self.now);
+        self.gates.cuts.push((from, to, self.now + duration));
+    }
+
+    /// Draws the changes of one tick.
+    pub(super) fn disturb_gates(&mut self) {
+        let has_recovery = self.faults.calm_from_tick.is_some() && !self.settings.faults;
+        if self.gates.is_operated && !has_recovery {
+            self.operate_gates();
+        }
+        if self.settings.faults && self.gates.rng.one_in(4 * self.faults.rarity.min(12)) {
+            self.break_gate();
+        }
+    }
+
+    /// Returns a gate; an owner more often than others.
+    fn random_gate(&mut self) -> Option<GateId> {
+        let partition = self.gates.rng.index(USED_PARTITIONS * 2);
+        let mut gates = self.owners(partition);
+        if gates.is_empty() {
+            gates = self.gates.matching(|_| true);
+        }
+        gates.get(self.gates.rng.index(gates.len())).copied()
+    }
+
+    fn operate_gates(&mut self) {
+        let Some(gate) = self.random_gate() else {
+            return;
+        };
+        let (hosts, host) = (self.gates.hosts.len(), self.gates.process(gate).host);
+        let serving = self.gates.matching(|one| one.stage.0 == Stage::Serving);
+        // Without faults an operator waits until the last change is complete.
+        let is_settled = serving.len() == hosts && self.gates.processes.len() == hosts;
+        let is_free = if self.settings.faults {
+            serving.contains(&gate)
+                && self.gates.process(gate).stopped_until <= self.now
+                && self.gates.on(host).len() == 1
+        } else {
+            is_settled && self.gates.oracle.is_recovered(0, self.now)
+        };
+        match self.gates.rng.below(120) {
+            0 | 1 if is_free => self.start_gate(host),
+            2 | 3 if is_free && (self.settings.faults || hosts >= MIN_GATES_FOR_RESTART) => {
+                self.leave_gate(gate)
+            }
+            4..=6 => self.gates.process(gate).is_lowered ^= true,
+            7 | 8 => self.gates.entrance = Some(host),
+            9 | 10 => self.gates.entrance = None,
+            _ => {}
+        }
+    }
+
+    fn break_gate(&mut self) {
+        let Some(gate) = self.random_gate() else {
+            return;
+        };
+        let (host, store) = (
+            self.gates.process(gate).host,
+            self.gates.process(gate).store,
+        );
+        let rng = &mut self.gates.rng;
+        let other = rng.index(self.gates.hosts.len());
+        let most_ms = [50, 600, 4_000][rng.index(3)];
+        let duration = rng.up_to_ms(most_ms);
+        match rng.below(24) {
+            0..=5 => self.kill_gate(gate, duration),
+            6..=8 => self.stop_gate(gate, duration),
+            9..=11 => self.cut_gates(host, other, duration),
+            12 | 13 => self.cut_gates(other, host, duration),
+            14..=16 => {
+                let peers = self.peers_of(gate);
+                let peer = peers.get(self.gates.rng.index(peers.len()));
+                if let Some(&peer) = peer
+                    && self.gates.process(gate).stopped_until <= self.now
+                {
+                    self.close_link(gate, peer);
+                }
+            }
+            17 => self.gates.hosts[host].disk_fails_until = self.now + duration,
+            18 | 19 => self.gates.hosts[host].disk_stalls_until = self.now + duration,
+            20 => {
+                self.kill_gate(gate, duration);
+                self.delete_file(store);
+            }
+            21 => {
+                let backup = self
+                    .row(other % USED_PARTITIONS)
+                    .into_iter()
+                    .flat_map(|row| row.gates());
+                let mut gates: Vec<_> = backup.map(|gate| gate.id).collect();
+                gates.retain(|gate| self.gates.processes.contains_key(gate));
+                gates
+                    .into_iter()
+                    .for_each(|gate| self.kill_gate(gate, duration));
+            }
+            22 => self.kill(host, true, duration),
+            _ => {
+                for host in 0..self.gates.hosts.len() {
+                    let back_after = self.gates.rng.up_to_ms(most_ms);
+                    self.kill(host, true, back_after);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The request limits of every run.
+
+use std::num::{NonZeroU32, NonZeroU64};
+
+use weir_gate_core::{Charge, Key, Limit};
+
+/// The number of partitions with traffic. Each limit has one key in each.
+pub const USED_PARTITIONS: usize = 4;
+/// A window that no run outlasts, in seconds.
+pub const DAY_S: u64 = 86_400;
+
+/// One limit, and the behaviour of its clients.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestLimit {
+    /// Its name.
+    pub name: &'static str,
+    /// True if it is never exceeded.
+    pub is_strict: bool,
+    /// Its numbers in most files.
+    pub larger: Limit,
+    /// Its numbers in the other file of a rollout.
+    pub smaller: Limit,
+    /// Maximum hits of a request.
+    pub max_hits: u64,
+    /// True if some requests turn out to cost less than they took.
+    pub has_refunds: bool,
+    /// True if its traffic never reaches it, so that every refusal is wrong.
+    pub is_roomy: bool,
+}
+
+/// All limits.
+pub const LIMITS: [RequestLimit; 11] = [
+    limit("strict day", true, quota(DAY_S, 3_000), quota(DAY_S, 2_500)),
+    limit("strict window", true, quota(10, 400), quota(10, 200)).with_refunds(),
+    limit("strict burst", true, bucket(10, 100), bucket(10, 12)).with_refunds(),
+    limit("strict rate", true, bucket(50, 100), bucket(5, 100)),
+    roomy("strict roomy", true, bucket(10_000, 20_000)),
+    limit(
+        "elastic day",
+        false,
+        quota(DAY_S, 4_000),
+        quota(DAY_S, 3_200),
+    )
+    .with_refunds(),
+    limit("elastic window", false, quota(10, 400), quota(10, 300)).with_refunds(),
+    limit("elastic bucket", false, bucket(400, 400), bucket(200, 200)),
+    roomy("elastic roomy", false, bucket(10_000, 20_000)),
+    limit(
+        "slots",
+        false,
+        Limit::Slots { slots: 6 },
+        Limit::Slots { slots: 4 },
+    ),
+    roomy("roomy slots", false, Limit::Slots { slots: 10_000 }),
+];
+
+/// The key of one limit in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Customer {
+    /// The index in [`LIMITS`].
+    pub limit: usize,
+    /// The partition.
+    pub partition: usize,
+}
+
+impl Customer {
+    /// Returns the key of the limit with this name.
+    ///
+    /// # Panics
+    ///
+    /// If there is no such limit.
+    #[must_use]
+    pub fn of(name: &str, partition: usize) -> Self {
+        let limit = LIMITS.iter().position(|limit| limit.name == name);
+        Self {
+            limit: limit.expect("the limit exists"),
+            partition,
+        }
+    }
+
+    pub(super) const fn limit(self) -> RequestLimit {
+        LIMITS[self.limit]
+    }
+
+    /// Returns true if a record in a file is this customer's. The engine changes the other bits of a key.
+    pub(super) fn has_key(self, key: Key) -> bool {
+        (key.partition().index(), key.0[1]) == (self.partition, self.limit as u64)
+    }
+
+    pub(super) fn charge(self, hits: u64, is_lowered: bool) -> Charge {
+        let limit = self.limit();
+        let key = Key([
+            (self.partition as u64) << 56 | self.limit as u64,
+            self.limit as u64,
+        ]);
+        let numbers = if is_lowered {
+            limit.smaller
+        } else {
+            limit.larger
+        };
+        Charge {
+            is_strict: limit.is_strict,
+            ..Charge::new(key, numbers, hits as i64)
+        }
+    }
+}
+
+impl RequestLimit {
+    const fn with_refunds(self) -> Self {
+        Self {
+            has_refunds: true,
+            ..self
+        }
+    }
+}
+
+const fn limit(name: &'static str, is_strict: bool, larger: Limit, smaller: Limit) -> RequestLimit {
+    let max_hits = if matches!(larger, Limit::Slots { .. }) {
+        1
+    } else {
+        8
+    };
+    RequestLimit {
+        name,
+        is_strict,
+        larger,
+        smaller,
+        max_hits,
+        has_refunds: false,
+        is_roomy: false,
+    }
+}
+
+const fn roomy(name: &'static str, is_strict: bool, numbers: Limit) -> RequestLimit {
+    RequestLimit {
+        is_roomy: true,
+        ..limit(name, is_strict, numbers, numbers)
+    }
+}
+
+const fn quota(seconds: u64, quota: u32) -> Limit {
+    let seconds = NonZeroU64::new(seconds).expect("a window has a length");
+    Limit::Quota { seconds, quota }
+}
+
+const fn bucket(rate: u32, burst: u32) -> Limit {
+    let tokens = NonZeroU32::new(rate).expect("a bucket has a rate");
+    Limit::Bucket {
+        seconds: NonZeroU64::MIN,
+        tokens,
+        burst,
+    }
+}

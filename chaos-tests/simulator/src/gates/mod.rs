@@ -1,0 +1,26 @@
+//! Gates on the simulated hosts: the real engine, in a shell that imitates `weir-gate`.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `state.rs` | processes, hosts and events |
+//! | `shell.rs` | the life of a process: start, tick, reports, leases, leave, end |
+//! | `links.rs` | ordered links that stall and break |
+//! | `disk.rs` | files, with slow, failed and lost writes |
+//! | `limits.rs`, `traffic.rs` | request limits, and their clients |
+//! | `faults.rs` | failures and planned changes |
+//! | `oracle.rs`, `accounts.rs` | the checks of answers |
+//! | `checks.rs`, `lineage.rs` | the checks of owners, files and committed tables |
+//!
+//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G9 in `docs/protocol.md`.
+
+mod accounts;
+mod checks;
+mod disk;
+mod faults;
+pub mod limits;
+mod lineage;
+mod links;
+pub mod oracle;
+mod shell;
+pub mod state;
+mod traffic;

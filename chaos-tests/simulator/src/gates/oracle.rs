@@ -1,0 +1,335 @@
+//! The oracle for the answers that gates give to clients.
+
+use std::{collections::BTreeMap, ops::Add, time::Duration};
+
+use serde::Serialize;
+use weir_gate_core::{Charge, GateId, Limit, Outcome, Verdict};
+use weir_model::{Nanos, partition::Table};
+
+use super::{
+    accounts::{Account, Request},
+    limits::{Customer, DAY_S, USED_PARTITIONS},
+    lineage::Lineage,
+};
+use crate::settings::Settings;
+
+/// The time after an appointment, or after any other repair, from which a key with free tokens is admitted.
+pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(1);
+/// The time after a failure's commit in which its new owner may begin to count.
+const FAILURE_REACH: Duration = Duration::from_secs(5);
+/// The greatest speed of a gate's clock.
+const CLOCK_SPEED: f64 = 1.001;
+/// The part of an elastic limit that may be admitted, with its excess.
+const WITH_EXCESS: f64 = 1.1;
+/// A step of a strict limit is one part in this number.
+const STEP_DIVISOR: u64 = 100;
+
+/// A failed check, and the observed values.
+pub(super) type Finding = (&'static str, String);
+
+/// An answer that leaves a gate.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) request: Request,
+    pub(super) outcome: Outcome,
+    pub(super) at: Nanos,
+    pub(super) gate: GateId,
+    /// The number of gates in that gate's table, and its wall clock.
+    pub(super) gates: u32,
+    pub(super) unix: Duration,
+}
+
+/// The work of the oracle, and the exceptions that it has granted.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Tally {
+    /// Decisions that were judged.
+    pub requests: u64,
+    /// Those of them that needed an owner's answer, since their partition had been healthy for a second.
+    pub requests_when_healthy: u64,
+    /// Those that gates decided by their shares, or refused without a decision.
+    pub requests_without_owner: u64,
+    /// Refusals of strict quotas whose counters were lost with owner and backup.
+    pub requests_in_gaps: u64,
+    /// Appointments after a failure.
+    pub appointments: u64,
+    /// Planned moves.
+    pub moves: u64,
+    /// Partitions whose counts were not judged after a committed change of the table was lost (exception 1).
+    pub excused_by_lost_table: u64,
+    /// Partitions whose counts were not judged after an operator removed the only hosts with their counters.
+    pub excused_by_removal: u64,
+}
+
+impl Add for Tally {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            requests: self.requests + other.requests,
+            requests_when_healthy: self.requests_when_healthy + other.requests_when_healthy,
+            requests_without_owner: self.requests_without_owner + other.requests_without_owner,
+            requests_in_gaps: self.requests_in_gaps + other.requests_in_gaps,
+            appointments: self.appointments + other.appointments,
+            moves: self.moves + other.moves,
+            excused_by_lost_table: self.excused_by_lost_table + other.excused_by_lost_table,
+            excused_by_removal: self.excused_by_removal + other.excused_by_removal,
+        }
+    }
+}
+
+/// The history of one partition.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// The times of appointments after failures.
+    pub(super) failures: Vec<Nanos>,
+    /// The number of them that may have continued from a file.
+    pub(super) lost_steps: u64,
+    /// The time since which all gates have what they need to decide its requests.
+    pub(super) healthy_since: Option<Nanos>,
+    /// The last time at which a gate's row had a gap.
+    pub(super) gap_seen_at: Nanos,
+    /// True once an exception applies to its counts.
+    pub(super) is_excused: bool,
+}
+
+/// The bounds for the count of a strict quota at its owner.
+#[derive(Debug, Default)]
+pub(super) struct Count {
+    /// The end of the latest window, and the hits that owners have confirmed in it.
+    pub(super) confirmed: (u64, u64),
+    /// The hits that an owner may have counted, in all windows.
+    possible: u64,
+    /// The hits of unanswered requests. A broken link may make an owner count them twice.
+    open: u64,
+}
+
+/// The state of the checks of request limits.
+#[derive(Debug)]
+pub struct RequestOracle {
+    /// Its figures.
+    pub tally: Tally,
+    /// The latest committed table.
+    pub table: Option<Table>,
+    /// The latest answer for each customer.
+    pub latest: BTreeMap<Customer, Outcome>,
+    /// True while nothing has failed. Planned changes then excuse no refusal.
+    pub is_undisturbed: bool,
+    pub(super) histories: [History; USED_PARTITIONS],
+    pub(super) counts: BTreeMap<Customer, Count>,
+    pub(crate) lineage: Lineage,
+    /// The accounts of keys. Decisions without an owner have one for each gate and number of gates.
+    accounts: BTreeMap<(Customer, Option<(GateId, u32)>), Account>,
+}
+
+impl RequestOracle {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            tally: Tally::default(),
+            table: None,
+            latest: BTreeMap::new(),
+            is_undisturbed: !settings.faults,
+            histories: Default::default(),
+            counts: BTreeMap::new(),
+            lineage: Lineage::default(),
+            accounts: BTreeMap::new(),
+        }
+    }
+
+    /// Records a new request.
+    pub(super) fn open(
+        &mut self,
+        customer: Customer,
+        charge: Charge,
+        cost: u64,
+        at: Nanos,
+    ) -> Request {
+        let count = self.counts.entry(customer).or_default();
+        count.possible += charge.hits.unsigned_abs();
+        count.open += charge.hits.unsigned_abs();
+        let confirmed = count.confirmed;
+        Request {
+            customer,
+            charge,
+            cost,
+            is_afterwards: false,
+            at,
+            confirmed,
+        }
+    }
+
+    /// Records that a link has broken, between running gates or after the end of one.
+    pub(super) fn record_broken_link(&mut self, are_both_running: bool) {
+        if self.is_undisturbed {
+            return;
+        }
+        for count in self.counts.values_mut() {
+            count.possible += count.open;
+        }
+        for history in self.histories.iter_mut().filter(|_| are_both_running) {
+            history.healthy_since = None;
+        }
+    }
+
+    /// Returns true if a partition has been healthy from [`RECOVERY_TIME`] before a time until now.
+    pub(super) fn is_recovered(&self, partition: usize, at: Nanos) -> bool {
+        let since = self.histories[partition].healthy_since;
+        since.is_some_and(|since| since + RECOVERY_TIME <= at)
+    }
+
+    pub(super) fn judge(&mut self, answer: &Answer) -> Result<(), Finding> {
+        let Answer {
+            request, outcome, ..
+        } = answer;
+        let customer = request.customer;
+        self.tally.requests += 1;
+        self.tally.requests_without_owner += u64::from(!outcome.has_owner());
+        self.latest.insert(customer, *outcome);
+        self.judge_refusal(answer)?;
+        if request.charge.is_strict && matches!(request.charge.limit, Limit::Quota { .. }) {
+            self.judge_count(answer)?;
+        }
+        let is_admitted = outcome.verdict == Verdict::Within && !request.is_afterwards;
+        if is_admitted && !self.histories[customer.partition].is_excused {
+            self.judge_admission(answer)?;
+        }
+        Ok(())
+    }
+
+    /// Checks G6 and G8: a healthy partition has an owner, which admits a key with free tokens.
+    fn judge_refusal(
+        &mut self,
+        Answer {
+            request, outcome, ..
+        }: &Answer,
+    ) -> Result<(), Finding> {
+        let Customer { partition, .. } = request.customer;
+        if !self.is_recovered(partition, request.at) {
+            return Ok(());
+        }
+        let is_quota = matches!(request.charge.limit, Limit::Quota { .. });
+        let had_gap = request.at < self.histories[partition].gap_seen_at + RECOVERY_TIME / 10;
+        if is_quota && had_gap && outcome.verdict == Verdict::Unavailable {
+            self.tally.requests_in_gaps += 1;
+            return Ok(());
+        }
+        self.tally.requests_when_healthy += 1;
+        let check = if self.is_undisturbed { "G6" } else { "G8" };
+        if !outcome.has_owner() {
+            return Err((check, "no owner has answered in time".to_owned()));
+        }
+        if request.customer.limit().is_roomy && outcome.verdict != Verdict::Within {
+            return Err((check, "a key with free tokens is refused".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Checks G3 and G8: the owner's count has all confirmed hits, and at most one step more for each failure.
+    fn judge_count(
+        &mut self,
+        Answer {
+            request,
+            outcome,
+            at,
+            ..
+        }: &Answer,
+    ) -> Result<(), Finding> {
+        let history = &self.histories[request.customer.partition];
+        let count = self.counts.entry(request.customer).or_default();
+        count.open -= request.hits();
+        let is_counted = outcome.verdict == Verdict::Within || request.is_afterwards;
+        let (possible, end_s) = (count.possible - request.hits(), outcome.receipt.position);
+        if !is_counted && (outcome.has_owner() || *at == request.at) {
+            count.possible = possible;
+        }
+        if !outcome.has_owner() || history.is_excused {
+            return Ok(());
+        }
+        if is_counted {
+            let before = if count.confirmed.0 == end_s {
+                count.confirmed.1
+            } else {
+                0
+            };
+            count.confirmed = count.confirmed.max((end_s, before + request.kept()));
+        }
+        if request.confirmed > (end_s, outcome.before) && request.confirmed.0 == end_s {
+            return Err(("G3", "the owner lacks confirmed hits".to_owned()));
+        }
+        if let Limit::Quota { seconds, quota } = request.customer.limit().larger
+            && seconds.get() == DAY_S
+            && outcome.before > possible + history.lost_steps * u64::from(quota) / STEP_DIVISOR
+        {
+            let steps = history.lost_steps;
+            return Err((
+                "G8",
+                format!("the count exceeds {possible} hits and {steps} lost steps"),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks G2, G3 and G4, with the larger numbers (G9).
+    fn judge_admission(&mut self, answer: &Answer) -> Result<(), Finding> {
+        let Answer {
+            request,
+            outcome,
+            at: now,
+            ..
+        } = answer;
+        let limit = request.customer.limit();
+        let sharer =
+            (!outcome.has_owner() && !limit.is_strict).then_some((answer.gate, answer.gates));
+        let account = self.accounts.entry((request.customer, sharer)).or_default();
+        let (part, failures) = match sharer {
+            Some((_, gates)) => (1.0 / f64::from(gates), &[][..]),
+            None if limit.is_strict => (1.0, &[][..]),
+            None => (
+                WITH_EXCESS,
+                &self.histories[request.customer.partition].failures[..],
+            ),
+        };
+        // Each failure may lose the whole count of an elastic limit.
+        let capacities = |span: Duration| {
+            let within = |at: &&Nanos| *now - **at <= span + FAILURE_REACH;
+            part + failures.iter().rev().take_while(within).count() as f64
+        };
+        match limit.larger {
+            Limit::Bucket { tokens, burst, .. } => {
+                let rate = f64::from(tokens.get()) * part * CLOCK_SPEED;
+                let allowed = |start| {
+                    let span: Duration = *now - start;
+                    f64::from(burst) * capacities(span) + rate * span.as_secs_f64()
+                };
+                if let Some((span, hits)) = account.add_to_bucket(request, *now, allowed) {
+                    let check = if limit.is_strict { "G2" } else { "G4" };
+                    return Err((check, format!("{hits} hits are admitted in {span:?}")));
+                }
+            }
+            Limit::Quota { seconds, quota } => {
+                let length = seconds.get();
+                let end_s = match sharer {
+                    Some(_) => (answer.unix.as_secs() / length + 1) * length,
+                    // The end of a borrowed block is that of the owner's window, on the borrower's clock.
+                    None => (outcome.receipt.position + length / 2) / length * length,
+                };
+                let hits = account.add_to_window(end_s, request.kept());
+                if hits as f64 > f64::from(quota) * capacities(Duration::from_secs(length)) {
+                    let check = if limit.is_strict { "G3" } else { "G4" };
+                    return Err((
+                        check,
+                        format!("{hits} hits are admitted in the window until {end_s}"),
+                    ));
+                }
+                // The window of an admission is the present one on some gate's clock.
+                if end_s.abs_diff(answer.unix.as_secs() + length / 2) > length / 2 + 10 {
+                    return Err((
+                        "G3",
+                        format!("a hit is admitted in the window until {end_s}"),
+                    ));
+                }
+            }
+            Limit::Window { .. } | Limit::Slots { .. } => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! The gates of a run, their hosts and their events.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use weir_gate_core::{Engine, GateId, Key, MAX_CLOCK_SKEW, Message, Receipt, Record, Ticket};
+use weir_model::{
+    Nanos,
+    partition::{GateLease, StoreId},
+};
+
+use super::{
+    accounts::Request,
+    limits::{Customer, USED_PARTITIONS},
+    oracle::RequestOracle,
+};
+use crate::{rng::Rng, settings::Settings};
+
+/// An event of one gate. It waits while the process is stopped.
+#[derive(Clone, Debug)]
+pub enum GateEvent {
+    /// Half a tick has passed. The gate reports; with `true` its engine ticks too.
+    Timer(bool),
+    /// A message on the link from this gate is due.
+    Delivery(GateId),
+    /// A connection to this host is established.
+    Dial(usize),
+    /// The disk has finished or failed the oldest write.
+    Write,
+    /// A client's patience has ended.
+    Deadline(Ticket),
+    /// The answer to an admitted request has ended, and its true cost is known.
+    Settlement(Box<Request>, Receipt),
+}
+
+/// The stages of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// It waits for a lease and for links to the owners.
+    Starting,
+    Serving,
+    Leaving,
+    /// It has left, and passes on late requests.
+    Lingering,
+    /// It waits for its last write.
+    Retired,
+}
+
+/// One end of a link.
+#[derive(Debug)]
+pub(super) struct Link {
+    /// The number of the connection; the other end has the same.
+    pub(super) number: u64,
+    /// The host of the other end.
+    pub(super) host: usize,
+    /// Messages with the time of their arrival; `None` is the end of the connection.
+    pub(super) inbox: VecDeque<(Nanos, Option<Message>)>,
+    pub(super) received_at: Nanos,
+}
+
+/// A running gate.
+#[derive(Debug)]
+pub struct Process {
+    /// Its host.
+    pub host: usize,
+    /// Its engine.
+    pub engine: Engine,
+    pub(super) store: StoreId,
+    /// Its stage, and the time at which that began.
+    pub(crate) stage: (Stage, Nanos),
+    pub(crate) stopped_until: Nanos,
+    /// True if it has read the file with the smaller numbers.
+    pub(crate) is_lowered: bool,
+    pub(super) leased_at: Nanos,
+    /// Leases that arrived while it was stopped.
+    pub(super) leases: Vec<GateLease>,
+    pub(super) links: BTreeMap<GateId, Link>,
+    /// Unfinished writes, and for each whether the engine waits for it.
+    pub(super) writes: VecDeque<(Vec<Record>, bool)>,
+    pub(super) waiting: BTreeMap<Ticket, Request>,
+    /// The slots that owners have granted to its requests, with the times of these.
+    pub(super) slots: Vec<(Customer, Nanos)>,
+}
+
+/// A file of counters.
+#[derive(Debug)]
+pub(super) struct File {
+    pub(super) host: usize,
+    /// The latest record of each key, with the wall clock of its write.
+    pub(super) records: BTreeMap<Key, (Record, Duration)>,
+    /// The time of the last write; `None` if the file was deleted or never written.
+    pub(super) modified: Option<Nanos>,
+}
+
+/// The parts of a host that outlive its gates.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct GateHost {
+    /// The lead of its wall clock.
+    pub(super) skew: Duration,
+    /// The time from which a gate is started if none runs.
+    pub(crate) starts_at: Nanos,
+    pub(super) disk_fails_until: Nanos,
+    pub(crate) disk_stalls_until: Nanos,
+}
+
+/// All gates of a run.
+#[derive(Debug)]
+pub struct Gates {
+    /// The number of rows of the first table.
+    pub rows: usize,
+    /// The running gates, oldest first.
+    pub processes: BTreeMap<GateId, Process>,
+    /// The number of random requests in each step.
+    pub requests_per_step: u64,
+    /// The host at which all of them arrive, if there is one.
+    pub entrance: Option<usize>,
+    /// True if gates are reloaded and restarted at random, and their numbers change.
+    pub is_operated: bool,
+    /// The oracle.
+    pub oracle: RequestOracle,
+    /// The customer that sends most requests for now.
+    pub(super) busiest: Customer,
+    pub(crate) hosts: Vec<GateHost>,
+    pub(super) files: BTreeMap<StoreId, File>,
+    /// Pairs of hosts whose gates cannot reach each other, and the end of that.
+    pub(crate) cuts: Vec<(usize, usize, Nanos)>,
+    /// A generator of their own, so that the traffic of packets does not depend on gates.
+    pub(super) rng: Rng,
+    last_number: u64,
+}
+
+impl Gates {
+    /// Returns the state before the first gate starts. The first hosts have gates.
+    #[must_use]
+    pub fn new(settings: &Settings) -> Self {
+        let mut rng = Rng::new(!settings.seed);
+        let hosts = (0..settings.gates.min(settings.nodes)).map(|_| GateHost {
+            skew: MAX_CLOCK_SKEW * rng.below(5) as u32 / 4,
+            ..GateHost::default()
+        });
+        Self {
+            rows: USED_PARTITIONS,
+            processes: BTreeMap::new(),
+            requests_per_step: 2,
+            entrance: None,
+            is_operated: true,
+            oracle: RequestOracle::new(settings),
+            busiest: Customer {
+                limit: 0,
+                partition: 0,
+            },
+            hosts: hosts.collect(),
+            files: BTreeMap::new(),
+            cuts: Vec::new(),
+            rng,
+            last_number: 0,
+        }
+    }
+
+    /// Returns the gates of a host, oldest first.
+    #[must_use]
+    pub fn on(&self, host: usize) -> Vec<GateId> {
+        self.matching(|process| process.host == host)
+    }
+
+    pub(super) fn matching(&self, condition: impl Fn(&Process) -> bool) -> Vec<GateId> {
+        let found = self.processes.iter().filter(|(_, one)| condition(one));
+        found.map(|(&gate, _)| gate).collect()
+    }
+
+    pub(crate) fn process(&mut self, gate: GateId) -> &mut Process {
+        self.processes.get_mut(&gate).expect("the gate runs")
+    }
+
+    /// Returns a new identity for a gate, a file or a connection.
+    pub(super) const fn next_number(&mut self) -> u64 {
+        self.last_number += 2;
+        self.last_number
+    }
+}

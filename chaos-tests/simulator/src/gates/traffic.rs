@@ -1,0 +1,165 @@
+//! The clients of gates: requests, deadlines, refunds, and costs that are known afterwards.
+
+use std::time::Duration;
+
+use weir_gate_core::{Decision, GateId, Limit, Outcome, Receipt, Ticket, Verdict};
+
+use super::{
+    accounts::Request,
+    limits::{Customer, LIMITS, USED_PARTITIONS},
+    oracle::Answer,
+    state::{GateEvent, Stage},
+};
+use crate::world::World;
+
+/// The time for which a client waits for an owner. Envoy waits 20 ms.
+const PATIENCE: Duration = Duration::from_millis(18);
+/// That time with faults, whose networks and disks are slower.
+const PATIENCE_WITH_FAULTS: Duration = Duration::from_millis(250);
+
+impl World {
+    /// Sends the random requests of one step. Half of them are those of one customer.
+    pub(super) fn send_requests(&mut self) {
+        let (now, entrance) = (self.now, self.gates.entrance);
+        let open = self.gates.matching(|process| {
+            matches!(process.stage.0, Stage::Serving | Stage::Leaving)
+                && process.stopped_until <= now
+                && entrance.is_none_or(|host| host == process.host)
+        });
+        if self.gates.rng.one_in(100) {
+            self.gates.busiest = self.random_customer();
+        }
+        for _ in 0..self.gates.requests_per_step {
+            let Some(&gate) = open.get(self.gates.rng.index(open.len())) else {
+                return;
+            };
+            let is_busiest = self.gates.rng.one_in(2);
+            let customer = if is_busiest {
+                self.gates.busiest
+            } else {
+                self.random_customer()
+            };
+            let (limit, rng) = (customer.limit(), &mut self.gates.rng);
+            let hits = 1 + rng.below(limit.max_hits);
+            let cost = match (limit.larger, rng.below(16)) {
+                (_, 0 | 1) if limit.has_refunds => rng.below(hits),
+                (Limit::Quota { .. }, 2) => hits + 1 + rng.below(20),
+                _ => hits,
+            };
+            self.ask_gate(gate, customer, hits, cost);
+        }
+    }
+
+    fn random_customer(&mut self) -> Customer {
+        Customer {
+            limit: self.gates.rng.index(LIMITS.len()),
+            partition: self.gates.rng.index(USED_PARTITIONS),
+        }
+    }
+
+    /// Sends a gate a request that takes `hits`, and turns out to have `cost`.
+    pub fn ask_gate(&mut self, gate: GateId, customer: Customer, hits: u64, cost: u64) {
+        let process = self.gates.process(gate);
+        let (host, charge) = (process.host, customer.charge(hits, process.is_lowered));
+        let request = self.gates.oracle.open(customer, charge, cost, self.now);
+        let now = self.gate_time(host);
+        match self.gates.process(gate).engine.charge(charge, now) {
+            Decision::Now(outcome) => self.answer_client(gate, request, outcome),
+            Decision::Later(ticket) => {
+                self.gates.process(gate).waiting.insert(ticket, request);
+                let patience = if self.settings.faults {
+                    PATIENCE_WITH_FAULTS
+                } else {
+                    PATIENCE
+                };
+                self.schedule_gate(patience, gate, GateEvent::Deadline(ticket));
+            }
+        }
+        self.flush_gate(gate);
+    }
+
+    pub(super) fn give_up(&mut self, gate: GateId, ticket: Ticket) {
+        if self.gates.process(gate).waiting.contains_key(&ticket)
+            && let Some(outcome) = self.with_engine(gate, |engine, now| engine.give_up(ticket, now))
+        {
+            self.conclude(gate, ticket, outcome);
+        }
+    }
+
+    pub(super) fn conclude(&mut self, gate: GateId, ticket: Ticket, outcome: Outcome) {
+        if let Some(request) = self.gates.process(gate).waiting.remove(&ticket) {
+            self.answer_client(gate, request, outcome);
+        }
+    }
+
+    fn answer_client(&mut self, gate: GateId, request: Request, outcome: Outcome) {
+        let process = &self.gates.processes[&gate];
+        let answer = Answer {
+            request,
+            outcome,
+            at: self.now,
+            gate,
+            gates: process.engine.table().map_or(1, |table| table.gates),
+            unix: self.gate_time(process.host).unix,
+        };
+        if let Err((what, details)) = self.gates.oracle.judge(&answer) {
+            let name = request.customer.limit().name;
+            self.oracle
+                .report_violation(what, format!("{name}: {details}; {answer:?}"));
+        }
+        if outcome.verdict != Verdict::Within || request.is_afterwards {
+            return;
+        }
+        let is_slot = matches!(request.charge.limit, Limit::Slots { .. });
+        if is_slot {
+            let process = self.gates.process(gate);
+            process.engine.hold(request.charge, outcome.receipt);
+            if outcome.has_owner() {
+                process.slots.push((request.customer, request.at));
+                self.check_slots(request.customer);
+            }
+        }
+        if is_slot || request.cost != request.hits() {
+            let duration = self.gates.rng.up_to_ms(if is_slot { 600 } else { 100 });
+            let event = GateEvent::Settlement(Box::new(request), outcome.receipt);
+            self.schedule_gate(duration, gate, event);
+        }
+    }
+
+    /// Releases a request's slot, or sets its hits to its cost.
+    pub(super) fn settle(&mut self, gate: GateId, request: Request, receipt: Receipt) {
+        let Request {
+            customer,
+            charge,
+            cost,
+            ..
+        } = request;
+        let more = cost as i64 - charge.hits;
+        if more <= 0 {
+            let slots = &mut self.gates.process(gate).slots;
+            if let Some(index) = slots
+                .iter()
+                .position(|&slot| slot == (customer, request.at))
+            {
+                slots.swap_remove(index);
+            }
+            let unused = charge.with_hits(if more == 0 { 1 } else { -more });
+            return self.with_engine(gate, |engine, now| engine.refund(unused, receipt, now));
+        }
+        let charge = charge.with_hits(more);
+        let request = Request {
+            is_afterwards: true,
+            ..self
+                .gates
+                .oracle
+                .open(customer, charge, more as u64, self.now)
+        };
+        let now = self.gate_time(self.gates.processes[&gate].host);
+        let process = self.gates.process(gate);
+        let ticket = process.engine.charge_afterwards(charge, now);
+        process
+            .waiting
+            .extend(ticket.map(|ticket| (ticket, request)));
+        self.flush_gate(gate);
+    }
+}

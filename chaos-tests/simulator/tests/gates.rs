@@ -1,0 +1,192 @@
+//! Request limits in a fleet, in short: `cargo xtask sim` plays more.
+
+use std::time::Duration;
+
+use weir_gate_core::{PARTITIONS, Verdict};
+use weir_sim::{
+    Defect, Settings, Summary, World,
+    gates::{limits::Customer, oracle::Tally},
+    mutations::find_defect,
+    play_all,
+};
+
+const THREADS: usize = 2;
+const LONG: Duration = Duration::from_secs(600);
+
+fn play(settings: Settings, gates: usize, seeds: u64) -> Tally {
+    let outcomes = play_all(&Settings { gates, ..settings }, seeds, THREADS, |_| {});
+    for outcome in &outcomes {
+        assert_eq!(
+            outcome.violation, None,
+            "{gates} gates, seed {}",
+            outcome.seed
+        );
+    }
+    Summary::of(&outcomes).requests
+}
+
+/// Returns a formed fleet with a gate on each host, in which only the test changes something.
+fn fleet(seed: u64, hosts: usize, rows: usize) -> World {
+    let mut world = World::new(Settings {
+        gates: hosts,
+        ..Settings::calm(seed, hosts, 600)
+    });
+    (world.gates.rows, world.gates.is_operated) = (rows, false);
+    wait(&mut world, 12_000);
+    world
+}
+
+fn wait(world: &mut World, ms: u64) {
+    world.run_until_ms(world.elapsed_ms() + ms);
+    world.assert_kept();
+}
+
+/// Runs until a condition holds, and returns the milliseconds that this took.
+fn time_until(world: &mut World, condition: impl Fn(&mut World) -> bool) -> u64 {
+    let start = world.elapsed_ms();
+    while !condition(world) {
+        assert!(
+            world.elapsed_ms() < start + 20_000,
+            "the condition never holds"
+        );
+        wait(world, 5);
+    }
+    world.elapsed_ms() - start
+}
+
+/// Sends the newest gate a request, and returns the verdict and the count before it.
+fn ask(world: &mut World, customer: Customer, hits: u64) -> (Verdict, u64) {
+    let gate = *world
+        .gates
+        .processes
+        .keys()
+        .next_back()
+        .expect("a gate runs");
+    world.ask_gate(gate, customer, hits, hits);
+    wait(world, 20);
+    let outcome = world.gates.oracle.latest[&customer];
+    (outcome.verdict, outcome.before)
+}
+
+#[test]
+fn no_fault_exceeds_a_request_limit() {
+    for (hosts, seeds) in [(1, 4), (2, 6), (3, 10), (5, 20)] {
+        let tally = play(Settings::rough(1, hosts, 600), hosts, seeds);
+        assert!(
+            tally.appointments > 0 && tally.requests_when_healthy > 1_000,
+            "{tally:?}"
+        );
+    }
+}
+
+#[test]
+fn planned_changes_refuse_no_request() {
+    for hosts in [1, 2, 3, 5] {
+        let tally = play(Settings::calm(1, hosts, 400), hosts, 3);
+        assert!(
+            tally.moves > 10 && tally.requests_when_healthy > 10_000,
+            "{tally:?}"
+        );
+    }
+}
+
+#[test]
+fn drains_reloads_and_restarts_lose_no_count() {
+    let mut world = fleet(1, 3, PARTITIONS);
+    world.gates.requests_per_step = 0;
+    wait(&mut world, 1_000);
+    let customers = ["strict day", "elastic day"].map(|name| Customer::of(name, 0));
+    let mut counts = customers.map(|customer| ask(&mut world, customer, 0).1);
+    for change in 0..3 {
+        let owner = world.owners(0)[0];
+        let host = world.gates.processes[&owner].host;
+        match change {
+            0 => world.start_gate(host),
+            1 => world.leave_gate(owner),
+            _ => world.drain(host, true),
+        }
+        for _ in 0..100 {
+            for (&customer, count) in customers.iter().zip(&mut counts) {
+                assert_eq!(ask(&mut world, customer, 1), (Verdict::Within, *count));
+                *count += 1;
+            }
+        }
+        assert_ne!(world.owners(0), [owner], "change {change}");
+    }
+}
+
+#[test]
+fn the_host_with_all_requests_soon_owns_all_partitions() {
+    for seed in 1..=3 {
+        let mut world = fleet(seed, 3, PARTITIONS);
+        world.gates.entrance = Some(1);
+        let gate = world.gates.on(1)[0];
+        let ms = time_until(&mut world, |world| {
+            let figures = world.gates.processes[&gate]
+                .engine
+                .statistics(world.gate_time(1));
+            figures.partitions == PARTITIONS as u64
+        });
+        println!("no hop after {ms} ms");
+        assert!(ms <= 3_000, "seed {seed}: {ms} ms");
+    }
+}
+
+#[test]
+fn a_failed_owner_is_replaced_in_time_and_loses_no_hit() {
+    for (is_host_lost, bar_ms) in [(false, 300), (true, 2_200)] {
+        let mut slowest = 0;
+        for seed in 1..=10 {
+            let mut world = fleet(seed, 5, 10);
+            world.gates.requests_per_step = 0;
+            wait(&mut world, 500 + seed * 20);
+            let leader = world.leader();
+            let host_of = |partition| world.gates.processes[&world.owners(partition)[0]].host;
+            let Some(partition) = (0..4).find(|&one| Some(host_of(one)) != leader) else {
+                continue;
+            };
+            let (owner, host) = (world.owners(partition)[0], host_of(partition));
+            let customer = Customer::of("strict day", partition);
+            let (_, count) = ask(&mut world, customer, 1);
+            if is_host_lost {
+                world.kill(host, true, LONG);
+            } else {
+                world.kill_gate(owner, LONG);
+            }
+            slowest = slowest.max(time_until(&mut world, |world| {
+                !world.owners(partition).is_empty()
+            }));
+            wait(&mut world, 50);
+            assert_eq!(ask(&mut world, customer, 1), (Verdict::Within, count + 1));
+        }
+        println!("host lost: {is_host_lost}; an owner again after {slowest} ms");
+        assert!((1..=bar_ms).contains(&slowest), "{slowest} ms");
+    }
+}
+
+#[test]
+fn a_power_cut_of_all_hosts_costs_a_strict_quota_one_step_at_most() {
+    let mut world = fleet(1, 3, 4);
+    world.gates.requests_per_step = 0;
+    wait(&mut world, 500);
+    let customer = Customer::of("strict day", 0);
+    let (_, count) = ask(&mut world, customer, 1);
+    (0..3).for_each(|host| world.kill(host, true, Duration::from_secs(1)));
+    time_until(&mut world, |world| !world.owners(0).is_empty());
+    wait(&mut world, 1_000);
+    let (verdict, after) = ask(&mut world, customer, 1);
+    assert_eq!(verdict, Verdict::Within);
+    assert!(
+        (count + 1..=count + 31).contains(&after),
+        "{count}, then {after}"
+    );
+}
+
+#[test]
+fn every_broken_rule_of_gates_is_found() {
+    for broken in Defect::all().into_iter().filter(|one| one.needs_gates()) {
+        let found = find_defect(broken).unwrap_or_else(|| panic!("{broken:?} is not found"));
+        println!("{}: {found}", broken.name());
+        assert!(found.violation.what.starts_with('G'), "{broken:?}: {found}");
+    }
+}

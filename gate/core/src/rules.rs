@@ -1,0 +1,60 @@
+//! The rules of a gate that tests break one at a time, to prove that the checks detect each.
+//!
+//! Only builds with the feature `mutations` can break one. Other builds have no code for it.
+
+/// One broken rule of a gate. Those of the leader are in `weir-coord-core`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutation {
+    /// Rule 13: an owner counts after the end of its lease.
+    LeaseUnchecked,
+    /// Rule 13: a new process continues the appointment of the last one with its file.
+    OldIncarnationAccepted,
+    /// Rule 13: an owner goes on counting after its hand-over.
+    CountAfterHandOver,
+    /// Rule 14: an owner stops waiting for a silent backup that its row still names.
+    ContinueWithoutBackup,
+    /// Rule 14: a late copy of an earlier owner is accepted.
+    OldCopyAccepted,
+    /// Rule 14: after a hand-over the old owner is the backup, but receives no changes.
+    OldCopyKept,
+    /// Rule 15: an answer leaves before its mark is on the disks.
+    SpendBeforeMark,
+    /// Rule 15: callers admit strict requests without the owner's answer, as they do with blocks.
+    StrictBlocks,
+    /// Rule 15: new numbers fill a bucket.
+    NumbersRefill,
+    /// Rule 15: an owner admits although it lacks counters.
+    GapIgnored,
+}
+
+impl Mutation {
+    /// Every mutation.
+    pub const ALL: [Self; 10] = [
+        Self::LeaseUnchecked,
+        Self::OldIncarnationAccepted,
+        Self::CountAfterHandOver,
+        Self::ContinueWithoutBackup,
+        Self::OldCopyAccepted,
+        Self::OldCopyKept,
+        Self::SpendBeforeMark,
+        Self::StrictBlocks,
+        Self::NumbersRefill,
+        Self::GapIgnored,
+    ];
+}
+
+/// The broken rule, if any.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rules(#[cfg(feature = "mutations")] pub(crate) Option<Mutation>);
+
+impl Rules {
+    #[cfg(feature = "mutations")]
+    pub(crate) fn breaks(self, mutation: Mutation) -> bool {
+        self.0 == Some(mutation)
+    }
+
+    #[cfg(not(feature = "mutations"))]
+    pub(crate) const fn breaks(self, _: Mutation) -> bool {
+        false
+    }
+}
