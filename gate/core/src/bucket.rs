@@ -96,12 +96,27 @@ impl Bucket {
 
     /// Returns the bucket with the missing tokens of both.
     pub(crate) fn merged(self, other: Self, now_ns: u64) -> Self {
-        let added = u128::from(other.debt_ns(now_ns)) * u128::from(other.tokens.get());
-        let added = u64::try_from(added / u128::from(self.tokens.get())).unwrap_or(u64::MAX);
+        let added = other.debt_at_rate_ns(self.tokens, now_ns);
         Self {
             full_at_ns: self.full_at_ns.max(now_ns).saturating_add(added),
             ..self
         }
+    }
+
+    /// Returns the bucket with the missing tokens of the one that lacks more.
+    pub(crate) fn raised(self, other: Self, now_ns: u64) -> Self {
+        let full_at_ns = now_ns.saturating_add(other.debt_at_rate_ns(self.tokens, now_ns));
+        Self {
+            full_at_ns: self.full_at_ns.max(full_at_ns),
+            burst: self.burst.max(other.burst),
+            ..self
+        }
+    }
+
+    /// Returns the time in which another rate refills the missing tokens.
+    fn debt_at_rate_ns(self, tokens: NonZeroU32, now_ns: u64) -> u64 {
+        let missing = u128::from(self.debt_ns(now_ns)) * u128::from(self.tokens.get());
+        u64::try_from(missing / u128::from(tokens.get())).unwrap_or(u64::MAX)
     }
 
     pub(crate) fn debt_ns(self, now_ns: u64) -> u64 {

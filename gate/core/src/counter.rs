@@ -110,6 +110,17 @@ impl Counter {
         }
     }
 
+    /// Returns a counter that allows no more than either of both.
+    pub(crate) fn raised(self, other: Self, now: Time) -> Self {
+        match (self, other) {
+            (Self::Bucket(one), Self::Bucket(other)) => {
+                Self::Bucket(one.raised(other, nanos(now.monotonic)))
+            }
+            _ if self.covers(other) => self,
+            _ => other,
+        }
+    }
+
     /// Returns true if this counter allows no more than `other`, now and later.
     pub(crate) fn covers(self, other: Self) -> bool {
         match (self, other) {

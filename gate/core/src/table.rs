@@ -133,9 +133,10 @@ impl Table {
         self.put(key, sum.unwrap_or(counter), now)
     }
 
-    /// Replaces a counter, unless the stored one covers the new one. Returns false if there is no room.
+    /// Raises the stored counter to another one. Returns false if there is no room.
     pub(crate) fn raise(&mut self, key: Key, counter: Counter, now: Time) -> bool {
-        self.get(key).is_some_and(|stored| stored.covers(counter)) || self.put(key, counter, now)
+        let raised = self.get(key).map(|stored| stored.raised(counter, now));
+        self.put(key, raised.unwrap_or(counter), now)
     }
 
     /// Replaces a counter. Only the bound of all keys applies, since the key is not new to the servers.

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     bucket::Bucket,
-    counter::Counter,
+    counter::{Counter, Excess},
     key::Key,
     limit::{Charge, Limit},
     message::{MAX_COUNTERS_PER_MESSAGE, Message, RecordKind, Recovered},
@@ -49,6 +49,10 @@ pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Con
             .saturating_sub(nanos(cx.now.unix))
             .min(refill_ns.saturating_sub(nanos(cx.now.monotonic.saturating_sub(ended_by))));
         let least = Counter::Bucket(Bucket { full_at_ns, ..full }).imported(cx.now);
+        // Reading gives the stored bucket the numbers of this charge.
+        cx.counts
+            .strict
+            .charge(charge.with_hits(0), Excess::Dropped, cx.now);
         return cx.counts.strict.raise(charge.key, least, cx.now);
     }
     let start = |seconds| Window::bounds_s(seconds, cx.now.unix).0;
