@@ -6,7 +6,8 @@
 //! writes to ZooKeeper are reliable.
 //!
 //! A [`Scope`](scope::Scope) bounds a state space. [`explore`](explore::explore) visits all of it breadth
-//! first; [`walk`](walk::walk) takes random steps in scopes that are too large for that.
+//! first; [`walk`](walk::walk) takes random steps in scopes that are too large for that. [`gates`] has the
+//! scope of the partition table.
 
 pub mod action;
 pub mod catalogue;
@@ -14,6 +15,7 @@ mod choices;
 pub mod directed;
 pub mod explore;
 pub mod fingerprint;
+pub mod gates;
 pub mod host;
 pub mod invariant;
 pub mod leader;

@@ -5,16 +5,17 @@ use std::{process::ExitCode, time::Instant};
 use anyhow::{Result, bail};
 use clap::Parser;
 use serde_json::{Value, json};
-use weir_coord_core::rules::Mutation;
 use weir_model_check::{
     catalogue::{COMPLETE_SCOPES, DEEP_SCOPES, RANDOM_WALK_SCOPES},
     explore::{Bounds, explore},
-    mutations::find_broken_rule,
+    gates::{HandOverScope, explore_hand_over},
+    mutations::{find_broken_rule, find_second_owner},
     scope::Scope,
     store::Store,
     trace::readable,
     walk::walk,
 };
+use weir_sim::{Defect, mutations::find_defect};
 
 /// Default size of the table of states, in bytes.
 const BYTES: usize = 1 << 29;
@@ -89,6 +90,13 @@ impl Model {
                 self.explore(&scope, &mut total);
             }
         }
+        if self
+            .scope
+            .as_ref()
+            .is_none_or(|name| name == HandOverScope::NAME)
+        {
+            explore_gates(&mut total);
+        }
         let chosen: Vec<Scope> = RANDOM_WALK_SCOPES
             .into_iter()
             .filter(|scope| self.is_chosen(scope))
@@ -130,9 +138,10 @@ impl Model {
             .chain(DEEP_SCOPES)
             .chain(RANDOM_WALK_SCOPES)
             .collect();
-        if !all.iter().any(|scope| scope.name == name) {
+        if name != HandOverScope::NAME && !all.iter().any(|scope| scope.name == name) {
             let lines = all.iter().map(|scope| format!("  {}: {scope}", scope.name));
-            let lines: Vec<String> = lines.collect();
+            let gates = format!("  {}: {}", HandOverScope::NAME, HandOverScope::FULL);
+            let lines: Vec<String> = lines.chain([gates]).collect();
             bail!(
                 "no scope {name:?}; choose one of these:\n{}",
                 lines.join("\n")
@@ -206,19 +215,24 @@ impl Model {
 
     /// Breaks every rule in turn. The simulator searches for those that the explorer cannot reveal.
     fn find_all_broken_rules(&self) -> Vec<Value> {
-        let named = |mutation: &Mutation| {
-            self.rule.is_empty() || self.rule.contains(&format!("{mutation:?}"))
+        let is_chosen = |broken: &Defect| {
+            let is_rule = matches!(broken, Defect::Rule(_) | Defect::Gate(_));
+            is_rule && (self.rule.is_empty() || self.rule.contains(&broken.name()))
         };
-        let rows = Mutation::ALL.into_iter().filter(named).map(|mutation| {
-            let name = format!("{mutation:?}");
-            let found = find_broken_rule(mutation);
-            if let Some(found) = found.as_ref().filter(|_| self.traces) {
-                eprintln!("{}", found.trace);
+        let rows = Defect::all().into_iter().filter(is_chosen).map(|broken| {
+            let name = broken.name();
+            let found = match broken {
+                Defect::Rule(mutation) if !broken.needs_gates() => {
+                    find_broken_rule(mutation).map(|found| (found.to_string(), found.trace))
+                }
+                _ => find_second_owner(broken),
+            };
+            if let Some((_, trace)) = found.as_ref().filter(|_| self.traces) {
+                eprintln!("{trace}");
             }
-            let by = found.map_or_else(
-                || weir_sim::mutations::find_broken_rule(mutation).map(|found| found.to_string()),
-                |found| Some(found.to_string()),
-            );
+            let by = found
+                .map(|(by, _)| by)
+                .or_else(|| find_defect(broken).map(|found| found.to_string()));
             match &by {
                 Some(by) => eprintln!("✓ {name:<26} {by}"),
                 None => eprintln!("✗ {name:<26} not found"),
@@ -226,5 +240,25 @@ impl Model {
             json!({ "name": name, "caught": by.is_some(), "by": by })
         });
         rows.collect()
+    }
+}
+
+fn explore_gates(total: &mut Total) {
+    let (begun, name, scope) = (Instant::now(), HandOverScope::NAME, HandOverScope::FULL);
+    let explored = explore_hand_over(scope, None);
+    let (states, depth) = (explored.states, explored.depth);
+    total.states += states;
+    total.scopes.push(json!({
+        "name": name,
+        "bounds": scope.to_string(),
+        "states": states,
+        "depth": depth,
+        "complete": explored.violation.is_none(),
+    }));
+    let seconds = begun.elapsed().as_secs_f64();
+    eprintln!("{name:<14} {states:>11} states, {depth} steps deep ({seconds:.1} s)");
+    if let Some(steps) = explored.violation {
+        total.violations += 1;
+        eprintln!("{}\n✗ G1: two gates count the partition", steps.join("\n"));
     }
 }

@@ -3,11 +3,14 @@
 use std::fmt;
 
 use weir_coord_core::rules::{Mutation, Rules};
+use weir_gate_core::Mutation as GateMutation;
+use weir_sim::Defect;
 
 use crate::{
     catalogue::RANDOM_WALK_SCOPES,
     directed::{DirectedResult, directed_run},
     explore::Violation,
+    gates::{HandOverScope, explore_hand_over},
     scope::Scope,
     walk::walk,
 };
@@ -91,4 +94,31 @@ pub fn find_broken_rule(mutation: Mutation) -> Option<Detection> {
             })
         })
     })
+}
+
+/// Breaks a rule that keeps one owner, and searches for two. Returns the name of the run, and its steps. The other
+/// rules of gates need requests, which only the simulator has.
+#[must_use]
+pub fn find_second_owner(broken: Defect) -> Option<(String, String)> {
+    let keeps_one_owner = matches!(
+        broken,
+        Defect::Rule(
+            Mutation::AppointBeforeRelease
+                | Mutation::OwnerLeaseForgotten
+                | Mutation::HandOverUnannounced
+        ) | Defect::Gate(
+            GateMutation::LeaseUnchecked
+                | GateMutation::OldIncarnationAccepted
+                | GateMutation::CountAfterHandOver
+        )
+    );
+    let steps = keeps_one_owner
+        .then(|| explore_hand_over(HandOverScope::FULL, Some(broken)))?
+        .violation?;
+    let by = format!(
+        "model, scope {}, G1 after {} steps",
+        HandOverScope::NAME,
+        steps.len()
+    );
+    Some((by, steps.join("\n")))
 }

@@ -4,11 +4,13 @@ use weir_coord_core::rules::{Mutation, Rules};
 use weir_model_check::{
     catalogue::{COMPLETE_SCOPES, RANDOM_WALK_SCOPES},
     explore::{Bounds, explore},
+    mutations::find_second_owner,
     scope::Scope,
     store::Store,
     trace::readable,
     walk::walk,
 };
+use weir_sim::Defect;
 
 const PROTOCOL: &str = include_str!("../../../docs/protocol.md");
 const BOUNDS: Bounds = Bounds {
@@ -67,9 +69,24 @@ fn broken_rules_overspend_the_budget() {
 }
 
 #[test]
+fn broken_rules_give_a_partition_two_owners() {
+    for mutation in [
+        Mutation::AppointBeforeRelease,
+        Mutation::OwnerLeaseForgotten,
+        Mutation::HandOverUnannounced,
+    ] {
+        assert!(
+            find_second_owner(Defect::Rule(mutation)).is_some(),
+            "{mutation:?}"
+        );
+    }
+}
+
+#[test]
 fn the_document_lists_each_broken_rule() {
-    for mutation in Mutation::ALL {
-        let name = format!("`{mutation:?}`");
+    let gates = weir_gate_core::Mutation::ALL.map(Defect::Gate);
+    for mutation in Mutation::ALL.map(Defect::Rule).into_iter().chain(gates) {
+        let name = format!("`{}`", mutation.name());
         let found = PROTOCOL.lines().find(|line| line.contains(&name));
         let line = found.unwrap_or_else(|| panic!("docs/protocol.md does not list {mutation:?}"));
         let says_how = line.starts_with("| model, ") || line.starts_with("| simulator, ");

@@ -5,6 +5,7 @@ use weir_model_check::{
     action::Action,
     catalogue::{COMPLETE_SCOPES, RANDOM_WALK_SCOPES},
     explore::{Bounds, explore},
+    gates::{HandOverScope, explore_hand_over},
     scope::{InitialState, Scope},
     start::settled,
     store::{NetworkMessage, Outcome, Store},
@@ -28,6 +29,17 @@ fn every_order_of_a_take_over_keeps_the_invariants() {
     }
     assert!(explored.is_complete);
     assert!(explored.states > 10_000, "{} states", explored.states);
+}
+
+#[test]
+fn every_order_of_a_hand_over_keeps_one_owner() {
+    let scope = HandOverScope {
+        commits: 1,
+        ..HandOverScope::FULL
+    };
+    let explored = explore_hand_over(scope, None);
+    assert_eq!(explored.violation, None);
+    assert!(explored.states > 1_000, "{} states", explored.states);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Scripted runs for broken rules that random faults seldom reveal, because several faults must happen in a
 //! certain order. With all rules in place the same runs keep every promise.
 
+mod gates;
 mod keys;
 
 pub use keys::measure_debt;
@@ -39,6 +40,7 @@ pub fn scenario(broken: Defect) -> Option<Scenario> {
         Defect::Rule(Mutation::DebtUnpaid | Mutation::LentTwice) => {
             Some(keys::demand_grows_tenfold)
         }
+        Defect::Gate(weir_gate_core::Mutation::OldCopyAccepted) => Some(gates::copy_arrives_late),
         _ => None,
     }
 }

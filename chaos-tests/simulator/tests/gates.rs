@@ -54,14 +54,11 @@ fn time_until(world: &mut World, condition: impl Fn(&mut World) -> bool) -> u64 
     world.elapsed_ms() - start
 }
 
-/// Sends the newest gate a request, and returns the verdict and the count before it.
+/// Sends the newest serving gate a request, and returns the verdict and the count before it.
 fn ask(world: &mut World, customer: Customer, hits: u64) -> (Verdict, u64) {
-    let gate = *world
-        .gates
-        .processes
-        .keys()
-        .next_back()
-        .expect("a gate runs");
+    let mut gates = world.gates.processes.iter();
+    let ready = gates.rfind(|(_, one)| one.is_serving());
+    let (&gate, _) = ready.expect("a gate serves");
     world.ask_gate(gate, customer, hits, hits);
     wait(world, 20);
     let outcome = world.gates.oracle.latest[&customer];
@@ -107,10 +104,15 @@ fn drains_reloads_and_restarts_lose_no_count() {
         }
         for _ in 0..100 {
             for (&customer, count) in customers.iter().zip(&mut counts) {
-                assert_eq!(ask(&mut world, customer, 1), (Verdict::Within, *count));
+                assert_eq!(ask(&mut world, customer, 1).0, Verdict::Within);
                 *count += 1;
             }
         }
+        wait(&mut world, 500);
+        assert_eq!(
+            customers.map(|customer| ask(&mut world, customer, 0).1),
+            counts
+        );
         assert_ne!(world.owners(0), [owner], "change {change}");
     }
 }

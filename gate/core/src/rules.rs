@@ -9,7 +9,7 @@ pub enum Mutation {
     LeaseUnchecked,
     /// Rule 13: a new process continues the appointment of the last one with its file.
     OldIncarnationAccepted,
-    /// Rule 13: an owner goes on counting after its hand-over.
+    /// Rule 16: an owner goes on counting after its hand-over.
     CountAfterHandOver,
     /// Rule 14: an owner stops waiting for a silent backup that its row still names.
     ContinueWithoutBackup,
@@ -23,7 +23,7 @@ pub enum Mutation {
     StrictBlocks,
     /// Rule 15: new numbers fill a bucket.
     NumbersRefill,
-    /// Rule 15: an owner admits although it lacks counters.
+    /// Rule 17: an owner admits although it lacks counters.
     GapIgnored,
 }
 

@@ -16,6 +16,8 @@ use crate::{faults::RECOVERY_TICKS, world::World};
 
 /// The time without a message of the leader after which a gate counts as cut off from it.
 const MAX_LEASE_AGE: Duration = Duration::from_millis(450);
+/// The time after a commit from which a gate without its row has lost the message.
+const MAX_ROW_DELAY: Duration = Duration::from_millis(20);
 
 impl World {
     /// Returns the gates that count a partition now.
@@ -152,7 +154,10 @@ impl World {
         tally.appointments += failures;
         tally.moves += u64::from(failures == 0 && row.owner != old.owner);
         history.failures.extend((0..failures).map(|_| self.now));
-        let continues = failures == 1 && old.gates().any(|gate| gate == row.owner);
+        let had_counts =
+            old.owner == row.owner || old.backup.is_some_and(|one| one.gate == row.owner);
+        let continues = failures == 1 && had_counts && row.gaps == old.gaps;
+        history.changed_at = self.now;
         history.lost_steps += if continues { 0 } else { failures };
         if failures > 0 && oracle.is_undisturbed {
             self.oracle
@@ -176,9 +181,11 @@ impl World {
                     .is_some_and(|one| is_active(&one))
             };
             let is_current = |row: &Row| {
-                self.row(partition)
-                    .is_some_and(|committed| committed.epoch == row.epoch)
-                    && row.gates().all(|gate| runs(gate.id))
+                let is_recent =
+                    self.now - self.gates.oracle.histories[partition].changed_at <= MAX_ROW_DELAY;
+                self.row(partition).is_some_and(|committed| {
+                    committed == row || (is_recent && committed.epoch == row.epoch)
+                }) && row.gates().all(|gate| runs(gate.id))
             };
             (
                 are_fit && rows.clone().all(is_current),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_gate_core::GateId;
 
-use super::{limits::USED_PARTITIONS, state::Stage};
+use super::{limits::USED_PARTITIONS, state::Process};
 use crate::world::World;
 
 /// The fewest gates of which one can restart without a refusal, and leave each partition a backup.
@@ -60,7 +60,7 @@ impl World {
             return;
         };
         let (hosts, host) = (self.gates.hosts.len(), self.gates.process(gate).host);
-        let serving = self.gates.matching(|one| one.stage.0 == Stage::Serving);
+        let serving = self.gates.matching(Process::is_serving);
         // Without faults an operator waits until the last change is complete.
         let is_settled = serving.len() == hosts && self.gates.processes.len() == hosts;
         let is_free = if self.settings.faults {

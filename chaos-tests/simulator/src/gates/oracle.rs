@@ -86,6 +86,8 @@ pub(super) struct History {
     pub(super) lost_steps: u64,
     /// The time since which all gates have what they need to decide its requests.
     pub(super) healthy_since: Option<Nanos>,
+    /// The time of the latest commit that changed its row.
+    pub(super) changed_at: Nanos,
     /// The last time at which a gate's row had a gap.
     pub(super) gap_seen_at: Nanos,
     /// True once an exception applies to its counts.

@@ -220,7 +220,10 @@ impl World {
         let (engine, now) = (&process.engine, self.gate_time(process.host));
         let (stage, age) = (process.stage.0, self.now - process.stage.1);
         match stage {
-            Stage::Starting if engine.has_lease(now) => {
+            Stage::Starting if !engine.has_lease(now) => {
+                self.gates.process(gate).stage.1 = self.now
+            }
+            Stage::Starting => {
                 let mut rows = engine.table().into_iter().flat_map(|table| &table.rows);
                 let is_reached = |owner| owner == gate || engine.has_rows_of(owner);
                 if age > LINK_TIMEOUT || rows.all(|(_, row)| is_reached(row.owner.id)) {
@@ -230,7 +233,7 @@ impl World {
             Stage::Serving => {
                 let later = self.gates.processes.range(gate..).skip(1);
                 let mut beside = later.filter(|(_, other)| other.host == process.host);
-                if beside.any(|(_, other)| other.stage.0 == Stage::Serving) {
+                if beside.any(|(_, other)| other.is_serving()) {
                     self.leave_gate(gate);
                 }
             }

@@ -84,6 +84,14 @@ pub struct Process {
     pub(super) slots: Vec<(Customer, Nanos)>,
 }
 
+impl Process {
+    /// Returns true from the time when it is ready until it begins to leave.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.stage.0 == Stage::Serving
+    }
+}
+
 /// A file of counters.
 #[derive(Debug)]
 pub(super) struct File {

@@ -409,6 +409,13 @@ impl Engine {
         }
     }
 
+    /// Returns all state but the counters, so that a model checker can tell states apart.
+    #[cfg(feature = "mutations")]
+    #[must_use]
+    pub fn protocol_state(&self) -> impl core::fmt::Debug {
+        (&self.ownership, &self.links)
+    }
+
     /// Handles a message of the leader.
     pub fn accept_lease(&mut self, lease: &GateLease, now: Time) {
         let Some(fleet) = self

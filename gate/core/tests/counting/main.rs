@@ -5,6 +5,7 @@ mod gateway;
 mod network;
 mod properties;
 mod simulation;
+mod strict;
 
 use std::{
     num::{NonZeroU32, NonZeroU64},

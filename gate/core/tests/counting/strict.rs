@@ -1,0 +1,159 @@
+//! Properties of a strict limit's owner in a fleet, for any sequence of charges.
+
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr},
+    num::NonZeroU64,
+    time::Duration,
+};
+
+use proptest::{collection::vec, prelude::*};
+use weir_gate_core::{
+    Charge, Decision, Engine, GateId, Key, Limit, MAX_CLOCK_SKEW, Outcome, Output, Partition,
+    Record, Time, Verdict,
+};
+use weir_model::{
+    Nanos, NodeId, Term,
+    message::Shared,
+    partition::{Gate, GateLease, Row, StoreId, Table, Version},
+};
+
+use crate::{at_ms, bucket};
+
+const GATE: GateId = GateId(1);
+const STORE: StoreId = StoreId(2);
+
+/// The only gate of a fleet, and its file.
+struct Owner {
+    engine: Engine,
+    file: Option<Record>,
+    epoch: u64,
+}
+
+impl Owner {
+    fn start(file: Option<Record>, now: Time) -> Self {
+        let saved = file.filter(|record| !record.has_expired(now.unix));
+        let engine = Engine::in_fleet(GATE, 10, STORE, saved.into_iter().collect(), now);
+        let mut owner = Self {
+            engine,
+            file,
+            epoch: 0,
+        };
+        owner.appoint(now);
+        owner
+    }
+
+    /// Begins the next epoch, with a lease that outlasts the test.
+    fn appoint(&mut self, now: Time) {
+        self.epoch += 1;
+        let version = Version {
+            term: Term(1),
+            change: self.epoch,
+        };
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let row = Row {
+            version,
+            epoch: self.epoch,
+            owner: Gate {
+                id: GATE,
+                node: NodeId::from_u128(1),
+                store: STORE,
+                address,
+            },
+            backup: None,
+            next_backup: None,
+            is_moving: false,
+            gaps: Vec::new(),
+        };
+        let table = Table {
+            version,
+            rows: vec![(Partition(0), row)],
+            ..Table::default()
+        };
+        let lease = GateLease {
+            gate: GATE,
+            anchor: Nanos::ZERO,
+            lease: Duration::from_secs(3_600),
+            version,
+            base: Version::default(),
+            changes: Some(Shared::new(table)),
+        };
+        self.engine.accept_lease(&lease, now);
+    }
+
+    /// Decides a charge, and finishes the write that it needs.
+    fn decide(&mut self, charge: Charge, now: Time) -> Outcome {
+        let decision = self.engine.charge(charge, now);
+        let mut decided = None;
+        while let outputs @ [_, ..] = &self.engine.outputs().collect::<Vec<_>>()[..] {
+            for output in outputs {
+                match output {
+                    Output::Store(records) => {
+                        self.file = records.last().copied();
+                        self.engine.stored(now);
+                    }
+                    Output::Decided(_, outcome) => decided = Some(*outcome),
+                    Output::Send(..) | Output::Report => {}
+                }
+            }
+        }
+        match decision {
+            Decision::Now(outcome) => outcome,
+            Decision::Later(_) => decided.expect("only the disk was missing"),
+        }
+    }
+}
+
+fn strict(limit: Limit, hits: i64) -> Charge {
+    Charge {
+        is_strict: true,
+        ..Charge::new(Key([0, 0]), limit, hits)
+    }
+}
+
+fn quota(quota: u32) -> Limit {
+    let seconds = NonZeroU64::new(10).expect("it is not zero");
+    Limit::Quota { seconds, quota }
+}
+
+proptest! {
+    #[test]
+    fn a_refund_applies_to_its_own_epoch_only(
+        (first, second) in (1..50_i64, 1..50_i64),
+        is_bucket: bool,
+        newer_epochs in 0..3_u64,
+    ) {
+        let (limit, now) = (if is_bucket { bucket(1, 100) } else { quota(100) }, at_ms(0));
+        let mut owner = Owner::start(None, now);
+        let receipt = owner.decide(strict(limit, first), now).receipt;
+        (0..newer_epochs).for_each(|_| owner.appoint(now));
+        owner.decide(strict(limit, second), now);
+        owner.engine.refund(strict(limit, first), receipt, now);
+        let kept = if newer_epochs == 0 { second } else { first + second };
+        prop_assert_eq!(owner.decide(strict(limit, 0), now).before, kept.unsigned_abs());
+    }
+
+    /// The clock jumps within the skew of two owners, and the gate restarts from its file.
+    #[test]
+    fn windows_that_go_back_admit_nothing_twice(
+        steps in vec((0..1_500_u64, 0..=MAX_CLOCK_SKEW.as_millis() as u64, 0..4_i64, 0..8_u8), 1..200),
+    ) {
+        let (mut owner, mut ms, mut admitted) = (Owner::start(None, at_ms(0)), 0, BTreeMap::new());
+        for (pause_ms, lead_ms, hits, event) in steps {
+            ms += pause_ms;
+            let now = Time { unix: at_ms(ms + lead_ms).unix, ..at_ms(ms) };
+            match event {
+                0 => owner = Owner::start(owner.file, now),
+                1 => owner.engine.tick(now),
+                _ => {}
+            }
+            let outcome = owner.decide(strict(quota(5), hits), now);
+            if outcome.verdict == Verdict::Within && hits > 0 {
+                let end_s = outcome.receipt.position;
+                prop_assert!(admitted.keys().all(|&earlier| earlier <= end_s), "{end_s} after {admitted:?}");
+                *admitted.entry(end_s).or_insert(0) += hits;
+                prop_assert!(admitted[&end_s] <= 5, "{admitted:?}");
+            }
+        }
+    }
+}
