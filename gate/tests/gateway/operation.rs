@@ -176,6 +176,14 @@ async fn reloads_of_several_gates_keep_their_counters() {
     let mut statuses = Vec::new();
     for gate in gates.iter().chain(&gates) {
         gate.reload().await;
+        until("the old process has ended", async || {
+            gate.running().len() == 1
+        })
+        .await;
+        for gate in &gates {
+            let is_linked = async || gate.metric("weir_peers_reachable").await == 2.0;
+            until("it has a link to each other gate", is_linked).await;
+        }
         statuses.push(gate.get("/", &[]).await.status);
     }
     assert_eq!(statuses, [200, 200, 200, 200, 200, 429]);

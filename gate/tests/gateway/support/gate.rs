@@ -247,18 +247,24 @@ impl Gate {
         self.announcements().iter().map(pid).collect()
     }
 
+    /// Returns its processes that have served and still run.
+    pub(crate) fn running(&self) -> Vec<Pid> {
+        let directory = self.directory().display().to_string();
+        let runs = |pid: &Pid| {
+            let words = fs::read_to_string(format!("/proc/{pid}/cmdline"));
+            words.is_ok_and(|words| words.contains(&directory))
+        };
+        self.pids().into_iter().filter(runs).collect()
+    }
+
     fn process(&mut self) -> &mut Process {
         self.process.as_mut().expect("the gate was started")
     }
 
     /// Kills the process, and those of reloads that still run.
     fn end(&mut self) {
-        let directory = self.directory().display().to_string();
-        for pid in self.pids().into_iter().skip(1) {
-            let words = fs::read_to_string(format!("/proc/{pid}/cmdline"));
-            if words.is_ok_and(|words| words.contains(&directory)) {
-                let _ = kill(pid, Signal::SIGKILL);
-            }
+        for pid in self.running() {
+            let _ = kill(pid, Signal::SIGKILL);
         }
         self.process = None;
     }
