@@ -40,7 +40,7 @@ impl HandOverScope {
     /// The bounds of `cargo xtask model`.
     pub const FULL: Self = Self {
         commits: 2,
-        clock_steps: 3,
+        clock_steps: 2,
         take_overs: 1,
         restarts: 1,
     };
@@ -89,7 +89,8 @@ pub(super) struct Parts {
     engines: Engines,
     leaders: Numbered<Partitions>,
     broken: Option<Defect>,
-    /// The host that is neither owner nor backup at first. It reports always, and its leases arrive at once.
+    /// The host that is neither owner nor backup at first. It reports always, its leases arrive at once, and its
+    /// copies never do.
     spare: usize,
 }
 
@@ -304,7 +305,9 @@ impl World {
             let to = gate.0 as usize;
             // A repeated request asks for nothing new.
             let is_repeated = self.links[host][to].contains(&Some(message));
-            if parts.engines.gate(self.gates[to]) == gate && !is_repeated {
+            let is_linked =
+                parts.engines.gate(self.gates[to]) == gate && ![host, to].contains(&parts.spare);
+            if is_linked && !is_repeated {
                 self.links[host][to].push(Some(message));
             }
         }

@@ -45,9 +45,21 @@ pub(super) struct Account {
     recent: VecDeque<(Nanos, u64)>,
     /// Admitted hits by the end of their window.
     windows: BTreeMap<u64, u64>,
+    /// The number of gates between which the limit is divided, in the account of a share.
+    gates: u32,
 }
 
 impl Account {
+    /// Starts anew if the number of gates has changed, since the share is another one then.
+    pub(super) fn divide_between(&mut self, gates: u32) {
+        if self.gates != gates {
+            *self = Self {
+                gates,
+                ..Self::default()
+            };
+        }
+    }
+
     /// Adds an admission of a bucket, answered `now`. Returns the first span before now whose hits exceed what
     /// `allowed` returns for its start.
     ///

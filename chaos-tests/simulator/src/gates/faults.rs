@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use weir_gate_core::GateId;
+use weir_model::Nanos;
 
 use super::{limits::USED_PARTITIONS, state::Process};
 use crate::world::World;
@@ -23,7 +24,10 @@ impl World {
     pub fn stop_gate(&mut self, gate: GateId, duration: Duration) {
         self.note(|| format!("{gate:?} is stopped for {duration:?}"));
         self.gates.oracle.is_undisturbed = false;
-        self.gates.process(gate).stopped_until = self.now + duration;
+        prolong(
+            &mut self.gates.process(gate).stopped_until,
+            self.now + duration,
+        );
     }
 
     /// Holds back the messages from one host's gates to those of another. Their nodes are not affected.
@@ -94,6 +98,7 @@ impl World {
         let other = rng.index(self.gates.hosts.len());
         let most_ms = [50, 600, 4_000][rng.index(3)];
         let duration = rng.up_to_ms(most_ms);
+        let until = self.now + duration;
         match rng.below(24) {
             0..=5 => self.kill_gate(gate, duration),
             6..=8 => self.stop_gate(gate, duration),
@@ -108,8 +113,8 @@ impl World {
                     self.close_link(gate, peer);
                 }
             }
-            17 => self.gates.hosts[host].disk_fails_until = self.now + duration,
-            18 | 19 => self.gates.hosts[host].disk_stalls_until = self.now + duration,
+            17 => prolong(&mut self.gates.hosts[host].disk_fails_until, until),
+            18 | 19 => prolong(&mut self.gates.hosts[host].disk_stalls_until, until),
             20 => {
                 self.kill_gate(gate, duration);
                 self.delete_file(store);
@@ -134,4 +139,9 @@ impl World {
             }
         }
     }
+}
+
+/// Extends a fault. A second one does not end the first early.
+fn prolong(end: &mut Nanos, until: Nanos) {
+    *end = until.max(*end);
 }

@@ -119,8 +119,8 @@ pub struct RequestOracle {
     pub(super) histories: [History; USED_PARTITIONS],
     pub(super) counts: BTreeMap<Customer, Count>,
     pub(crate) lineage: Lineage,
-    /// The accounts of keys. Decisions without an owner have one for each gate and number of gates.
-    accounts: BTreeMap<(Customer, Option<(GateId, u32)>), Account>,
+    /// The accounts of keys. Decisions without an owner have one for each gate.
+    accounts: BTreeMap<(Customer, Option<GateId>), Account>,
 }
 
 impl RequestOracle {
@@ -279,11 +279,13 @@ impl RequestOracle {
             ..
         } = answer;
         let limit = request.customer.limit();
-        let sharer =
-            (!outcome.has_owner() && !limit.is_strict).then_some((answer.gate, answer.gates));
+        let sharer = (!outcome.has_owner() && !limit.is_strict).then_some(answer.gate);
         let account = self.accounts.entry((request.customer, sharer)).or_default();
+        if sharer.is_some() {
+            account.divide_between(answer.gates);
+        }
         let (part, failures) = match sharer {
-            Some((_, gates)) => (1.0 / f64::from(gates), &[][..]),
+            Some(_) => (1.0 / f64::from(answer.gates), &[][..]),
             None if limit.is_strict => (1.0, &[][..]),
             None => (
                 WITH_EXCESS,

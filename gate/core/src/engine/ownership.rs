@@ -35,7 +35,7 @@ impl Ownership {
     pub(super) fn route(&self, partition: Partition, links: &Links) -> Option<GateId> {
         match self {
             Self::Members(members) => members.route(partition, links),
-            Self::Fleet(fleet) => fleet.route(partition).filter(|&gate| links.has(gate)),
+            Self::Fleet(fleet) => fleet.route(partition, links),
         }
     }
 

@@ -93,12 +93,11 @@ impl Role {
         let channels = self.channels(row, me);
         let is_named =
             |stream: &Outgoing| channels.iter().any(|(named, _)| *named == stream.channel);
-        let has_lost_stream = !self.streams.iter().all(is_named);
+        if !self.is_counting && !self.streams.iter().all(is_named) {
+            self.strict.refuse_unconfirmed(&self.streams, cx);
+        }
         self.streams.retain(is_named);
-        if has_failed
-            || (has_lost_stream && !self.is_counting)
-            || (was_counting && !self.is_counting)
-        {
+        if has_failed || (was_counting && !self.is_counting) {
             self.strict.refuse_all(cx);
         }
         if has_failed || was_counting != self.is_counting {
@@ -427,7 +426,11 @@ impl Role {
     /// Returns this gate's statement about the row, if it calls for a change.
     pub(super) fn event(&self, row: &Row, cx: &Context<'_>) -> Option<RowEventKind> {
         match self.progress {
-            Some(Move::Taken) => return Some(RowEventKind::Taken),
+            // The next row may end the stream, and answers of the old owner still wait for its confirmations.
+            Some(Move::Taken) => {
+                let owes = self.incoming.as_ref().is_some_and(Incoming::has_unstored);
+                return (!owes || cx.common.journal.is_failing).then_some(RowEventKind::Taken);
+            }
             Some(Move::Declined) => return Some(RowEventKind::Declined),
             _ if row.is_moving || !self.is_counting => return None,
             _ => {}

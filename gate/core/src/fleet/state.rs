@@ -99,10 +99,19 @@ impl Fleet {
             && (self.has_lease(now) || self.breaks(Mutation::LeaseUnchecked))
     }
 
-    pub(crate) fn route(&self, partition: Partition) -> Option<GateId> {
-        self.roles
-            .get(partition.index())?
-            .route(self.lease.table.row(partition)?)
+    /// Returns the gate that receives a partition's requests, if there is a link to it. A stopping owner accepts
+    /// no new link, so the backup of a moving row stands in for it.
+    pub(crate) fn route(&self, partition: Partition, links: &Links) -> Option<GateId> {
+        let row = self.lease.table.row(partition)?;
+        let first = self.roles.get(partition.index())?.route(row)?;
+        let heir = row
+            .backup
+            .filter(|_| row.is_moving)
+            .map(|backup| backup.gate.id);
+        [first]
+            .into_iter()
+            .chain(heir)
+            .find(|&gate| links.has(gate))
     }
 
     /// Returns true if a leaving gate has no role left, or none that another gate could take.

@@ -217,9 +217,13 @@ impl Incoming {
         }
     }
 
+    pub(super) fn has_unstored(&self) -> bool {
+        !self.unstored.is_empty()
+    }
+
     /// Confirms changes that have waited for the disk.
     pub(super) fn note_write(&mut self, cx: &mut Context<'_>) {
-        if !self.unstored.is_empty() {
+        if self.has_unstored() {
             self.confirm(cx);
         }
     }

@@ -7,7 +7,10 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
-use super::{context::Context, stream::Outgoing};
+use super::{
+    context::{Context, Released},
+    stream::Outgoing,
+};
 use crate::{
     counter::Counter,
     key::Key,
@@ -257,13 +260,30 @@ impl Strict {
 
     /// Refuses all held answers, since no confirmation can make them safe.
     pub(super) fn refuse_all(&mut self, cx: &mut Context<'_>) {
-        let refusal = |held: Held| {
-            (
-                held.id,
-                held.pending,
-                Outcome::unavailable(held.pending.ask.charge),
-            )
+        cx.common
+            .released
+            .extend(self.held.drain(..).map(Held::refusal));
+    }
+
+    /// Refuses the held answers that wait for one of these streams. Those that wait only for this gate's disk stay.
+    pub(super) fn refuse_unconfirmed(&mut self, streams: &[Outgoing], cx: &mut Context<'_>) {
+        let is_unconfirmed = |held: &mut Held| {
+            let Barrier {
+                received, stored, ..
+            } = held.barrier;
+            !streams.iter().all(|stream| stream.allows(received, stored))
         };
-        cx.common.released.extend(self.held.drain(..).map(refusal));
+        let refused = self.held.extract_if(.., is_unconfirmed);
+        cx.common.released.extend(refused.map(Held::refusal));
+    }
+}
+
+impl Held {
+    fn refusal(self) -> Released {
+        (
+            self.id,
+            self.pending,
+            Outcome::unavailable(self.pending.ask.charge),
+        )
     }
 }
