@@ -69,7 +69,9 @@ impl Parts {
 
     /// Returns the figures for operators.
     pub(crate) fn figures(&self, with_routes: bool) -> Figures {
-        let mut figures = figures::totals(&self.gateway, self.obstacle());
+        let is_cut_off = self.counting.unreached_partitions() > 0;
+        let cut_off = is_cut_off.then_some("it cannot reach the gates of some partitions");
+        let mut figures = figures::totals(&self.gateway, self.obstacle().or(cut_off));
         self.samples.set_rates(&mut figures);
         if !with_routes {
             figures.routes.clear();

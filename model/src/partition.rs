@@ -143,6 +143,8 @@ pub struct Table {
     pub gates: u32,
     /// True if some gate can take partitions, so that a stopping gate has reason to wait.
     pub has_successor: bool,
+    /// True until all owners have had a disk at once. Strict limits admit nothing before, so no gap can arise.
+    pub awaits_disks: bool,
     /// The rows, in the order of their partitions.
     pub rows: Vec<(Partition, Row)>,
 }
@@ -152,6 +154,13 @@ impl Table {
     #[must_use]
     pub fn row(&self, partition: Partition) -> Option<&Row> {
         self.rows.get(partition.index()).map(|(_, row)| row)
+    }
+
+    /// Returns true if a row names a file, or lacks its counters.
+    #[must_use]
+    pub fn needs(&self, store: StoreId) -> bool {
+        let mut rows = self.rows.iter();
+        rows.any(|(_, row)| row.awaits(store) || row.gates().any(|gate| gate.store == store))
     }
 
     /// Returns the table without the rows that `base` has already.

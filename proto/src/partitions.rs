@@ -131,6 +131,7 @@ impl From<&Table> for v1::Table {
             seed_low: table.seed[1],
             gate_count: table.gates,
             has_successor: table.has_successor,
+            awaits_disks: table.awaits_disks,
             rows: rows.collect(),
             gates,
         }
@@ -164,6 +165,7 @@ impl TryFrom<v1::Table> for Table {
             seed: [wire.seed_high, wire.seed_low],
             gates: wire.gate_count,
             has_successor: wire.has_successor,
+            awaits_disks: wire.awaits_disks,
             rows,
         })
     }

@@ -117,6 +117,28 @@ pub struct Recovered {
     pub records: Vec<Record>,
 }
 
+impl Recovered {
+    /// Divides a file's counters of one partition into parts. There is at least one.
+    pub(crate) fn parts(
+        partition: Partition,
+        store: StoreId,
+        records: &[Record],
+    ) -> impl Iterator<Item = Self> {
+        let mut chunks = records.chunks(MAX_COUNTERS_PER_MESSAGE);
+        let last = chunks.next_back().unwrap_or_default();
+        let chunks = chunks.map(|chunk| (chunk, false)).chain([(last, true)]);
+        (0..)
+            .zip(chunks)
+            .map(move |(number, (records, is_last))| Self {
+                partition,
+                store,
+                number,
+                is_last,
+                records: records.to_vec(),
+            })
+    }
+}
+
 /// A counter in a copy or in a file. A bucket says how long it takes to refill, not until when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {

@@ -25,7 +25,12 @@ impl Counting {
     /// Asks the owners of all charges at once, for at most `patience`. If one refuses, the others get their hits
     /// back.
     pub async fn admit(&self, charges: &[Charge], patience: Duration) -> Admission {
-        let outcomes = self.charge_all(charges, patience).await;
+        // A key from the time before the first table has another seed.
+        let outcomes = if self.is_ready() || !charges.iter().any(|charge| charge.is_strict) {
+            self.charge_all(charges, patience).await
+        } else {
+            charges.iter().copied().map(Outcome::unavailable).collect()
+        };
         let counted = charges.iter().zip(&outcomes).map(|(charge, outcome)| {
             let is_within = outcome.verdict == Verdict::Within;
             charge.with_hits(if is_within { charge.hits } else { 0 })

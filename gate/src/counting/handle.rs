@@ -16,7 +16,7 @@ use weir_gate_core::{Charge, Key, Outcome, Verdict};
 use weir_proto::gate::v1::Level;
 
 use super::{
-    membership::Membership,
+    membership::{Membership, unreached_owners},
     metrics::{self, Metric},
     settings::{Settings, StartError},
 };
@@ -116,6 +116,13 @@ impl Counting {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         *self.0.membership.is_ready.borrow()
+    }
+
+    /// Returns the number of partitions whose owner this gate of a fleet cannot reach now.
+    #[must_use]
+    pub fn unreached_partitions(&self) -> usize {
+        self.hub()
+            .with_engine(|engine, _| unreached_owners(engine, self.hub().me()))
     }
 
     /// Returns the present values of all metrics.

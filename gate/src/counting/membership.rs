@@ -18,7 +18,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 use tracing::warn;
-use weir_gate_core::{Engine, Phase, TICK};
+use weir_gate_core::{Engine, GateId, Phase, TICK};
 use weir_model::partition::StoreId;
 use weir_tls::{Credentials, Security, TlsFiles};
 
@@ -27,7 +27,7 @@ use super::{
     settings::{FleetSettings, Settings, StartError},
 };
 use crate::{
-    disk::{store::Store, writer},
+    disk::{orphans, store::Store, writer},
     node::lease::LeaseClient,
     peers::{
         hub::{Hub, now},
@@ -117,12 +117,15 @@ impl Membership {
             is_in_fleet: true,
         };
         let me = gate_id(greeting.number, certified);
-        let (store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
-        let engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
+        let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
+        let mut engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
+        // The first report has to be right about the disk.
+        let has_disk = store.write(&[], now().unix).is_ok();
+        engine.set_has_disk(has_disk, now());
         let (writes, requested) = mpsc::channel();
         let hub = Arc::new(Hub::new(me, engine, Some(writes)));
-        let (file, weak) = (Some(store.path()), Arc::downgrade(&hub));
-        thread::spawn(move || writer::run(store, &requested, &weak));
+        let (own, file, weak) = (store.id, Some(store.path()), Arc::downgrade(&hub));
+        thread::spawn(move || writer::run(store, has_disk, &requested, &weak));
 
         let seed = Arc::new(ArcSwap::from_pointee(seed));
         let (gates, named_gates) = watch::channel(named::Named::new());
@@ -139,6 +142,7 @@ impl Membership {
         let mut tasks = JoinSet::new();
         tasks.spawn(tick(hub.clone()));
         tasks.spawn(client.run());
+        tasks.spawn(orphans::follow(fleet.state_dir.clone(), own, hub.clone()));
         tasks.spawn(named::run(links.clone(), security.clone(), named_gates));
         let starting = hub.clone();
         let accepting = Some(tasks.spawn(async move {
@@ -191,11 +195,17 @@ async fn reach_owners(hub: &Hub) {
     while !hub.with_engine(|engine, now| engine.has_lease(now)) {
         sleep(TICK / 4).await;
     }
-    let has_links = |engine: &Engine, _| {
-        let mut rows = engine.table().into_iter().flat_map(|table| &table.rows);
-        rows.all(|(_, row)| row.owner.id == hub.me() || engine.has_rows_of(row.owner.id))
-    };
-    hub.wait_until(LINK_TIMEOUT, has_links).await;
+    hub.wait_until(LINK_TIMEOUT, |engine, _| {
+        unreached_owners(engine, hub.me()) == 0
+    })
+    .await;
+}
+
+/// Returns the number of partitions whose owner has no link to this gate.
+pub(super) fn unreached_owners(engine: &Engine, me: GateId) -> usize {
+    let rows = engine.table().into_iter().flat_map(|table| &table.rows);
+    rows.filter(|(_, row)| row.owner.id != me && !engine.has_rows_of(row.owner.id))
+        .count()
 }
 
 fn shared_listener(settings: &Settings) -> Result<Option<TcpListener>, StartError> {

@@ -8,7 +8,7 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use tracing::error;
@@ -56,8 +56,8 @@ impl Store {
     }
 
     fn adopt_newest(&mut self, unix: Duration) -> io::Result<Vec<Record>> {
-        for id in self.identities()? {
-            let path = self.path_of(id);
+        for id in identities(&self.directory)? {
+            let path = path_of(&self.directory, id);
             let Some(file) = open_locked(&path)? else {
                 continue;
             };
@@ -75,43 +75,8 @@ impl Store {
         Ok(Vec::new())
     }
 
-    /// Returns the files in the directory, newest first.
-    fn identities(&self) -> io::Result<Vec<StoreId>> {
-        let entries = match fs::read_dir(&self.directory) {
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
-                ) =>
-            {
-                return Ok(Vec::new());
-            }
-            entries => entries?,
-        };
-        let mut found: Vec<_> = entries
-            .filter_map(|entry| {
-                let entry = entry.ok()?;
-                let id = u64::from_str_radix(entry.file_name().to_str()?.strip_prefix(PREFIX)?, 16);
-                Some((entry.metadata().ok()?.modified().ok()?, StoreId(id.ok()?)))
-            })
-            .collect();
-        found.sort_unstable();
-        Ok(found.into_iter().rev().map(|(_, id)| id).collect())
-    }
-
     pub(crate) fn path(&self) -> PathBuf {
-        self.path_of(self.id)
-    }
-
-    fn path_of(&self, id: StoreId) -> PathBuf {
-        self.directory.join(format!("{PREFIX}{:016x}", id.0))
-    }
-
-    /// Keeps the file the newest one. The new process of a failed reload may have left another.
-    pub(crate) fn touch(&self) {
-        if let Some(file) = &self.file {
-            let _ = file.set_modified(SystemTime::now());
-        }
+        path_of(&self.directory, self.id)
     }
 
     /// Returns once the records are on the disk.
@@ -166,8 +131,36 @@ impl Store {
     }
 }
 
+pub(super) fn path_of(directory: &Path, id: StoreId) -> PathBuf {
+    directory.join(format!("{PREFIX}{:016x}", id.0))
+}
+
+/// Returns the files in the directory, newest first.
+pub(super) fn identities(directory: &Path) -> io::Result<Vec<StoreId>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ) =>
+        {
+            return Ok(Vec::new());
+        }
+        entries => entries?,
+    };
+    let mut found: Vec<_> = entries
+        .filter_map(|entry| {
+            let entry = entry.ok()?;
+            let id = u64::from_str_radix(entry.file_name().to_str()?.strip_prefix(PREFIX)?, 16);
+            Some((entry.metadata().ok()?.modified().ok()?, StoreId(id.ok()?)))
+        })
+        .collect();
+    found.sort_unstable();
+    Ok(found.into_iter().rev().map(|(_, id)| id).collect())
+}
+
 /// Opens and locks a file; `None` if another gate has it.
-fn open_locked(path: &Path) -> io::Result<Option<File>> {
+pub(super) fn open_locked(path: &Path) -> io::Result<Option<File>> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,
@@ -180,7 +173,7 @@ fn open_locked(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-fn read_all(file: &File) -> io::Result<Vec<u8>> {
+pub(super) fn read_all(file: &File) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; file.metadata()?.len() as usize];
     file.read_exact_at(&mut bytes, 0).map(|()| bytes)
 }

@@ -1,10 +1,7 @@
 //! The thread that writes the file.
 
 use std::{
-    sync::{
-        Weak,
-        mpsc::{Receiver, RecvTimeoutError},
-    },
+    sync::{Weak, mpsc::Receiver},
     thread::sleep,
     time::Duration,
 };
@@ -15,23 +12,23 @@ use weir_gate_core::Record;
 use super::store::Store;
 use crate::peers::hub::{Hub, now};
 
-/// The time without a write after which the file is touched.
-const TOUCH_PERIOD: Duration = Duration::from_secs(10);
 /// The pause before a failed write is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Carries out the engine's writes until the hub is gone. An empty write at the start shows whether the disk works.
-pub(crate) fn run(mut store: Store, writes: &Receiver<Vec<Record>>, hub: &Weak<Hub>) -> Option<()> {
-    write(&mut store, &[], hub)?;
+/// Carries out the engine's writes until the hub is gone. Without a disk it tries an empty write first.
+pub(crate) fn run(
+    mut store: Store,
+    has_disk: bool,
+    writes: &Receiver<Vec<Record>>,
+    hub: &Weak<Hub>,
+) -> Option<()> {
+    if !has_disk {
+        write(&mut store, &[], hub)?;
+        hub.upgrade()?
+            .with_engine(|engine, now| engine.set_has_disk(true, now));
+    }
     loop {
-        match writes.recv_timeout(TOUCH_PERIOD) {
-            Ok(records) => write(&mut store, &records, hub)?,
-            Err(RecvTimeoutError::Timeout) => {
-                store.touch();
-                continue;
-            }
-            Err(RecvTimeoutError::Disconnected) => return None,
-        }
+        write(&mut store, &writes.recv().ok()?, hub)?;
         hub.upgrade()?.with_engine(|engine, now| engine.stored(now));
     }
 }
@@ -46,7 +43,7 @@ fn write(store: &mut Store, records: &[Record], hub: &Weak<Hub>) -> Option<()> {
     while let Err(error) = store.write(records, now().unix) {
         if !std::mem::replace(&mut has_failed, true) {
             let file = store.path();
-            error!(file = %file.display(), %error, "cannot write the state directory; strict limits refuse requests here");
+            error!(file = %file.display(), %error, "cannot write the state directory; strict limits refuse the keys that this gate owns");
         }
         set_has_disk(false)?;
         sleep(RETRY_PAUSE);

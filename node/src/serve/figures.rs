@@ -89,11 +89,14 @@ fn problem(gate: &v1::GateState) -> Option<String> {
     if !gate.live {
         Some("it does not report to the leader".to_owned())
     } else if gate.lacks_disk {
-        Some("it cannot write its state directory; strict limits refuse requests".to_owned())
+        Some(
+            "it cannot write its state directory; strict limits refuse the keys that it owns"
+                .to_owned(),
+        )
     } else {
         let count = gate.incomplete;
         (count > 0).then(|| {
-            format!("{count} partitions lack counters; strict limits refuse requests there")
+            format!("{count} partitions lack counters; strict quotas refuse until their earlier gates run again")
         })
     }
 }

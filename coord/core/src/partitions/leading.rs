@@ -127,6 +127,15 @@ impl Partitions {
                 (row.version, has_changed) = (next, true);
             }
         }
+        if table.awaits_disks {
+            table.rows.iter_mut().for_each(|(_, row)| row.gaps.clear());
+            let mut owners = table
+                .rows
+                .iter()
+                .map(|(_, row)| self.gates.live(row.owner.id, timing, now));
+            table.awaits_disks = !owners.all(|owner| owner.is_some_and(|owner| owner.has_disk));
+            has_changed |= !table.awaits_disks;
+        }
         if has_changed {
             placement = Placement::new(table, &self.gates, is_drained, timing, now);
         }
@@ -150,7 +159,7 @@ impl Partitions {
     fn first_table(&self, timing: Timing, now: Nanos) -> Option<Table> {
         let mut all = self.gates.all.values();
         let first = all.find(|state| state.is_reporting(timing, now) && !state.has_stopped());
-        let owner = first?.gate;
+        let (owner, has_disk) = first.map(|state| (state.gate, state.has_disk))?;
         let version = Version {
             term: self.term,
             change: 0,
@@ -161,6 +170,7 @@ impl Partitions {
             seed: [owner.id.0, owner.store.0],
             gates: 1,
             has_successor: true,
+            awaits_disks: !has_disk,
             rows: Partition::all().take(self.row_count).map(row).collect(),
         })
     }

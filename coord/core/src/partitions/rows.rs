@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use weir_model::{
     Nanos, NodeId,
-    partition::{Gap, Gate, GateId, MAX_GAPS, Replica, Row, RowEventKind, Version},
+    partition::{Gap, Gate, GateId, MAX_GAPS, Replica, Row, RowEventKind, StoreId, Version},
 };
 
 use super::gates::{GateState, Gates};
@@ -88,7 +88,11 @@ pub(super) fn after_failure<'g>(
     });
     if next.gaps.len() > MAX_GAPS {
         let oldest = next.gaps.remove(0);
-        next.gaps[0].holders.clear();
+        // No file has the counters of both. The hosts stay, so that an operator can remove them.
+        next.gaps[0]
+            .holders
+            .iter_mut()
+            .for_each(|(_, store)| *store = StoreId(0));
         next.gaps[0].until_s = next.gaps[0].until_s.max(oldest.until_s);
     }
     Some(next)
@@ -96,8 +100,7 @@ pub(super) fn after_failure<'g>(
 
 /// Returns the row without the gaps whose hosts an operator has removed; `None` if there is no such gap.
 pub(super) fn without_removed_hosts(row: &Row, is_member: impl Fn(NodeId) -> bool) -> Option<Row> {
-    let stays =
-        |gap: &&Gap| gap.holders.is_empty() || gap.holders.iter().any(|&(node, _)| is_member(node));
+    let stays = |gap: &&Gap| gap.holders.iter().any(|&(node, _)| is_member(node));
     let is_changed = !row.is_moving && !row.gaps.iter().all(|gap| stays(&gap));
     is_changed.then(|| Row {
         gaps: row.gaps.iter().filter(stays).cloned().collect(),

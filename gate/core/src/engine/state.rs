@@ -16,7 +16,7 @@ use crate::{
     key::Key,
     links::{Links, MAX_HOPS, Output},
     members::Members,
-    message::{Answer, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind},
+    message::{Answer, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered},
     owners::Phase,
     peer::{Origin, Peer},
     recent::Recent,
@@ -458,6 +458,26 @@ impl Engine {
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.set_has_disk(has_disk, (&mut self.counts, &mut self.links, now));
             self.complete_released(now);
+        }
+    }
+
+    /// Passes the counters of one partition in an earlier gate's file to the owner, which lacks them.
+    pub fn close_gap(
+        &mut self,
+        partition: Partition,
+        store: StoreId,
+        records: &[Record],
+        now: Time,
+    ) {
+        let owner = self.ownership.route(partition, &self.links);
+        for part in Recovered::parts(partition, store, records) {
+            match (owner, self.ownership.fleet_mut()) {
+                (Some(owner), _) => self.links.send(owner, Message::Recovered(part)),
+                (None, Some(fleet)) => {
+                    fleet.recover(part, (&mut self.counts, &mut self.links, now))
+                }
+                (None, None) => {}
+            }
         }
     }
 

@@ -15,7 +15,7 @@ use crate::{
     counter::{Counter, Excess},
     key::Key,
     limit::{Charge, Limit},
-    message::{MAX_COUNTERS_PER_MESSAGE, Message, RecordKind, Recovered},
+    message::{Message, RecordKind, Recovered},
     rules::Mutation,
     time::{MAX_CLOCK_SKEW, nanos},
     window::Window,
@@ -86,19 +86,8 @@ impl Recovery {
         self.sent_at = Some(now);
         let records = cx.counts.records(partition, cx.now);
         cx.common.copy_budget = cx.common.copy_budget.saturating_sub(records.len());
-        let mut chunks = records.chunks(MAX_COUNTERS_PER_MESSAGE);
-        let last = chunks.next_back().unwrap_or_default();
-        let chunks = chunks.map(|chunk| (chunk, false)).chain([(last, true)]);
-        for (number, (records, is_last)) in (0..).zip(chunks) {
-            let records = records.to_vec();
-            let recovered = Recovered {
-                partition,
-                store,
-                number,
-                is_last,
-                records,
-            };
-            cx.links.send(row.owner.id, Message::Recovered(recovered));
+        for part in Recovered::parts(partition, store, &records) {
+            cx.links.send(row.owner.id, Message::Recovered(part));
         }
     }
 

@@ -126,10 +126,7 @@ impl Fleet {
 
     /// Returns false if no row needs this gate's file.
     pub(crate) fn is_store_needed(&self) -> bool {
-        let needs =
-            |row: &Row| row.awaits(self.store) || row.gates().any(|gate| gate.store == self.store);
-        self.table()
-            .is_none_or(|table| table.rows.iter().any(|(_, row)| needs(row)))
+        self.table().is_none_or(|table| table.needs(self.store))
     }
 
     pub(crate) fn accept_lease(&mut self, lease: &GateLease, (counts, links, now): Parts<'_>) {
@@ -162,6 +159,9 @@ impl Fleet {
         pending: Pending,
         parts: Parts<'_>,
     ) -> Option<Outcome> {
+        if self.lease.table.awaits_disks {
+            return Some(Outcome::unavailable(pending.ask.charge));
+        }
         let partition = pending.ask.charge.key.partition();
         self.with_role(partition, parts, |role, row, cx| {
             role.decide_strict(row, id, pending, cx)

@@ -1,6 +1,6 @@
 //! Strict quotas while gates and hosts fail.
 
-use std::{fs, time::Duration};
+use std::{fs, path::PathBuf, time::Duration};
 
 use nix::sys::signal::Signal;
 
@@ -122,9 +122,36 @@ async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
         String::from_utf8_lossy(&status.stdout).contains("state directory")
     })
     .await;
-    fs::remove_file(gate.directory().join("state")).unwrap();
-    let before = left(gate).await;
+    // The next run has another file, but nothing was admitted that it could lack.
+    fleet.stop(0, Signal::SIGTERM).await;
+    fleet.start_again(0).await;
+    fs::remove_file(fleet.gates[0].directory().join("state")).unwrap();
+    let before = left(&fleet.gates[0]).await;
     fleet.stop(0, Signal::SIGTERM).await;
     fleet.start_again(0).await;
     assert_eq!(left(&fleet.gates[0]).await, before - 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_survives_a_crash_during_a_reload() {
+    let mut fleet = Fleet::<1>::start(&strict_quota(10), |gate| gate).await;
+    assert_eq!(left(&fleet.gates[0]).await, 9);
+    // Without a node the new process does not become ready, but it has a newer file of its own.
+    fleet.nodes[0].kill();
+    let state = fleet.gates[0].directory().join("state");
+    let files = || {
+        let names = fs::read_dir(&state)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
+        let is_whole = |path: &PathBuf| path.extension().is_none();
+        names
+            .filter(|path| is_whole(path) && path.to_string_lossy().contains("/counters-"))
+            .count()
+    };
+    fleet.gates[0].signal(Signal::SIGHUP);
+    until("the new process has a file", async || files() == 2).await;
+    fleet.gates[0].spawn();
+    fleet.nodes[0].restart();
+    ready(&mut fleet.gates[0]).await;
+    assert_eq!(left(&fleet.gates[0]).await, 8);
 }

@@ -247,14 +247,16 @@ impl Gate {
         self.announcements().iter().map(pid).collect()
     }
 
-    /// Returns its processes that have served and still run.
+    /// Returns its processes that run.
     pub(crate) fn running(&self) -> Vec<Pid> {
         let directory = self.directory().display().to_string();
         let runs = |pid: &Pid| {
             let words = fs::read_to_string(format!("/proc/{pid}/cmdline"));
             words.is_ok_and(|words| words.contains(&directory))
         };
-        self.pids().into_iter().filter(runs).collect()
+        let entries = fs::read_dir("/proc").unwrap();
+        let all = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+        all.map(Pid::from_raw).filter(runs).collect()
     }
 
     fn process(&mut self) -> &mut Process {
