@@ -21,6 +21,9 @@ use crate::{
     view::{Key, Summary},
 };
 
+/// Tables that only the host file of a gate has.
+const HOST_TABLES: [&str; 5] = ["[http]", "[https]", "[client]", "[peers]", "[ratelimit]"];
+
 /// Prints the problems of a file, or the limits of a valid one.
 pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {
     let text = match file.read(MAX_BYTES) {
@@ -42,6 +45,9 @@ pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {
     let mut outcome = outcome.with_lists(Severity::Warning, read_list);
     if outcome.value.is_some() && document.len() as u64 > MAX_FLEET_BYTES {
         outcome.problems.push(too_large(document.len(), "weir run"));
+    }
+    if let Some(problem) = host_file(&text).filter(|_| outcome.value.is_none()) {
+        outcome.problems = vec![problem];
     }
     let report = || Report::of(file, &outcome);
     print(file, &outcome, json.then(report), |policy| {
@@ -99,6 +105,23 @@ pub(super) fn read_list(path: &str) -> Result<String, String> {
     }
     let text = Source::File(path.into()).read(file::MAX_LIST_BYTES);
     text.map_err(|error| error.to_string())
+}
+
+/// Returns the problem of a gate's host file, which another program checks.
+fn host_file(text: &str) -> Option<Problem> {
+    let is_own = |line: &str| {
+        HOST_TABLES
+            .iter()
+            .any(|name| line.trim_start().starts_with(name))
+    };
+    let (line, _) = (1..).zip(text.lines()).find(|(_, line)| is_own(line))?;
+    Some(Problem {
+        line,
+        column: 1,
+        severity: Severity::Error,
+        message: "this is the host file of a gate".to_owned(),
+        suggestion: Some("check it with `weir-gate --check --config FILE`".to_owned()),
+    })
 }
 
 /// Returns the problem of a file that only a single host accepts.

@@ -45,8 +45,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Check(arguments) => check::run(&arguments.file, cli.json),
         Command::Apply(arguments) => apply::run(&cli, arguments),
         Command::Diff(arguments) => apply::diff(&cli, &arguments.file),
-        Command::Confirm(arguments) => confirm::run(&cli, arguments),
-        Command::Rollback(arguments) => rollback::run(&cli, arguments),
+        Command::Confirm(arguments) => reporting(&cli, confirm::run(&cli, arguments)),
+        Command::Rollback(arguments) => reporting(&cli, rollback::run(&cli, arguments)),
         Command::History(arguments) => history::run(&cli, arguments),
         Command::Key(arguments) => key::run(&cli, arguments),
         Command::Drain(arguments) => membership::drain(&cli, arguments),
@@ -73,6 +73,14 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Run(arguments) => Err(run::node(&cli, arguments)),
         Command::Gate(arguments) => Err(run::gate(&cli, arguments)),
     }
+}
+
+/// With `--json`, prints an object for a failure too.
+fn reporting(cli: &Cli, result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
+    if let (Err(error), true) = (&result, cli.json) {
+        print_json(&serde_json::json!({ "ok": false, "error": format!("{error:#}") }))?;
+    }
+    result
 }
 
 /// Sends one request to the daemon and returns the reply.

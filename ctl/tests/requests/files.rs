@@ -43,6 +43,34 @@ fn a_file_with_errors_goes_no_further() {
 }
 
 #[test]
+fn a_host_file_is_named_as_one() {
+    let directory = with_edge(include_str!("../../../deploy/examples/gate.toml"));
+    let checked = weir_in(directory.path(), "check edge.toml");
+    assert!(checked.output.contains(": 1 error,"), "{}", checked.output);
+    checked.fails_with("weir-gate --check");
+}
+
+#[test]
+fn a_failed_confirmation_or_rollback_has_json() {
+    let directory = with_edge(EDGE);
+    for words in ["confirm --json", "rollback --json"] {
+        let ran = weir_in(directory.path(), words);
+        let report: serde_json::Value = ran.output.parse().unwrap();
+        assert_eq!((ran.code, &report["ok"]), (Some(1), &json!(false)));
+    }
+}
+
+#[test]
+fn a_scope_that_no_route_has_gets_a_warning() {
+    let directory = with_edge(EDGE);
+    let words = "key add partners acme --scopes orders,nope --file edge.toml";
+    let added = weir_in(directory.path(), words);
+    assert_eq!(added.errors.matches("warning").count(), 1);
+    assert!(added.errors.contains("no route has the scope \"nope\""));
+    added.text();
+}
+
+#[test]
 fn a_file_of_keys_has_only_hashes_and_loses_none() {
     let directory = with_edge(EDGE);
     let key = |words: &str| weir_in(directory.path(), &format!("key {words} --file edge.toml"));

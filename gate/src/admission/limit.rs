@@ -111,7 +111,7 @@ pub(super) fn push_address(key: &mut String, address: IpAddr) {
 }
 
 /// Returns an IPv4 address, or the first address of an IPv6 client's network.
-pub(super) fn client_network(address: IpAddr) -> IpAddr {
+pub(crate) fn client_network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & IPV6_CLIENT_MASK).into(),
         address => address,

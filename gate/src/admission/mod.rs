@@ -33,6 +33,7 @@ pub use self::{
     shared::Admission,
 };
 pub(crate) use self::{
+    limit::client_network,
     preview::{LimitPreview, Preview},
     reset::ResetError,
 };

@@ -77,6 +77,12 @@ impl Pass {
         self.for_each_step(|step| step.settle(true));
     }
 
+    /// Charges an answer that was cut off, and returns the cost of the answer if a limit counts it.
+    pub fn close(&mut self) -> Option<u32> {
+        self.for_each_step(|step| step.settle(false));
+        self.0.as_ref()?.steps().filter_map(|step| step.cost).max()
+    }
+
     fn for_each_step(&mut self, action: impl FnMut(&mut Step)) {
         if let Some(held) = &mut self.0 {
             held.steps_mut().for_each(action);

@@ -38,6 +38,8 @@ struct Item {
 pub(super) struct Step {
     items: Vec<Item>,
     counted: counting::Admission,
+    /// The highest cost that was charged for the answer.
+    pub(super) cost: Option<u32>,
 }
 
 impl Step {
@@ -74,7 +76,11 @@ impl Step {
         let counted = counting
             .admit(&charges, time_left.clamp(MIN_PATIENCE, longest))
             .await;
-        Some(Self { items, counted })
+        Some(Self {
+            items,
+            counted,
+            cost: None,
+        })
     }
 
     /// Holds an admitted request for as long as its limits need, and counts the decision.
@@ -183,6 +189,7 @@ impl Step {
             };
             item.rule.counters.add(event, hits.into());
             self.counted.settle(index, hits.into());
+            self.cost = self.cost.max(Some(hits));
         }
     }
 

@@ -37,17 +37,22 @@ pub fn follow(path: PathBuf, gateway: Gateway) -> impl Future<Output = Infallibl
     }
 }
 
+/// Reads the keys. A missing file has none.
+pub(crate) fn read(path: &Path) -> io::Result<Vec<ApiKey>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        bytes => Ok(parse(&decoded(bytes?).map_err(io::Error::other)?)?),
+    }
+}
+
 fn load(path: &Path, gateway: &Gateway) {
-    let read =
-        fs::read(path).and_then(|bytes| Ok(parse(&decoded(bytes).map_err(io::Error::other)?)?));
     let file = path.display();
-    match read {
+    match read(path) {
         Ok(keys) => {
-            info!(%file, keys = keys.len(), "API keys in force");
+            if path.exists() {
+                info!(%file, keys = keys.len(), "API keys in force");
+            }
             gateway.admission().set_keys(keys);
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            gateway.admission().set_keys(Vec::new())
         }
         Err(error) => error!(%file, %error, "cannot read the API keys; keeping the last ones"),
     }

@@ -12,6 +12,7 @@ use weir_tls::{Credentials, TlsFiles};
 use super::{requests_file::RequestsFile, system::read_checked};
 use crate::{
     config::{self, Config},
+    node::keys_file,
     ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
 };
 
@@ -109,6 +110,14 @@ impl Plan {
                 &"gates with a list of members have no fleet that sends routes; \
                   add `requests = \"/etc/weir/edge.toml\"` to the host file",
             );
+        }
+        if let Some(path) = self.requests.as_ref().map(RequestsFile::keys_path)
+            && let Err(error) = keys_file::read(&path)
+        {
+            add(&format!(
+                "cannot read the API keys in {}: {error}",
+                path.display()
+            ));
         }
         if let Err(error) = self.config.proxy.check() {
             add(&error);

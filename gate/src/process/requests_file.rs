@@ -45,6 +45,11 @@ impl RequestsFile {
         })
     }
 
+    /// Returns the path of its API keys.
+    pub(super) fn keys_path(&self) -> PathBuf {
+        self.path.with_extension("keys")
+    }
+
     /// Puts the content in force as version 1, and starts a thread that follows changes.
     pub(super) fn follow(self, gateway: Gateway) {
         gateway.set_policy(1, Arc::new(self.requests));

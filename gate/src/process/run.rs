@@ -138,8 +138,7 @@ async fn start_parts(
         tokio::spawn(questions::listen(socket, parts.clone()));
     }
     if let Some(file) = plan.requests.take() {
-        let keys = file.path.with_extension("keys");
-        tokio::spawn(keys_file::follow(keys, gateway.clone()));
+        tokio::spawn(keys_file::follow(file.keys_path(), gateway.clone()));
         file.follow(gateway);
     } else if plan.serves_http() {
         let state_dir = plan.config.state_dir.clone();

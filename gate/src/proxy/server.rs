@@ -188,7 +188,7 @@ fn start(index: usize, shared: Shared) -> io::Result<(Inbox, oneshot::Receiver<(
         match builder.enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => {
                 drop(started);
-                runtime.block_on(work(index, Worker::new(shared), accepted));
+                runtime.block_on(work(index, shared, accepted));
                 // A look-up of a name may still block one of its threads.
                 runtime.shutdown_background();
             }
@@ -206,7 +206,10 @@ fn start(index: usize, shared: Shared) -> io::Result<(Inbox, oneshot::Receiver<(
 }
 
 /// Serves connections until the inbox closes, and then drains them.
-async fn work(index: usize, worker: Rc<Worker>, mut inbox: mpsc::Receiver<Accepted>) {
+async fn work(index: usize, shared: Shared, mut inbox: mpsc::Receiver<Accepted>) {
+    let max_connections =
+        max_connections(&shared.settings).div_ceil(shared.settings.workers.max(1));
+    let worker = Worker::new(shared, max_connections);
     let Shared {
         settings, gateway, ..
     } = &worker.shared;
@@ -220,7 +223,6 @@ async fn work(index: usize, worker: Rc<Worker>, mut inbox: mpsc::Receiver<Accept
             swept.sweep();
         }
     });
-    let max_connections = max_connections(settings).div_ceil(settings.workers.max(1));
     let open = Rc::new(());
     while let Some(Accepted {
         stream,
@@ -229,7 +231,7 @@ async fn work(index: usize, worker: Rc<Worker>, mut inbox: mpsc::Receiver<Accept
         load,
     }) = inbox.recv().await
     {
-        if Rc::strong_count(&open) > max_connections && !worker.watches.expire_longest_idle() {
+        if Rc::strong_count(&open) > max_connections && !worker.watches.make_room() {
             gateway.figures().dropped_connections.fetch_add(1, Relaxed);
             continue;
         }
@@ -252,7 +254,7 @@ async fn work(index: usize, worker: Rc<Worker>, mut inbox: mpsc::Receiver<Accept
     }
 }
 
-/// Returns the bound of connections. Each may need a second file, for its service.
+/// Returns the bound of the clients' connections. Those to services have the same.
 fn max_connections(settings: &Settings) -> usize {
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     let by_files = usize::try_from(files.saturating_sub(SPARE_FILES) / 2).unwrap_or(usize::MAX);

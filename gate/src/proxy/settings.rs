@@ -81,7 +81,8 @@ pub struct Bounds {
     pub drain: Duration,
     /// The interval of active health checks.
     pub check_interval: Duration,
-    /// Maximum number of connections. Above it, the one that has been idle longest is closed.
+    /// Maximum number of connections. Above it, the one that has been idle or stalled longest is
+    /// closed. Connections to services have the same maximum.
     pub max_connections: usize,
 }
 

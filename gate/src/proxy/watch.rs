@@ -14,6 +14,8 @@ use super::settings::Bounds;
 
 /// The interval of [`Watches::sweep`], and so the precision of the limits.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
+/// The time without progress after which a body may have to make room for a new connection.
+const CROWDED_STALL: Duration = Duration::from_secs(1);
 
 /// The event for which a connection or an HTTP/2 stream waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +78,10 @@ pub(crate) struct Watch {
     /// The number of sweeps since the last progress.
     age: Cell<u32>,
     is_expired: Cell<bool>,
+    /// True if the connection has to end at once, with all its streams.
+    is_evicted: Cell<bool>,
+    /// The watch of a stream's connection.
+    connection: Option<Rc<Self>>,
     waker: RefCell<Waker>,
 }
 
@@ -111,6 +117,19 @@ impl Watch {
         self.waker.borrow().wake_by_ref();
     }
 
+    pub(super) fn is_evicted(&self) -> bool {
+        self.is_evicted.get()
+    }
+
+    fn connection(&self) -> &Self {
+        self.connection.as_deref().unwrap_or(self)
+    }
+
+    fn is_stalled(&self) -> bool {
+        matches!(self.phase(), Phase::Uploading | Phase::Downloading)
+            && SWEEP_INTERVAL * self.age.get() > CROWDED_STALL
+    }
+
     /// Runs `work`. Returns `None` if the watch expires first.
     pub(super) async fn guard<F: Future>(&self, mut work: Pin<&mut F>) -> Option<F::Output> {
         poll_fn(|cx| {
@@ -129,11 +148,14 @@ impl Watch {
 pub(crate) struct Watches(RefCell<Vec<Weak<Watch>>>);
 
 impl Watches {
-    pub(super) fn add(&self, phase: Phase) -> Rc<Watch> {
+    /// Adds the watch of a connection, or of a stream on `connection`.
+    pub(super) fn add(&self, phase: Phase, connection: Option<Rc<Watch>>) -> Rc<Watch> {
         let watch = Rc::new(Watch {
             phase: Cell::new(phase),
             age: Cell::new(0),
             is_expired: Cell::new(false),
+            is_evicted: Cell::new(false),
+            connection,
             waker: RefCell::new(Waker::noop().clone()),
         });
         self.0.borrow_mut().push(Rc::downgrade(&watch));
@@ -154,8 +176,25 @@ impl Watches {
         });
     }
 
+    /// Ends an idle connection, or else one whose client stalls. Returns false if there is none.
+    pub(super) fn make_room(&self) -> bool {
+        self.expire_longest_idle() || self.evict_longest_stalled()
+    }
+
+    fn evict_longest_stalled(&self) -> bool {
+        let all = self.0.borrow();
+        let open = all.iter().rev().filter_map(Weak::upgrade);
+        let stalled = open.filter(|watch| watch.is_stalled() && !watch.connection().is_evicted());
+        let Some(longest) = stalled.max_by_key(|watch| watch.age.get()) else {
+            return false;
+        };
+        longest.connection().is_evicted.set(true);
+        longest.connection().expire();
+        true
+    }
+
     /// Expires the connection that has been without a request longest. Returns false if all are busy.
-    pub(super) fn expire_longest_idle(&self) -> bool {
+    fn expire_longest_idle(&self) -> bool {
         let all = self.0.borrow();
         let open = all.iter().rev().filter_map(Weak::upgrade);
         let idle = open.filter(|watch| watch.phase().has_no_request() && !watch.is_expired.get());

@@ -29,11 +29,11 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(shared: Shared) -> Rc<Self> {
+    pub(super) fn new(shared: Shared, max_connections: usize) -> Rc<Self> {
         Rc::new(Self {
             shared,
             watches: Watches::default(),
-            pools: Rc::default(),
+            pools: Rc::new(Pools::new(max_connections)),
             is_draining: Cell::new(false),
         })
     }

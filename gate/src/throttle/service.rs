@@ -200,6 +200,11 @@ impl Permit {
         self.waited
     }
 
+    /// Leaves a time out of the latency, since the service had no part in it.
+    pub fn discount(&mut self, time: Duration) {
+        self.granted += time;
+    }
+
     /// Frees the slot. Call it at the head of the answer.
     pub fn finish(mut self, outcome: Outcome) {
         self.outcome = outcome;

@@ -150,3 +150,35 @@ async fn a_silent_service_gets_a_bounded_number_and_leaving_clients_free_everyth
     })
     .await;
 }
+
+#[tokio::test]
+async fn clients_that_send_no_body_hold_no_slots() {
+    let service = service().await;
+    let requests = requests(&service) + "[defaults]\ntimeout = '10min'\n";
+    let gate = Gate::new(&requests).set_text("timeouts.stall", "10min");
+    let gate = gate.start().await;
+    let head = "PUT /low HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\nexpect: 100-continue\r\n\r\n";
+    let mut slow = Raw::send(gate.http, head).await;
+    assert_eq!(slow.reply().await.unwrap().status, 100);
+    until("the slot is free", async || {
+        gate.metric(IN_FLIGHT).await == 0.0
+    })
+    .await;
+    slow.write("x").await;
+    assert_eq!(slow.reply().await.unwrap().status, 200);
+}
+
+#[tokio::test]
+async fn impatient_clients_that_send_no_body_do_not_lower_the_limit() {
+    let service = service().await;
+    let gate = Gate::new(&requests(&service)).start().await;
+    for _ in 0..8 {
+        assert_eq!(gate.get("/low", &[]).await.status, 200);
+    }
+    let before = gate.metric(LIMIT).await;
+    let head = "PUT /low HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\ngrpc-timeout: 200m\r\n\r\n";
+    for _ in 0..8 {
+        join_all((0..16).map(async |_| Raw::send(gate.http, head).await.reply().await)).await;
+    }
+    assert!(gate.metric(LIMIT).await >= before);
+}

@@ -76,6 +76,7 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
         created_at_seconds: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
     };
     store.add(record.clone())?;
+    warn_of_unused(store, &record.scopes);
     if cli.json {
         let key = Some(key.as_str());
         return print_json(&Shown {
@@ -90,6 +91,22 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
         owner(&record)
     );
     Ok(())
+}
+
+/// Names scopes that no route needs. They are no error, since the route may follow.
+fn warn_of_unused(store: &Store<'_>, scopes: &[String]) {
+    let Some(requests) = scopes.first().and_then(|_| store.requests()) else {
+        return;
+    };
+    let is_used = |scope| {
+        requests
+            .routes
+            .iter()
+            .any(|route| route.scopes.contains(scope))
+    };
+    for scope in scopes.iter().filter(|scope| !is_used(scope)) {
+        eprintln!("weir: warning: no route has the scope {scope:?}");
+    }
 }
 
 fn owner(key: &ApiKey) -> String {

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, anyhow, ensure};
 use weir_model::{
     file::requests::{self, Scope},
-    requests::ApiKey,
+    requests::{ApiKey, Requests},
 };
 
 use crate::source::{MAX_BYTES, Source};
@@ -41,10 +41,14 @@ impl KeysFile {
         keys.with_context(|| self.keys.display().to_string())
     }
 
-    pub(super) fn add(&self, key: ApiKey) -> anyhow::Result<()> {
+    pub(super) fn requests(&self) -> anyhow::Result<Requests> {
         let source = Source::File(self.requests.clone());
-        let requests = requests::parse(&source.read(MAX_BYTES)?, Scope::Fleet)
-            .map_err(|_| anyhow!("{source} has errors; `weir check` lists them"))?;
+        requests::parse(&source.read(MAX_BYTES)?, Scope::Fleet)
+            .map_err(|_| anyhow!("{source} has errors; `weir check` lists them"))
+    }
+
+    pub(super) fn add(&self, key: ApiKey) -> anyhow::Result<()> {
+        let requests = self.requests()?;
         self.change(|keys| {
             key.check(&requests, keys.len())?;
             keys.push(key);

@@ -1,6 +1,9 @@
 //! The place of the keys: a fleet, or a file.
 
-use weir_model::requests::ApiKey;
+use weir_model::{
+    file::requests::{self, Scope},
+    requests::{ApiKey, Requests},
+};
 use weir_proto::admin::v1;
 
 use super::file::KeysFile;
@@ -23,6 +26,18 @@ impl Store<'_> {
                     author: author(),
                 };
                 ask_requests(cli, async |mut client| client.add_key(request).await).map(drop)
+            }
+        }
+    }
+
+    /// Returns the requests document, if it can be read.
+    pub(super) fn requests(&self) -> Option<Requests> {
+        match self {
+            Self::File(file) => file.requests().ok(),
+            Self::Fleet(cli) => {
+                let request = v1::DocumentRequest {};
+                let reply = ask_requests(cli, async |mut client| client.document(request).await);
+                requests::parse(&reply.ok()?.document, Scope::Fleet).ok()
             }
         }
     }

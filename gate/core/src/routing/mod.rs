@@ -3,5 +3,5 @@
 mod path;
 mod table;
 
-pub use path::{PathError, normalize_path, strip_prefix};
+pub use path::{PathError, is_misleading, normalize_path, strip_prefix};
 pub use table::{Match, Table, host_name};

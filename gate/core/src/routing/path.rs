@@ -22,6 +22,9 @@ pub enum PathError {
     /// Java servers read `..;` as `..`, and others as a name.
     #[error("the path contains \".;\" or \"..;\"")]
     DotsWithParameters,
+    /// Java servers skip such a segment, and others count it.
+    #[error("a segment before the last begins with \";\"")]
+    OnlyParameters,
 }
 
 /// Resolves `.` and `..`, merges slashes, and decodes letters, digits and `-._~`. Other escapes stay
@@ -32,7 +35,7 @@ pub enum PathError {
 /// [`PathError`], if the path is ambiguous.
 pub fn normalize_path(path: &str) -> Result<Cow<'_, str>, PathError> {
     let relative = path.strip_prefix('/').ok_or(PathError::Relative)?;
-    let is_plain = |pair| !matches!(pair, (_, b'%' | b'\\') | (b'/', b'/' | b'.'));
+    let is_plain = |pair| !matches!(pair, (_, b'%' | b'\\') | (b'/', b'/' | b'.' | b';'));
     if path.bytes().zip(relative.bytes()).all(is_plain) {
         return Ok(Cow::Borrowed(path));
     }
@@ -44,7 +47,8 @@ pub fn normalize_path(path: &str) -> Result<Cow<'_, str>, PathError> {
         if segment == ".." {
             normal.truncate(normal.rfind('/').ok_or(PathError::AboveRoot)?);
         } else if !has_final_slash {
-            if matches!(*name_of(segment), [b'.'] | [b'.', b'.']) {
+            let name = name_of(segment);
+            if matches!(name.split(|&byte| byte == b';').next(), Some(b"." | b"..")) {
                 return Err(PathError::DotsWithParameters);
             }
             normal.extend(["/", segment]);
@@ -53,19 +57,33 @@ pub fn normalize_path(path: &str) -> Result<Cow<'_, str>, PathError> {
     if has_final_slash {
         normal.push('/');
     }
+    if normal
+        .rsplit('/')
+        .skip(1)
+        .any(|segment| segment.starts_with(';'))
+    {
+        return Err(PathError::OnlyParameters);
+    }
     Ok(Cow::Owned(normal))
+}
+
+/// Returns true if a service that gets this target unchanged may take it for another resource than
+/// its normal path: it has `.` or `..` as a segment, a fragment, or begins like `//host`.
+#[must_use]
+pub fn is_misleading(target: &str) -> bool {
+    let path = target.split('?').next().unwrap_or_default();
+    let has_dots = names(path).any(|name| matches!(&*name, b"." | b".."));
+    has_dots || target.contains('#') || path.starts_with("//")
 }
 
 /// Returns a normal path without the segments of `prefix`, with which it begins.
 #[must_use]
 pub fn strip_prefix<'a>(path: &'a str, prefix: &str) -> &'a str {
-    let mut left = names(prefix).count();
     let mut rest = path;
-    while left > 0 {
+    for _ in names(prefix) {
         let Some(end) = rest.get(1..).and_then(|segments| segments.find('/')) else {
             return "/";
         };
-        left -= usize::from(!name_of(&rest[1..=end]).is_empty());
         rest = &rest[end + 1..];
     }
     rest
@@ -86,7 +104,7 @@ fn name_of(segment: &str) -> Cow<'_, [u8]> {
     let mut name = Vec::with_capacity(rest.len());
     while let Some(&first) = rest.first() {
         let (byte, length) = unescape(rest).map_or((first, 1), |byte| (byte, 3));
-        if byte == b';' {
+        if first == b';' {
             break;
         }
         name.push(byte);

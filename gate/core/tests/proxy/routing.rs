@@ -48,7 +48,9 @@ fn expect(table: &Table, rows: &[(&str, usize)]) {
 
 #[test]
 fn paths_are_normalized_or_refused() {
-    use PathError::{AboveRoot, DotsWithParameters, Escape, HiddenSeparator, Relative};
+    use PathError::{
+        AboveRoot, DotsWithParameters, Escape, HiddenSeparator, OnlyParameters, Relative,
+    };
     for (path, expected) in [
         ("/", Ok("/")),
         ("/v1/orders/", Ok("/v1/orders/")),
@@ -71,6 +73,8 @@ fn paths_are_normalized_or_refused() {
         ("/v1/orders/..;/admin", Err(DotsWithParameters)),
         ("/v1/%2e%2e%3Bx/admin", Err(DotsWithParameters)),
         ("/v1/.;x/admin", Err(DotsWithParameters)),
+        ("/;admin/public", Err(OnlyParameters)),
+        ("/shop/;jsessionid=1", Ok("/shop/;jsessionid=1")),
         ("*", Err(Relative)),
         ("", Err(Relative)),
     ] {
@@ -88,7 +92,8 @@ fn no_spelling_escapes_the_longest_route() {
     let rows = [
         ("GET a/v1/orders/%65xport", 1),
         ("GET a/v1/orders/export;a=1", 1),
-        ("GET a/v1;a/orders/;b/export/", 1),
+        ("GET a/v1;a/orders/export/;b", 1),
+        ("GET a/v1/orders/export%3Bb", 0),
         ("GET a/v1/orders/all%3apurge", 2),
         ("POST a/v1/orders/export", 405),
         ("GET a/v1/ordersX", 404),
@@ -173,7 +178,7 @@ fn prefixes_are_stripped_by_segment() {
         ("/v1/a", "/"),
         ("/v1/a/", "/"),
         ("/v1/a/b/c/", "/b/c/"),
-        ("/v1;x/;y/a;z/b", "/b"),
+        ("/v1;x/a;z/b", "/b"),
     ] {
         assert_eq!(strip_prefix(path, "/v1/a"), expected, "{path}");
     }

@@ -53,7 +53,7 @@ impl Meter {
     }
 
     /// Returns the cost. Without a final number each event counts as one, and what was taken stays
-    /// taken: a client gains nothing by hanging up, or by asking for a stream without the number.
+    /// taken. So only a reserve makes a client pay for work before the first event, if it hangs up.
     pub(crate) fn cost(&self, is_complete: bool) -> Cost {
         let later_events = self.scanner.findings.later_documents;
         match self.scanner.findings.number {

@@ -25,7 +25,7 @@ pub(crate) async fn serve(
     is_tls: bool,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
-    let watch = worker.watches.add(Phase::Idle);
+    let watch = worker.watches.add(Phase::Idle, None);
     let stream = ClientStream::new(TcpStream::from_std(socket)?, watch.clone());
     // Each stage is boxed, so that a connection has only the memory of its present one.
     let opened = watch

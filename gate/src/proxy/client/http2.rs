@@ -42,7 +42,10 @@ pub(super) async fn serve(
     });
     streams.count(0);
     let service = service_fn(|request| {
-        let watch = client.worker.watches.add(Phase::Deciding);
+        let watch = client
+            .worker
+            .watches
+            .add(Phase::Deciding, Some(watch.clone()));
         streams.arriving.set(Some(watch.clone()));
         request::handle(client.clone(), watch, request).map(Ok::<_, Infallible>)
     });
@@ -57,7 +60,7 @@ pub(super) async fn serve(
             .max_local_error_reset_streams(MAX_RESET_STREAMS as usize)
             .serve_connection(TokioIo::new(transport), service)
     );
-    if watch.guard(connection.as_mut()).await.is_some() {
+    if watch.guard(connection.as_mut()).await.is_some() || watch.is_evicted() {
         return;
     }
     connection.as_mut().graceful_shutdown();

@@ -7,7 +7,7 @@ use serde::Serialize;
 use weir_gate_core::routing::{Match, normalize_path};
 use weir_model::requests::Route;
 
-use super::{head::check_method, refusal::Refusal};
+use super::{head::check_method, refusal::Refusal, slot};
 use crate::{
     admission::{Identity, Preview},
     proxy::{
@@ -63,9 +63,8 @@ impl Explanation {
         let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
         let service = route.map(|route| &*policy.services[route.service]);
         let throttle = route.zip(service).and_then(|(route, service)| {
-            let customer = admission.identity.as_ref();
-            let customer = customer.map(|known| (&*known.auth, &*known.customer));
-            throttles.explain(&service.name, route.priority, customer.ok_or(client))
+            let customer = slot::customer(admission.identity.as_ref(), client);
+            throttles.explain(&service.name, route.priority, customer)
         });
         let is_throttled = throttle
             .as_ref()

@@ -3,6 +3,7 @@
 use std::{
     mem::take,
     pin::pin,
+    rc::Rc,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Instant,
 };
@@ -16,17 +17,23 @@ use hyper::body::Incoming;
 use tokio::time::timeout_at;
 use weir_model::requests::{Route, Scheme};
 
-use super::{answer::Content, head, headers, refusal::Refusal, state::Exchange};
+use super::{
+    answer::Content,
+    head, headers,
+    refusal::Refusal,
+    slot::{self, Slot},
+    state::Exchange,
+};
 use crate::{
     admission::client_timeout,
     proxy::{
         policy::Policy,
         upstream::{
+            link::NoLink,
             pool::{Lease, Pools},
             service::{Outcome, Service, Target},
             upload::{Upload, UploadReport},
         },
-        watch::Phase,
     },
     throttle::{self, Permit, Throttle},
 };
@@ -92,6 +99,7 @@ pub(super) async fn forward(
     };
     service.budget.earn();
     let upload = prepare(exchange, route, head, body.take(), protocol);
+    let mut slot = permit.map(|permit| Slot::new(permit, upload.report()));
     let mut call = Call {
         pools: &exchange.client.worker.pools,
         service,
@@ -103,30 +111,35 @@ pub(super) async fn forward(
         upload,
         is_sent: false,
     };
-    let result = timeout_at(deadline.into(), pin!(call.run())).await;
+    let result = {
+        let running = pin!(call.run());
+        let timed = pin!(timeout_at(deadline.into(), running));
+        match &mut slot {
+            Some(slot) => Box::pin(slot.during(timed)).await,
+            None => timed.await,
+        }
+    };
     let Call {
-        target, is_sent, ..
+        target,
+        is_sent,
+        report,
+        ..
     } = call;
     exchange.log("endpoint", &target.url);
     if !is_sent {
         exchange.pass.refund();
     }
+    let is_late = |body: Rc<UploadReport>| body.is_waiting() || body.waited() > patience / 2;
     let (result, outcome) = match result {
         Ok(Ok(response)) => {
-            let outcome = permit
+            let outcome = slot
                 .as_ref()
                 .map(|_| throttle::outcome_of(response.status(), response.headers()));
             (Ok(response), outcome)
         }
-        Ok(Err(refusal)) => {
-            let is_service = refusal.status == StatusCode::BAD_GATEWAY;
-            (
-                Err(refusal),
-                is_service.then_some(throttle::Outcome::Failed),
-            )
-        }
+        Ok(Err(refusal)) => (Err(refusal), Some(throttle::Outcome::Failed)),
         // A client that is slow or impatient must not count against the service.
-        Err(_) if patience < route.timeout || exchange.watch.phase() == Phase::Uploading => {
+        Err(_) if patience < route.timeout || report.is_some_and(is_late) => {
             (Err(Refusal::timeout()), None)
         }
         Err(_) => {
@@ -134,8 +147,8 @@ pub(super) async fn forward(
             (Err(Refusal::timeout()), Some(throttle::Outcome::Overloaded))
         }
     };
-    if let Some((permit, outcome)) = permit.zip(outcome) {
-        permit.finish(outcome);
+    if let Some((mut slot, outcome)) = slot.zip(outcome) {
+        slot.finish(outcome);
     }
     result
 }
@@ -146,13 +159,8 @@ async fn pass_throttle(
     route: &Route,
     deadline: Instant,
 ) -> Result<Permit, Refusal> {
-    let customer = exchange
-        .pass
-        .identity()
-        .map(|known| (&*known.auth, &*known.customer));
-    let acquired = throttle
-        .acquire(route.priority, customer.ok_or(exchange.address), deadline)
-        .await;
+    let customer = slot::customer(exchange.pass.identity(), exchange.address);
+    let acquired = throttle.acquire(route.priority, customer, deadline).await;
     acquired.map_err(|refusal| {
         exchange.pass.refund();
         Refusal::unavailable("throttled", refusal.retry_after_seconds)
@@ -193,7 +201,7 @@ struct Call<'a> {
     begun: Instant,
     head: &'a mut Parts,
     upload: Upload,
-    report: Option<UploadReport>,
+    report: Option<Rc<UploadReport>>,
     /// True once an endpoint may have received the request.
     is_sent: bool,
 }
@@ -202,7 +210,7 @@ struct Call<'a> {
 enum Attempt {
     Answered(Response<Incoming>, Lease),
     /// There was no connection, so the request is intact.
-    Unsent,
+    Unsent(NoLink),
     /// The connection ended before the answer. If it was reused, the endpoint may have closed it
     /// just before.
     Broken {
@@ -253,7 +261,9 @@ impl Call<'_> {
                 Ok(response.map(|_| Content::Tunnel(upgraded, lease)))
             }
             Attempt::Answered(..) | Attempt::Broken { .. } => Err(failure("broken")),
-            Attempt::Unsent => Err(failure("unreachable")),
+            Attempt::Unsent(NoLink::Unreachable) => Err(failure("unreachable")),
+            Attempt::Unsent(NoLink::Exhausted) => Err(Refusal::unavailable("no_connection", 1)
+                .because("the gate has too many connections to services")),
         }
     }
 
@@ -262,7 +272,7 @@ impl Call<'_> {
     fn next_target(&self, first: &Attempt, is_repeatable: bool) -> Option<Arc<Target>> {
         let other = || self.service.choose(Some(&self.target), Instant::now());
         let next = match first {
-            Attempt::Unsent => return other(),
+            Attempt::Unsent(_) => return other(),
             Attempt::Answered(response, _)
                 if response.status() != StatusCode::SERVICE_UNAVAILABLE =>
             {
@@ -279,8 +289,10 @@ impl Call<'_> {
         let is_http2 = self.protocol.uses_http2(self.target.endpoint.scheme);
         // Each further round has used up a closed connection of the pool.
         let (attempt, outcome) = loop {
-            let Some(mut lease) = self.pools.lease(&self.target, is_http2).await else {
-                break (Attempt::Unsent, Outcome::Unreachable);
+            let mut lease = match self.pools.lease(&self.target, is_http2).await {
+                Ok(lease) => lease,
+                Err(cause @ NoLink::Exhausted) => return Ok(Attempt::Unsent(cause)),
+                Err(cause) => break (Attempt::Unsent(cause), Outcome::Unreachable),
             };
             self.is_sent = true;
             let sending = lease.send(self.take_request(keeps_head));
@@ -291,7 +303,7 @@ impl Call<'_> {
                 Ok(response) => break (Attempt::Answered(response, lease), Outcome::Answered),
                 Err(failure) => failure,
             };
-            if let Some(error) = self.report.as_ref().and_then(|report| report.get()) {
+            if let Some(error) = self.report.as_ref().and_then(|report| report.error.get()) {
                 return Err(error.into());
             }
             let was_reused = lease.is_reused;
@@ -300,7 +312,7 @@ impl Call<'_> {
             };
             (*self.head, self.upload) = unsent.into_parts();
             if !was_reused {
-                break (Attempt::Unsent, Outcome::Unreachable);
+                break (Attempt::Unsent(NoLink::Unreachable), Outcome::Unreachable);
             }
         };
         // Only a failure needs the exact time.

@@ -9,4 +9,5 @@ pub(super) mod head;
 mod headers;
 pub(super) mod refusal;
 pub(super) mod request;
+mod slot;
 pub(super) mod state;

@@ -222,6 +222,9 @@ impl Drop for Exchange {
         {
             line.add("duration_ms", self.begun.elapsed().as_micros() as f64 / 1e3);
             line.add("bytes", self.bytes);
+            if let Some(cost) = self.pass.close() {
+                line.add("cost", cost);
+            }
             log.write(line);
         }
     }

@@ -71,10 +71,10 @@ async fn check(target: &Target, path: &str) -> Result<(), String> {
         .body(Upload::default())
         .map_err(|error| error.to_string())?;
     let sent = if scheme == Scheme::H2c {
-        let link = Http2::connect(target).await.ok_or("no connection")?;
+        let link = Http2::connect(target).await.or(Err("no connection"))?;
         link.send(request, scheme).await
     } else {
-        let mut link = Http1::connect(target).await.ok_or("no connection")?;
+        let mut link = Http1::connect(target).await.or(Err("no connection"))?;
         link.send(request).await
     };
     let status = sent

@@ -13,6 +13,7 @@ use hyper::{
     rt::Executor,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
+use nix::errno::Errno;
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -21,6 +22,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 use weir_model::requests::{Endpoint, Scheme};
+use weir_tls::DialError;
 
 use super::{service::Target, upload::Upload};
 use crate::system_tls;
@@ -48,6 +50,33 @@ type ConnectError = Box<dyn Error + Send + Sync>;
 /// The head of an answer. An error has the request, if nothing of it was sent.
 pub(crate) type Sent = Result<Response<Incoming>, TrySendError<Request<Upload>>>;
 
+/// The reason why there is no connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoLink {
+    Unreachable,
+    /// The gate is at its bound, or lacks files or ports. The endpoint is not at fault.
+    Exhausted,
+}
+
+impl NoLink {
+    fn of(error: &ConnectError) -> Self {
+        let is_local = |error: &io::Error| {
+            let number = error.raw_os_error().map(Errno::from_raw);
+            matches!(
+                number,
+                Some(Errno::EMFILE | Errno::ENFILE | Errno::EADDRNOTAVAIL)
+            )
+        };
+        match error.downcast_ref() {
+            Some(DialError::UnknownHost { source, .. }) if is_local(source) => Self::Exhausted,
+            Some(DialError::Unreachable(all)) if all.iter().all(|(_, error)| is_local(error)) => {
+                Self::Exhausted
+            }
+            _ => Self::Unreachable,
+        }
+    }
+}
+
 trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
@@ -59,7 +88,7 @@ pub(super) struct Http1 {
 }
 
 impl Http1 {
-    pub(super) async fn connect(target: &Target) -> Option<Self> {
+    pub(super) async fn connect(target: &Target) -> Result<Self, NoLink> {
         let connected = logged(target, async {
             let (sender, connection) = http1::Builder::new()
                 .max_buf_size(MAX_BUFFER_BYTES as usize)
@@ -104,7 +133,7 @@ impl Drop for Http1 {
 pub(super) struct Http2(pub(super) http2::SendRequest<Upload>);
 
 impl Http2 {
-    pub(super) async fn connect(target: &Target) -> Option<Self> {
+    pub(super) async fn connect(target: &Target) -> Result<Self, NoLink> {
         let connected = logged(target, async {
             let (sender, connection) = http2::Builder::new(LocalExecutor)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -148,11 +177,11 @@ impl Http2 {
 async fn logged<T>(
     target: &Target,
     attempt: impl Future<Output = Result<T, ConnectError>>,
-) -> Option<T> {
+) -> Result<T, NoLink> {
     let result = timeout(CONNECT_TIMEOUT, attempt).await;
     let result = result.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
     target.note_connection(result.as_ref().err());
-    result.ok()
+    result.map_err(|error| NoLink::of(&error))
 }
 
 /// Resolves the endpoint's name anew, and connects to the first address that answers.
@@ -175,5 +204,22 @@ struct LocalExecutor;
 impl<F: Future + 'static> Executor<F> for LocalExecutor {
     fn execute(&self, task: F) {
         spawn_local(task);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_files_or_ports_is_not_the_fault_of_the_endpoint() {
+        for (number, expected) in [
+            (Errno::EMFILE, NoLink::Exhausted),
+            (Errno::EADDRNOTAVAIL, NoLink::Exhausted),
+            (Errno::ECONNREFUSED, NoLink::Unreachable),
+        ] {
+            let error = DialError::Unreachable(vec![(([192, 0, 2, 7], 80).into(), number.into())]);
+            assert_eq!(NoLink::of(&error.into()), expected);
+        }
     }
 }

@@ -15,7 +15,7 @@ use http::Request;
 use tokio::{sync::OnceCell, task::spawn_local, time::timeout};
 
 use super::{
-    link::{Http1, Http2, MAX_STREAMS, Sent},
+    link::{Http1, Http2, MAX_STREAMS, NoLink, Sent},
     service::Target,
     upload::Upload,
 };
@@ -31,19 +31,30 @@ const MAX_IDLE_CONNECTIONS: usize = 1_024;
 /// The time for the rest of a request's body after the end of its answer. Then it is cut off.
 const LATE_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
+type Shared = Rc<Pooled<OnceCell<Result<Http2, NoLink>>>>;
+
 pub(crate) struct Pools {
     by_target: RefCell<BTreeMap<u64, Pool>>,
     /// The time that the sweeps have counted.
     now: Cell<Duration>,
+    /// Its count of references measures the connections with HTTP/1.1.
+    open: Rc<()>,
+    /// Their maximum. Without it, each stream of a client could take a file and a port.
+    max_open: usize,
+}
+
+/// A connection with HTTP/1.1, and its place in [`Pools::open`].
+struct Counted {
+    http: Http1,
+    _place: Rc<()>,
 }
 
 #[derive(Default)]
 struct Pool {
     /// The unused connections with HTTP/1.1, the latest last.
-    idle: Vec<Pooled<Http1>>,
+    idle: Vec<Pooled<Counted>>,
     /// The connections with HTTP/2. Each request holds a reference, also while it connects.
-    shared: Vec<Rc<Pooled<OnceCell<Option<Http2>>>>>,
+    shared: Vec<Shared>,
 }
 
 struct Pooled<T> {
@@ -71,6 +82,15 @@ impl<T> Pooled<T> {
 }
 
 impl Pools {
+    pub(crate) fn new(max_open: usize) -> Self {
+        Self {
+            by_target: RefCell::default(),
+            now: Cell::default(),
+            open: Rc::default(),
+            max_open,
+        }
+    }
+
     /// Closes the connections that have expired.
     pub(crate) fn sweep(&self) {
         self.now.update(|now| now + SWEEP_INTERVAL);
@@ -89,29 +109,31 @@ impl Pools {
         });
     }
 
-    /// Returns a connection for one request, or `None` if the endpoint is unreachable.
-    pub(crate) async fn lease(&self, target: &Arc<Target>, is_http2: bool) -> Option<Lease> {
+    /// Returns a connection for one request.
+    pub(crate) async fn lease(
+        &self,
+        target: &Arc<Target>,
+        is_http2: bool,
+    ) -> Result<Lease, NoLink> {
         let load = Load::begin(target.clone());
         // Connecting is boxed, so that the future of the common request stays small.
         let (connection, is_reused) = if is_http2 {
             let shared = self.share(target);
             let is_reused = shared.link.initialized();
             if !is_reused {
-                Box::pin(shared.link.get_or_init(|| Http2::connect(target)))
-                    .await
-                    .as_ref()?;
+                let link = Box::pin(shared.link.get_or_init(|| Http2::connect(target))).await;
+                link.as_ref().map_err(|cause| *cause)?;
             }
             (Connection::Shared(shared), is_reused)
         } else if let Some(idle) = self.take_idle(target) {
             (Connection::Own(idle), true)
         } else {
-            let link = Box::pin(Http1::connect(target)).await?;
             (
-                Connection::Own(Pooled::new(link, target, self.now.get())),
+                Connection::Own(Box::pin(self.connect(target)).await?),
                 false,
             )
         };
-        Some(Lease {
+        Ok(Lease {
             connection,
             is_reused,
             load,
@@ -123,19 +145,33 @@ impl Pools {
         let (Connection::Own(mut own), id) = (lease.connection, lease.load.0.id) else {
             return;
         };
-        if own.link.sender.is_ready() {
+        if own.link.http.sender.is_ready() {
             self.keep(id, own);
-        } else if !own.link.sender.is_closed() {
+        } else if !own.link.http.sender.is_closed() {
             let pools = self.clone();
             spawn_local(async move {
-                if let Ok(Ok(())) = timeout(LATE_BODY_TIMEOUT, own.link.sender.ready()).await {
+                if let Ok(Ok(())) = timeout(LATE_BODY_TIMEOUT, own.link.http.sender.ready()).await {
                     pools.keep(id, own);
                 }
             });
         }
     }
 
-    fn keep(&self, target: u64, own: Pooled<Http1>) {
+    /// Opens a connection with HTTP/1.1. At the bound it replaces an unused one.
+    async fn connect(&self, target: &Target) -> Result<Pooled<Counted>, NoLink> {
+        if Rc::strong_count(&self.open) > self.max_open {
+            let mut pools = self.by_target.borrow_mut();
+            let unused = pools.values_mut().find_map(|pool| pool.idle.pop());
+            unused.ok_or(NoLink::Exhausted)?;
+        }
+        let link = Counted {
+            _place: self.open.clone(),
+            http: Http1::connect(target).await?,
+        };
+        Ok(Pooled::new(link, target, self.now.get()))
+    }
+
+    fn keep(&self, target: u64, own: Pooled<Counted>) {
         own.used_at.set(self.now.get());
         let mut pools = self.by_target.borrow_mut();
         let idle = &mut pools.entry(target).or_default().idle;
@@ -144,16 +180,16 @@ impl Pools {
         }
     }
 
-    fn take_idle(&self, target: &Target) -> Option<Pooled<Http1>> {
+    fn take_idle(&self, target: &Target) -> Option<Pooled<Counted>> {
         let mut pools = self.by_target.borrow_mut();
         let idle = &mut pools.get_mut(&target.id)?.idle;
-        std::iter::from_fn(|| idle.pop()).find(|own| own.link.sender.is_ready())
+        std::iter::from_fn(|| idle.pop()).find(|own| own.link.http.sender.is_ready())
     }
 
-    fn share(&self, target: &Target) -> Rc<Pooled<OnceCell<Option<Http2>>>> {
+    fn share(&self, target: &Target) -> Shared {
         let mut pools = self.by_target.borrow_mut();
         let all = &mut pools.entry(target.id).or_default().shared;
-        let is_open = |link: &Option<Http2>| link.as_ref().is_some_and(|link| !link.0.is_closed());
+        let is_open = |link: &Result<Http2, _>| link.as_ref().is_ok_and(|link| !link.0.is_closed());
         all.retain(|shared| shared.link.get().is_none_or(is_open));
         let has_room = |shared: &Rc<_>| Rc::strong_count(shared) <= MAX_STREAMS as usize;
         let free = all.iter().position(has_room);
@@ -179,17 +215,17 @@ pub(crate) struct Lease {
 }
 
 enum Connection {
-    Own(Pooled<Http1>),
-    Shared(Rc<Pooled<OnceCell<Option<Http2>>>>),
+    Own(Pooled<Counted>),
+    Shared(Shared),
 }
 
 impl Lease {
     /// Sends a request, and returns the head of its answer.
     pub(crate) fn send(&mut self, request: Request<Upload>) -> impl Future<Output = Sent> + use<> {
         match &mut self.connection {
-            Connection::Own(own) => own.link.send(request).left_future(),
+            Connection::Own(own) => own.link.http.send(request).left_future(),
             Connection::Shared(shared) => match shared.link.get() {
-                Some(Some(link)) => link
+                Some(Ok(link)) => link
                     .send(request, self.load.0.endpoint.scheme)
                     .right_future(),
                 _ => unreachable!("a lease is made after its connection"),

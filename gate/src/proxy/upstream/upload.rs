@@ -5,6 +5,7 @@ use std::{
     pin::Pin,
     rc::Rc,
     task::{Context, Poll, ready},
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -23,8 +24,35 @@ pub(crate) enum UploadError {
     Malformed,
 }
 
-/// The place where an upload leaves its error. hyper does not always pass it on.
-pub(crate) type UploadReport = Rc<Cell<Option<UploadError>>>;
+/// The client's part in the course of an upload.
+#[derive(Default)]
+pub(crate) struct UploadReport {
+    /// The error, which hyper does not always pass on.
+    pub(crate) error: Cell<Option<UploadError>>,
+    /// The start of the present wait for the client's bytes.
+    waits_since: Cell<Option<Instant>>,
+    earlier_waits: Cell<Duration>,
+}
+
+impl UploadReport {
+    /// Returns true if the gate waits for the client's bytes.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.waits_since.get().is_some()
+    }
+
+    /// Returns the sum of all waits for the client's bytes.
+    pub(crate) fn waited(&self) -> Duration {
+        let present = self.waits_since.get().map(|since| since.elapsed());
+        self.earlier_waits.get() + present.unwrap_or_default()
+    }
+
+    fn set_waiting(&self, is_waiting: bool) {
+        if is_waiting != self.is_waiting() {
+            self.earlier_waits.set(self.waited());
+            self.waits_since.set(is_waiting.then(Instant::now));
+        }
+    }
+}
 
 /// A body, or by default none. Trailers are dropped, since they could forge headers.
 #[derive(Default)]
@@ -38,7 +66,7 @@ struct Reading {
     /// must not have a complete request.
     last: Option<Bytes>,
     watch: Rc<Watch>,
-    report: UploadReport,
+    report: Rc<UploadReport>,
 }
 
 impl Upload {
@@ -58,7 +86,7 @@ impl Upload {
         })))
     }
 
-    pub(crate) fn report(&self) -> Option<UploadReport> {
+    pub(crate) fn report(&self) -> Option<Rc<UploadReport>> {
         self.0.as_ref().map(|reading| reading.report.clone())
     }
 }
@@ -103,8 +131,9 @@ impl Body for Upload {
         let Some(reading) = &mut self.0 else {
             return Poll::Ready(None);
         };
-        let read = ready!(reading.poll_data(cx));
-        let data = read.inspect_err(|&error| reading.report.set(Some(error)))?;
+        let read = reading.poll_data(cx);
+        reading.report.set_waiting(read.is_pending());
+        let data = ready!(read).inspect_err(|&error| reading.report.error.set(Some(error)))?;
         let data = data.or_else(|| self.0.take()?.last);
         Poll::Ready(data.map(|data| Ok(Frame::data(data))))
     }

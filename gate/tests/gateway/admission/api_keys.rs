@@ -94,3 +94,19 @@ async fn the_first_credential_decides_and_no_key_is_forwarded() {
         Some(challenges)
     );
 }
+
+#[tokio::test]
+async fn a_damaged_file_fails_the_check_and_a_reload() {
+    let backend = Backend::echo().await;
+    let more = "auth = 'partners'\n[[auth]]\nname = 'partners'\napi_keys = {}";
+    let gate = Gate::new(&backend.requests(more));
+    let file = stored("k1", json!({ "auth": "partners", "customer": "acme" }));
+    gate.write("edge.keys", &file);
+    let gate = gate.start().await;
+    gate.write("edge.keys", &(file + "oops"));
+    let checked = gate.command(&[]).arg("--check").output().unwrap();
+    assert_eq!(checked.status.code(), Some(1));
+    gate.signal(nix::sys::signal::Signal::SIGHUP);
+    gate.logs("this process goes on").await;
+    assert_eq!(gate.get("/", &[("x-api-key", "k1")]).await.status, 200);
+}

@@ -179,3 +179,43 @@ async fn only_trusted_proxies_may_ask() {
     );
     assert!(site.backend.received().is_empty());
 }
+
+#[tokio::test]
+async fn answers_have_no_secrets_and_permit_nothing_ambiguous() {
+    let set = "request_headers.set = { authorization = 'Bearer a', x-api-key = 'a{plan}', \
+               x-origin = '0123456789abcdef', x-route = 'all', x-auth = '{auth}/{customer}' }";
+    let gate = Gate::new(&Backend::echo().await.requests(set));
+    let gate = gate.set("client.trusted_proxies", "['127.0.0.1/32']");
+    let gate = gate.start().await;
+    let ask = async |target, header| {
+        let headers = [
+            ("x-forwarded-method", "GET"),
+            ("x-forwarded-host", "gate.test"),
+            ("x-forwarded-uri", target),
+            (header, "forged"),
+        ];
+        gate.get("/weir/authorize", &headers).await
+    };
+    let reply = ask("/.well-known/%7Ea//b?next=/../c", "x_other").await;
+    let found = [
+        "authorization",
+        "x-api-key",
+        "x-origin",
+        "x-route",
+        "x-auth",
+    ];
+    assert_eq!(
+        found.map(|name| reply.header(name)),
+        [None, None, None, Some("all"), Some("/")]
+    );
+    for target in [
+        "/admin/../open",
+        "/admin/%2e%2E/open",
+        "/./open",
+        "/open#/../admin",
+        "//open/admin",
+    ] {
+        assert_eq!(ask(target, "x-other").await.status, 403, "{target}");
+    }
+    assert_eq!(ask("/open", "x_route").await.status, 403);
+}

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Backend, Gate, request, until};
+use crate::support::{Backend, Gate, answer, request, until};
 
 fn lines(path: &Path) -> Vec<Value> {
     let text = fs::read_to_string(path).unwrap_or_default();
@@ -59,4 +59,16 @@ async fn a_full_disk_is_named_once_and_stops_nothing() {
             .await;
     }
     assert_eq!(gate.log().matches("cannot write the access log").count(), 1);
+}
+
+#[tokio::test]
+async fn a_line_has_the_cost_of_its_answer() {
+    let backend = Backend::with(async |_| answer(200, r#"{"used":70}"#)).await;
+    let limit = "[[limit]]\nname = 'a'\nquota = '1k tokens/day'\ncost.response_json = 'used'";
+    let gate = Gate::new(&backend.requests(limit));
+    let path = gate.directory().join("access.log");
+    let gate = gate.set_text("log.access", path.display()).start().await;
+    gate.get("/", &[]).await;
+    until("the line is written", async || lines(&path).len() == 1).await;
+    assert_eq!(lines(&path)[0]["cost"], 70);
 }

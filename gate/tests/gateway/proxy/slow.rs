@@ -10,12 +10,14 @@ use tokio::{
 };
 
 use super::{
-    frames::{Frames, WHOLE, head},
+    frames::{END_HEADERS, Frames, PING, WHOLE, frame, head},
     setup::channel,
 };
 use crate::support::{Backend, Client, DEADLINE, Gate, Raw, answer, free_address, get, until};
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+const PUT: &str = "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n";
+const ATTEMPTS: &str = "weir_upstream_requests_total";
 const SHORT: &str = "300ms";
 
 /// Starts a gate in which only one time limit can end a connection.
@@ -121,11 +123,79 @@ async fn a_body_that_stalls_cancels_the_request_at_the_service() {
     assert!(is_cancelled().await);
 }
 
+/// Starts a gate for 3 connections. Its service answers only GET.
+async fn crowded() -> (Backend, Gate) {
+    let backend = Backend::with(async |request| {
+        if request.method != "GET" {
+            std::future::pending::<()>().await;
+        }
+        answer(200, "")
+    })
+    .await;
+    let gate = Gate::new(&backend.requests("timeout = '10min'")).set("workers", 1);
+    let gate = gate.set_text("timeouts.stall", "10min");
+    (backend, gate.set("client.max_connections", 3).start().await)
+}
+
+#[tokio::test]
+async fn above_the_bound_a_connection_with_a_stalled_body_is_closed() {
+    let stream = [head(END_HEADERS, 1, &[]), frame(PING, 0, 0, &[0; 8])];
+    for is_http2 in [false, true] {
+        let (_backend, gate) = crowded().await;
+        let mut stalled = Vec::new();
+        for _ in 0..3 {
+            stalled.push(if is_http2 {
+                let mut frames = Frames::send(gate.http, &stream).await;
+                frames.wait_for("pong").await;
+                frames.0
+            } else {
+                let mut raw = Raw::send(gate.http, PUT).await;
+                assert_eq!(raw.reply().await.unwrap().status, 100);
+                raw
+            });
+        }
+        until("another client is served", async || {
+            let reply = Raw::send(gate.http, GET).await.reply().await;
+            reply.is_some_and(|reply| reply.status == 200)
+        })
+        .await;
+        stalled.remove(0).rest().await;
+    }
+}
+
+#[tokio::test]
+async fn streams_open_no_more_connections_to_services_than_the_bound() {
+    let (backend, gate) = crowded().await;
+    let streams = Vec::from_iter((0..20).map(|index| head(WHOLE, 2 * index + 1, &[])));
+    let client = Frames::send(gate.http, &streams).await;
+    let refused = r#"weir_requests_total{reason="no_connection"}"#;
+    gate.metric_reaches(refused, 17.0).await;
+    assert!(backend.received().len() <= 3);
+    assert_eq!(gate.get("/", &[]).await.status, 503);
+    assert_eq!(gate.metric(ATTEMPTS).await, 0.0);
+    drop(client);
+    let is_served = async || gate.get("/", &[]).await.status == 200;
+    until("the connections are free", is_served).await;
+}
+
+#[tokio::test]
+async fn a_timeout_after_a_late_body_is_not_a_failure_of_the_endpoint() {
+    let (backend, gate) = crowded().await;
+    gate.apply(&backend.requests("timeout = '2s'")).await;
+    let mut late = Raw::send(gate.http, PUT).await;
+    assert_eq!(late.reply().await.unwrap().status, 100);
+    tokio::time::sleep(std::time::Duration::from_millis(1_400)).await;
+    late.write("x").await;
+    assert_eq!(late.reply().await.unwrap().status, 504);
+    assert_eq!(gate.metric(ATTEMPTS).await, 0.0);
+    let mut prompt = Raw::send(gate.http, GET.replace("GET", "DELETE")).await;
+    assert_eq!(prompt.reply().await.unwrap().status, 504);
+    assert_eq!(gate.metric(ATTEMPTS).await, 1.0);
+}
+
 #[tokio::test]
 async fn above_the_bound_the_longest_idle_connection_is_closed() {
-    let backend = Backend::with(async |_| answer(200, "")).await;
-    let gate = Gate::new(&backend.requests("")).set("workers", 1);
-    let gate = gate.set("client.max_connections", 3).start().await;
+    let (backend, gate) = crowded().await;
     let mut all = Vec::new();
     for _ in 0..4 {
         let mut raw = Raw::send(gate.http, GET).await;
@@ -134,12 +204,9 @@ async fn above_the_bound_the_longest_idle_connection_is_closed() {
     }
     assert_eq!(all.remove(0).rest().await, "");
     for busy in &mut all {
-        busy.write(
-            "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n",
-        )
-        .await;
-        assert_eq!(busy.reply().await.unwrap().status, 100);
+        busy.write(GET.replace("GET", "DELETE")).await;
     }
+    until("all are busy", async || backend.received().len() == 7).await;
     assert_eq!(Raw::send(gate.http, GET).await.rest().await, "");
     assert_eq!(gate.metric("weir_connections_dropped_total").await, 1.0);
 }

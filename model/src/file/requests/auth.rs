@@ -5,7 +5,7 @@ use std::{
     string::{String, ToString},
 };
 
-use super::{names::Entry, web};
+use super::{headers, names::Entry, web};
 use crate::{
     file::{Diagnostic, Table, Value},
     requests::{Auth, Credential, Jwt},
@@ -90,6 +90,10 @@ fn read_api_keys(mut table: Table<'_>) -> Option<Credential> {
                 "the gate removes headers with \"_\" in their name",
             )
             .suggest(format!("write \"{}\"", name.replace('_', "-")))),
+            name if headers::is_replaced(&name) => Err(Diagnostic::new(format!(
+                "\"{name}\" cannot carry a key, since the gate removes or needs it"
+            ))
+            .suggest("write \"x-api-key\"")),
             name => Ok(name),
         })
     });

@@ -24,6 +24,16 @@ const FRAMING: [&str; 8] = [
     "transfer-encoding",
     "upgrade",
 ];
+/// Further headers that the gate removes, replaces or routes by.
+const REPLACED: [&str; 7] = [
+    "expect",
+    "forwarded",
+    "host",
+    "http2-settings",
+    "proxy",
+    "proxy-authorization",
+    "x-real-ip",
+];
 const DEFAULT_MAX_AGE: Duration = Duration::from_secs(600);
 /// No browser keeps a preflight longer.
 const LONGEST_MAX_AGE: Duration = Duration::from_secs(86_400);
@@ -56,6 +66,11 @@ fn headers_to_set(value: &Value<'_>) -> Option<Vec<(String, Vec<HeaderPart>)>> {
         set.extend(header);
     }
     Some(set)
+}
+
+/// Returns true if the gate uses a client's header itself, before authentication.
+pub(super) fn is_replaced(name: &str) -> bool {
+    FRAMING.contains(&name) || REPLACED.contains(&name) || name.starts_with("x-forwarded-")
 }
 
 fn changeable(text: &str) -> Result<String, Diagnostic> {
