@@ -46,11 +46,7 @@ pub(crate) struct Explanation {
 }
 
 impl Explanation {
-    pub(in crate::proxy) async fn new(
-        policy: &Policy,
-        throttles: &Throttles,
-        trial: Trial,
-    ) -> Self {
+    pub(crate) async fn new(policy: &Policy, throttles: &Throttles, trial: Trial) -> Self {
         let found = find_route(policy, &trial);
         let index = found.as_ref().ok().copied();
         let Trial {

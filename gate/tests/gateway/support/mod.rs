@@ -10,7 +10,7 @@ pub(crate) mod ratelimit;
 mod raw;
 
 pub(crate) use self::{
-    backend::{Backend, Received, answer},
+    backend::{Backend, answer},
     client::{Body, Client, Reply, body, get, request},
     gate::{Gate, PROGRAM},
     load::Load,
