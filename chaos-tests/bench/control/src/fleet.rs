@@ -11,9 +11,13 @@ use weir_coord_core::{
 use weir_model::{
     Amount, LimitId, Nanos, NodeId, Policy,
     message::{FromNode, ToNode},
+    partition::PARTITIONS,
 };
+use weir_sim::rng::Rng;
 
-use crate::{load::Load, processor::thread_time, start::InitialFleet, wire::Wire};
+use crate::{
+    gates::SimulatedGate, load::Load, processor::thread_time, start::InitialFleet, wire::Wire,
+};
 
 const TICK: Duration = Timing::DEFAULT.tick;
 /// Maximum number of message rounds in a tick; more indicate an endless exchange.
@@ -24,6 +28,8 @@ pub(crate) struct Fleet {
     leader: Leader,
     followers: Vec<Follower>,
     wires: Vec<Wire>,
+    /// The gate of each node, or none.
+    gates: Vec<SimulatedGate>,
     index_of: BTreeMap<NodeId, usize>,
     voters: Vec<NodeId>,
     pub(crate) load: Load,
@@ -51,6 +57,7 @@ impl Fleet {
             leader: Leader::new(start.term_start(), Timing::DEFAULT, now),
             followers: start.followers().collect(),
             wires: ids.iter().map(|_| Wire::default()).collect(),
+            gates: Vec::new(),
             index_of: ids.iter().copied().zip(0..).collect(),
             voters: start.voters,
             load: Load::new(&start.policy, nodes, changing),
@@ -58,6 +65,21 @@ impl Fleet {
             now,
             work: Duration::ZERO,
         }
+    }
+
+    pub(crate) fn start_gates(&mut self) {
+        let mut rng = Rng::new(1);
+        let gate = |&node| SimulatedGate::new(node, rng.below(u64::MAX));
+        self.gates = self.index_of.keys().map(gate).collect();
+    }
+
+    /// Returns true if no gate has more than twice its part of the partitions, and each of these has a backup.
+    pub(crate) fn has_spread_partitions(&self) -> bool {
+        let gates = self.leader.gates(self.now);
+        let most = 2 * PARTITIONS.div_ceil(self.gates.len());
+        let backups: usize = gates.iter().map(|gate| gate.backups as usize).sum();
+        gates.iter().all(|gate| gate.partitions as usize <= most)
+            && (backups == PARTITIONS || gates.len() == 1)
     }
 
     /// Returns the bytes of each voter except the leader's own node, and of each other node.
@@ -109,7 +131,10 @@ impl Fleet {
                 .collect();
             let granted = |limit| held.get(&limit).copied().unwrap_or(Amount::ZERO);
             let period = follower.report_period().unwrap_or(TICK);
-            let report = follower.report(self.now, self.load.pass(node, period, granted));
+            let mut report = follower.report(self.now, self.load.pass(node, period, granted));
+            if let Some(gate) = self.gates.get_mut(node) {
+                report.gates = gate.report(self.now);
+            }
             up.push((node, self.wires[node].up(FromNode::Report(report))));
         }
         let mut taken = LeaderTime::default();
@@ -158,6 +183,9 @@ impl Fleet {
 
     /// Delivers a message to a node, and appends its answers to `up`.
     fn deliver(&mut self, node: usize, message: ToNode, up: &mut Vec<(usize, Vec<u8>)>) {
+        if let ToNode::Lease(lease) = &message {
+            return self.gates[node].accept(lease);
+        }
         let follower = &mut self.followers[node];
         follower.handle(message, self.now);
         while let Some(command) = follower.poll_command() {

@@ -35,6 +35,7 @@ impl Grid {
                             limits,
                             changing,
                             ticks,
+                            has_gates: arguments.gates,
                         };
                         settings.push((plan, transport));
                     }
@@ -126,6 +127,7 @@ fn in_process(plan: &Plan, transport: Transport) -> Result<Report> {
         .args(["--limits", &plan.limits.to_string()])
         .args(["--changing", &plan.changing.to_string()])
         .args(["--ticks", &plan.ticks.to_string()])
+        .args(plan.has_gates.then_some("--gates"))
         .stderr(Stdio::inherit())
         .output()
         .context("cannot start the process of a row")?;
@@ -146,6 +148,7 @@ mod tests {
             limits,
             changing,
             ticks: 1,
+            has_gates: false,
         };
         let not_carried = [NotCarried {
             nodes: 100,

@@ -1,6 +1,7 @@
 //! `bench control`: measures a leader's tick, traffic and convergence with many nodes and limits.
 
 mod fleet;
+mod gates;
 mod grid;
 mod load;
 mod loopback;
@@ -43,6 +44,9 @@ struct Arguments {
     /// Connections between the leader and its nodes
     #[arg(long, value_delimiter = ',', default_value = "grpc,simulated")]
     transport: Vec<Transport>,
+    /// Give each node of the simulated rows a gate
+    #[arg(long)]
+    gates: bool,
     /// Number of measured ticks; a p99 needs a hundred
     #[arg(long, default_value_t = 120, value_parser = positive)]
     ticks: usize,

@@ -2,13 +2,15 @@
 
 use std::{fmt, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::{fleet::Fleet, processor::resident_mib};
 
 /// Ticks until every node has a share.
 const WARM_UP: usize = 15;
+/// Further ticks until all partitions have their owners and backups.
+const WARM_UP_OF_GATES: usize = 30;
 /// Ticks between two moves of hot demand.
 const SHIFT_EVERY: usize = 20;
 /// Maximum distance of a settled share from its optimum, as a part of the rate.
@@ -22,6 +24,7 @@ pub(crate) struct Plan {
     pub(crate) limits: usize,
     pub(crate) changing: u32,
     pub(crate) ticks: usize,
+    pub(crate) has_gates: bool,
 }
 
 /// Results of a row.
@@ -103,9 +106,18 @@ impl fmt::Display for Row {
 
 pub(crate) fn measure(plan: &Plan) -> Result<Row> {
     let mut fleet = Fleet::new(plan.nodes, plan.limits, plan.changing);
-    for _ in 0..WARM_UP {
+    let mut warm_up = WARM_UP;
+    if plan.has_gates {
+        fleet.start_gates();
+        warm_up += WARM_UP_OF_GATES;
+    }
+    for _ in 0..warm_up {
         fleet.tick()?;
     }
+    ensure!(
+        !plan.has_gates || fleet.has_spread_partitions(),
+        "the partitions still move"
+    );
     let (voters_before, others_before) = fleet.bytes();
     let (mut ticks, mut answers) = (Vec::new(), Vec::new());
     for _ in 0..plan.ticks {
@@ -194,6 +206,7 @@ mod tests {
             limits: 3,
             changing: 0,
             ticks: 20,
+            has_gates: true,
         })
         .unwrap();
         // The first row after a silence is a mean over the silence; the second has the current rate.

@@ -238,6 +238,7 @@ mod tests {
     #[test]
     fn a_small_fleet_is_measured_over_real_streams() {
         let outcome = measure(&Plan {
+            has_gates: false,
             nodes: 3,
             limits: 10,
             changing: 10,
