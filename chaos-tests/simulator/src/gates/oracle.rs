@@ -186,6 +186,10 @@ impl RequestOracle {
         self.tally.requests += 1;
         self.tally.requests_without_owner += u64::from(!outcome.has_owner());
         self.latest.insert(customer, *outcome);
+        if !outcome.has_owner() {
+            let share = self.accounts.entry((customer, Some(answer.gate)));
+            share.or_default().divide_between(answer.gates);
+        }
         self.judge_refusal(answer)?;
         if request.charge.is_strict && matches!(request.charge.limit, Limit::Quota { .. }) {
             self.judge_count(answer)?;
@@ -281,9 +285,6 @@ impl RequestOracle {
         let limit = request.customer.limit();
         let sharer = (!outcome.has_owner() && !limit.is_strict).then_some(answer.gate);
         let account = self.accounts.entry((request.customer, sharer)).or_default();
-        if sharer.is_some() {
-            account.divide_between(answer.gates);
-        }
         let (part, failures) = match sharer {
             Some(_) => (1.0 / f64::from(answer.gates), &[][..]),
             None if limit.is_strict => (1.0, &[][..]),

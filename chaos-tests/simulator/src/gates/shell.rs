@@ -243,6 +243,7 @@ impl World {
             Stage::Lingering if age >= TICK && (engine.has_left(now) || age >= TICK * 2) => {
                 self.enter_stage(gate, Stage::Retired);
                 self.with_engine(gate, Engine::retire);
+                self.observe_health();
             }
             Stage::Retired if engine.is_stored() || !engine.has_disk() || age > WRITE_TIMEOUT => {
                 if !engine.is_store_needed() {
