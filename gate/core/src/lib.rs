@@ -7,6 +7,8 @@
 
 extern crate alloc;
 
+// Cores share its state through atomic operations, which a bare target lacks.
+#[cfg(target_has_atomic = "64")]
 pub mod balancing;
 mod bucket;
 mod counter;
