@@ -154,7 +154,7 @@ flood  strict   enforce  30.0k    90.0k     29.7k    60.3k  packets/s  3.00k    
     );
     assert_eq!(
         json_of(&daemon, &["limits"], 0),
-        json!({"limits": [{
+        json!({"gates": [], "request_limits": [], "limits": [{
             "name": "flood", "promise": "strict", "mode": "enforce", "unit": "packets",
             "per": null, "rate": 30_000.0, "burst": 3_000.0, "offered": 90_000.0, "admitted": 29_700.0,
             "dropped": 60_300.0, "nodes": 3,

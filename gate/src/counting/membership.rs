@@ -79,6 +79,7 @@ impl Membership {
         let (mut tasks, mut accepting) = (JoinSet::new(), None);
         tasks.spawn(tick(hub.clone()));
         if !settings.peers.is_empty() {
+            listed::check(&settings.peers)?;
             let links = Links::new(hub.clone(), greeting, settings.timeout);
             let (shared, security) = (shared_listener(settings)?, security(settings)?);
             accepting = Some(listed::join(settings, shared, (links, security), &mut tasks).await?);

@@ -49,3 +49,8 @@ pub(crate) async fn join(
     tasks.spawn(dialer.run(names));
     Ok(accepting)
 }
+
+/// Refuses a list with a malformed entry, before anything is logged.
+pub(crate) fn check(peers: &[String]) -> Result<(), StartError> {
+    Names::parse(peers).map(drop)
+}

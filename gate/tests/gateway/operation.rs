@@ -133,7 +133,7 @@ async fn the_rate_limit_service_runs_on_a_unix_socket_and_follows_its_files() {
     gate.write("ratelimit/edge.yaml", "domain: [");
     gate.logs("cannot load the new configuration").await;
     assert_eq!(ask(&url, "k=v").await, Code::OverLimit);
-    gate.write("ratelimit/edge.yaml", &limits("- {key: k, <9>}"));
+    gate.write("ratelimit/edge.yaml", &limits("- {key: k, <1000000>}"));
     until("the limit is higher", async || {
         ask(&url, "k=v").await == Code::Ok
     })
@@ -143,7 +143,7 @@ async fn the_rate_limit_service_runs_on_a_unix_socket_and_follows_its_files() {
     gate.spawn();
     gate.serving().await;
     assert!(gate.page("/readyz").await.body.contains("have errors"));
-    gate.write("ratelimit/edge.yaml", &limits("- {key: k, <9>}"));
+    gate.write("ratelimit/edge.yaml", &limits("- {key: k, <1000000>}"));
     gate.metric_reaches("weir_gate_ready", 1.0).await;
     assert_eq!(ask(&url, "k=v").await, Code::Ok);
 }
