@@ -543,6 +543,21 @@ tests:
               description: "Gates refuse the requests that it cannot take, those of low priority first."
               runbook: "docs/runbook.md#a-service-is-throttled"
 
+  - name: "WeirCountersMissing"
+    interval: 10s
+    input_series:
+      - { series: 'weir_partitions_incomplete{fleet="eu",instance="a"}', values: "0x5 7x30" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirCountersMissing, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirCountersMissing
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu }
+            exp_annotations:
+              summary: "eu: 7 partitions lack counters"
+              description: "Strict quotas refuse the keys of these partitions until an earlier gate returns with its state directory."
+              runbook: "docs/runbook.md#requests-cannot-be-counted"
+
   - name: "WeirGateWithoutDisk"
     interval: 10s
     input_series:

@@ -188,6 +188,14 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.service }} is overloaded"
           description: "Gates refuse the requests that it cannot take, those of low priority first."
           runbook: "docs/runbook.md#a-service-is-throttled"
+      - alert: WeirCountersMissing
+        expr: sum by (fleet) (weir_partitions_incomplete) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $value }} partitions lack counters"
+          description: "Strict quotas refuse the keys of these partitions until an earlier gate returns with its state directory."
+          runbook: "docs/runbook.md#requests-cannot-be-counted"
       - alert: WeirGateWithoutDisk
         expr: min by (fleet, instance) (weir_state_writable) == 0
         for: 1m

@@ -30,6 +30,7 @@ use crate::{
     disk::{orphans, store::Store, writer},
     node::lease::LeaseClient,
     peers::{
+        addresses::Names,
         hub::{Hub, now},
         link::{Greeting, Links, gate_id},
         listed, named,
@@ -79,10 +80,11 @@ impl Membership {
         let (mut tasks, mut accepting) = (JoinSet::new(), None);
         tasks.spawn(tick(hub.clone()));
         if !settings.peers.is_empty() {
-            listed::check(&settings.peers)?;
+            let names = Names::parse(&settings.peers)?;
             let links = Links::new(hub.clone(), greeting, settings.timeout);
             let (shared, security) = (shared_listener(settings)?, security(settings)?);
-            accepting = Some(listed::join(settings, shared, (links, security), &mut tasks).await?);
+            let joining = listed::join(settings, names, shared, (links, security), &mut tasks);
+            accepting = Some(joining.await?);
         }
         hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
         Ok(Self {

@@ -22,7 +22,7 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ADDRESSES: usize = weir_gate_core::PARTITIONS;
 
 /// The entries of the list.
-pub(super) struct Names(Vec<Name>);
+pub(crate) struct Names(Vec<Name>);
 
 struct Name {
     host: String,
@@ -32,7 +32,7 @@ struct Name {
 }
 
 impl Names {
-    pub(super) fn parse(entries: &[String]) -> Result<Self, StartError> {
+    pub(crate) fn parse(entries: &[String]) -> Result<Self, StartError> {
         let parse = |entry: &String| {
             Name::parse(entry.trim()).ok_or_else(|| StartError::Peer(entry.clone()))
         };

@@ -24,11 +24,11 @@ const PREDECESSOR_TIMEOUT: Duration = Duration::from_millis(300);
 /// Links this server to those that are reachable, and keeps the links. Returns the task that accepts links.
 pub(crate) async fn join(
     settings: &Settings,
+    mut names: Names,
     shared: Option<TcpListener>,
     (links, security): (Links, Security),
     tasks: &mut JoinSet<()>,
 ) -> Result<AbortHandle, StartError> {
-    let mut names = Names::parse(&settings.peers)?;
     let addresses = names.resolve().await;
     let mut dialer = Dialer::new(links.clone(), security.clone());
     let listener = match shared {
@@ -48,9 +48,4 @@ pub(crate) async fn join(
     has_rows.await;
     tasks.spawn(dialer.run(names));
     Ok(accepting)
-}
-
-/// Refuses a list with a malformed entry, before anything is logged.
-pub(crate) fn check(peers: &[String]) -> Result<(), StartError> {
-    Names::parse(peers).map(drop)
 }

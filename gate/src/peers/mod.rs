@@ -1,6 +1,6 @@
 //! Links to the other servers, over gRPC.
 
-mod addresses;
+pub(crate) mod addresses;
 mod dialer;
 mod failures;
 pub(crate) mod hub;

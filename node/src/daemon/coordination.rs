@@ -45,6 +45,8 @@ pub struct LeaderView {
     pub hot: Vec<(HotKey, UnitsPerSecond)>,
     /// The gates of all hosts.
     pub gates: Vec<GateView>,
+    /// The hosts whose files have missing counters, and the number of partitions that lack them.
+    pub awaited_hosts: BTreeMap<NodeId, u32>,
 }
 
 impl LeaderView {
@@ -58,6 +60,9 @@ impl LeaderView {
             state.partitions += view.partitions;
             state.backups += view.backups;
             state.incomplete += view.incomplete;
+        }
+        for (&node, &partitions) in &self.awaited_hosts {
+            states.entry(node).or_default().awaited = partitions;
         }
         states
     }
@@ -73,6 +78,7 @@ impl Coordination {
                 over_budget: leader.over_budget().collect(),
                 hot: leader.hot_key_traffic().collect(),
                 gates: leader.gates(now),
+                awaited_hosts: leader.awaited_hosts(),
             }),
             Self::Embedded { embedded, .. } => embedded.as_ref().map(|embedded| LeaderView {
                 term: embedded.leader().term(),
@@ -80,6 +86,7 @@ impl Coordination {
                 over_budget: embedded.leader().over_budget().collect(),
                 hot: embedded.leader().hot_key_traffic().collect(),
                 gates: Vec::new(),
+                awaited_hosts: BTreeMap::new(),
             }),
         }
     }

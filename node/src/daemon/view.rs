@@ -128,6 +128,7 @@ impl View<'_> {
         LeaderView {
             term: Term(0),
             gates: Vec::new(),
+            awaited_hosts: BTreeMap::new(),
             members: vec![MemberView {
                 record,
                 report_age: Some(Duration::ZERO),

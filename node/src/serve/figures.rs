@@ -86,7 +86,12 @@ async fn ask(
 
 /// Returns the worst problem that the leader has found.
 fn problem(gate: &v1::GateState) -> Option<String> {
-    if !gate.live {
+    if gate.awaited > 0 {
+        let count = gate.awaited;
+        Some(format!(
+            "{count} partitions wait for its counters; start its gate with the earlier state directory"
+        ))
+    } else if !gate.live {
         Some("it does not report to the leader".to_owned())
     } else if gate.lacks_disk {
         Some(

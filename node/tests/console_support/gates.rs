@@ -33,6 +33,7 @@ pub(crate) async fn status() -> v1::StatusReply {
                 partitions,
                 backups: partitions,
                 incomplete: 0,
+                awaited: 0,
             }),
             ..v1::Member::default()
         });

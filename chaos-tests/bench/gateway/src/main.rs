@@ -4,7 +4,7 @@ mod load;
 mod proxies;
 mod report;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
 use clap::Parser;
@@ -40,12 +40,8 @@ struct Arguments {
     /// Print one JSON object on standard output
     #[arg(long)]
     json: bool,
-    /// The program `weir-gate`
-    #[arg(long, env = "WEIR_GATE")]
-    gate: PathBuf,
-    /// The directory into which the chore has installed the other proxies
-    #[arg(long, env = "WEIR_TOOLS")]
-    tools: PathBuf,
+    #[command(flatten)]
+    programs: Programs,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -62,10 +58,7 @@ async fn main() -> ExitCode {
 
 /// Returns false if a figure misses its bar.
 async fn run(arguments: Arguments) -> Result<bool> {
-    let programs = Programs {
-        gate: arguments.gate,
-        tools: arguments.tools,
-    };
+    let programs = arguments.programs;
     let rivals = arguments
         .rivals
         .iter()

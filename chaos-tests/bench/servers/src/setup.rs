@@ -12,10 +12,13 @@ use crate::{
 };
 
 /// The places of the programs under test.
+#[derive(Debug, clap::Args)]
 pub struct Programs {
-    /// The program `weir-gate`.
+    /// The program `weir-gate`
+    #[arg(long, env = "WEIR_GATE")]
     pub gate: PathBuf,
-    /// The directory into which the chores install the rivals.
+    /// The directory into which the chores install the rivals
+    #[arg(long, env = "WEIR_TOOLS")]
     pub tools: PathBuf,
 }
 

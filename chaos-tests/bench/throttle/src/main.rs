@@ -41,12 +41,8 @@ struct Arguments {
     /// Print one JSON object on standard output
     #[arg(long)]
     json: bool,
-    /// The program `weir-gate`
-    #[arg(long, env = "WEIR_GATE")]
-    gate: PathBuf,
-    /// The directory of the rivals
-    #[arg(long, env = "WEIR_TOOLS")]
-    tools: PathBuf,
+    #[command(flatten)]
+    programs: Programs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -82,10 +78,7 @@ async fn main() -> Result<ExitCode> {
     let rivals = arguments.rivals.as_deref();
     let mut bench = Bench {
         proxies: [&[Proxy::Weir], rivals.unwrap_or(Proxy::value_variants())].concat(),
-        programs: Programs {
-            gate: arguments.gate,
-            tools: arguments.tools,
-        },
+        programs: arguments.programs,
         report: Report::default(),
     };
     for scenario in arguments

@@ -14,7 +14,7 @@ use crate::world::World;
 
 /// The time for which a client waits for an owner. Envoy waits 20 ms.
 const PATIENCE: Duration = Duration::from_millis(18);
-/// That time with faults, whose networks and disks are slower.
+/// A client's patience in runs with faults, whose networks and disks are slower.
 const PATIENCE_WITH_FAULTS: Duration = Duration::from_millis(250);
 
 impl World {

@@ -1,8 +1,8 @@
 //! Connects the [partition table](crate::partitions) to the leader's proposals and commits.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, vec::Vec};
 
-use weir_model::{Nanos, message::ToNode, partition::Table};
+use weir_model::{Nanos, NodeId, message::ToNode, partition::Table};
 
 use super::state::{Command, Leader};
 use crate::partitions::GateView;
@@ -21,6 +21,12 @@ impl Leader {
     #[must_use]
     pub fn gates(&self, now: Nanos) -> Vec<GateView> {
         self.partitions.view(self.timing, now)
+    }
+
+    /// Returns the hosts whose files have missing counters, each with the number of partitions that lack them.
+    #[must_use]
+    pub fn awaited_hosts(&self) -> BTreeMap<NodeId, u32> {
+        self.partitions.awaited_hosts()
     }
 
     /// Changes rows, unless this leader's own pause may be the reason why leases have ended.

@@ -1,6 +1,9 @@
 //! The partition table during one term.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::time::Duration;
 
 use weir_model::{
@@ -227,6 +230,19 @@ impl Partitions {
             };
             send(state.gate.node, lease);
         }
+    }
+
+    /// Returns the hosts whose files have missing counters, each with the number of partitions that lack them.
+    #[must_use]
+    pub fn awaited_hosts(&self) -> BTreeMap<NodeId, u32> {
+        let mut awaited = BTreeMap::new();
+        for (_, row) in self.table.iter().flat_map(|table| &table.rows) {
+            let holders = row.gaps.iter().flat_map(|gap| &gap.holders);
+            for node in holders.map(|&(node, _)| node).collect::<BTreeSet<_>>() {
+                *awaited.entry(node).or_default() += 1;
+            }
+        }
+        awaited
     }
 
     /// Returns the gates that run or own partitions.

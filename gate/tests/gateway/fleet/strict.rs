@@ -95,6 +95,13 @@ async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
     empty.metric_reaches("weir_partitions_owned", 256.0).await;
     assert_eq!(empty.metric("weir_partitions_incomplete").await, 256.0);
     assert_eq!(empty.get("/", &[]).await.status, 503);
+    until("the status names the last owner's host", async || {
+        let status = fleet.nodes[1].weir(&["status"]).output().unwrap();
+        let status = String::from_utf8_lossy(&status.stdout);
+        let mut lines = status.lines();
+        lines.any(|line| line.contains("node-1") && line.contains("wait for its counters"))
+    })
+    .await;
     for host in 0..3 {
         fleet.start_again(host).await;
     }
