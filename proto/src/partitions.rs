@@ -2,14 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
 
 use prost::Message as _;
 use weir_model::{
-    Nanos, Term,
+    Nanos, NodeId, Term,
     partition::{
         Gap, Gate, GateId, GateLease, GatePhase, GateReport, HostGates, MAX_GAPS,
         MAX_GATES_PER_HOST, PARTITIONS, Partition, Replica, Row, RowEvent, RowEventKind, StoreId,
@@ -173,14 +173,21 @@ impl TryFrom<v1::Table> for Table {
 
 impl From<Gate> for v1::Gate {
     fn from(gate: Gate) -> Self {
+        let (node_high, node_low) = gate.node.0.as_u64_pair();
+        let (address_high, address_low) = match gate.address.ip() {
+            IpAddr::V4(address) => (None, address.to_bits().into()),
+            IpAddr::V6(address) => {
+                let bits = address.to_bits();
+                (Some((bits >> u64::BITS) as u64), bits as u64)
+            }
+        };
         Self {
             id: gate.id.0,
-            node: gate.node.0.into_bytes().to_vec(),
+            node_high,
+            node_low,
             store: gate.store.0,
-            address: match gate.address.ip() {
-                IpAddr::V4(address) => address.octets().to_vec(),
-                IpAddr::V6(address) => address.octets().to_vec(),
-            },
+            address_high,
+            address_low,
             port: gate.address.port().into(),
         }
     }
@@ -190,15 +197,20 @@ impl TryFrom<&v1::Gate> for Gate {
     type Error = WireError;
 
     fn try_from(wire: &v1::Gate) -> Result<Self, WireError> {
-        let bytes = wire.address.as_slice();
-        let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-        let address = address.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+        let join = |high: u64, low: u64| u128::from(high) << u64::BITS | u128::from(low);
+        let address: IpAddr = match wire.address_high {
+            Some(high) => Ipv6Addr::from_bits(join(high, wire.address_low)).into(),
+            None => {
+                let bits = at_most("gate.address_low", wire.address_low, u32::MAX.into())?;
+                Ipv4Addr::from_bits(bits as u32).into()
+            }
+        };
         let port = at_most("gate.port", wire.port.into(), u16::MAX.into())?;
         Ok(Self {
             id: GateId(wire.id),
-            node: node_id("gate.node", &wire.node)?,
+            node: NodeId::from_u128(join(wire.node_high, wire.node_low)),
             store: StoreId(wire.store),
-            address: SocketAddr::new(required("gate.address", address.ok())?, port as u16),
+            address: SocketAddr::new(address, port as u16),
         })
     }
 }

@@ -134,7 +134,7 @@ pub(crate) fn build_broken() -> Result<()> {
 /// Measures request limits in a real fleet. The measurements are tests of the gate that CI leaves out; an argument
 /// selects those with this name.
 pub(crate) fn become_fleet_bench(arguments: &[OsString]) -> Result<bool> {
-    const PACKAGES: &str = "--package weir-node --package weir-gate --package weir";
+    const PACKAGES: &str = "--release --package weir-node --package weir-gate --package weir";
     if asks_for_help(arguments) {
         println!(
             "Measures moves, failures and strict quotas in a fleet of three hosts on loopback.\n"

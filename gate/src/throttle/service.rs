@@ -28,6 +28,8 @@ pub struct Throttle {
     /// A hash of the service's name and the gates' secret, equal at all gates.
     pub(super) id: u64,
     begun: Instant,
+    /// The hour of the wall clock at the last tick. Each hour other customers are refused first.
+    hour: AtomicU64,
     state: Mutex<State>,
     waited: AtomicU64,
     refused: [AtomicU64; Reason::ALL.len()],
@@ -59,6 +61,7 @@ impl Throttle {
         Self {
             id,
             begun: Instant::now(),
+            hour: AtomicU64::new(hour()),
             state: Mutex::default(),
             waited: AtomicU64::new(0),
             refused: Default::default(),
@@ -89,7 +92,8 @@ impl Throttle {
         let decision = match (arrival, receiver) {
             (Arrival::Refused(reason), _) => Err(reason),
             (Arrival::Queued { ticket, patience }, Some(receiver)) => {
-                self.wait(ticket, patience, receiver).await
+                // Few requests wait, so the others need not carry this future.
+                Box::pin(self.wait(ticket, patience, receiver)).await
             }
             _ => Ok(self.permit(arrived)),
         };
@@ -100,6 +104,7 @@ impl Throttle {
 
     /// Adapts to the last tick.
     pub(super) fn tick(self: &Arc<Self>, fleet: Fleet) -> pure::Status {
+        self.hour.store(hour(), Relaxed);
         self.change(Instant::now(), |state, now| {
             state.tick(fleet, now);
             state.status()
@@ -161,9 +166,8 @@ impl Throttle {
     }
 
     fn request(&self, priority: Priority, customer: impl Hash, time_left: Duration) -> Request {
-        let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let mut hasher = DefaultHasher::new();
-        (self.id, unix.as_secs() / HOUR_SECONDS, customer).hash(&mut hasher);
+        (self.id, self.hour.load(Relaxed), customer).hash(&mut hasher);
         Request {
             priority,
             customer: hasher.finish(),
@@ -191,6 +195,11 @@ impl Throttle {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn hour() -> u64 {
+    let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    unix.as_secs() / HOUR_SECONDS
 }
 
 impl Permit {

@@ -106,7 +106,7 @@ pub(crate) async fn wait(bench: &mut Bench) -> Result<()> {
 pub(crate) async fn cost(bench: &mut Bench) -> Result<()> {
     let (service, programs) = (Service::start(0)?, &bench.programs);
     let mut ratios = Vec::new();
-    for _ in 0..9 {
+    for _ in 0..25 {
         let per_cpu_second = async |proxy: Proxy| -> Result<f64> {
             let gate = proxy
                 .start(programs, Rule::Throttle, service.port, "")

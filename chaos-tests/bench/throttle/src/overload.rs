@@ -120,7 +120,7 @@ impl Bench {
                 proxy,
                 name,
                 records.time_until(2.0..7.0, is_steady),
-                at_most(1.0),
+                at_most(0.9),
             );
             self.report
                 .add(proxy, "the steady p99, ms", 1e3 * steady, None);

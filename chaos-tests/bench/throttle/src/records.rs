@@ -43,18 +43,19 @@ impl Records {
         p99.copied().unwrap_or(f64::INFINITY)
     }
 
-    /// Returns the seconds from the start of `times` until `holds` is true for each further half second.
+    /// Returns the seconds from the start of `times` until `holds` is true for each further half second. The half
+    /// seconds begin a tenth of a second apart.
     pub(crate) fn time_until(&self, times: Range<f64>, holds: impl Fn(&Self) -> bool) -> f64 {
-        const STEP: f64 = 0.5;
-        let mut end = times.end;
-        while end > times.start && holds(&self.during(end - STEP..end)) {
-            end -= STEP;
-        }
-        if end < times.end {
-            end - times.start
-        } else {
-            f64::INFINITY
-        }
+        const WINDOW: f64 = 0.5;
+        const STEPS_PER_SECOND: f64 = 10.0;
+        let last = ((times.end - times.start - WINDOW) * STEPS_PER_SECOND).round() as u32;
+        let offsets = (0..=last).map(|step| f64::from(step) / STEPS_PER_SECOND);
+        let holds_from = |offset: &f64| {
+            let start = times.start + offset;
+            holds(&self.during(start..start + WINDOW))
+        };
+        let earliest = offsets.rev().take_while(holds_from).last();
+        earliest.unwrap_or(f64::INFINITY)
     }
 
     fn latencies(&self) -> Vec<f64> {
@@ -71,14 +72,14 @@ mod tests {
         let recovery = |failed: &[u8]| {
             let record = |tenth: u8| Record {
                 load: 0,
-                sent: f64::from(tenth) / 10.0,
+                sent: (f64::from(tenth) + 0.5) / 10.0,
                 latency: (!failed.contains(&tenth)).then_some(0.01),
             };
             let records = Records((0..50).map(record).collect());
             records.time_until(1.0..5.0, |part| part.failures() == 0.0)
         };
         assert_eq!(recovery(&[3]), 0.0);
-        assert_eq!(recovery(&[11, 27]), 2.0);
+        assert_eq!(recovery(&[11, 27]), 1.8);
         assert_eq!(recovery(&[49]), f64::INFINITY);
     }
 }

@@ -262,9 +262,9 @@ impl World {
                 reports: vec![step.report.clone()],
                 ended: self.ended[host].into_iter().collect(),
             };
-            leader.record(node(host), &gates, TIMING, now);
+            leader.record(node(host), false, &gates, TIMING, now);
         }
-        leader.update(|_| Some(false), TIMING, now);
+        leader.update(|_| true, TIMING, now);
         leader.propose(TIMING, now);
         leader
     }

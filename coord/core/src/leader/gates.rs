@@ -34,8 +34,8 @@ impl Leader {
         let is_committing = now - self.proposals.productive_at <= self.timing.step_down_timeout();
         if self.campaign.is_none() && is_committing && !self.voters.is_empty() {
             let members = &self.roster.members;
-            let is_drained = |node| members.get(&node).map(|member| member.record.is_drained);
-            self.partitions.update(is_drained, self.timing, now);
+            let is_member = |node| members.contains_key(&node);
+            self.partitions.update(is_member, self.timing, now);
         }
     }
 

@@ -279,10 +279,11 @@ impl Leader {
         let previous_report = before.map(|last| last.timestamp.at);
         member.last_report = Some(LastReport::new(report, now));
         member.lists.clone_from(&report.lists);
+        let is_drained = member.record.is_drained;
         if report.policy == self.policies.version {
             self.count(previous_report, report, now);
         }
-        if (self.partitions).record(report.node, &report.gates, self.timing, now) {
+        if (self.partitions).record(report.node, is_drained, &report.gates, self.timing, now) {
             self.update_partitions(now);
             if self.partitions.has_news() {
                 self.advance_if_answered(now);

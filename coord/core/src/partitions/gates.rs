@@ -46,6 +46,8 @@ pub(super) struct GateState {
     pub(super) table: Version,
     pub(super) phase: GatePhase,
     pub(super) has_disk: bool,
+    /// True if its host was drained at the latest report.
+    pub(super) is_drained: bool,
     /// True if it has received a message within the last lease. Otherwise it gets no lease: a gate that only sends
     /// would keep its partitions for ever.
     is_reached: bool,
@@ -104,7 +106,13 @@ impl Gates {
     }
 
     /// Stores a report. Returns false if it is outdated, or claims a gate of another host.
-    pub(super) fn record(&mut self, report: &GateReport, timing: Timing, now: Nanos) -> bool {
+    pub(super) fn record(
+        &mut self,
+        report: &GateReport,
+        is_drained: bool,
+        timing: Timing,
+        now: Nanos,
+    ) -> bool {
         let is_full = self.all.len() >= MAX_GATES;
         let state = match self.all.get_mut(&report.gate.id) {
             Some(state) if state.gate.node == report.gate.node && state.at <= report.at => state,
@@ -125,6 +133,7 @@ impl Gates {
         state.table = report.table;
         state.phase = report.phase;
         state.has_disk = report.has_disk;
+        state.is_drained = is_drained;
         let since_answer = report.answered.map(|answered| report.at - answered);
         state.is_reached = since_answer.is_some_and(|since| since < timing.lease);
         true
@@ -170,13 +179,15 @@ impl Gates {
         })
     }
 
-    /// Removes gates that have been silent for longer than any lease, and renews the loads.
-    pub(super) fn tick(&mut self, timing: Timing, now: Nanos) {
+    /// Removes gates that have been silent for longer than any lease, and renews the loads. Returns the number of
+    /// gates that run.
+    pub(super) fn tick(&mut self, timing: Timing, now: Nanos) -> u32 {
         let kept = timing.lease_expiry_wait() * 2;
-        let (mut total, mut active) = (0, 0);
+        let (mut total, mut active, mut running) = (0, 0, 0);
         self.all.retain(|_, state| {
             total += u64::from(state.window_requests);
             active += u64::from(state.window_requests > 0);
+            running += u32::from(state.runs(timing, now));
             now < state.received_at + kept
         });
         let needed = REQUESTS_AT_ONE_GATE + REQUESTS_PER_GATE * active.saturating_sub(1);
@@ -186,6 +197,7 @@ impl Gates {
                 state.load = core::mem::take(&mut state.window_requests);
             }
         }
+        running
     }
 }
 
@@ -200,6 +212,7 @@ impl GateState {
             table: report.table,
             phase: report.phase,
             has_disk: report.has_disk,
+            is_drained: false,
             is_reached: false,
             has_ended: false,
             lease_end: Nanos::ZERO,

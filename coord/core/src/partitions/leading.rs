@@ -74,13 +74,20 @@ impl Partitions {
     }
 
     /// Stores the reports of a host's gates. Returns true if [`Self::update`] should run at once.
-    pub fn record(&mut self, node: NodeId, host: &HostGates, timing: Timing, now: Nanos) -> bool {
+    pub fn record(
+        &mut self,
+        node: NodeId,
+        is_drained: bool,
+        host: &HostGates,
+        timing: Timing,
+        now: Nanos,
+    ) -> bool {
         let mut has_news = false;
         for &gate in &host.ended {
             has_news |= self.gates.record_end(node, gate);
         }
         for report in host.reports.iter().filter(|one| one.gate.node == node) {
-            if !self.gates.record(report, timing, now) {
+            if !self.gates.record(report, is_drained, timing, now) {
                 continue;
             }
             has_news |= report.phase == GatePhase::Leaving;
@@ -104,10 +111,9 @@ impl Partitions {
         has_news
     }
 
-    /// Replaces failed owners, and improves the placement. `members` returns for a host of the roster whether
-    /// it is drained.
-    pub fn update(&mut self, members: impl Fn(NodeId) -> Option<bool>, timing: Timing, now: Nanos) {
-        self.gates.tick(timing, now);
+    /// Replaces failed owners, and improves the placement. `is_member` is true for the hosts of the roster.
+    pub fn update(&mut self, is_member: impl Fn(NodeId) -> bool, timing: Timing, now: Nanos) {
+        let running = self.gates.tick(timing, now);
         if self.table.is_none() {
             self.table = self.first_table(timing, now);
         }
@@ -118,13 +124,12 @@ impl Partitions {
             change: table.version.change + 1,
             ..table.version
         };
-        let is_drained = |node| members(node) != Some(false);
-        let mut placement = Placement::new(table, &self.gates, is_drained, timing, now);
+        let mut placement = Placement::new(table, &self.gates, timing, now);
         let mut has_changed = false;
         for (_, row) in &mut table.rows {
             let spare = || self.gates.all.get(&placement.take_spare()?);
             let changed = rows::after_failure(row, &self.gates, spare, timing, now)
-                .or_else(|| rows::without_removed_hosts(row, |node| members(node).is_some()));
+                .or_else(|| rows::without_removed_hosts(row, &is_member));
             if let Some(changed) = changed {
                 *row = changed;
                 (row.version, has_changed) = (next, true);
@@ -140,16 +145,11 @@ impl Partitions {
             has_changed |= !table.awaits_disks;
         }
         if has_changed {
-            placement = Placement::new(table, &self.gates, is_drained, timing, now);
+            placement = Placement::new(table, &self.gates, timing, now);
         }
         // Gates that have not reported to this leader yet still count.
         let is_complete = now >= self.gates.inherited_end;
-        let running = self
-            .gates
-            .all
-            .values()
-            .filter(|state| state.runs(timing, now));
-        let gates = (running.count() as u32).max(if is_complete { 1 } else { table.gates });
+        let gates = running.max(if is_complete { 1 } else { table.gates });
         let has_successor = placement.has_successor() || (table.has_successor && !is_complete);
         has_changed |= (gates, has_successor) != (table.gates, table.has_successor);
         (table.gates, table.has_successor) = (gates, has_successor);

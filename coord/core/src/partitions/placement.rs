@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use weir_model::{
-    Nanos, NodeId,
+    Nanos,
     partition::{Gate, GateId, GatePhase, Replica, Row, Table, Version},
 };
 
@@ -26,6 +26,9 @@ const MAX_BALANCING_COPIES: usize = 64;
 struct Candidate {
     gate: Gate,
     is_leaving: bool,
+    /// Whether it has a disk, and whether its host is in service; `None` if it stops.
+    rank: Option<(bool, bool)>,
+    load: u32,
     /// True if it should have partitions and copies.
     is_wanted: bool,
     /// Its part of all partitions, and those that it has or is about to have, both times [`WHOLE`].
@@ -35,6 +38,20 @@ struct Candidate {
 }
 
 impl Candidate {
+    fn new(state: &GateState) -> Self {
+        let rank = (state.has_disk, !state.is_drained);
+        Self {
+            gate: state.gate,
+            is_leaving: state.phase == GatePhase::Leaving,
+            rank: (state.phase == GatePhase::Serving).then_some(rank),
+            load: state.load,
+            is_wanted: false,
+            part: 0,
+            owned: 0,
+            is_shedding: state.is_shedding,
+        }
+    }
+
     const fn lacks(&self) -> i64 {
         self.part - self.owned
     }
@@ -50,38 +67,26 @@ pub(super) struct Placement(Vec<Candidate>);
 impl Placement {
     /// Divides the partitions between the gates that serve. Drained hosts and gates without a disk get some only
     /// if there are no others.
-    pub(super) fn new(
-        table: &Table,
-        gates: &Gates,
-        is_drained: impl Fn(NodeId) -> bool,
-        timing: Timing,
-        now: Nanos,
-    ) -> Self {
+    pub(super) fn new(table: &Table, gates: &Gates, timing: Timing, now: Nanos) -> Self {
         let live = gates
             .all
             .values()
             .filter(|state| state.is_live(timing, now));
-        let ranked = live.map(|state| {
-            let rank = (state.has_disk, !is_drained(state.gate.node));
-            (state, (state.phase == GatePhase::Serving).then_some(rank))
-        });
-        let ranked: Vec<_> = ranked.collect();
-        let best = ranked.iter().filter_map(|&(_, rank)| rank).max();
-        let is_wanted = |rank| best.is_some() && rank == best;
-        let wanted = || ranked.iter().filter(|&&(_, rank)| is_wanted(rank));
-        let load: u64 = wanted().map(|(state, _)| u64::from(state.load)).sum();
+        let mut candidates = Vec::with_capacity(gates.all.len());
+        candidates.extend(live.map(Candidate::new));
+        let best = candidates.iter().filter_map(|one| one.rank).max();
+        let (mut wanted, mut load) = (0, 0);
+        for candidate in &mut candidates {
+            candidate.is_wanted = best.is_some() && candidate.rank == best;
+            wanted += u64::from(candidate.is_wanted);
+            load += u64::from(candidate.is_wanted) * u64::from(candidate.load);
+        }
         let all = table.rows.len() as u64 * WHOLE as u64;
-        let equal_part = all / wanted().count().max(1) as u64;
-        let part = |state: &GateState| (all * u64::from(state.load)).checked_div(load);
-        let candidates = ranked.iter().map(|&(state, rank)| Candidate {
-            gate: state.gate,
-            is_leaving: state.phase == GatePhase::Leaving,
-            is_wanted: is_wanted(rank),
-            part: i64::from(is_wanted(rank)) * part(state).unwrap_or(equal_part) as i64,
-            owned: 0,
-            is_shedding: state.is_shedding,
-        });
-        let mut placement = Self(candidates.collect());
+        for candidate in candidates.iter_mut().filter(|one| one.is_wanted) {
+            let part = (all * u64::from(candidate.load)).checked_div(load);
+            candidate.part = part.unwrap_or_else(|| all / wanted) as i64;
+        }
+        let mut placement = Self(candidates);
         for (_, row) in &table.rows {
             let backup = row.backup.filter(|_| row.is_moving);
             let owner = backup.map_or(row.owner, |backup| backup.gate);
@@ -170,11 +175,14 @@ impl Placement {
 
     /// Counts a partition for another gate, if that is an improvement. A stopping gate gives to any other.
     fn transfer(&mut self, from: Gate, to: Gate) -> bool {
-        let (Some(from), Some(to)) = (self.index(from.id), self.index(to.id)) else {
+        let Some(from) = self.index(from.id).filter(|&from| self.0[from].sheds()) else {
+            return false;
+        };
+        let Some(to) = self.index(to.id) else {
             return false;
         };
         let (giver, taker) = (self.0[from], self.0[to]);
-        let is_better = giver.sheds() && taker.is_wanted && (taker.lacks() > 0 || giver.is_leaving);
+        let is_better = taker.is_wanted && (taker.lacks() > 0 || giver.is_leaving);
         if is_better {
             self.0[from].owned -= WHOLE;
             self.0[to].owned += WHOLE;

@@ -84,7 +84,7 @@ pub(super) async fn forward(
         client_timeout(&head.headers).map_or(route.timeout, |own| own.min(route.timeout));
     let deadline = exchange.begun + patience;
     let permit = match &policy.throttles[route.service] {
-        Some(throttle) => Some(Box::pin(pass_throttle(exchange, throttle, route, deadline)).await?),
+        Some(throttle) => Some(pass_throttle(exchange, throttle, route, deadline).await?),
         None => None,
     };
     let service = &policy.services[route.service];

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use weir_coord::testing::Node;
 
 use super::{
     hosts::Fleet,
@@ -36,7 +37,10 @@ async fn placement_and_failures() {
     let traffic = Traffic::start(&addresses, CLIENTS, PERIOD);
     let (mut moves, mut gates, mut hosts) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..2 * ROUNDS {
-        let (host, is_whole_host) = (round % 3, round >= ROUNDS);
+        let is_whole_host = round >= ROUNDS;
+        let is_leader = |node: &Node| node.page("/metrics").unwrap().contains("weir_is_leader 1");
+        let leader = fleet.nodes.iter().position(is_leader).unwrap();
+        let (host, leads) = ((leader + round % 2) % 3, round % 2 == 0);
         let others = [(host + 1) % 3, (host + 2) % 3];
         let begun = Instant::now();
         traffic.redirect(&addresses[host..=host]).await;
@@ -44,8 +48,6 @@ async fn placement_and_failures() {
         moves.push(begun.elapsed());
         fleet.settled(0..3).await;
         traffic.redirect(&[]).await;
-        let status = fleet.nodes[host].page("/metrics").unwrap();
-        let leads = status.contains("weir_is_leader 1");
         let begun = Instant::now();
         if is_whole_host {
             fleet.nodes[host].kill();
