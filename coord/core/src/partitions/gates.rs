@@ -47,7 +47,7 @@ pub(super) struct GateState {
     pub(super) phase: GatePhase,
     pub(super) has_disk: bool,
     /// True if its host was drained at the latest report.
-    pub(super) is_drained: bool,
+    is_drained: bool,
     /// True if it has received a message within the last lease. Otherwise it gets no lease: a gate that only sends
     /// would keep its partitions for ever.
     is_reached: bool,
@@ -61,6 +61,27 @@ pub(super) struct GateState {
     pub(super) load: u32,
     /// True from the time when it owns far more than its part until it owns no more than that.
     pub(super) is_shedding: bool,
+    /// Its standing at the last tick; `None` unless it was live.
+    pub(super) standing: Option<Standing>,
+}
+
+/// The properties of a live gate that decide whether it gets partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Standing {
+    pub(super) phase: GatePhase,
+    pub(super) has_disk: bool,
+    pub(super) is_drained: bool,
+}
+
+/// The result of a tick.
+#[derive(Default)]
+pub(super) struct Census {
+    /// The number of gates that may decide about requests.
+    pub(super) running: u32,
+    /// True if some gate can take partitions.
+    pub(super) has_successor: bool,
+    /// True if a standing or the loads have changed.
+    pub(super) has_news: bool,
 }
 
 /// One gate, for operators.
@@ -179,25 +200,31 @@ impl Gates {
         })
     }
 
-    /// Removes gates that have been silent for longer than any lease, and renews the loads. Returns the number of
-    /// gates that run.
-    pub(super) fn tick(&mut self, timing: Timing, now: Nanos) -> u32 {
+    /// Removes gates that have been silent for longer than any lease, and renews standings and loads.
+    pub(super) fn tick(&mut self, timing: Timing, now: Nanos) -> Census {
         let kept = timing.lease_expiry_wait() * 2;
-        let (mut total, mut active, mut running) = (0, 0, 0);
+        let (mut total, mut active, mut census) = (0, 0, Census::default());
         self.all.retain(|_, state| {
             total += u64::from(state.window_requests);
             active += u64::from(state.window_requests > 0);
-            running += u32::from(state.runs(timing, now));
+            let standing = state.is_live(timing, now).then_some(Standing {
+                phase: state.phase,
+                has_disk: state.has_disk,
+                is_drained: state.is_drained,
+            });
+            census.running += u32::from(state.runs(timing, now));
+            census.has_successor |= standing.is_some() && state.phase == GatePhase::Serving;
+            census.has_news |= core::mem::replace(&mut state.standing, standing) != standing;
             now < state.received_at + kept
         });
         let needed = REQUESTS_AT_ONE_GATE + REQUESTS_PER_GATE * active.saturating_sub(1);
         if now - self.window_start >= MIN_WINDOW && total >= needed {
-            self.window_start = now;
+            (self.window_start, census.has_news) = (now, true);
             for state in self.all.values_mut() {
                 state.load = core::mem::take(&mut state.window_requests);
             }
         }
-        running
+        census
     }
 }
 
@@ -221,6 +248,7 @@ impl GateState {
             window_requests: 0,
             load: 0,
             is_shedding: false,
+            standing: None,
         }
     }
 

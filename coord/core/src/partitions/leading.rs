@@ -9,7 +9,7 @@ use core::time::Duration;
 use weir_model::{
     Nanos, NodeId, Term,
     message::Shared,
-    partition::{GateLease, GatePhase, HostGates, PARTITIONS, Partition, Table, Version},
+    partition::{GateLease, GatePhase, HostGates, PARTITIONS, Partition, Row, Table, Version},
 };
 
 use super::{
@@ -31,6 +31,8 @@ pub struct Partitions {
     table: Option<Table>,
     /// The table of the latest proposal.
     proposed: Option<Shared<Table>>,
+    /// The version of the table in which the placement last found nothing to improve.
+    placed: Option<Version>,
     gates: Gates,
 }
 
@@ -43,6 +45,7 @@ impl Partitions {
             row_count: PARTITIONS,
             table: None,
             proposed: None,
+            placed: None,
             gates: Gates::new(rules),
         }
     }
@@ -113,7 +116,7 @@ impl Partitions {
 
     /// Replaces failed owners, and improves the placement. `is_member` is true for the hosts of the roster.
     pub fn update(&mut self, is_member: impl Fn(NodeId) -> bool, timing: Timing, now: Nanos) {
-        let running = self.gates.tick(timing, now);
+        let census = self.gates.tick(timing, now);
         if self.table.is_none() {
             self.table = self.first_table(timing, now);
         }
@@ -124,10 +127,16 @@ impl Partitions {
             change: table.version.change + 1,
             ..table.version
         };
-        let mut placement = Placement::new(table, &self.gates, timing, now);
+        // Only the row of a lost owner needs a spare gate, and most ticks have none.
+        let is_lost = |(_, row): &(_, Row)| self.gates.is_gone(row.owner.id, timing, now);
+        let mut placement = table
+            .rows
+            .iter()
+            .any(is_lost)
+            .then(|| Placement::new(table, &self.gates));
         let mut has_changed = false;
         for (_, row) in &mut table.rows {
-            let spare = || self.gates.all.get(&placement.take_spare()?);
+            let spare = || self.gates.all.get(&placement.as_mut()?.take_spare()?);
             let changed = rows::after_failure(row, &self.gates, spare, timing, now)
                 .or_else(|| rows::without_removed_hosts(row, &is_member));
             if let Some(changed) = changed {
@@ -144,16 +153,19 @@ impl Partitions {
             table.awaits_disks = !owners.all(|owner| owner.is_some_and(|owner| owner.has_disk));
             has_changed |= !table.awaits_disks;
         }
-        if has_changed {
-            placement = Placement::new(table, &self.gates, timing, now);
-        }
         // Gates that have not reported to this leader yet still count.
         let is_complete = now >= self.gates.inherited_end;
-        let gates = running.max(if is_complete { 1 } else { table.gates });
-        let has_successor = placement.has_successor() || (table.has_successor && !is_complete);
+        let gates = census
+            .running
+            .max(if is_complete { 1 } else { table.gates });
+        let has_successor = census.has_successor || (table.has_successor && !is_complete);
         has_changed |= (gates, has_successor) != (table.gates, table.has_successor);
         (table.gates, table.has_successor) = (gates, has_successor);
-        if placement.improve(table, &mut self.gates, next) || has_changed {
+        if has_changed || census.has_news || self.placed != Some(table.version) {
+            has_changed |= Placement::new(table, &self.gates).improve(table, &mut self.gates, next);
+            self.placed = (!has_changed).then_some(table.version);
+        }
+        if has_changed {
             table.version = next;
         }
     }

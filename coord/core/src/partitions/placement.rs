@@ -5,13 +5,10 @@
 
 use alloc::vec::Vec;
 
-use weir_model::{
-    Nanos,
-    partition::{Gate, GateId, GatePhase, Replica, Row, Table, Version},
-};
+use weir_model::partition::{Gate, GateId, GatePhase, Replica, Row, Table, Version};
 
 use super::gates::{GateState, Gates};
-use crate::{rules::Mutation, timing::Timing};
+use crate::rules::Mutation;
 
 /// The fractions of a partition in which parts are computed.
 const WHOLE: i64 = 1 << 16;
@@ -38,18 +35,20 @@ struct Candidate {
 }
 
 impl Candidate {
-    fn new(state: &GateState) -> Self {
-        let rank = (state.has_disk, !state.is_drained);
-        Self {
+    /// Returns `None` unless the gate is live.
+    fn new(state: &GateState) -> Option<Self> {
+        let standing = state.standing?;
+        let rank = (standing.has_disk, !standing.is_drained);
+        Some(Self {
             gate: state.gate,
-            is_leaving: state.phase == GatePhase::Leaving,
-            rank: (state.phase == GatePhase::Serving).then_some(rank),
+            is_leaving: standing.phase == GatePhase::Leaving,
+            rank: (standing.phase == GatePhase::Serving).then_some(rank),
             load: state.load,
             is_wanted: false,
             part: 0,
             owned: 0,
             is_shedding: state.is_shedding,
-        }
+        })
     }
 
     const fn lacks(&self) -> i64 {
@@ -67,13 +66,9 @@ pub(super) struct Placement(Vec<Candidate>);
 impl Placement {
     /// Divides the partitions between the gates that serve. Drained hosts and gates without a disk get some only
     /// if there are no others.
-    pub(super) fn new(table: &Table, gates: &Gates, timing: Timing, now: Nanos) -> Self {
-        let live = gates
-            .all
-            .values()
-            .filter(|state| state.is_live(timing, now));
+    pub(super) fn new(table: &Table, gates: &Gates) -> Self {
         let mut candidates = Vec::with_capacity(gates.all.len());
-        candidates.extend(live.map(Candidate::new));
+        candidates.extend(gates.all.values().filter_map(Candidate::new));
         let best = candidates.iter().filter_map(|one| one.rank).max();
         let (mut wanted, mut load) = (0, 0);
         for candidate in &mut candidates {
@@ -98,7 +93,7 @@ impl Placement {
     }
 
     /// Returns true if some gate can take partitions.
-    pub(super) fn has_successor(&self) -> bool {
+    fn has_successor(&self) -> bool {
         self.0.iter().any(|candidate| candidate.is_wanted)
     }
 
