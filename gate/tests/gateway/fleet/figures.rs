@@ -120,6 +120,33 @@ async fn planned_moves() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes"]
+async fn one_rate_for_three_hosts() {
+    const LIMIT: &str =
+        "[[limit]]\nname = \"all\"\nrate = \"20 requests/s\"\nburst = \"20 requests\"";
+    const HALF_A_MINUTE: Duration = Duration::from_secs(30);
+    for is_owner_killed in [false, true] {
+        let fleet = Fleet::<3>::start(LIMIT, |gate| gate).await;
+        let addresses = fleet.gates.each_ref().map(|gate| gate.http);
+        let traffic = Traffic::start(&addresses, 9, Duration::from_millis(90));
+        tokio::time::sleep(HALF_A_MINUTE).await;
+        if is_owner_killed {
+            traffic.redirect(&[]).await;
+            let owner = fleet.owner_of_only_key().await;
+            fleet.gates[owner].signal(Signal::SIGKILL);
+            let others = [1, 2].map(|step| addresses[(owner + step) % 3]);
+            traffic.redirect(&others).await;
+        }
+        tokio::time::sleep(HALF_A_MINUTE).await;
+        let refused = traffic.finish().await.count(429);
+        print(
+            &format!("admitted and refused at 20 requests/s, owner killed: {is_owner_killed}"),
+            (fleet.backend.received().len(), refused),
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes"]
 async fn strict_quota_with_twenty_kills() {
     let (answers, admitted) = spend_with_kills(10_000, (20, 200), (100, 5 * PERIOD)).await;
     assert!(admitted <= 10_000, "{admitted}");

@@ -80,6 +80,20 @@ impl<const HOSTS: usize> Fleet<HOSTS> {
             .await;
     }
 
+    /// Returns the host that admits a request without asking another. No other client may send meanwhile.
+    pub(super) async fn owner_of_only_key(&self) -> usize {
+        let mut owner = 0;
+        until("a gate owns the key", async || {
+            owner = (owner + 1) % HOSTS;
+            let gate = &self.gates[owner];
+            let asked = async || gate.metric("weir_peer_requests_total").await;
+            let before = asked().await;
+            gate.get("/", &[]).await.status == 200 && asked().await == before
+        })
+        .await;
+        owner
+    }
+
     /// Ends a gate with a signal.
     pub(super) async fn stop(&mut self, host: usize, signal: Signal) {
         self.gates[host].signal(signal);

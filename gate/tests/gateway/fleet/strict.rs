@@ -27,15 +27,7 @@ pub(super) async fn spend_with_kills(
     let addresses = fleet.gates.each_ref().map(|gate| gate.http);
     let traffic = Traffic::start(&[], clients, period);
     for _ in 0..kills {
-        let mut owner = 0;
-        until("a gate owns the key", async || {
-            owner = (owner + 1) % 3;
-            let gate = &fleet.gates[owner];
-            let asked = async || gate.metric("weir_peer_requests_total").await;
-            let before = asked().await;
-            gate.get("/", &[]).await.status == 200 && asked().await == before
-        })
-        .await;
+        let owner = fleet.owner_of_only_key().await;
         traffic.redirect(&addresses).await;
         traffic.gets(between, 200).await;
         fleet.gates[owner].signal(Signal::SIGKILL);
