@@ -4,7 +4,7 @@ use std::{error::Error, fs, path::Path};
 
 const ROOT: &str = "proto";
 /// The directory of each package, with the codec for its messages.
-const PACKAGES: [(&str, &str); 6] = [
+const PACKAGES: [(&str, &str); 7] = [
     ("weir/admin/v1", "tonic_prost::ProstCodec"),
     (
         "weir/coordination/v1",
@@ -14,6 +14,7 @@ const PACKAGES: [(&str, &str); 6] = [
     ("weir/locks/v1", "tonic_prost::ProstCodec"),
     ("weir/partitions/v1", "tonic_prost::ProstCodec"),
     ("weir/registration/v1", "tonic_prost::ProstCodec"),
+    ("weir/tallies/v1", "tonic_prost::ProstCodec"),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -7,6 +7,7 @@
 pub mod attachment;
 pub mod config;
 pub mod daemon;
+pub mod judging;
 pub mod logs;
 pub mod privileges;
 pub mod requests;

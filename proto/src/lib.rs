@@ -12,6 +12,7 @@ pub mod locks;
 pub mod partitions;
 pub mod registration;
 mod socket;
+pub mod tallies;
 
 pub use error::WireError;
 

@@ -17,14 +17,15 @@ weir-limiter: weir-abi weir-bucket
 weir-bpf-builder:
 weir-object: weir-bpf-builder
 weir-loader: weir-abi weir-bucket weir-model weir-object
-weir-proto: weir-model
+weir-experiment: weir-model
+weir-proto: weir-experiment weir-model
 weir-tls: weir-model
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
-weir-gate: weir-gate-core weir-model weir-proto weir-tls
-weir-node: weir-abi weir-coord weir-coord-core weir-loader weir-model weir-proto weir-tls
-weir: weir-bucket weir-gate-core weir-model weir-proto weir-tls
+weir-gate: weir-experiment weir-gate-core weir-model weir-proto weir-tls
+weir-node: weir-abi weir-coord weir-coord-core weir-experiment weir-loader weir-model weir-proto weir-tls
+weir: weir-bucket weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-chaos: weir-bpf-builder weir-model weir-proto weir-sim
 weir-bench: weir-chaos
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-model
@@ -43,12 +44,13 @@ weir-other-loader: weir-model weir-other-abi weir-other-bucket weir-other-object
 ";
 
 /// Pure packages, which take time as an argument and perform no I/O.
-const PURE: [&str; 6] = [
+const PURE: [&str; 7] = [
     "weir-model",
     "weir-bucket",
     "weir-abi",
     "weir-limiter",
     "weir-coord-core",
+    "weir-experiment",
     "weir-gate-core",
 ];
 /// Debian's compiler, which has the core library of a target without an operating system.
