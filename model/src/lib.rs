@@ -12,6 +12,7 @@ extern crate std;
 pub mod amount;
 pub mod change;
 mod document;
+pub mod experiment;
 pub mod figures;
 pub mod hot;
 pub mod identity;

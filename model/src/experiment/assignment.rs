@@ -1,0 +1,170 @@
+//! The arm and the group of a unit, by hashes.
+
+use alloc::{format, string::String, vec::Vec};
+use core::{fmt, net::IpAddr, ops::Range};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{identity::LimitId, policy::Key, prefix::Prefix};
+
+/// The number of slots into which a hash divides all units.
+pub const SLOTS: u16 = 10_000;
+/// The number of groups of an arm. Their spread gives the variance of a metric.
+pub const GROUPS: usize = 128;
+
+/// The seeds of the hashes of addresses. They are secret: with them a client could choose its arm.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Seeds {
+    /// The seed of the slot in the layer, the same for all its experiments.
+    pub layer: u64,
+    /// The seed of the slot that selects the arm.
+    pub arm: u64,
+    /// The seed of the group.
+    pub group: u64,
+}
+
+impl fmt::Debug for Seeds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Seeds(secret)")
+    }
+}
+
+/// The place of a unit in an experiment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Assigned {
+    /// The position of its arm.
+    pub arm: usize,
+    /// Its group, below [`GROUPS`].
+    pub group: usize,
+    /// A uniform hash that does not depend on the arm, for samples of units.
+    pub unit_hash: u64,
+}
+
+/// The division of all units between the arms of an experiment and the rest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assignment {
+    /// The salt of the slot that selects the arm of a text.
+    pub salt: String,
+    /// The salt of a text's slot in the layer.
+    pub layer_salt: String,
+    /// The seeds for addresses.
+    pub seeds: Seeds,
+    /// The prefixes that count as one source: at most /32 and /64.
+    pub source: Key,
+    /// The slots that the experiment owns in its layer; all if it has none.
+    pub layer: Range<u16>,
+    /// The slots of each arm.
+    pub arms: Vec<Range<u16>>,
+}
+
+impl Assignment {
+    /// Creates the assignment of an experiment that owns its whole layer.
+    #[must_use]
+    pub fn new(name: &str, layer: Option<&str>, seeds: Seeds, arms: Vec<Range<u16>>) -> Self {
+        Self {
+            salt: name.into(),
+            // No name has a colon, so a layer never has the salt of an experiment.
+            layer_salt: format!("layer:{}", layer.unwrap_or(name)),
+            seeds,
+            source: Key::default(),
+            layer: 0..SLOTS,
+            arms,
+        }
+    }
+
+    /// Returns the place of a client's address; `None` if it takes no part.
+    #[must_use]
+    pub fn assign_address(&self, address: IpAddr) -> Option<Assigned> {
+        let arm = self.arm_at(self.address_slots(address))?;
+        Some(assigned(arm, self.address_hash(self.seeds.group, address)))
+    }
+
+    /// Returns the place of a header's value, a cookie or a key; `None` if it takes no part.
+    #[must_use]
+    pub fn assign_text(&self, text: &str) -> Option<Assigned> {
+        let arm = self.arm_at(self.text_slots(text))?;
+        Some(assigned(arm, mix(self.seeds.group ^ LimitId::of(text).0)))
+    }
+
+    /// Returns the slot of an address in the layer, and the one that selects its arm.
+    #[must_use]
+    pub fn address_slots(&self, address: IpAddr) -> [u16; 2] {
+        [self.seeds.layer, self.seeds.arm].map(|seed| {
+            let upper = self.address_hash(seed, address) >> 32;
+            ((upper * u64::from(SLOTS)) >> 32) as u16
+        })
+    }
+
+    /// Returns the slot of a text in the layer, and the one that selects its arm.
+    #[must_use]
+    pub fn text_slots(&self, text: &str) -> [u16; 2] {
+        [&self.layer_salt, &self.salt].map(|salt| text_slot(salt, text))
+    }
+
+    /// Returns the arm that owns these slots.
+    #[must_use]
+    pub fn arm_at(&self, [in_layer, slot]: [u16; 2]) -> Option<usize> {
+        let arm = self.arms.iter().position(|slots| slots.contains(&slot));
+        arm.filter(|_| self.layer.contains(&in_layer))
+    }
+
+    /// Hashes an address as the packet path does, which holds it in the order of memory.
+    fn address_hash(&self, seed: u64, address: IpAddr) -> u64 {
+        let address = address.to_canonical();
+        let length = match address {
+            IpAddr::V4(_) => self.source.source_v4,
+            IpAddr::V6(_) => self.source.source_v6,
+        };
+        match Prefix::containing(address, length).map_or(address, Prefix::address) {
+            IpAddr::V4(v4) => mix(seed ^ u64::from(v4.to_bits().swap_bytes())),
+            IpAddr::V6(v6) => mix(mix(seed ^ v6.to_bits().swap_bytes() as u64)),
+        }
+    }
+}
+
+const fn assigned(arm: usize, unit_hash: u64) -> Assigned {
+    Assigned {
+        arm,
+        group: (unit_hash % GROUPS as u64) as usize,
+        unit_hash,
+    }
+}
+
+/// Returns the slots of arms with these weights, of which `share` slots in all are used.
+///
+/// Each arm begins where it would with all slots, so a larger share only adds units.
+#[must_use]
+pub fn arm_ranges(weights: &[u32], share: u16) -> Vec<Range<u16>> {
+    let total = weights.iter().copied().map(u64::from).sum::<u64>().max(1);
+    let mut before = 0;
+    let range = |weight: &u32| {
+        let start = before * u64::from(SLOTS);
+        let end = start + u64::from(*weight) * u64::from(share.min(SLOTS));
+        before += u64::from(*weight);
+        start.div_ceil(total) as u16..end.div_ceil(total) as u16
+    };
+    weights.iter().map(range).collect()
+}
+
+/// Returns the slot of a text by version 2 of GrowthBook's hash, so that its SDKs compute the same arms.
+#[must_use]
+pub fn text_slot(salt: &str, text: &str) -> u16 {
+    let inner = fnv1a(salt.encode_utf16().chain(text.encode_utf16()));
+    let places = (0..=inner.checked_ilog10().unwrap_or(0)).rev();
+    let digits = places.map(|place| u16::from(b'0') + (inner / 10_u32.pow(place) % 10) as u16);
+    (fnv1a(digits) % u32::from(SLOTS)) as u16
+}
+
+/// FNV-1a with 32 bits, over code units of UTF-16 as in JavaScript.
+fn fnv1a(units: impl Iterator<Item = u16>) -> u32 {
+    units.fold(0x811c_9dc5, |hash, unit| {
+        (hash ^ u32::from(unit)).wrapping_mul(0x0100_0193)
+    })
+}
+
+/// The finaliser of SplitMix64.
+const fn mix(word: u64) -> u64 {
+    let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    word ^ (word >> 31)
+}

@@ -1,0 +1,130 @@
+//! The definition of an experiment: its arms, and the rules by which they are judged.
+
+use alloc::{string::String, vec::Vec};
+use core::{fmt, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::{edit::Edit, metric::Metric};
+use crate::policy::PartsPerMillion;
+
+/// Maximum number of arms, including the one in force.
+pub const MAX_ARMS: usize = 4;
+
+/// An experiment, checked against the documents in force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Experiment {
+    /// The name: `[a-z0-9-]{1,63}`. It is also the salt of units that are text.
+    pub name: String,
+    /// The thing that is assigned to an arm.
+    pub unit: Unit,
+    /// The part of all units that takes part, in [slots](super::SLOTS).
+    pub share: u16,
+    /// The layer. Its experiments share no unit.
+    pub layer: Option<String>,
+    /// The time before `length` in which all arms get the same treatment; may be zero.
+    pub warm_up: Duration,
+    /// The planned time for which the arms differ.
+    pub length: Duration,
+    /// The time above which a request is slow.
+    pub slow: Duration,
+    /// Two to [`MAX_ARMS`] arms. The first one changes nothing.
+    pub arms: Vec<Arm>,
+    /// The metric that decides.
+    pub decide: Decide,
+    /// The guards, each on another metric.
+    pub guards: Vec<Guard>,
+}
+
+impl Experiment {
+    /// Returns the edits of all arms.
+    pub fn edits(&self) -> impl Iterator<Item = &Edit> {
+        self.arms.iter().flat_map(|arm| &arm.edits)
+    }
+
+    /// Returns true if an arm changes the limits file. The unit is then [`Unit::Source`].
+    #[must_use]
+    pub fn changes_packets(&self) -> bool {
+        self.edits().any(|edit| edit.section.is_for_packets())
+    }
+
+    /// Returns true if an arm changes the requests file.
+    #[must_use]
+    pub fn changes_requests(&self) -> bool {
+        self.edits().any(|edit| !edit.section.is_for_packets())
+    }
+
+    /// Returns true if an arm changes a limit of the rate limit service. Then no arm changes anything else.
+    #[must_use]
+    pub fn changes_descriptors(&self) -> bool {
+        self.arms.iter().any(|arm| !arm.descriptor_rates.is_empty())
+    }
+}
+
+/// The thing that is assigned to an arm.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Unit {
+    /// The client's address; for IPv6 its /64.
+    Source,
+    /// The value of a header, whose name is in lower case.
+    Header(String),
+    /// The value of a cookie.
+    Cookie(String),
+    /// The key by which the changed limits count, as text.
+    Key,
+}
+
+/// Formats the unit as in a file.
+impl fmt::Display for Unit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Source => f.write_str("source"),
+            Self::Header(name) => write!(f, "header:{name}"),
+            Self::Cookie(name) => write!(f, "cookie:{name}"),
+            Self::Key => f.write_str("key"),
+        }
+    }
+}
+
+/// One treatment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arm {
+    /// The name, unique in the experiment.
+    pub name: String,
+    /// The size in relation to the other arms; at least 1.
+    pub weight: u32,
+    /// The changes to the documents in force, at most one for each entry.
+    pub edits: Vec<Edit>,
+    /// The changes to limits of the rate limit service.
+    pub descriptor_rates: Vec<DescriptorRate>,
+}
+
+/// Another rate for a limit in the files of the rate limit service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescriptorRate {
+    /// The domain and the descriptors, as in the service's metrics: `edge.user`.
+    pub path: String,
+    /// The requests in each period.
+    pub requests: u32,
+    /// The period: a second, a minute, an hour or a day.
+    pub seconds: u64,
+}
+
+/// The rule for the verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decide {
+    /// The metric.
+    pub metric: Metric,
+    /// The smallest difference that matters; one percentage point is 10,000.
+    pub least: PartsPerMillion,
+}
+
+/// A rule that ends the experiment as soon as an arm is surely worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Guard {
+    /// The metric.
+    pub metric: Metric,
+    /// The tolerated harm; one percentage point is 10,000.
+    pub worse_by: PartsPerMillion,
+}

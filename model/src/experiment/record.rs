@@ -1,0 +1,100 @@
+//! A started experiment, as the fleet stores it.
+
+use alloc::string::String;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{assignment::Assignment, definition::Experiment, metric::Metric};
+
+/// The lowest language level of a daemon that can run experiments.
+pub const LEVEL: u32 = 3;
+/// Maximum number of experiments that warm up or run at one time. A further one is refused.
+pub const MAX_LIVE: usize = 16;
+
+/// The identity of one run: a random number below 2⁵³. Counts of different runs are never added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ExperimentId(pub u64);
+
+impl fmt::Display for ExperimentId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A started experiment. Only its phase ever changes; another share makes a record with another identity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    /// The identity.
+    pub id: ExperimentId,
+    /// The definition.
+    pub experiment: Experiment,
+    /// The slots of its arms, and its secret seeds.
+    pub assignment: Assignment,
+    /// The phase.
+    pub phase: Phase,
+    /// True if `weir apply --to` started it.
+    pub is_rollout: bool,
+    /// The time of the start, in milliseconds since 1970. It is only shown.
+    pub started_at_ms: i64,
+    /// The name of the operator who started it.
+    pub author: Option<String>,
+}
+
+/// The phase of an experiment. It only moves down this list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// Units are assigned and counted, but all get the treatment of the first arm.
+    WarmingUp,
+    /// The arms differ.
+    Running,
+    /// All units get the documents in force again.
+    Ended(End),
+    /// An arm became the policy.
+    Adopted {
+        /// The position of the arm.
+        arm: usize,
+    },
+}
+
+impl Phase {
+    /// Returns true while units are assigned and counted.
+    #[must_use]
+    pub const fn is_live(self) -> bool {
+        matches!(self, Self::WarmingUp | Self::Running)
+    }
+
+    /// Returns the name in output.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::WarmingUp => "warming up",
+            Self::Running => "running",
+            Self::Ended(_) => "ended",
+            Self::Adopted { .. } => "adopted",
+        }
+    }
+}
+
+/// The cause of an experiment's end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum End {
+    /// An arm was surely worse than a guard tolerates.
+    Guard {
+        /// The guard's metric.
+        metric: Metric,
+        /// The position of the arm.
+        arm: usize,
+    },
+    /// The result was clear before the planned end.
+    Verdict,
+    /// The planned length has passed.
+    Time,
+    /// An operator stopped it.
+    Operator,
+    /// A new version of a document changed what is compared.
+    Policy,
+}
