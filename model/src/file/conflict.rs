@@ -211,6 +211,8 @@ fn covers(wide: &Match, narrow: &Match) -> bool {
         except,
         tcp_flags,
         fragments,
+        // Limits files have no arms.
+        arms: _,
     } = wide;
     let flags = narrow.tcp_flags;
     addresses_cover((to, to_file), (&narrow.to, &narrow.to_file))

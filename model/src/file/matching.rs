@@ -76,6 +76,7 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
             except,
             tcp_flags: tcp_flags.as_ref().and_then(flags).unwrap_or_default(),
             fragments: fragments.unwrap_or_default(),
+            arms: None,
         },
         to: to_places,
         protocol,

@@ -31,6 +31,7 @@ mod reading;
 pub mod requests;
 mod revision;
 mod rewrite;
+pub mod splits;
 mod suggest;
 mod syntax;
 mod terms;
@@ -75,9 +76,7 @@ impl Scope {
     /// Parses a limits file for this scope, and returns warnings too.
     #[must_use]
     pub fn check(self, text: &str) -> Outcome<Policy> {
-        let document = Document::parse(text);
-        let policy = policy::read(document.root(), self);
-        document.finish(policy)
+        splits::check(self, text)
     }
 
     /// Parses a limits file as its author wrote it, to be applied in this scope.

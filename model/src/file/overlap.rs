@@ -6,7 +6,10 @@
 use std::{format, vec::Vec};
 
 use super::{document::Value, problem::Diagnostic, syntax::LimitText};
-use crate::{policy::MAX_RULES_PER_SERVICE, prefix::Prefix};
+use crate::{
+    policy::{MAX_RULES_PER_SERVICE, Match},
+    prefix::Prefix,
+};
 
 /// The maximum in versions that read level 0 of the language.
 const RULES_OF_LEVEL_0: usize = 8;
@@ -15,8 +18,9 @@ const MAX_LISTED_NAMES: usize = 16;
 
 /// Reports the prefix with the most rules, if it has too many.
 pub(super) fn check(limits: &[LimitText<'_>]) {
+    let matches: Vec<&Match> = limits.iter().map(|text| &text.matching.matches).collect();
     let everywhere: Vec<usize> = (0..limits.len())
-        .filter(|limit| is_anywhere(&limits[*limit]))
+        .filter(|limit| is_anywhere(matches[*limit]))
         .collect();
     if let Some(one_too_many) = everywhere.get(MAX_RULES_PER_SERVICE) {
         let value = &limits[*one_too_many].name.value;
@@ -28,7 +32,7 @@ pub(super) fn check(limits: &[LimitText<'_>]) {
         let value = &limits[*ninth].name.value;
         value.needs(1, &format!("{count} limits on any destination"));
     }
-    let Some((prefix, count)) = most_crowded(limits) else {
+    let Some((prefix, count)) = most_crowded(&matches) else {
         return;
     };
     let count = count + everywhere.len();
@@ -39,7 +43,7 @@ pub(super) fn check(limits: &[LimitText<'_>]) {
     let covering: Vec<usize> = (0..limits.len())
         .filter(|limit| {
             let to = &limits[*limit].matching.matches.to;
-            is_anywhere(&limits[*limit]) || to.iter().any(|wider| wider.contains(prefix))
+            is_anywhere(matches[*limit]) || to.iter().any(|wider| wider.contains(prefix))
         })
         .collect();
     let last = covering
@@ -54,10 +58,15 @@ pub(super) fn check(limits: &[LimitText<'_>]) {
     }
 }
 
+/// Returns the largest number of limits that apply to one destination.
+pub(super) fn most_rules(matches: &[&Match]) -> usize {
+    let everywhere = matches.iter().filter(|one| is_anywhere(one)).count();
+    everywhere + most_crowded(matches).map_or(0, |(_, count)| count)
+}
+
 /// Returns true if a limit may apply to any destination. The content of a host's list is unknown
 /// here.
-fn is_anywhere(limit: &LimitText<'_>) -> bool {
-    let matches = &limit.matching.matches;
+const fn is_anywhere(matches: &Match) -> bool {
     matches.is_to_any() || matches.to_file.is_some()
 }
 
@@ -66,9 +75,9 @@ fn is_anywhere(limit: &LimitText<'_>) -> bool {
 /// Sorted by address and then by length, prefixes nest like brackets. So one pass with a stack of
 /// open prefixes is enough, in O(n log n). No limit counts twice, since none has a prefix inside
 /// another of its own.
-fn most_crowded(limits: &[LimitText<'_>]) -> Option<(Prefix, usize)> {
+fn most_crowded(limits: &[&Match]) -> Option<(Prefix, usize)> {
     let limits = limits.iter().filter(|limit| !is_anywhere(limit));
-    let all = limits.flat_map(|limit| &limit.matching.matches.to);
+    let all = limits.flat_map(|limit| &limit.to);
     let mut prefixes: Vec<Prefix> = all.copied().collect();
     prefixes.sort_unstable();
     // Each open prefix, with the number of limits that cover it.

@@ -4,6 +4,7 @@ use alloc::{string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
+use super::split::Arms;
 use crate::prefix::Prefix;
 
 /// The packets that a limit applies to. An empty list matches everything; an empty `except`
@@ -34,6 +35,9 @@ pub struct Match {
     pub tcp_flags: TcpFlags,
     /// The fragments that match.
     pub fragments: Fragments,
+    /// The arms whose sources match, if an experiment changes the limit.
+    #[serde(skip)]
+    pub arms: Option<Arms>,
 }
 
 impl Match {

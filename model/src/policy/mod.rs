@@ -6,12 +6,14 @@
 mod limit;
 mod limits;
 mod matching;
+mod split;
 
 use serde::{Deserialize, Serialize};
 
 pub use limit::{Cost, Key, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
 pub use limits::Limits;
 pub use matching::{Fragments, Match, PortRange, Protocol, TcpFlags};
+pub use split::{ArmSources, Arms, Assigned, MAX_SPLITS, Seeds, Split, SplitArm};
 
 use crate::identity::LimitId;
 
@@ -36,6 +38,14 @@ impl Policy {
     #[must_use]
     pub fn limit(&self, id: LimitId) -> Option<&Limit> {
         self.limits.with_id(id)
+    }
+
+    /// Returns the splits of the experiments that change its limits, in O(n).
+    #[must_use]
+    pub fn splits(&self) -> &[Split] {
+        let mut limits = self.limits.iter();
+        let arms = limits.find_map(|limit| limit.matches.arms.as_ref());
+        arms.map_or(&[], |arms| &arms.splits)
     }
 }
 
