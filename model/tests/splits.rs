@@ -7,11 +7,12 @@ use std::{net::IpAddr, ops::Range};
 
 use weir_model::{
     Policy,
+    experiment::{Assignment, Seeds},
     file::{
         self, Scope,
         splits::{base, with_splits},
     },
-    policy::{Key, Seeds, Split, SplitArm},
+    policy::Split,
 };
 
 fn limit(name: &str, rate: u32, more: &str) -> String {
@@ -27,23 +28,21 @@ fn document(limits: &[String]) -> String {
 }
 
 fn split(name: &str, layer: Range<u16>) -> Split {
-    let arm = |name: &str, slots| SplitArm {
-        name: name.to_owned(),
-        slots,
+    let seeds = Seeds {
+        layer: u64::MAX - 1,
+        arm: 0x5ec2_e75e_c2e7,
+        group: 3,
     };
     Split {
         experiment: name.to_owned(),
-        id: u64::MAX,
+        id: 7,
         stage: 1,
         is_warming_up: false,
-        seeds: Seeds {
-            layer: u64::MAX - 1,
-            arm: 0x5ec2_e75e_c2e7,
-            group: 3,
+        arm_names: vec!["now".to_owned(), "new".to_owned()],
+        assignment: Assignment {
+            layer,
+            ..Assignment::new(name, None, seeds, vec![0..4_000, 5_000..9_000])
         },
-        unit: Key::default(),
-        layer,
-        arms: vec![arm("now", 0..4_000), arm("new", 5_000..9_000)],
     }
 }
 
@@ -76,24 +75,13 @@ fn applying(policy: &Policy, source: IpAddr) -> Vec<&str> {
 }
 
 #[test]
-fn slots_agree_with_the_published_vectors() {
-    let split = split("a", 0..10_000);
-    let slot = |seed, address: &str| split.slot(seed, address.parse().unwrap());
-    assert_eq!(slot(1, "10.0.0.1"), 4_416);
-    assert_eq!(slot(0x7765_6972, "198.51.100.7"), 2_344);
-    assert_eq!(slot(1, "::ffff:10.0.0.1"), 4_416);
-    assert_eq!(slot(1, "2001:db8:1:2::1"), slot(1, "2001:db8:1:2:ffff::"));
-    assert_ne!(slot(1, "2001:db8:1:2::1"), slot(1, "2001:db8:1:3::1"));
-}
-
-#[test]
 fn an_arm_changes_adds_and_removes_limits_for_its_sources_only() {
     let in_force = [keyed("changed", 10), keyed("removed", 10), keyed("same", 5)];
     let new = [keyed("same", 5), keyed("changed", 20), keyed("added", 10)];
     let split = split("a", 0..10_000);
     let running = policy(&in_force, &[(split.clone(), &new)]).unwrap();
     assert_eq!(running.splits(), std::slice::from_ref(&split));
-    assert!(!format!("{running:?}").contains(&split.seeds.arm.to_string()));
+    assert!(!format!("{running:?}").contains(&split.assignment.seeds.arm.to_string()));
     let warm_up = Split {
         is_warming_up: true,
         ..split.clone()
@@ -103,7 +91,7 @@ fn an_arm_changes_adds_and_removes_limits_for_its_sources_only() {
     for source in sources() {
         let mut expected = ["changed", "removed", "same"];
         assert_eq!(applying(&warming_up, source), expected);
-        if split.assign(source).is_some_and(|place| place.arm == 1) {
+        if split.arm_of(source) == Some(1) {
             expected = ["same", "changed@a.new", "added@a.new"];
             in_new_arm += 1;
         }
@@ -129,10 +117,14 @@ fn a_unit_contains_whole_keys() {
     let wide = limit("login", 10, "per = { source_v4 = 24, source_v6 = 128 }");
     let splits: [(Split, &[String]); 1] = [(split("a", 0..10_000), &[keyed("login", 10)])];
     let policy = policy(&[wide], &splits).unwrap();
-    let split = &policy.splits()[0];
-    assert_eq!((split.unit.source_v4, split.unit.source_v6), (24, 64));
-    let first = split.assign(sources().next().unwrap());
-    assert!(sources().take(256).all(|one| split.assign(one) == first));
+    let split = &policy.splits()[0].assignment;
+    assert_eq!((split.source.source_v4, split.source.source_v6), (24, 64));
+    let first = split.assign_address(sources().next().unwrap());
+    assert!(
+        sources()
+            .take(256)
+            .all(|one| split.assign_address(one) == first)
+    );
 }
 
 #[test]

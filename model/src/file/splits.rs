@@ -5,6 +5,7 @@
 //! whole limits documents of its arms from the second on. A character that TOML forbids separates
 //! the parts, so no limits file can contain arms.
 
+use core::ops::Range;
 use std::{
     borrow::ToOwned,
     collections::{BTreeMap, BTreeSet},
@@ -21,17 +22,14 @@ use super::{
     problem::{Problem, Severity},
 };
 use crate::{
+    experiment::{LEVEL, Seeds},
     identity::LimitId,
-    policy::{
-        ArmSources, Arms, Key, Limit, MAX_RULES_PER_SERVICE, MAX_SPLITS, Policy, Seeds, Split,
-    },
+    policy::{ArmSources, Arms, Limit, MAX_RULES_PER_SERVICE, MAX_SPLITS, Policy, Split},
     shared::Shared,
 };
 
 /// The record separator of ASCII.
 const SEPARATOR: char = '\u{1e}';
-/// The first level of the language with arms.
-const LEVEL: u32 = 3;
 
 /// Returns a stored document without its arms.
 #[must_use]
@@ -62,25 +60,29 @@ pub fn with_splits(
 
 /// Formats a split as a TOML table.
 fn table(split: &Split) -> String {
-    let range = |slots: &core::ops::Range<u16>| {
-        format!("{{ start = {}, end = {} }}", slots.start, slots.end)
-    };
-    let arms = split.arms.iter();
-    let arms =
-        arms.map(|arm| format!("{{ name = {:?}, slots = {} }}", arm.name, range(&arm.slots)));
-    let Seeds { layer, arm, group } = split.seeds;
+    let Split {
+        experiment,
+        id,
+        stage,
+        is_warming_up,
+        arm_names,
+        assignment,
+    } = split;
+    let range = |slots: &Range<u16>| format!("{{ start = {}, end = {} }}", slots.start, slots.end);
+    let arms: Vec<String> = assignment.arms.iter().map(range).collect();
+    let Seeds { layer, arm, group } = assignment.seeds;
     format!(
-        "experiment = {:?}\nid = {}\nstage = {}\nis_warming_up = {}\n\
+        "experiment = {experiment:?}\nid = {id}\nstage = {stage}\n\
+         is_warming_up = {is_warming_up}\narm_names = {arm_names:?}\n\
+         [assignment]\nsalt = {:?}\nlayer_salt = {:?}\n\
          seeds = {{ layer = {layer}, arm = {arm}, group = {group} }}\n\
-         unit = {{ source_v4 = {}, source_v6 = {} }}\nlayer = {}\narms = [{}]\n",
-        split.experiment,
-        split.id,
-        split.stage,
-        split.is_warming_up,
-        split.unit.source_v4,
-        split.unit.source_v6,
-        range(&split.layer),
-        arms.collect::<Vec<_>>().join(", "),
+         source = {{ source_v4 = {}, source_v6 = {} }}\nlayer = {}\narms = [{}]\n",
+        assignment.salt,
+        assignment.layer_salt,
+        assignment.source.source_v4,
+        assignment.source.source_v6,
+        range(&assignment.layer),
+        arms.join(", "),
     )
 }
 
@@ -133,14 +135,17 @@ fn parse(scope: Scope, stored: &str) -> Result<Policy, String> {
     while let Some(table) = parts.next() {
         // The parser's message would quote the seeds.
         let split = toml::from_str::<Split>(table).ok();
-        let split = split.filter(|split| (2..=Split::MAX_ARMS).contains(&split.arms.len()));
+        let split = split.filter(|split| {
+            let arms = split.arm_names.len();
+            (2..=Split::MAX_ARMS).contains(&arms) && arms == split.assignment.arms.len()
+        });
         let split = split.ok_or("the arms of an experiment cannot be read")?;
         if experiments.len() == MAX_SPLITS {
             return Err(format!(
                 "at most {MAX_SPLITS} experiments can change packet limits at a time; stop one first"
             ));
         }
-        let arms = split.arms.iter().skip(1).map(|_| policy(parts.next()));
+        let arms = split.arm_names.iter().skip(1).map(|_| policy(parts.next()));
         let arms = arms.collect::<Result<Vec<_>, String>>()?;
         experiments.push(Comparison::new(&base, split, &arms)?);
     }
@@ -185,11 +190,10 @@ impl Comparison {
                     limit.name
                 )
             })?;
-            let most = Key::default();
-            split.unit = Key {
-                source_v4: per.source_v4.min(split.unit.source_v4).min(most.source_v4),
-                source_v6: per.source_v6.min(split.unit.source_v6).min(most.source_v6),
-            };
+            // A key must not have sources in two arms.
+            let source = &mut split.assignment.source;
+            source.source_v4 = source.source_v4.min(per.source_v4);
+            source.source_v6 = source.source_v6.min(per.source_v6);
         }
         Ok(Self {
             split,
@@ -217,8 +221,9 @@ fn check_layers(experiments: &[Comparison]) -> Result<(), String> {
         for other in &experiments[..index] {
             let (a, b) = (&other.split, &one.split);
             let both = format!("the experiments {} and {}", a.experiment, b.experiment);
+            let (a, b) = (&a.assignment, &b.assignment);
             let is_one_layer = a.seeds.layer == b.seeds.layer;
-            if is_one_layer && a.unit != b.unit {
+            if is_one_layer && a.source != b.source {
                 return Err(format!(
                     "{both} are in one layer, but their limits count by prefixes of different \
                      lengths; use another layer"
@@ -256,7 +261,7 @@ fn combined(base: &Policy, experiments: &[Comparison]) -> Policy {
             replaced.entry(limit.id).or_default().push((index, *arm));
         }
         for (limit, arm) in &experiment.added {
-            let arm_name = &split.arms[*arm].name;
+            let arm_name = &split.arm_names[*arm];
             let name = format!("{}@{}.{arm_name}", limit.name, split.experiment);
             let limit = Limit {
                 id: LimitId::of(&name),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use limit::{Cost, Key, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
 pub use limits::Limits;
 pub use matching::{Fragments, Match, PortRange, Protocol, TcpFlags};
-pub use split::{ArmSources, Arms, Assigned, MAX_SPLITS, Seeds, Split, SplitArm};
+pub use split::{ArmSources, Arms, MAX_SPLITS, Split};
 
 use crate::identity::LimitId;
 

@@ -4,18 +4,20 @@
 //! belongs to one arm, so shares, hot keys and guarantees hold as for any other limit.
 
 use alloc::{string::String, vec::Vec};
-use core::{fmt, net::IpAddr, ops::Range};
+use core::{
+    hash::{Hash, Hasher},
+    net::IpAddr,
+};
 
 use serde::Deserialize;
 
-use super::limit::Key;
-use crate::{prefix::Prefix, shared::Shared};
+use crate::{experiment::Assignment, shared::Shared};
 
 /// Maximum number of splits in a policy: the capacity of the kernel's tables.
 pub const MAX_SPLITS: usize = 4;
 
-/// The assignment of sources to the arms of one experiment.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
+/// An experiment, as far as the packet path needs it.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Split {
     /// The name of the experiment.
     pub experiment: String,
@@ -25,103 +27,28 @@ pub struct Split {
     pub stage: u32,
     /// True while all arms keep the limits in force, and are only counted.
     pub is_warming_up: bool,
-    /// The seeds of its hashes.
-    pub seeds: Seeds,
-    /// The prefixes that count as one source. In a policy they contain whole keys of each changed
-    /// limit.
-    pub unit: Key,
-    /// The slots that the experiment owns in its layer.
-    pub layer: Range<u16>,
-    /// At most [`Split::MAX_ARMS`] arms. The first one has the limits in force.
-    pub arms: Vec<SplitArm>,
-}
-
-/// The secret seeds of a split. With them, a client could choose addresses of the looser arm.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Deserialize)]
-pub struct Seeds {
-    /// The seed for the slot in the layer, which all experiments of the layer share.
-    pub layer: u64,
-    /// The seed for the slot that selects the arm.
-    pub arm: u64,
-    /// The seed for the group, and for the sample of units.
-    pub group: u64,
-}
-
-impl fmt::Debug for Seeds {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Seeds").finish_non_exhaustive()
-    }
-}
-
-/// One arm of a split.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
-pub struct SplitArm {
-    /// The name.
-    pub name: String,
-    /// The slots of its sources.
-    pub slots: Range<u16>,
-}
-
-/// The place of a source in a split.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Assigned {
-    /// The index of the arm.
-    pub arm: usize,
-    /// The group, below [`Split::GROUPS`].
-    pub group: usize,
-    /// The hash by which units are sampled. Its lowest byte is zero.
-    pub unit_hash: u64,
+    /// The names of at most [`Split::MAX_ARMS`] arms. The first one has the limits in force.
+    pub arm_names: Vec<String>,
+    /// The sources of each arm. In a policy, one source contains whole keys of each changed limit.
+    pub assignment: Assignment,
 }
 
 impl Split {
     /// Maximum number of arms.
     pub const MAX_ARMS: usize = 4;
-    /// Number of slots that layers and arms divide.
-    pub const SLOTS: u16 = 10_000;
-    /// Number of groups in an arm.
-    pub const GROUPS: usize = 128;
 
-    /// Returns the arm and group of a source; `None` if it takes no part.
+    /// Returns the index of a source's arm; `None` if it takes no part.
     #[must_use]
-    pub fn assign(&self, source: IpAddr) -> Option<Assigned> {
-        if !self.layer.contains(&self.slot(self.seeds.layer, source)) {
-            return None;
-        }
-        let slot = self.slot(self.seeds.arm, source);
-        let hash = self.hash(self.seeds.group, source);
-        Some(Assigned {
-            arm: self.arms.iter().position(|arm| arm.slots.contains(&slot))?,
-            group: hash as usize % Self::GROUPS,
-            unit_hash: hash & !0xff,
-        })
-    }
-
-    /// Returns the slot of a source for one of the seeds.
-    #[must_use]
-    pub fn slot(&self, seed: u64, source: IpAddr) -> u16 {
-        (((self.hash(seed, source) >> 32) * u64::from(Self::SLOTS)) >> 32) as u16
-    }
-
-    /// Hashes the first eight bytes of the source's unit, read as a little-endian number.
-    fn hash(&self, seed: u64, source: IpAddr) -> u64 {
-        let source = source.to_canonical();
-        let length = match source {
-            IpAddr::V4(_) => self.unit.source_v4,
-            IpAddr::V6(_) => self.unit.source_v6,
-        };
-        let word = match Prefix::containing(source, length).map_or(source, Prefix::address) {
-            IpAddr::V4(unit) => u64::from(u32::from_le_bytes(unit.octets())),
-            IpAddr::V6(unit) => u128::from_le_bytes(unit.octets()) as u64,
-        };
-        mix(seed ^ word)
+    pub fn arm_of(&self, source: IpAddr) -> Option<usize> {
+        Some(self.assignment.assign_address(source)?.arm)
     }
 }
 
-/// The finaliser of SplitMix64, as in the packet path.
-const fn mix(word: u64) -> u64 {
-    let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    word ^ (word >> 31)
+/// Hashes identity and stage, which determine the rest.
+impl Hash for Split {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.id, self.stage).hash(state);
+    }
 }
 
 /// The part of a limit in the splits of its policy.
@@ -150,10 +77,7 @@ impl Arms {
     /// Returns true if the limit applies to a source, as far as its arms are concerned.
     #[must_use]
     pub fn include(&self, source: IpAddr) -> bool {
-        let is_in = |split: usize, arm| {
-            let assigned = self.splits[split].assign(source);
-            assigned.is_some_and(|assigned| assigned.arm == arm)
-        };
+        let is_in = |split: usize, arm| self.splits[split].arm_of(source) == Some(arm);
         match &self.sources {
             ArmSources::Except(arms) => !arms.iter().any(|(split, arm)| is_in(*split, *arm)),
             ArmSources::Only(split, arm) => is_in(*split, *arm),
