@@ -7,6 +7,8 @@ use weir_model::{NodeId, PolicyVersion};
 pub(super) const API_KEYS: &str = "/api-keys";
 pub(super) const ELECTION: &str = "/election";
 pub(super) const ENVELOPE: &str = "/envelope";
+/// The records of all experiments, as its own data. Created with the first one.
+pub(super) const EXPERIMENTS: &str = "/experiments";
 pub(super) const LIVE: &str = "/live";
 pub(super) const LOCKS: &str = "/locks";
 /// Created with the first gate of a fleet.

@@ -105,6 +105,8 @@ pub struct Publication {
     pub ends_trial: bool,
     /// The origin to store with it.
     pub origin: Origin,
+    /// True if only the arms of experiments change. A rollback passes over such a version.
+    pub is_for_arms: bool,
 }
 
 impl Publication {
@@ -117,6 +119,7 @@ impl Publication {
             trial: None,
             ends_trial: false,
             origin: Origin::default(),
+            is_for_arms: false,
         }
     }
 }
@@ -266,6 +269,7 @@ impl Policies {
         let next = Next {
             version,
             confirm_within_ms: within.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)),
+            is_for_arms: publication.is_for_arms,
         };
         let data = json(&ActivePolicy {
             next: Some(next),
@@ -328,6 +332,7 @@ impl Policies {
         let is_this = in_force
             .next
             .filter(|next| is_news && next.version == version);
+        let is_change = is_news && !is_this.is_some_and(|next| next.is_for_arms);
         let trial = is_this.and_then(|next| next.confirm_within_ms);
         let trial = trial.map(|left_ms| {
             json(&Trial {
@@ -338,7 +343,7 @@ impl Policies {
         });
         let data = json(&ActivePolicy {
             version,
-            before: if is_news { fallback } else { in_force.before },
+            before: if is_change { fallback } else { in_force.before },
             next: in_force.next.filter(|next| next.version > version),
             places: Some(places),
         });
@@ -384,14 +389,12 @@ impl Policies {
             fallback => self.document(fallback).await?,
         };
         let publication = Publication {
-            document,
-            expected: version,
-            trial: None,
             ends_trial: true,
             origin: Origin {
                 restores: Some(trial.fallback),
                 ..Origin::default()
             },
+            ..Publication::new(document, version)
         };
         let restored = self.publish(&publication).await?;
         let fallback = trial.fallback;
@@ -539,7 +542,7 @@ pub(super) async fn history(
 }
 
 /// Returns the active version, and the version of the znode that contains it.
-async fn current(access: &mut Access) -> Result<(ActivePolicy, i32), PolicyError> {
+pub(super) async fn current(access: &mut Access) -> Result<(ActivePolicy, i32), PolicyError> {
     let read = access
         .read_latest(|client| async move { client.get_data(path::POLICY_CURRENT).await })
         .await;

@@ -1,11 +1,15 @@
 //! The definition of an experiment: its arms, and the rules by which they are judged.
 
 use alloc::{string::String, vec::Vec};
-use core::{fmt, time::Duration};
+use core::{fmt, ops::Range, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{edit::Edit, metric::Metric};
+use super::{
+    assignment::{SLOTS, arm_ranges},
+    edit::Edit,
+    metric::Metric,
+};
 use crate::policy::PartsPerMillion;
 
 /// Maximum number of arms, including the one in force.
@@ -18,7 +22,7 @@ pub struct Experiment {
     pub name: String,
     /// The thing that is assigned to an arm.
     pub unit: Unit,
-    /// The part of all units that takes part, in [slots](super::SLOTS).
+    /// The part of all units that takes part, in [slots](SLOTS).
     pub share: u16,
     /// The layer. Its experiments share no unit.
     pub layer: Option<String>,
@@ -37,6 +41,20 @@ pub struct Experiment {
 }
 
 impl Experiment {
+    /// Returns the slots of each arm. In a layer the share is a range of the layer's slots instead, so
+    /// the arms divide all of their own.
+    #[must_use]
+    pub fn arm_slots(&self) -> Vec<Range<u16>> {
+        let weights: Vec<u32> = self.arms.iter().map(|arm| arm.weight).collect();
+        arm_ranges(&weights, self.layer.as_ref().map_or(self.share, |_| SLOTS))
+    }
+
+    /// Returns the limits of the rate limit service that arms change.
+    pub fn descriptor_paths(&self) -> impl Iterator<Item = &str> {
+        let rates = self.arms.iter().flat_map(|arm| &arm.descriptor_rates);
+        rates.map(|rate| rate.path.as_str())
+    }
+
     /// Returns the edits of all arms.
     pub fn edits(&self) -> impl Iterator<Item = &Edit> {
         self.arms.iter().flat_map(|arm| &arm.edits)
@@ -57,7 +75,7 @@ impl Experiment {
     /// Returns true if an arm changes a limit of the rate limit service. Then no arm changes anything else.
     #[must_use]
     pub fn changes_descriptors(&self) -> bool {
-        self.arms.iter().any(|arm| !arm.descriptor_rates.is_empty())
+        self.descriptor_paths().next().is_some()
     }
 }
 

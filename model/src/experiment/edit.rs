@@ -51,3 +51,11 @@ pub struct Edit {
     /// The entry in the arm; `None` if the arm removes it.
     pub after: Option<Keys>,
 }
+
+impl Edit {
+    /// Returns true if both edits replace the same entry.
+    #[must_use]
+    pub fn is_for_entry_of(&self, other: &Self) -> bool {
+        self.section == other.section && self.name == other.name
+    }
+}

@@ -42,6 +42,14 @@ pub struct Record {
     pub author: Option<String>,
 }
 
+impl Record {
+    /// Returns the stage under which hosts count: 0 during the warm-up, and 1 after it.
+    #[must_use]
+    pub fn stage(&self) -> u32 {
+        u32::from(self.phase != Phase::WarmingUp)
+    }
+}
+
 /// The phase of an experiment. It only moves down this list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -89,8 +97,6 @@ pub enum End {
         /// The position of the arm.
         arm: usize,
     },
-    /// The result was clear before the planned end.
-    Verdict,
     /// The planned length has passed.
     Time,
     /// An operator stopped it.

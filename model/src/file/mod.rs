@@ -12,6 +12,7 @@ mod compile;
 mod conflict;
 mod defaults;
 pub mod document;
+pub mod experiment;
 pub mod host;
 mod keyed;
 mod language;

@@ -7,6 +7,7 @@ use tracing::{error, info};
 use weir_coord::zookeeper::{RequestsStore, StoredRequests};
 use weir_coord_core::trial::Countdown;
 use weir_model::{
+    experiment::Record,
     file::{
         Outcome,
         requests::{self, Scope},
@@ -31,6 +32,9 @@ type Latest<T> = watch::Receiver<Option<Arc<T>>>;
 /// The document in force on this host, with notice of its changes.
 pub type DocumentWatch = Latest<RequestsDocument>;
 
+/// The experiments of the fleet, with notice of their changes; `None` until ZooKeeper has answered.
+pub type RecordsWatch = Latest<Vec<Record>>;
+
 /// Returns the services of a document, if there is one.
 #[must_use]
 pub fn services_of(document: &Option<Arc<RequestsDocument>>) -> &[Service] {
@@ -46,6 +50,7 @@ pub struct LocalCopy {
     /// The last document that this version of Weir could read.
     pub(super) document: Latest<RequestsDocument>,
     pub(super) keys: Latest<Vec<ApiKey>>,
+    experiments: RecordsWatch,
     pub(super) countdown: watch::Receiver<Option<Countdown>>,
 }
 
@@ -60,10 +65,12 @@ impl LocalCopy {
         let (document_sender, document) = watch::channel(None);
         let (countdown_sender, countdown) = watch::channel(None);
         let (trial_sender, trials) = watch::channel(None);
+        let (record_sender, experiments) = watch::channel(None);
         let copy = Self {
             store: store.clone(),
             document,
             keys,
+            experiments,
             countdown,
         };
         tokio::spawn(parse_each(texts, document_sender));
@@ -72,6 +79,7 @@ impl LocalCopy {
             tokio::select! {
                 () = store.mirror_document(&text_sender, &trial_sender) => {}
                 () = store.mirror_keys(&key_sender) => {}
+                () = store.mirror_experiments(&record_sender) => {}
                 () = store.end_trials(trials, &countdown_sender, weir_loader::now) => {}
             }
         });
@@ -82,6 +90,18 @@ impl LocalCopy {
     #[must_use]
     pub fn document(&self) -> DocumentWatch {
         self.document.clone()
+    }
+
+    /// Returns the experiments of the fleet, and notice of their changes.
+    #[must_use]
+    pub fn experiments(&self) -> RecordsWatch {
+        self.experiments.clone()
+    }
+
+    /// Returns the store that the copy follows.
+    #[must_use]
+    pub const fn store(&self) -> &RequestsStore {
+        &self.store
     }
 
     /// Waits until the document or the keys have changed. Returns false when the copy has ended.

@@ -7,6 +7,6 @@ mod saved;
 mod service;
 mod versions;
 
-pub use copy::{DocumentWatch, LocalCopy, RequestsDocument, services_of};
+pub use copy::{DocumentWatch, LocalCopy, RecordsWatch, RequestsDocument, services_of};
 pub use feed::FeedService;
 pub use service::RequestsService;

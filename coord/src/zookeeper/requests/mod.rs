@@ -1,4 +1,4 @@
-//! The versions of the `requests` document, and API keys.
+//! The versions of the `requests` document, API keys, and the records of experiments.
 //!
 //! Gates need no preparation for a new version, and no budget depends on it. So, unlike the limits
 //! on packets, these change without a leader: each write is one transaction that checks the version
@@ -7,10 +7,12 @@
 
 mod changes;
 mod documents;
+mod experiments;
 mod keys;
 mod mirror;
 mod store;
 mod trial;
 
 pub use documents::{RequestsState, StoredRequests};
+pub use experiments::{Experiments, InForce};
 pub use store::RequestsStore;

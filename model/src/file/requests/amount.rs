@@ -27,7 +27,7 @@ const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
 /// The thing that a limit counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Counted {
+pub(crate) enum Counted {
     Requests,
     /// A number in the answer.
     Cost,
@@ -35,9 +35,9 @@ pub(super) enum Counted {
 
 /// A rate of whole tokens in whole seconds.
 #[derive(Clone, Copy)]
-pub(super) struct Rate {
-    pub(super) tokens: NonZeroU32,
-    pub(super) seconds: NonZeroU64,
+pub(crate) struct Rate {
+    pub(crate) tokens: NonZeroU32,
+    pub(crate) seconds: NonZeroU64,
 }
 
 /// A number times the prefix of its unit.
@@ -136,7 +136,7 @@ fn periodic(text: &str, counted: Counted) -> Result<(Amount, Option<Duration>), 
 }
 
 /// Parses a rate such as `20 requests/s` or `0.5 requests/s`.
-pub(super) fn rate(text: &str, counted: Counted) -> Result<Reading<Rate>, Diagnostic> {
+pub(crate) fn rate(text: &str, counted: Counted) -> Result<Reading<Rate>, Diagnostic> {
     let (amount, period) = periodic(text, counted)?;
     let period = period.ok_or_else(|| {
         Diagnostic::new("months differ in length, so no rate is per month")
@@ -241,7 +241,7 @@ pub(super) fn is_unlimited(text: &str) -> bool {
 }
 
 /// Returns a duration within bounds.
-pub(super) fn duration(value: &Value<'_>, bounds: RangeInclusive<Duration>) -> Option<Duration> {
+pub(crate) fn duration(value: &Value<'_>, bounds: RangeInclusive<Duration>) -> Option<Duration> {
     value.amount(|text| {
         let found = quantity::duration(text)?;
         if bounds.contains(&found) {

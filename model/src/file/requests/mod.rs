@@ -4,7 +4,7 @@
 //! `root` reads the names of all entries first, so that an error in one entry causes none in those
 //! that refer to it. Each kind of entry has a file of its own, and `consistency` compares entries.
 
-mod amount;
+pub(super) mod amount;
 mod auth;
 mod consistency;
 mod headers;
@@ -14,7 +14,7 @@ mod names;
 mod root;
 mod route;
 mod service;
-mod web;
+pub(super) mod web;
 
 pub use language::{LEVEL, Scope};
 pub use root::{check, is_requests_file, parse};

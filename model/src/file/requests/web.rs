@@ -18,7 +18,7 @@ const MAX_HOST_BYTES: usize = 253;
 const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
 /// Returns an error that quotes the text, or its beginning.
-pub(super) fn is_not(text: &str, expected: &str) -> Diagnostic {
+pub(crate) fn is_not(text: &str, expected: &str) -> Diagnostic {
     const MAX_QUOTED_BYTES: usize = 100;
     let start = &text[..text.floor_char_boundary(MAX_QUOTED_BYTES)];
     let rest = if start.len() < text.len() { "…" } else { "" };
@@ -29,7 +29,7 @@ pub(super) fn is_not(text: &str, expected: &str) -> Diagnostic {
 }
 
 /// Returns a text without surrounding blanks, if it is neither empty nor too long.
-pub(super) fn bounded(text: &str) -> Result<&str, Diagnostic> {
+pub(crate) fn bounded(text: &str) -> Result<&str, Diagnostic> {
     let text = text.trim();
     if (1..=MAX_TEXT_BYTES).contains(&text.len()) && !text.contains(char::is_control) {
         return Ok(text);
@@ -261,7 +261,7 @@ pub(super) fn method(text: &str) -> Result<String, Diagnostic> {
 }
 
 /// Parses the name of a header, and returns it in lower case.
-pub(super) fn header_name(text: &str) -> Result<String, Diagnostic> {
+pub(crate) fn header_name(text: &str) -> Result<String, Diagnostic> {
     let name = bounded(text)?;
     if is_token(name) {
         return Ok(name.to_ascii_lowercase());

@@ -1,0 +1,224 @@
+//! The records of experiments.
+//!
+//! All records are the data of one znode. So one conditional write checks an experiment against all others,
+//! and one watch follows them.
+
+use std::{borrow::Cow, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use weir_model::{
+    PolicyVersion,
+    experiment::{ExperimentId, Phase, Record},
+};
+use zookeeper_client::Client;
+
+use super::{
+    changes::{Changes, Part},
+    documents::StoredRequests,
+    store::{MAX_ATTEMPTS, RequestsStore, contended, if_present},
+};
+use crate::zookeeper::{
+    link::parse,
+    path::{self, EXPERIMENTS},
+    policy::{self, NO_LIMITS, PolicyError, RECORD_BYTES_MAX, json, unread},
+};
+
+/// The format of the znode. A node that finds another one keeps its last records, and writes none.
+const FORMAT: u32 = 1;
+/// Maximum size of the records at a start, for which finished ones are dropped. The rest of a znode is room
+/// for later phases, so that an end never fails for its size.
+const START_BYTES_MAX: usize = RECORD_BYTES_MAX / 2;
+
+#[derive(Serialize, Deserialize)]
+struct Content<'c> {
+    format: u32,
+    records: Cow<'c, [Record]>,
+}
+
+/// The records of a fleet, as they were read.
+#[derive(Clone, Debug, Default)]
+pub struct Experiments {
+    /// The records, in the order of their start.
+    pub records: Vec<Record>,
+    /// The version of the znode; `None` if it does not exist.
+    znode: Option<i32>,
+}
+
+/// The two documents in force.
+#[derive(Clone)]
+pub struct InForce {
+    /// The version of the limits.
+    pub limits_version: PolicyVersion,
+    /// Their stored text. It contains the arms of experiments, with their secret seeds.
+    pub limits: String,
+    /// The version of the limits that waits to be confirmed.
+    pub limits_on_trial: Option<PolicyVersion>,
+    /// The requests document.
+    pub requests: StoredRequests,
+}
+
+impl RequestsStore {
+    /// Returns true if this node leads, as far as it knows.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.leader_term.borrow().is_some()
+    }
+
+    /// Returns both documents in force, after all earlier writes.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub async fn in_force(&self) -> Result<InForce, PolicyError> {
+        let limits_version = policy::current(&mut self.access()).await?.0.version;
+        let limits = match limits_version {
+            PolicyVersion(0) => NO_LIMITS.to_owned(),
+            version => {
+                policy::document(&mut self.access(), path::POLICY, version)
+                    .await?
+                    .0
+            }
+        };
+        let trial = policy::trial(&mut self.access()).await?;
+        Ok(InForce {
+            limits_version,
+            limits,
+            limits_on_trial: trial.map(|(trial, _)| trial.version),
+            requests: self.document(self.state().await?.version).await?,
+        })
+    }
+
+    /// Returns the records of experiments, after all earlier writes.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub async fn experiments(&self) -> Result<Experiments, PolicyError> {
+        let read = |client: Client| async move { if_present(client.get_data(EXPERIMENTS).await) };
+        let Some((data, stat)) = self.access().read_latest(read).await.map_err(unread)? else {
+            return Ok(Experiments::default());
+        };
+        // The parser's message could quote a seed.
+        let content = parse::<Content<'_>>(&data).ok();
+        let content = content
+            .filter(|content| content.format == FORMAT)
+            .ok_or_else(|| {
+                PolicyError::Refused(format!(
+                    "{EXPERIMENTS} is malformed, or from a newer version of Weir"
+                ))
+            })?;
+        Ok(Experiments {
+            records: content.records.into_owned(),
+            znode: Some(stat.version),
+        })
+    }
+
+    /// Writes records with a new experiment. Returns false if they have changed since they were read.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`] tells if anything was changed.
+    pub async fn start_experiment(&self, mut all: Experiments) -> Result<bool, PolicyError> {
+        while let bytes = encoded(&all).len()
+            && bytes > START_BYTES_MAX
+        {
+            let finished = all.records.iter().position(|one| !one.phase.is_live());
+            all.records
+                .remove(finished.ok_or(PolicyError::TooLarge { bytes })?);
+        }
+        self.write_experiments(&all, None).await
+    }
+
+    /// Moves an experiment from one phase to another, while this node leads its term. Returns false if it is
+    /// no longer in the phase `from`.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`]. A retry is safe.
+    pub async fn advance_experiment(
+        &self,
+        id: ExperimentId,
+        from: Phase,
+        to: Phase,
+    ) -> Result<bool, PolicyError> {
+        let term = (*self.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
+        self.set_phase(id, |phase| phase == from, to, Some(term.term_version))
+            .await
+    }
+
+    /// Sets the phase of an experiment for an operator, on any node. Returns false unless its phase passes
+    /// `check`.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`]. A retry is safe.
+    pub async fn finish_experiment(
+        &self,
+        id: ExperimentId,
+        check: impl Fn(Phase) -> bool,
+        to: Phase,
+    ) -> Result<bool, PolicyError> {
+        self.set_phase(id, check, to, None).await
+    }
+
+    async fn set_phase(
+        &self,
+        id: ExperimentId,
+        check: impl Fn(Phase) -> bool,
+        to: Phase,
+        term_version: Option<i32>,
+    ) -> Result<bool, PolicyError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let mut all = self.experiments().await?;
+            let mut records = all.records.iter_mut();
+            let Some(record) = records.find(|one| one.id == id && check(one.phase)) else {
+                return Ok(false);
+            };
+            record.phase = to;
+            let experiment = record.experiment.name.clone();
+            if self.write_experiments(&all, term_version).await? {
+                tracing::info!(experiment, phase = ?to, "experiment changed its phase");
+                return Ok(true);
+            }
+        }
+        Err(contended())
+    }
+
+    async fn write_experiments(
+        &self,
+        all: &Experiments,
+        term_version: Option<i32>,
+    ) -> Result<bool, PolicyError> {
+        self.write(|writer| {
+            if let Some(version) = term_version {
+                writer.add_check_version(path::TERM, version)?;
+            }
+            match all.znode {
+                Some(_) => writer.add_set_data(EXPERIMENTS, &encoded(all), all.znode),
+                None => writer.add_create(EXPERIMENTS, &encoded(all), &self.persistent()),
+            }
+        })
+        .await
+    }
+
+    /// Keeps `records` equal to ZooKeeper's, until the shell ends.
+    pub async fn mirror_experiments(&self, records: &watch::Sender<Option<Arc<Vec<Record>>>>) {
+        let mut changes = Changes::new(self, EXPERIMENTS, Part::Data);
+        while changes.next().await {
+            let known = records.borrow().clone();
+            match self.experiments().await {
+                Ok(found) if known.as_deref() == Some(&found.records) => {}
+                Ok(found) => drop(records.send_replace(Some(Arc::new(found.records)))),
+                Err(error) => changes.failed(error.to_string()).await,
+            }
+        }
+    }
+}
+
+fn encoded(all: &Experiments) -> Vec<u8> {
+    json(&Content {
+        format: FORMAT,
+        records: Cow::Borrowed(&all.records),
+    })
+}

@@ -1,0 +1,194 @@
+//! The start of an experiment among those of a fleet: names, layers and conflicts.
+
+use alloc::{format, string::String, vec::Vec};
+use core::ops::Range;
+
+use super::{
+    assignment::{Assignment, SLOTS, Seeds},
+    definition::Experiment,
+    record::{ExperimentId, MAX_LIVE, Phase, Record},
+};
+use crate::change::decimal;
+
+/// Maximum number of finished experiments that are kept. A start drops those that began first.
+pub const MAX_FINISHED: usize = 32;
+
+/// An experiment that is about to start.
+#[derive(Clone, Debug)]
+pub struct Start {
+    /// The definition.
+    pub experiment: Experiment,
+    /// True for `weir apply --to`.
+    pub is_rollout: bool,
+    /// A new random identity.
+    pub id: ExperimentId,
+    /// New random seeds.
+    pub seeds: Seeds,
+    /// The time, in milliseconds since 1970.
+    pub at_ms: i64,
+    /// The name of the operator.
+    pub author: Option<String>,
+}
+
+impl Start {
+    /// Adds the experiment to the records of a fleet, and returns its position.
+    ///
+    /// A rollout of the same changes as a running one replaces it, and keeps its name and seeds. So a
+    /// larger share only moves units into the new arm.
+    ///
+    /// # Errors
+    ///
+    /// A sentence that says why it cannot run beside the others. The records are then of no further use.
+    pub fn admit(mut self, records: &mut Vec<Record>) -> Result<usize, String> {
+        if self.is_rollout {
+            let is_earlier = |one: &Record| {
+                let has_same_edits = one.experiment.edits().eq(self.experiment.edits());
+                one.is_rollout && one.phase.is_live() && has_same_edits
+            };
+            match records.iter().position(is_earlier) {
+                Some(earlier) => {
+                    self.experiment
+                        .name
+                        .clone_from(&records[earlier].experiment.name);
+                    if self.experiment == records[earlier].experiment {
+                        return Ok(earlier);
+                    }
+                    self.seeds = records.remove(earlier).assignment.seeds;
+                }
+                None => self.experiment.name = numbered(&self.experiment.name, records),
+            }
+        }
+        let live: Vec<&Record> = records.iter().filter(|one| one.phase.is_live()).collect();
+        let assignment = self.assignment(&live)?;
+        records.retain(|one| one.experiment.name != self.experiment.name);
+        let finished = records.iter().filter(|one| !one.phase.is_live()).count();
+        let mut surplus = finished.saturating_sub(MAX_FINISHED);
+        records.retain(|one| {
+            let is_dropped = surplus > 0 && !one.phase.is_live();
+            surplus -= usize::from(is_dropped);
+            !is_dropped
+        });
+        records.push(Record {
+            id: self.id,
+            phase: match self.experiment.warm_up.is_zero() {
+                true => Phase::Running,
+                false => Phase::WarmingUp,
+            },
+            experiment: self.experiment,
+            assignment,
+            is_rollout: self.is_rollout,
+            started_at_ms: self.at_ms,
+            author: self.author,
+        });
+        Ok(records.len() - 1)
+    }
+
+    fn assignment(&self, live: &[&Record]) -> Result<Assignment, String> {
+        let Experiment { name, layer, .. } = &self.experiment;
+        if live.iter().any(|one| one.experiment.name == *name) {
+            return Err(format!(
+                "the experiment {name} has not ended; `weir experiment stop {name}` ends it"
+            ));
+        }
+        if live.len() >= MAX_LIVE {
+            return Err(format!(
+                "{MAX_LIVE} experiments are running, which is the most; stop one first"
+            ));
+        }
+        let (neighbours, others): (Vec<&Record>, _) =
+            (live.iter()).partition(|one| layer.is_some() && one.experiment.layer == *layer);
+        let mut arms = self.experiment.arm_slots();
+        if self.is_rollout {
+            // The new arm owns the slots from 0 on.
+            let border = SLOTS - arms[1].start;
+            arms = Vec::from([border..SLOTS, 0..border]);
+        }
+        let mut assignment = Assignment::new(name, layer.as_deref(), self.seeds, arms);
+        if let Some(layer) = layer {
+            assignment.layer = self.place_in(layer, &neighbours)?;
+        }
+        if let Some(neighbour) = neighbours.first() {
+            assignment.seeds.layer = neighbour.assignment.seeds.layer;
+        }
+        for other in others {
+            if let Some(entry) = shared_entry(&self.experiment, &other.experiment) {
+                let other = &other.experiment.name;
+                return Err(format!(
+                    "the experiment {other} already changes {entry}; `weir experiment stop {other}` \
+                     ends it. Only experiments of one layer can change the same thing"
+                ));
+            }
+        }
+        Ok(assignment)
+    }
+
+    /// Returns the first free range of a layer that is large enough.
+    fn place_in(&self, layer: &str, neighbours: &[&Record]) -> Result<Range<u16>, String> {
+        let Experiment { share, unit, .. } = &self.experiment;
+        let all = || {
+            neighbours
+                .iter()
+                .map(|one| &one.experiment)
+                .chain([&self.experiment])
+        };
+        let sum: u32 = all().map(|one| u32::from(one.share)).sum();
+        if sum > u32::from(SLOTS) {
+            let part = |one: &Experiment| format!("{} {}", one.name, percent(one.share.into()));
+            let parts: Vec<String> = all().map(part).collect();
+            return Err(format!(
+                "the experiments of the layer \"{layer}\" would have {} of all units: {}; lower `share`, \
+                 or stop one",
+                percent(sum),
+                parts.join(" + ")
+            ));
+        }
+        if let Some(other) = all().find(|one| one.unit != *unit) {
+            return Err(format!(
+                "the layer \"{layer}\" divides units by \"{}\", as {} does, not by \"{unit}\"; use \
+                 another layer",
+                other.unit, other.name
+            ));
+        }
+        let taken = || neighbours.iter().map(|one| &one.assignment.layer);
+        let is_free = |start: &u16| {
+            let end = start + share;
+            end <= SLOTS && taken().all(|other| other.end <= *start || end <= other.start)
+        };
+        let start = taken()
+            .map(|other| other.end)
+            .chain([0])
+            .filter(is_free)
+            .min();
+        start.map(|start| start..start + share).ok_or_else(|| {
+            format!(
+                "the free units of the layer \"{layer}\" lie between its experiments, and no gap has {}; \
+                 lower `share`, or stop one",
+                percent((*share).into())
+            )
+        })
+    }
+}
+
+fn percent(slots: u32) -> String {
+    format!("{}%", decimal(f64::from(slots) * 100.0 / f64::from(SLOTS)))
+}
+
+/// Returns a name with a number above those of all records: `limits-3`.
+fn numbered(name: &str, records: &[Record]) -> String {
+    let number = |record: &Record| {
+        let suffix = record.experiment.name.strip_prefix(name)?;
+        suffix.strip_prefix('-')?.parse::<u32>().ok()
+    };
+    let last = records.iter().filter_map(number).max().unwrap_or(0);
+    format!("{name}-{}", u64::from(last) + 1)
+}
+
+/// Describes a limit or route that both experiments change.
+fn shared_entry(one: &Experiment, other: &Experiment) -> Option<String> {
+    let mut edits = one.edits();
+    let edit = edits.find(|edit| other.edits().any(|theirs| theirs.is_for_entry_of(edit)));
+    let edit = edit.map(|edit| format!("{} \"{}\"", edit.section.table(), edit.name));
+    let mut paths = one.descriptor_paths();
+    let path = paths.find(|path| other.descriptor_paths().any(|theirs| theirs == *path));
+    edit.or(path.map(|path| format!("limit {path:?}")))
+}

@@ -1,0 +1,76 @@
+//! The differences that arms can have.
+
+use std::{format, string::String, vec::Vec};
+
+use crate::{
+    change::Change,
+    policy::Policy,
+    requests::{EntryChange, Per, RequestLimit, Requests, Source},
+};
+
+/// Maximum number of entries that one arm changes.
+pub(super) const MAX_EDITS: usize = 64;
+
+fn aggregate(name: &str) -> String {
+    format!(
+        "\"{name}\" is an aggregate limit: all users share its budget, so it cannot be split between \
+         arms. It needs turns, in which the whole fleet alternates, and these are not supported yet; \
+         apply the change with --confirm-within"
+    )
+}
+
+/// Checks that a packet limit has a bucket for each source, wherever it exists.
+pub(super) fn check_packet_limit(name: &str, policies: [&Policy; 2]) -> Result<(), String> {
+    let mut limits = policies.into_iter().flat_map(|policy| &policy.limits);
+    match limits.any(|limit| limit.name == name && limit.per.is_none()) {
+        true => Err(aggregate(name)),
+        false => Ok(()),
+    }
+}
+
+/// Returns a request limit as it is in each of two documents that has it.
+pub(super) fn request_limits<'r>(name: &str, both: [&'r Requests; 2]) -> Vec<&'r RequestLimit> {
+    let limits = both.into_iter().flat_map(|requests| &requests.limits);
+    limits.filter(|limit| limit.name == name).collect()
+}
+
+/// Checks that gates can enforce a change for some users only. `both` are the documents before and after it.
+pub(super) fn check_request_change(
+    EntryChange {
+        table,
+        name,
+        change,
+    }: &EntryChange,
+    both: [&Requests; 2],
+) -> Result<(), String> {
+    let is_possible = match (*table, change) {
+        ("limit", _) => {
+            let is_shared = |one: &&RequestLimit| one.per.iter().all(|per| *per == Per::Route);
+            if request_limits(name, both).iter().any(is_shared) {
+                return Err(aggregate(name));
+            }
+            true
+        }
+        ("route", Change::Changed(fields)) => fields
+            .iter()
+            .all(|one| matches!(one.field, "service" | "timeout")),
+        ("service", Change::Added) => {
+            let mut added = both[1].services.iter().filter(|one| one.name == *name);
+            added.all(|service| matches!(service.source, Source::Endpoints(_)))
+        }
+        ("service", Change::Removed) => true,
+        _ => false,
+    };
+    is_possible.then_some(()).ok_or_else(|| {
+        format!(
+            "the change of {table} \"{name}\" would apply to all users, so apply it first. Arms can differ \
+             in limits, in the service and timeout of a route, and in new services with fixed endpoints"
+        )
+    })
+}
+
+/// Returns the key by which all these limits count; `None` if there is no limit, or they differ.
+pub(super) fn common_key<'r>(limits: &[&'r RequestLimit]) -> Option<&'r [Per]> {
+    let per = &limits.first()?.per;
+    limits.iter().all(|one| one.per == *per).then_some(per)
+}
