@@ -1,5 +1,6 @@
 //! The command line.
 
+mod experiment;
 mod key;
 mod questions;
 mod register;
@@ -10,6 +11,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_model::file::quantity;
 
 pub(crate) use self::{
+    experiment::{ExperimentCommand, Experiments, Rollout},
     key::{AddKey, KeyCommand, Keys},
     questions::{Explain, LimitsCommand, Subject},
     register::RegisterArguments,
@@ -81,13 +83,14 @@ pub(crate) struct Certificates {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Check a limits file or a requests file, and print every problem. Nothing is applied.
+    /// Check a limits, requests or experiment file, and print every problem. Nothing is applied.
     #[command(after_help = "Example: weir check /etc/weir/limits.toml")]
     Check(File),
     /// Apply a limits file or a requests file to the whole fleet.
     #[command(
         after_help = "Examples:\n  weir apply limits.toml --dry-run             show the changes only\n  \
                       weir apply limits.toml                       apply them\n  \
+                      weir apply limits.toml --to 10%              try them on a tenth of the users\n  \
                       weir apply limits.toml --confirm-within 60s  apply them, and roll back\n  \
                       weir confirm                                 unless this follows in time"
     )]
@@ -108,6 +111,8 @@ pub(crate) enum Command {
     /// List the stored versions of the limits, latest first.
     #[command(after_help = "Example: weir history --json | jq '.versions[0].version'")]
     History(DocumentChoice),
+    /// Compare limits, backends or timeouts on real users.
+    Experiment(Experiments),
     /// Add, list or revoke the API keys that gates accept.
     #[command(after_help = "Example: weir key add partners acme --plan gold --scopes orders")]
     Key(Keys),
@@ -232,6 +237,8 @@ pub(crate) struct Apply {
     /// Roll back unless `weir confirm` follows within this time, 1 s to 1 day.
     #[arg(long, value_parser = confirmation, value_name = "DURATION", conflicts_with = "dry_run")]
     pub(crate) confirm_within: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) rollout: Rollout,
 }
 
 /// One of a fleet's two policy documents.

@@ -7,6 +7,7 @@
 pub mod attachment;
 pub mod config;
 pub mod daemon;
+pub mod experiments;
 pub mod judging;
 pub mod logs;
 pub mod privileges;

@@ -7,6 +7,7 @@ use weir_model::{
     change::FLEET,
     file::{
         Draft, Scope, Severity,
+        experiment::is_experiment_file,
         requests::{self, is_requests_file},
     },
 };
@@ -66,6 +67,10 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
+    anyhow::ensure!(
+        !is_experiment_file(&document),
+        "{file} is an experiment file: `weir experiment start` starts it"
+    );
     if is_requests_file(&document) {
         return hand_over_requests(
             cli,

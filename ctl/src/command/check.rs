@@ -7,13 +7,14 @@ use weir_model::{
     Amount, Cost, Limit, Policy,
     file::{
         self, Draft, Outcome, Problem, Severity,
+        experiment::{self, is_experiment_file},
         requests::{self, is_requests_file},
     },
     policy::{Fragments, Mode, OnExpiry, Promise, Unparsed},
 };
 use weir_proto::admin::v1;
 
-use super::{WRONG_USAGE, print_json};
+use super::{WRONG_USAGE, experiment::described, print_json};
 use crate::{
     FAILED, number,
     source::{MAX_BYTES, MAX_FLEET_BYTES, Source},
@@ -33,6 +34,9 @@ pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
+    if is_experiment_file(&text) {
+        return run_for_experiment(file, &text, json);
+    }
     if is_requests_file(&text) {
         return run_for_requests(file, &text, json);
     }
@@ -71,6 +75,22 @@ fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<Exi
     print(file, &outcome, json.then(report), |requests| {
         Summary::of(requests).to_string()
     })
+}
+
+/// Does the same for an experiment file, as far as it can be checked without a fleet.
+fn run_for_experiment(file: &Source, text: &str, json: bool) -> anyhow::Result<ExitCode> {
+    let outcome = experiment::check(text, None);
+    let report = || {
+        let problems: Vec<_> = outcome.problems.iter().map(ProblemReport::of).collect();
+        serde_json::json!({
+            "file": file.to_string(),
+            "document": "experiment",
+            "ok": outcome.value.is_some(),
+            "problems": problems,
+            "name": outcome.value.as_ref().map(|experiment| &experiment.name),
+        })
+    };
+    print(file, &outcome, json.then(report), described)
 }
 
 /// Prints the report if there is one, and otherwise the problems and the summary.

@@ -5,6 +5,7 @@ mod cert;
 mod check;
 mod child;
 mod confirm;
+mod experiment;
 mod explain;
 mod gates;
 mod history;
@@ -43,7 +44,11 @@ const WRONG_USAGE: u8 = 2;
 pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match &cli.command {
         Command::Check(arguments) => check::run(&arguments.file, cli.json),
-        Command::Apply(arguments) => apply::run(&cli, arguments),
+        Command::Apply(arguments) => match arguments.rollout.partial_share() {
+            Some(share) => reporting(&cli, experiment::roll_out(&cli, arguments, share)),
+            None => apply::run(&cli, arguments),
+        },
+        Command::Experiment(arguments) => reporting(&cli, experiment::run(&cli, arguments)),
         Command::Diff(arguments) => apply::diff(&cli, &arguments.file),
         Command::Confirm(arguments) => reporting(&cli, confirm::run(&cli, arguments)),
         Command::Rollback(arguments) => reporting(&cli, rollback::run(&cli, arguments)),

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod experiments;
 mod figures;
 mod files;
 mod gates;

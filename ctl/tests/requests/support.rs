@@ -10,9 +10,12 @@ use std::{
     time::Duration,
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
-use weir_coord::testing::{Node, free_port, program, wait_until};
+use weir_coord::{
+    testing::{Node, ZooKeeperServer, free_port, program, wait_until},
+    zookeeper::{self, Event, Settings},
+};
 
 pub(crate) const EDGE: &str = include_str!("../../../model/tests/fixtures/edge.toml");
 
@@ -81,6 +84,20 @@ pub(crate) fn with_file(node: &Node, words: &str, file: &str) -> Ran {
     let mut weir = node.weir(&words.split(' ').collect::<Vec<_>>());
     weir.env("USER", "ada");
     Ran::with_input(weir, file)
+}
+
+/// Registers the daemon `edge-old`, which reads this level of the language, until the result is dropped.
+pub(crate) fn old_daemon(zookeeper: &ZooKeeperServer, level: u32) -> impl Sized + use<> {
+    let old = json!({"node": "00000000-0000-0000-0000-000000000009", "name": "edge-old", "address": "",
+        "version": "0.0.9", "weight": 1, "boot_id": "", "reads": level});
+    let settings = Settings::new(&zookeeper.connect_string(), "test").unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let shell = runtime.block_on(async {
+        let (handle, mut events) = zookeeper::spawn(settings, serde_json::from_value(old).unwrap());
+        while !matches!(events.next().await.unwrap(), Event::Registered { .. }) {}
+        (handle, events)
+    });
+    (shell, runtime)
 }
 
 fn free_address() -> SocketAddr {

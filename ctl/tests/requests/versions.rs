@@ -1,12 +1,9 @@
 //! Versions, trials and history in a fleet.
 
 use serde_json::{Value, json};
-use weir_coord::{
-    testing::{Node, Options, ZooKeeperServer, wait_until},
-    zookeeper::{self, Event, Settings},
-};
+use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 
-use crate::support::{document, service, weir, with_file};
+use crate::support::{document, old_daemon, service, weir, with_file};
 
 fn history(node: &Node) -> Value {
     weir(node, "history --document requests --json").json()["versions"].take()
@@ -66,15 +63,7 @@ fn requests_have_versions_of_their_own() {
     assert_eq!(weir(&one, "history --json").json()["versions"], json!([]));
 
     // A daemon of a version without requests files registers.
-    let old = json!({"node": "00000000-0000-0000-0000-000000000009", "name": "edge-old", "address": "",
-        "version": "0.0.9", "weight": 1, "boot_id": "", "reads": 1});
-    let settings = Settings::new(&zookeeper.connect_string(), "test").unwrap();
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let _old = runtime.block_on(async {
-        let (handle, mut events) = zookeeper::spawn(settings, serde_json::from_value(old).unwrap());
-        while !matches!(events.next().await.unwrap(), Event::Registered { .. }) {}
-        (handle, events)
-    });
+    let _old = old_daemon(&zookeeper, 1);
     with_file(&one, "apply -", &second)
         .fails_with("edge-old (version 0.0.9) cannot read requests files");
 }

@@ -18,10 +18,17 @@ use weir_model::{
 };
 use weir_proto::admin::v1;
 
-use super::{Coordination, Daemon, list_text};
-use crate::serve::{
-    Reply, author,
-    versions::{change_to_proto, join_names, policy_status, trial_time},
+use super::{
+    Coordination, Daemon,
+    experiments::{authored_policy, check_trial, with_running_arms},
+    list_text,
+};
+use crate::{
+    experiments::Follower,
+    serve::{
+        Reply, author,
+        versions::{change_to_proto, join_names, policy_status, trial_time},
+    },
 };
 
 /// Time that a request waits until its document is active.
@@ -61,6 +68,14 @@ impl Daemon {
             let _ = reply_to.send(Reply::NotLeader(leader));
             return;
         }
+        let records = self
+            .experiments
+            .as_ref()
+            .map(Follower::records)
+            .unwrap_or_default();
+        if let Some(Err(status)) = trial.map(|_| check_trial(&records)) {
+            return drop(reply_to.send(Reply::Refused(status)));
+        }
         let fits = self.check_member_capacity(&policy);
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
         let fits = fits.and_then(|()| check_readers(readers, need.as_ref()));
@@ -72,7 +87,7 @@ impl Daemon {
         let current = self.enforcement.policy_version();
         let reply = v1::ApplyReply {
             version: current.0,
-            changes: change_list(self.view().policy(), &policy),
+            changes: change_list(&authored_policy(&self.enforcement), &policy),
             warnings,
         };
         let expected = request.expected_version.map_or(current, PolicyVersion);
@@ -91,7 +106,7 @@ impl Daemon {
             let publication = Publication {
                 trial,
                 origin: author::origin(request.author, None),
-                ..Publication::new(document, expected)
+                ..Publication::new(with_running_arms(&document, &records), expected)
             };
             self.publish(publication, lists, reply, reply_to);
         }

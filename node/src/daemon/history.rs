@@ -13,11 +13,12 @@ use weir_proto::admin::v1;
 use super::{
     Coordination, Daemon,
     apply::{change_list, check_readers, wait_until_active},
+    experiments::{authored_policy, with_running_arms},
     view::millis,
 };
 use crate::serve::{
     Reply, author,
-    versions::{entry_to_proto, policy_status},
+    versions::{check_rollback, entry_to_proto, policy_status},
 };
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
@@ -72,7 +73,7 @@ impl Daemon {
         let Some((zookeeper, reply_to)) = self.require_leader(reply_to) else {
             return;
         };
-        let in_force = self.view().policy().clone();
+        let in_force = authored_policy(&self.enforcement).into_owned();
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
         let readers = readers.to_vec();
         let is_on_trial = self.trial().is_some();
@@ -160,6 +161,16 @@ async fn roll_back(
     } else {
         current.before
     };
+    // Unreadable records must not stand in the way of a rollback; the leader's task adds arms later.
+    let records = zookeeper
+        .requests()
+        .experiments()
+        .await
+        .unwrap_or_default()
+        .records;
+    if request.version.is_none() && !is_on_trial && !is_coming {
+        check_rollback(&records, true)?;
+    }
     let target = request.version.map_or(last, PolicyVersion);
     if target == current.version && !is_coming {
         let already = format!("version {target} is in force already");
@@ -174,7 +185,7 @@ async fn roll_back(
             document.map_err(|error| policy_status(&error))?
         }
     };
-    let checked = file::check(&document);
+    let checked = file::check(file::splits::base(&document));
     check_readers(readers, checked.need.as_ref()).map_err(Status::failed_precondition)?;
     let policy = checked.into_result().map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
@@ -185,7 +196,7 @@ async fn roll_back(
     let publication = Publication {
         ends_trial: true,
         origin: author::origin(request.author, Some(target)),
-        ..Publication::new(document, current.version)
+        ..Publication::new(with_running_arms(&document, &records), current.version)
     };
     let published = zookeeper.publish(publication).await;
     let version = published.map_err(|error| policy_status(&error))?;

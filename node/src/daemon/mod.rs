@@ -6,6 +6,7 @@ mod apply;
 mod clock;
 mod coordination;
 mod enforcement;
+mod experiments;
 mod explain;
 mod exposition;
 mod gateway_metrics;
@@ -58,6 +59,8 @@ pub use view::NodeInfo;
 
 use crate::{
     attachment::{AttachmentError, Attachments},
+    experiments::Follower,
+    requests::LocalCopy,
     serve::{DaemonRequest, Leader, Reply, gate::Leases},
 };
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
@@ -80,6 +83,8 @@ pub struct Daemon {
     attachments: Attachments,
     /// `None` on a host alone.
     gates: Option<Leases>,
+    /// `None` on a host alone.
+    experiments: Option<Follower>,
     clock: HostClock,
     /// The trial on a host alone.
     local_trial: Option<Countdown>,
@@ -131,6 +136,7 @@ impl Daemon {
             coordination,
             attachments,
             gates: None,
+            experiments: None,
             clock: HostClock::default(),
             local_trial: None,
             last_maintenance: Instant::now(),
@@ -153,6 +159,11 @@ impl Daemon {
     /// Reports the gates of this host from now on, and passes their leases on.
     pub fn set_gates(&mut self, gates: Leases) {
         self.gates = Some(gates);
+    }
+
+    /// Keeps the arms in the limits equal to the fleet's experiments from now on, whenever this node leads.
+    pub fn follow_experiments(&mut self, copy: &LocalCopy) {
+        self.experiments = Some(Follower::new(copy));
     }
 
     /// Adds the content of service registries to the metrics.
@@ -245,6 +256,11 @@ impl Daemon {
             }
         }
         self.poll_trial(self.clock.steady());
+        if let Some((experiments, fleet)) = self.experiments.as_mut().zip(self.coordination.fleet())
+        {
+            let leader = fleet.leader().map(|_| fleet.zookeeper());
+            experiments.tick(leader, self.enforcement.policy());
+        }
         if let Some(mut report) = self.enforcement.report() {
             if let (FromNode::Report(report), Some(gates)) = (&mut report, &self.gates) {
                 report.gates = gates.take_news();

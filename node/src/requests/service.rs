@@ -152,22 +152,9 @@ impl Requests for RequestsService {
 #[cfg(test)]
 mod tests {
     use tonic::Code;
-    use weir_tls::{Identity, Peer};
 
     use super::*;
-
-    fn by_reader<T>(message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        request.extensions_mut().insert(Peer {
-            address: ([192, 0, 2, 1], 7946).into(),
-            identity: Some(Identity {
-                role: Some(Role::Read),
-                ..Identity::default()
-            }),
-            name: None,
-        });
-        request
-    }
+    use crate::serve::author::by_reader;
 
     fn is_denied<T>(answer: Answer<T>) -> bool {
         answer.is_err_and(|status| status.code() == Code::PermissionDenied)

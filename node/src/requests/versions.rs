@@ -15,7 +15,9 @@ use weir_proto::admin::v1;
 use super::copy::{LocalCopy, RequestsDocument, check};
 use crate::serve::{
     author,
-    versions::{change_to_proto, entry_to_proto, join_names, policy_status, trial_time},
+    versions::{
+        change_to_proto, check_rollback, entry_to_proto, join_names, policy_status, trial_time,
+    },
 };
 
 /// Time that a reply waits until this host has its own change.
@@ -32,7 +34,7 @@ pub(super) fn status(error: PolicyError) -> Status {
 }
 
 impl LocalCopy {
-    pub(super) async fn apply(&self, request: v1::ApplyRequest) -> Result<v1::ApplyReply, Status> {
+    pub(crate) async fn apply(&self, request: v1::ApplyRequest) -> Result<v1::ApplyReply, Status> {
         let checked = check(request.document.clone()).await;
         let warnings = checked
             .problems
@@ -42,7 +44,7 @@ impl LocalCopy {
         let requests = checked.into_result();
         let requests = requests.map_err(|problems| Status::invalid_argument(lines(&problems)))?;
         let trial = trial_time(request.confirm_within_ms)?;
-        warnings.extend(self.check_readers().await?);
+        warnings.extend(self.check_readers(LEVEL, "read requests files").await?);
         let current = self.store.state().await.map_err(status)?.version;
         let expected = request.expected_version.map_or(current, PolicyVersion);
         if expected != current {
@@ -70,6 +72,12 @@ impl LocalCopy {
         request: v1::RollbackRequest,
     ) -> Result<v1::ApplyReply, Status> {
         let state = self.store.state().await.map_err(status)?;
+        if request.version.is_none() && state.trial.is_none() {
+            check_rollback(
+                &self.store.experiments().await.unwrap_or_default().records,
+                false,
+            )?;
+        }
         let target = request.version.map_or(state.before, PolicyVersion);
         // Only a first document on trial is rolled back to none.
         if target == PolicyVersion(0) && state.trial.is_none() {
@@ -145,14 +153,19 @@ impl LocalCopy {
         Ok(version)
     }
 
-    /// Returns an error if a running daemon is too old, and a warning if members do not run.
-    async fn check_readers(&self) -> Result<Option<String>, Status> {
+    /// Returns an error if a running daemon is below a level, which it needs to do `what`, and a warning if
+    /// members do not run.
+    pub(crate) async fn check_readers(
+        &self,
+        level: u32,
+        what: &str,
+    ) -> Result<Option<String>, Status> {
         let (live, members) = self.store.hosts().await.map_err(status)?;
-        let old = live.iter().filter(|record| record.reads < LEVEL);
+        let old = live.iter().filter(|record| record.reads < level);
         let old = old.map(|record| format!("{} (version {})", record.name, record.version));
         if let Some(names) = join_names(old.collect()) {
             return Err(Status::failed_precondition(format!(
-                "{names} cannot read requests files; upgrade Weir there first"
+                "{names} cannot {what}; upgrade Weir there first"
             )));
         }
         let members = members.into_iter();

@@ -59,7 +59,7 @@ pub struct AdminService {
 
 impl AdminService {
     /// Creates the service for callers within the process.
-    pub(super) fn new(request_sender: RequestSender, security: Security) -> Self {
+    pub(crate) fn new(request_sender: RequestSender, security: Security) -> Self {
         let request_limiter = Arc::new(Mutex::new(RequestLimiter::new(MAX_REQUESTS_PER_SECOND)));
         Self {
             request_sender,

@@ -70,6 +70,21 @@ pub(crate) fn origin(author: Option<v1::Author>, restores: Option<PolicyVersion>
     }
 }
 
+/// Returns a request whose certificate has the role `read`.
+#[cfg(test)]
+pub(crate) fn by_reader<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.extensions_mut().insert(Peer {
+        address: ([192, 0, 2, 1], 7946).into(),
+        identity: Some(Identity {
+            role: Some(weir_tls::Role::Read),
+            ..Identity::default()
+        }),
+        name: None,
+    });
+    request
+}
+
 #[cfg(test)]
 mod tests {
     use tonic::Code;

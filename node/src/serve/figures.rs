@@ -19,7 +19,7 @@ const MAX_ASKED: usize = 128;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the sums of all gates.
-pub(super) async fn of_fleet(
+pub(crate) async fn of_fleet(
     admin: &AdminService,
     question: FiguresQuestion,
 ) -> Result<Figures, Status> {

@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 
 pub use guard::AccessSettings;
 pub use secret::Secret;
+pub(crate) use session::random_number;
 use weir_coord::grpc::Security;
 
 use super::{

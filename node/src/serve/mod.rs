@@ -3,7 +3,7 @@
 pub mod admin;
 pub(crate) mod author;
 mod console;
-mod figures;
+pub(crate) mod figures;
 pub mod gate;
 pub mod http;
 pub mod locks;

@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use tonic::Status;
 use weir_coord::zookeeper::{PolicyEntry, PolicyError};
-use weir_model::change::Change;
+use weir_model::{change::Change, experiment::Record};
 use weir_proto::admin::v1;
 
 use super::author;
@@ -85,5 +85,21 @@ pub(crate) fn entry_to_proto(entry: &PolicyEntry, confirm_within_ms: Option<u64>
         author: entry.origin.author.as_ref().map(author::to_proto),
         restores: entry.origin.restores.map(|version| version.0),
         confirmed_by: entry.origin.confirmed_by.as_ref().map(author::to_proto),
+    }
+}
+
+/// Refuses a rollback to "the previous version" during `weir apply --to`. Its author would expect it to undo
+/// that command, but it would take away the version before.
+pub(crate) fn check_rollback(records: &[Record], is_for_packets: bool) -> Result<(), Status> {
+    let mut rollouts = records
+        .iter()
+        .filter(|one| one.is_rollout && one.phase.is_live());
+    match rollouts.find(|one| one.experiment.changes_packets() == is_for_packets) {
+        Some(Record { experiment, .. }) => Err(Status::failed_precondition(format!(
+            "the last change is in force for some users only: `weir experiment stop {}` takes it back. To \
+             restore an earlier version, give its number",
+            experiment.name
+        ))),
+        None => Ok(()),
     }
 }

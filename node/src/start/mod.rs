@@ -213,6 +213,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments);
     if let Some((ensemble, copy)) = ensemble.zip(copy) {
         let discovered = serve_registries(sockets.services, ensemble, &copy, &advertise)?;
+        daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
         if let Some((listener, locks)) = sockets.gates {
             let leases = Leases::new(config.node.id, advertise, locks);

@@ -14,6 +14,7 @@ use weir_coord::{
 };
 
 use crate::{
+    experiments::ExperimentsService,
     requests::{FeedService, LocalCopy, RequestsService, services_of},
     serve::{
         RequestSender,
@@ -55,6 +56,11 @@ pub(super) fn serve_locally(
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(QuestionsService::server(
                 relay,
+                request_sender.clone(),
+                security.clone(),
+            ))
+            .add_service(ExperimentsService::server(
+                copy.clone(),
                 request_sender.clone(),
                 security.clone(),
             ))
@@ -161,6 +167,11 @@ pub(super) fn serve_fleet(
             .add_service(coordination)
             .add_service(QuestionsService::server(
                 relay,
+                request_sender.clone(),
+                security.clone(),
+            ))
+            .add_service(ExperimentsService::server(
+                copy.clone(),
                 request_sender.clone(),
                 security.clone(),
             ))

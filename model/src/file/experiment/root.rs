@@ -118,6 +118,11 @@ fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experim
     }
     if experiment.changes_descriptors() {
         check_descriptors(&experiment, has_overrides, &place);
+    } else if let Unit::Header(name) = &experiment.unit
+        && name.contains('_')
+    {
+        let error = Diagnostic::new("the gateway removes headers with _ in their name");
+        place.error(error.suggest(format!("write \"header:{}\"", name.replace('_', "-"))));
     } else if let Some(limits) = &limits {
         check_unit(&mut experiment, limits, &place);
     }
@@ -290,7 +295,7 @@ fn check_descriptors(experiment: &Experiment, has_overrides: bool, unit: &Value<
         let error =
             "limits of the rate limit service cannot be compared together with other changes";
         unit.error(Diagnostic::new(error).suggest("write an experiment for each"));
-    } else if !matches!(experiment.unit, Unit::Key | Unit::Header(_)) {
+    } else if matches!(experiment.unit, Unit::Cookie(_)) {
         let error = Diagnostic::new("the rate limit service sees only descriptors");
         unit.error(error.suggest("write \"key\" for all their values, or \"header:KEY\" for one"));
     }

@@ -49,6 +49,15 @@ pub(super) fn check_request_change(
             if request_limits(name, both).iter().any(is_shared) {
                 return Err(aggregate(name));
             }
+            let [before, after] = both.map(|requests| {
+                let limit = requests.limits.iter().find(|limit| limit.name == *name);
+                limit.and_then(|limit| limit.drop_for)
+            });
+            if after.is_some() && after != before {
+                return Err(format!(
+                    "`drop_for` of \"{name}\" applies to all users, so apply it first"
+                ));
+            }
             true
         }
         ("route", Change::Changed(fields)) => fields

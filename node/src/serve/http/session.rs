@@ -61,7 +61,7 @@ impl Session {
 }
 
 /// Returns an unpredictable number.
-fn random_number() -> io::Result<u128> {
+pub(crate) fn random_number() -> io::Result<u128> {
     let mut bytes = [0; 16];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(u128::from_ne_bytes(bytes))

@@ -1,0 +1,90 @@
+//! The command line of `weir experiment`, and of `weir apply --to`.
+
+use clap::{Args, Subcommand};
+use weir_model::{experiment::SLOTS, file::experiment};
+
+use crate::source::Source;
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  weir experiment             all experiments\n  \
+                  weir experiment login-20    one, with its verdict; exits with 1 if a guard ended it"
+)]
+pub(crate) struct Experiments {
+    /// Show this experiment with its verdict. Default: list all.
+    #[arg(value_name = "NAME")]
+    pub(crate) name: Option<String>,
+    #[command(subcommand)]
+    pub(crate) command: Option<ExperimentCommand>,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum ExperimentCommand {
+    /// Start the experiment of a file in the whole fleet.
+    #[command(after_help = "Example: weir experiment start login.toml")]
+    Start {
+        /// The experiment file; - for standard input.
+        #[arg(value_name = "FILE")]
+        file: Source,
+        /// Check it against the fleet, and start nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// End an experiment. All users get the policy in force again.
+    #[command(after_help = "Example: weir experiment stop login-20")]
+    Stop {
+        /// The experiment's name.
+        #[arg(value_name = "NAME")]
+        name: String,
+    },
+    /// Make an arm the policy for all users, as a new version.
+    #[command(after_help = "Example: weir experiment adopt login-20 twenty")]
+    Adopt {
+        /// The experiment's name.
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// The arm's name. Default: the second of two arms.
+        #[arg(value_name = "ARM")]
+        arm: Option<String>,
+    },
+    /// Show the arm of a unit, and its slot. Needs the role operate.
+    #[command(after_help = "Example: weir experiment arm login-20 198.51.100.7")]
+    Arm {
+        /// The experiment's name.
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// An address, or the value of the header, cookie or key.
+        #[arg(value_name = "UNIT", allow_hyphen_values = true)]
+        unit: String,
+    },
+}
+
+/// The options of `weir apply` that make an experiment.
+#[derive(Args, Debug)]
+pub(crate) struct Rollout {
+    /// Apply the file to this share of users, such as 10%, and roll it back if it harms them.
+    #[arg(long, value_parser = share, value_name = "SHARE", conflicts_with = "confirm_within")]
+    to: Option<String>,
+    /// Time for which --to compares them with the other users, 10min to 90d.
+    #[arg(long, value_parser = length, value_name = "DURATION", default_value = "1d", requires = "to")]
+    pub(crate) length: String,
+}
+
+impl Rollout {
+    /// Returns the share; `None` if the file is for all users, which is an ordinary change.
+    pub(crate) fn partial_share(&self) -> Option<&str> {
+        self.to
+            .as_deref()
+            .filter(|text| experiment::share(text) != Ok(SLOTS))
+    }
+}
+
+fn share(text: &str) -> Result<String, String> {
+    let checked = experiment::share(text).map(|_| text.to_owned());
+    checked.map_err(|complaint| complaint.to_string())
+}
+
+fn length(text: &str) -> Result<String, String> {
+    let checked = experiment::length(text).map(|_| text.to_owned());
+    checked.map_err(|complaint| complaint.to_string())
+}

@@ -1,0 +1,221 @@
+//! The requests of each command.
+
+use std::process::ExitCode;
+
+use serde_json::json;
+use tonic::{Code, Response, Status, transport::Channel};
+use weir_model::file::{
+    Problem, Scope,
+    experiment::{self, is_experiment_file},
+    requests::{self, is_requests_file},
+};
+use weir_proto::admin::{
+    MAX_REPLY_BYTES,
+    v1::{self, experiments_client::ExperimentsClient},
+};
+
+use super::shown::{Shown, table};
+use crate::{
+    FAILED,
+    author::author,
+    cli::{Apply, Cli, ExperimentCommand, Experiments},
+    client::{self, ClientError},
+    command::{WRONG_USAGE, check::verdict, print_json, with_runtime},
+    source::{MAX_FLEET_BYTES, Source},
+};
+
+/// Runs `weir experiment`.
+pub(crate) fn run(cli: &Cli, arguments: &Experiments) -> anyhow::Result<ExitCode> {
+    let Some(command) = &arguments.command else {
+        return show(cli, arguments.name.clone());
+    };
+    if let Some(name) = &arguments.name {
+        eprintln!("weir: the command comes before the name, as in `weir experiment stop {name}`");
+        return Ok(ExitCode::from(WRONG_USAGE));
+    }
+    match command {
+        ExperimentCommand::Start { file, dry_run } => start(cli, file, *dry_run, None),
+        ExperimentCommand::Stop { name } => {
+            let request = v1::StopExperimentRequest { name: name.clone() };
+            let reply = ask(cli, async |mut client| client.stop(request).await)?;
+            print_change(cli, &Shown::of(reply.map_err(ClientError::from)?)?, "")
+        }
+        ExperimentCommand::Adopt { name, arm } => {
+            let request = v1::AdoptArmRequest {
+                name: name.clone(),
+                arm: arm.clone(),
+                author: author(),
+            };
+            let reply = ask(cli, async |mut client| client.adopt(request).await)?;
+            let advice =
+                "Bring your files in line with it, or the next `weir apply` takes it back.\n";
+            print_change(cli, &Shown::of(reply.map_err(ClientError::from)?)?, advice)
+        }
+        ExperimentCommand::Arm { name, unit } => find_arm(cli, name, unit),
+    }
+}
+
+/// Runs `weir apply --to SHARE`.
+pub(crate) fn roll_out(cli: &Cli, arguments: &Apply, share: &str) -> anyhow::Result<ExitCode> {
+    let rollout = v1::Rollout {
+        share: share.to_owned(),
+        length: arguments.rollout.length.clone(),
+        expected_version: arguments.expected_version,
+    };
+    start(cli, &arguments.file, arguments.dry_run, Some(rollout))
+}
+
+/// Sends one request. The inner result is the daemon's answer.
+fn ask<T>(
+    cli: &Cli,
+    request: impl AsyncFnOnce(ExperimentsClient<Channel>) -> Result<Response<T>, Status>,
+) -> anyhow::Result<Result<T, Status>> {
+    with_runtime(async {
+        let channel = client::channel(&cli.address, &cli.certificates, cli.timeout).await?;
+        let client = ExperimentsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES);
+        Ok(request(client).await.map(Response::into_inner))
+    })
+}
+
+/// Checks a file locally, so that its problems are printed even without a daemon, and sends it.
+fn start(
+    cli: &Cli,
+    file: &Source,
+    dry_run: bool,
+    rollout: Option<v1::Rollout>,
+) -> anyhow::Result<ExitCode> {
+    let document = match file.read(MAX_FLEET_BYTES) {
+        Ok(document) => document,
+        Err(error) => {
+            eprintln!("weir: {error}");
+            return Ok(ExitCode::from(WRONG_USAGE));
+        }
+    };
+    let (is_valid, problems) =
+        check(&document, rollout.is_some()).map_err(|advice| anyhow::anyhow!("{file} {advice}"))?;
+    let printed: Vec<String> = problems.iter().map(ToString::to_string).collect();
+    for problem in &printed {
+        eprintln!("{file}:{problem}");
+    }
+    anyhow::ensure!(
+        is_valid,
+        "{}; nothing was started",
+        verdict(file, &problems)
+    );
+    let request = v1::StartExperimentRequest {
+        document,
+        rollout,
+        dry_run,
+        author: author(),
+    };
+    let mut reply = match ask(cli, async |mut client| client.start(request).await)? {
+        Ok(reply) => reply,
+        Err(status) if status.code() == Code::InvalidArgument => {
+            let lines = status
+                .message()
+                .lines()
+                .map(|line| format!("\n{file}:{line}"));
+            anyhow::bail!(
+                "{file} does not fit the fleet; nothing was started{}",
+                lines.collect::<String>()
+            );
+        }
+        Err(status) => return Err(ClientError::from(status).into()),
+    };
+    reply.warnings.retain(|warning| !printed.contains(warning));
+    let shown = Shown {
+        dry_run: Some(dry_run),
+        ..Shown::of(reply)?
+    };
+    let name = &shown.summary.name;
+    let advice = match dry_run {
+        true => "Dry run: nothing was started.\n".to_owned(),
+        false => format!(
+            "`weir experiment {name}` shows the verdict, `weir experiment stop {name}` ends it.\n"
+        ),
+    };
+    print_change(cli, &shown, &advice)
+}
+
+/// Returns true if a file is valid, and its problems. The error is advice for a file of the wrong kind.
+fn check(text: &str, is_rollout: bool) -> Result<(bool, Vec<Problem>), &'static str> {
+    let has_limits = || is_requests_file(text) || text.contains("[[limit]]");
+    Ok(match (is_rollout, is_experiment_file(text)) {
+        (true, true) => return Err("is an experiment file: `weir experiment start` starts it"),
+        (false, false) if has_limits() => {
+            return Err("is no experiment file: `weir apply FILE --to 10%` tries it on some users");
+        }
+        (false, _) => {
+            let outcome = experiment::check(text, None);
+            (outcome.value.is_some(), outcome.problems)
+        }
+        (true, false) if is_requests_file(text) => {
+            let outcome = requests::check(text, requests::Scope::Fleet);
+            (outcome.value.is_some(), outcome.problems)
+        }
+        (true, false) => {
+            let outcome = Scope::Fleet.draft(text).outcome;
+            (outcome.value.is_some(), outcome.problems)
+        }
+    })
+}
+
+fn print_change(cli: &Cli, shown: &Shown, advice: &str) -> anyhow::Result<ExitCode> {
+    for warning in &shown.warnings {
+        eprintln!("weir: warning: {warning}");
+    }
+    match cli.json {
+        true => print_json(shown)?,
+        false => print!("{}{}{advice}", shown.heading(), shown.arms()),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn show(cli: &Cli, name: Option<String>) -> anyhow::Result<ExitCode> {
+    let request = v1::ListExperimentsRequest { name: name.clone() };
+    let reply =
+        ask(cli, async |mut client| client.list(request).await)?.map_err(ClientError::from)?;
+    let all = reply.experiments.into_iter().map(Shown::of);
+    let all = all.collect::<anyhow::Result<Vec<_>>>()?;
+    let one = all.first().filter(|_| name.is_some());
+    match (one, cli.json) {
+        (Some(one), true) => print_json(one)?,
+        (Some(one), false) => print!("{one}"),
+        (None, true) => print_json(&json!({ "experiments": all }))?,
+        (None, false) => print!("{}", table(&all)),
+    }
+    Ok(match one.and_then(|one| one.summary.ended_by.as_deref()) {
+        Some("guard") => ExitCode::from(FAILED),
+        _ => ExitCode::SUCCESS,
+    })
+}
+
+fn find_arm(cli: &Cli, name: &str, unit: &str) -> anyhow::Result<ExitCode> {
+    let request = v1::FindArmRequest {
+        name: name.to_owned(),
+        unit: unit.to_owned(),
+    };
+    let reply = ask(cli, async |mut client| client.find_arm(request).await)?;
+    let v1::FindArmReply {
+        arm,
+        slot,
+        layer_slot,
+    } = reply.map_err(ClientError::from)?;
+    if cli.json {
+        let found = json!({ "experiment": name, "unit": unit, "arm": arm, "slot": slot, "layer_slot": layer_slot });
+        print_json(&found)?;
+    } else {
+        let place = arm.map_or_else(
+            || "takes no part in".to_owned(),
+            |arm| format!("is in the arm {arm} of"),
+        );
+        let in_layer = layer_slot
+            .map(|slot| format!(", slot {slot} in its layer"))
+            .unwrap_or_default();
+        println!(
+            "{} {place} {name}: slot {slot}{in_layer}",
+            unit.escape_debug()
+        );
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,86 @@
+//! The adoption of an arm as the policy.
+
+use tonic::{Request, Status};
+use weir_model::{
+    experiment::{Experiment, Phase, Record},
+    file::experiment::{Documents, no_such},
+};
+use weir_proto::admin::v1::{self, admin_server::Admin as _};
+
+use super::records::{find, in_thread, status};
+use crate::{requests::LocalCopy, serve::admin::AdminService};
+
+/// Applies the documents of an arm as `weir apply` would, and records the adoption.
+///
+/// The two documents have no common transaction. After a failure between them, a repetition applies the other.
+pub(super) async fn adopt(
+    copy: &LocalCopy,
+    admin: &AdminService,
+    request: Request<v1::AdoptArmRequest>,
+) -> Result<Record, Status> {
+    let (metadata, extensions, v1::AdoptArmRequest { name, arm, author }) = request.into_parts();
+    let mut record = find(copy.store(), &name).await?;
+    let arm = position(&record.experiment, arm.as_deref())?;
+    if matches!(record.phase, Phase::Adopted { arm: adopted } if adopted != arm) {
+        return Err(Status::failed_precondition(format!(
+            "another arm of {name} has been adopted; `weir rollback` takes it back"
+        )));
+    }
+    if !record.experiment.arms[arm].descriptor_rates.is_empty() {
+        return Err(Status::failed_precondition(format!(
+            "the limits of the rate limit service are in its own files: write the new rates there, and \
+             then run `weir experiment stop {name}`"
+        )));
+    }
+    let in_force = copy.store().in_force().await.map_err(status)?;
+    let versions = (in_force.limits_version, in_force.requests.version);
+    let edits = record.experiment.arms[arm].edits.clone();
+    let texts = in_thread(move || -> Result<_, String> {
+        let documents = Documents::new(&in_force.limits, &in_force.requests.text);
+        Ok((
+            documents.limits_with(&edits)?,
+            documents.requests_with(&edits)?,
+        ))
+    });
+    let (limits, requests) = texts.await.map_err(Status::failed_precondition)?;
+    let apply = |document, expected: weir_model::PolicyVersion| v1::ApplyRequest {
+        document,
+        expected_version: Some(expected.0),
+        author: author.clone(),
+        ..v1::ApplyRequest::default()
+    };
+    if let Some(text) = limits {
+        // The caller's certificate comes along, so the version gets the right author.
+        admin
+            .apply(Request::from_parts(
+                metadata,
+                extensions,
+                apply(text, versions.0),
+            ))
+            .await?;
+    }
+    if let Some(text) = requests {
+        copy.apply(apply(text, versions.1)).await?;
+    }
+    record.phase = Phase::Adopted { arm };
+    let recorded = copy
+        .store()
+        .finish_experiment(record.id, |_| true, record.phase);
+    recorded.await.map_err(status)?;
+    Ok(record)
+}
+
+fn position(experiment: &Experiment, arm: Option<&str>) -> Result<usize, Status> {
+    let names: Vec<&str> = experiment.arms.iter().map(|arm| &*arm.name).collect();
+    match arm {
+        Some(arm) => {
+            let found = names.iter().position(|name| *name == arm);
+            found.ok_or_else(|| Status::not_found(no_such("arm", arm, &names).to_string()))
+        }
+        None if names.len() == 2 => Ok(1),
+        None => Err(Status::failed_precondition(format!(
+            "name the arm to adopt: {}",
+            names.join(", ")
+        ))),
+    }
+}

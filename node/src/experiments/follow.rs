@@ -1,0 +1,160 @@
+//! The leader's task that keeps experiments and documents in step.
+//!
+//! The records decide which arms exist, and the limits in force follow them. The task looks at what is stored,
+//! not at what has happened, so a new leader completes whatever its predecessor left undone.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{task::JoinHandle, time::sleep};
+use tracing::{debug, warn};
+use weir_coord::zookeeper::{
+    Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, ZooKeeperHandle,
+};
+use weir_model::{
+    PolicyDocument, PolicyVersion,
+    experiment::{End, Phase, Record},
+    file::{
+        experiment::{Documents, Standing, with_arms},
+        splits,
+    },
+};
+
+use super::records::in_thread;
+use crate::requests::{DocumentWatch, LocalCopy, RecordsWatch};
+
+/// Pause after a failed attempt. Attempts go on for as long as this node leads.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The author of versions that change only arms.
+const AUTHOR: &str = "weir experiment";
+
+/// Starts the task anew whenever a record or a document has changed.
+pub(crate) struct Follower {
+    records: RecordsWatch,
+    requests: DocumentWatch,
+    /// The version of the limits for which the task was started, and the task; `None` unless this node leads.
+    task: Option<(PolicyVersion, JoinHandle<()>)>,
+}
+
+impl Follower {
+    pub(crate) fn new(copy: &LocalCopy) -> Self {
+        Self {
+            records: copy.experiments(),
+            requests: copy.document(),
+            task: None,
+        }
+    }
+
+    /// Returns the experiments as this host knows them.
+    pub(crate) fn records(&self) -> Arc<Vec<Record>> {
+        self.records.borrow().clone().unwrap_or_default()
+    }
+
+    /// Checks for changes. `leader` is ZooKeeper's handle while this node leads.
+    pub(crate) fn tick(
+        &mut self,
+        leader: Option<&ZooKeeperHandle>,
+        limits: Option<&PolicyDocument>,
+    ) {
+        let Some(zookeeper) = leader else {
+            return self.stop();
+        };
+        let version = limits.map_or(PolicyVersion(0), |limits| limits.version);
+        let has_changed = self.records.borrow_and_update().has_changed()
+            | self.requests.borrow_and_update().has_changed();
+        if !has_changed
+            && self
+                .task
+                .as_ref()
+                .is_some_and(|(known, _)| *known == version)
+        {
+            return;
+        }
+        self.stop();
+        let has_arms =
+            limits.is_some_and(|limits| splits::base(&limits.text).len() < limits.text.len());
+        let is_needed = has_arms || self.records().iter().any(|one| one.phase.is_live());
+        let zookeeper = zookeeper.clone();
+        let task = tokio::spawn(async move {
+            while is_needed && let Err(error) = follow(&zookeeper, version).await {
+                debug!(%error, "could not bring the arms of experiments up to date");
+                sleep(RETRY_PAUSE).await;
+            }
+        });
+        self.task = Some((version, task));
+    }
+
+    fn stop(&mut self) {
+        if let Some((_, task)) = self.task.take() {
+            task.abort();
+        }
+    }
+}
+
+/// The task has a handle, which would keep the node's session open.
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Ends the experiments that no longer fit the documents, and publishes the arms of the others. `enforced` is
+/// the version of the limits on this host.
+async fn follow(zookeeper: &ZooKeeperHandle, enforced: PolicyVersion) -> Result<(), PolicyError> {
+    let store = zookeeper.requests();
+    // In this order the documents are at least as new as those against which each experiment was checked.
+    let records = store.experiments().await?.records;
+    let in_force = store.in_force().await?;
+    let version = in_force.limits_version;
+    // Hosts activate a version before ZooKeeper records that.
+    if version < enforced {
+        return Err(PolicyError::Pending(enforced));
+    }
+    let (ends, limits) = in_thread(move || plan(records, &in_force)).await;
+    for (record, phase) in ends {
+        store
+            .advance_experiment(record.id, record.phase, phase)
+            .await?;
+    }
+    if let Some(limits) = limits {
+        let publication = Publication {
+            is_for_arms: true,
+            origin: Origin {
+                author: Author::claimed(AUTHOR).ok(),
+                ..Origin::default()
+            },
+            ..Publication::new(limits, version)
+        };
+        zookeeper.publish(publication).await?;
+    }
+    Ok(())
+}
+
+/// Returns the experiments to end, and the limits document to publish unless it is in force.
+fn plan(records: Vec<Record>, in_force: &InForce) -> (Vec<(Record, Phase)>, Option<String>) {
+    let documents = Documents::new(&in_force.limits, &in_force.requests.text);
+    let superseded = Phase::Ended(End::Policy);
+    let (mut ends, mut kept) = (Vec::new(), Vec::new());
+    let mut limits = splits::base(&in_force.limits).to_owned();
+    for record in records.into_iter().filter(|one| one.phase.is_live()) {
+        match documents.standing(&record.experiment) {
+            Standing::Adopted(arm) => ends.push((record, Phase::Adopted { arm })),
+            Standing::Superseded => ends.push((record, superseded)),
+            Standing::Comparable if !record.experiment.changes_packets() => {}
+            Standing::Comparable => {
+                kept.push(record);
+                match with_arms(&limits, &kept) {
+                    Ok(text) if text.len() <= RECORD_BYTES_MAX => limits = text,
+                    refused => {
+                        let reason = refused.err();
+                        warn!(
+                            reason,
+                            "the new limits have no room for the arms of an experiment"
+                        );
+                        ends.extend(kept.pop().map(|record| (record, superseded)));
+                    }
+                }
+            }
+        }
+    }
+    (ends, (limits != in_force.limits).then_some(limits))
+}

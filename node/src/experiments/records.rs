@@ -1,0 +1,61 @@
+//! Look-ups in the stored experiments that several commands share.
+
+use std::time::Duration;
+
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+use tonic::Status;
+use weir_coord::zookeeper::{PolicyError, RequestsStore};
+use weir_model::{
+    experiment::Record,
+    file::experiment::{no_such, with_arms},
+};
+
+use crate::serve::versions::policy_status;
+
+/// Time that a reply waits until the limits in force have the arms of its change.
+const ARMS_TIMEOUT: Duration = Duration::from_secs(8);
+/// Pause between two checks of that.
+const ARMS_POLL_PERIOD: Duration = Duration::from_millis(100);
+
+pub(super) fn status(error: PolicyError) -> Status {
+    policy_status(&error)
+}
+
+/// Runs work on documents in another thread, since a large one would delay the daemon's tick.
+pub(super) async fn in_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let done = spawn_blocking(work).await;
+    done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+/// Returns the experiment with this name.
+pub(super) async fn find(store: &RequestsStore, name: &str) -> Result<Record, Status> {
+    let records = store.experiments().await.map_err(status)?.records;
+    let names: Vec<&str> = records.iter().map(|one| &*one.experiment.name).collect();
+    match names.iter().position(|one| *one == name) {
+        Some(position) => Ok(records[position].clone()),
+        None => Err(Status::not_found(
+            no_such("experiment", name, &names).to_string(),
+        )),
+    }
+}
+
+/// Waits until the leader has put the packet limits of a changed experiment in force, or taken them away.
+/// Returns a warning if it has not done so in time.
+pub(super) async fn wait_for_arms(store: &RequestsStore, changed: &Record) -> Option<String> {
+    let is_settled = async || {
+        let records = store.experiments().await.ok()?.records;
+        let limits = store.in_force().await.ok()?.limits;
+        Some(in_thread(move || with_arms(&limits, &records) == Ok(limits)).await)
+    };
+    let settled = timeout(ARMS_TIMEOUT, async {
+        while changed.experiment.changes_packets() && is_settled().await != Some(true) {
+            sleep(ARMS_POLL_PERIOD).await;
+        }
+    });
+    let warning = "the change is stored, and the packet limits follow as soon as a leader can activate \
+                   them; `weir status` shows what is missing";
+    settled.await.err().map(|_| warning.to_owned())
+}

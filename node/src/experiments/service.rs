@@ -1,0 +1,196 @@
+//! The operators' gRPC service for experiments.
+
+use std::net::IpAddr;
+
+use tonic::{Request, Response, Status};
+use weir_coord::grpc::Security;
+use weir_model::experiment::{End, Phase, Record, Summary, Unit};
+use weir_proto::{
+    MAX_MESSAGE_BYTES,
+    admin::v1::{
+        self,
+        experiments_server::{Experiments, ExperimentsServer},
+    },
+};
+use weir_tls::Role;
+
+use super::{
+    adopt::adopt,
+    records::{find, status, wait_for_arms},
+    start::start,
+};
+use crate::{
+    requests::LocalCopy,
+    serve::{
+        RequestSender,
+        admin::{AdminService, check_permission, set_author},
+    },
+};
+
+/// The gRPC service.
+#[derive(Debug)]
+pub struct ExperimentsService {
+    /// `None` on a host without ZooKeeper.
+    copy: Option<LocalCopy>,
+    admin: AdminService,
+}
+
+impl ExperimentsService {
+    /// Creates the gRPC server. Without a copy it refuses all calls.
+    #[must_use]
+    pub fn server(
+        copy: Option<LocalCopy>,
+        request_sender: RequestSender,
+        security: Security,
+    ) -> ExperimentsServer<Self> {
+        let admin = AdminService::new(request_sender, security);
+        ExperimentsServer::new(Self { copy, admin }).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Returns the copy, if the caller has the role. Calls have no other way to it.
+    fn permitted<T>(&self, request: &Request<T>, role: Role) -> Result<&LocalCopy, Status> {
+        check_permission(request, role)?;
+        self.copy.as_ref().ok_or_else(|| {
+            Status::failed_precondition(
+                "this host has no fleet: experiments are stored only in ZooKeeper",
+            )
+        })
+    }
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+fn reply(record: &Record, warnings: impl IntoIterator<Item = String>) -> v1::ExperimentReply {
+    v1::ExperimentReply {
+        summary: serde_json::json!(Summary::of(record)).to_string(),
+        report: None,
+        warnings: warnings.into_iter().collect(),
+    }
+}
+
+#[tonic::async_trait]
+impl Experiments for ExperimentsService {
+    async fn start(
+        &self,
+        mut request: Request<v1::StartExperimentRequest>,
+    ) -> Answer<v1::ExperimentReply> {
+        let is_dry_run = request.get_ref().dry_run;
+        let copy = self.permitted(
+            &request,
+            if is_dry_run {
+                Role::Read
+            } else {
+                Role::Operate
+            },
+        )?;
+        set_author(&mut request, |message| &mut message.author)?;
+        let (record, mut warnings) = start(copy, &self.admin, request.into_inner()).await?;
+        if !is_dry_run {
+            warnings.extend(wait_for_arms(copy.store(), &record).await);
+        }
+        Ok(Response::new(reply(&record, warnings)))
+    }
+
+    async fn stop(
+        &self,
+        request: Request<v1::StopExperimentRequest>,
+    ) -> Answer<v1::ExperimentReply> {
+        let store = self.permitted(&request, Role::Operate)?.store();
+        let name = &request.get_ref().name;
+        // A larger share gives the experiment another identity meanwhile, so the result is read again.
+        let id = find(store, name).await?.id;
+        let stopped = store.finish_experiment(id, Phase::is_live, Phase::Ended(End::Operator));
+        stopped.await.map_err(status)?;
+        let record = find(store, name).await?;
+        if record.phase.is_live() {
+            return Err(Status::unavailable(format!(
+                "{name} was started again meanwhile"
+            )));
+        }
+        Ok(Response::new(reply(
+            &record,
+            wait_for_arms(store, &record).await,
+        )))
+    }
+
+    async fn adopt(
+        &self,
+        mut request: Request<v1::AdoptArmRequest>,
+    ) -> Answer<v1::ExperimentReply> {
+        let copy = self.permitted(&request, Role::Operate)?;
+        set_author(&mut request, |message| &mut message.author)?;
+        let record = adopt(copy, &self.admin, request).await?;
+        Ok(Response::new(reply(
+            &record,
+            wait_for_arms(copy.store(), &record).await,
+        )))
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::ListExperimentsRequest>,
+    ) -> Answer<v1::ListExperimentsReply> {
+        let store = self.permitted(&request, Role::Read)?.store();
+        let records = match &request.get_ref().name {
+            Some(name) => vec![find(store, name).await?],
+            None => store.experiments().await.map_err(status)?.records,
+        };
+        let experiments = records.iter().rev().map(|one| reply(one, None)).collect();
+        Ok(Response::new(v1::ListExperimentsReply { experiments }))
+    }
+
+    async fn find_arm(&self, request: Request<v1::FindArmRequest>) -> Answer<v1::FindArmReply> {
+        let store = self.permitted(&request, Role::Operate)?.store();
+        let v1::FindArmRequest { name, unit } = request.get_ref();
+        let Record {
+            experiment,
+            assignment,
+            ..
+        } = find(store, name).await?;
+        let slots = match experiment.unit {
+            Unit::Source => assignment
+                .address_slots(unit.trim().parse::<IpAddr>().map_err(|_| {
+                Status::out_of_range(format!(
+                    "the units of {name} are sources, and {unit:?} is not an IPv4 or IPv6 address"
+                ))
+            })?),
+            _ => assignment.text_slots(unit),
+        };
+        let arm = assignment
+            .arm_at(slots)
+            .and_then(|arm| experiment.arms.get(arm));
+        Ok(Response::new(v1::FindArmReply {
+            arm: arm.map(|arm| arm.name.clone()),
+            slot: slots[1].into(),
+            layer_slot: experiment.layer.map(|_| slots[0].into()),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+    use crate::serve::author::by_reader;
+
+    #[tokio::test]
+    async fn readers_neither_change_experiments_nor_learn_arms() {
+        let admin = AdminService::new(tokio::sync::mpsc::channel(1).0, Security::Plain);
+        let service = ExperimentsService { copy: None, admin };
+        let dry_run = v1::StartExperimentRequest {
+            dry_run: true,
+            ..Default::default()
+        };
+        let denied = [
+            service.start(by_reader(Default::default())).await.err(),
+            service.stop(by_reader(Default::default())).await.err(),
+            service.adopt(by_reader(Default::default())).await.err(),
+            service.find_arm(by_reader(Default::default())).await.err(),
+            service.list(by_reader(Default::default())).await.err(),
+            service.start(by_reader(dry_run)).await.err(),
+        ];
+        let denied = denied.map(|status| status.unwrap().code() == Code::PermissionDenied);
+        assert_eq!(denied, [true, true, true, true, false, false]);
+    }
+}

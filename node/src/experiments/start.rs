@@ -1,0 +1,135 @@
+//! The start of an experiment, from a file or from `weir apply --to`.
+
+use std::time::SystemTime;
+
+use tonic::Status;
+use tracing::info;
+use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
+use weir_model::{
+    PolicyVersion,
+    experiment::{Experiment, ExperimentId, LEVEL, Record, Seeds, Start},
+    file::{
+        self, Severity,
+        experiment::{self, Documents, with_arms},
+    },
+};
+use weir_proto::admin::v1;
+
+use super::records::{in_thread, status};
+use crate::{
+    requests::LocalCopy,
+    serve::{admin::AdminService, http::random_number},
+};
+
+/// Number of attempts while other nodes change the records.
+const MAX_ATTEMPTS: usize = 8;
+
+/// Checks an experiment against the fleet and, unless the request is a dry run, stores it. Returns its record
+/// and warnings.
+pub(super) async fn start(
+    copy: &LocalCopy,
+    _admin: &AdminService,
+    request: v1::StartExperimentRequest,
+) -> Result<(Record, Vec<String>), Status> {
+    let store = copy.store();
+    let in_force = store.in_force().await.map_err(status)?;
+    let (asked, documents) = (request.clone(), in_force.clone());
+    let (experiment, mut warnings) = in_thread(move || definition(&asked, &documents)).await?;
+    if let Some(version) = in_force
+        .limits_on_trial
+        .filter(|_| experiment.changes_packets())
+    {
+        return Err(status(PolicyError::OnTrial(version)));
+    }
+    warnings.extend(copy.check_readers(LEVEL, "run experiments").await?);
+    let random = || random_number().map(|number| number as u64);
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let start = Start {
+        experiment,
+        is_rollout: request.rollout.is_some(),
+        // Readers of JSON keep 53 bits of a number.
+        id: ExperimentId(random()? >> 11),
+        seeds: Seeds {
+            layer: random()?,
+            arm: random()?,
+            group: random()?,
+        },
+        at_ms: since_1970.as_millis().try_into().unwrap_or(i64::MAX),
+        author: request.author.map(|author| author.name),
+    };
+    for _ in 0..MAX_ATTEMPTS {
+        let mut all = store.experiments().await.map_err(status)?;
+        let (start, limits) = (start.clone(), in_force.limits.clone());
+        let admitted = in_thread(move || Ok((admit(start, &mut all.records, &limits)?, all)));
+        let admitted: Result<_, String> = admitted.await;
+        let (record, all) = admitted.map_err(Status::failed_precondition)?;
+        if request.dry_run {
+            return Ok((record, warnings));
+        }
+        if store.start_experiment(all).await.map_err(status)? {
+            let (experiment, author) = (&record.experiment.name, &record.author);
+            info!(experiment, author, "experiment started");
+            return Ok((record, warnings));
+        }
+    }
+    Err(Status::unavailable(
+        "other changes came first, again and again",
+    ))
+}
+
+/// Reads the experiment of a request, with the warnings about its file.
+fn definition(
+    request: &v1::StartExperimentRequest,
+    in_force: &InForce,
+) -> Result<(Experiment, Vec<String>), Status> {
+    let documents = Documents::new(&in_force.limits, &in_force.requests.text);
+    let Some(rollout) = &request.rollout else {
+        let outcome = experiment::check(&request.document, Some(&documents));
+        let lines = |severity| {
+            let problems = outcome
+                .problems
+                .iter()
+                .filter(|one| one.severity == severity);
+            problems.map(ToString::to_string).collect::<Vec<_>>()
+        };
+        let (errors, warnings) = (lines(Severity::Error), lines(Severity::Warning));
+        let experiment = outcome
+            .value
+            .ok_or_else(|| Status::invalid_argument(errors.join("\n")))?;
+        return Ok((experiment, warnings));
+    };
+    let out_of_range = |error: file::Diagnostic| Status::out_of_range(error.to_string());
+    let slots = experiment::share(&rollout.share).map_err(out_of_range)?;
+    let length = experiment::length(&rollout.length).map_err(out_of_range)?;
+    let experiment = experiment::rollout(&request.document, &documents, slots, length);
+    let experiment = experiment.map_err(Status::failed_precondition)?;
+    let current = match experiment.changes_packets() {
+        true => in_force.limits_version,
+        false => in_force.requests.version,
+    };
+    match rollout.expected_version.map_or(current, PolicyVersion) {
+        expected if expected == current => Ok((experiment, Vec::new())),
+        expected => Err(status(PolicyError::Conflict { expected, current })),
+    }
+}
+
+/// Adds an experiment to the records, if the packet path has room for it too.
+fn admit(start: Start, records: &mut Vec<Record>, limits: &str) -> Result<Record, String> {
+    let position = start.admit(records)?;
+    if records[position].experiment.changes_packets() {
+        let stored = with_arms(limits, records)?;
+        if let bytes @ RECORD_BYTES_MAX.. = stored.len() {
+            let error = PolicyError::TooLarge { bytes };
+            return Err(format!(
+                "each arm needs a copy of the limits file, so {error}"
+            ));
+        }
+        // Gates must take the same prefixes for one source as the packet path.
+        let policy = file::parse(&stored).unwrap_or_default();
+        let record = &mut records[position];
+        if let Some(split) = policy.splits().iter().find(|split| split.id == record.id.0) {
+            record.assignment.source = split.assignment.source;
+        }
+    }
+    Ok(records[position].clone())
+}
