@@ -70,8 +70,11 @@ pub(crate) fn totals(gateway: &Gateway, problem: Option<&str>) -> Figures {
         };
         figures.services.insert(service.name, own);
     }
-    let (requests, counted) = (gateway.requests(), gateway.admission().figures());
-    for declared in requests.iter().flat_map(|requests| &requests.limits) {
+    let (document, counted) = (gateway.document(), gateway.admission().figures());
+    for declared in document
+        .iter()
+        .flat_map(|document| &document.requests.limits)
+    {
         let counted = counted.iter().find(|one| one.limit == declared.name);
         let entry = counted.map(|counted| (declared.name.clone(), limit(declared, counted)));
         figures.limits.extend(entry);

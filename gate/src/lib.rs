@@ -5,6 +5,7 @@ pub mod admission;
 pub mod config;
 pub mod counting;
 mod disk;
+pub mod experiments;
 mod figures;
 pub mod node;
 mod parts;

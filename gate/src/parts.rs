@@ -7,9 +7,11 @@ use std::sync::{
 
 use tokio::{task::spawn_blocking, time::sleep};
 use weir_model::figures::Figures;
+use weir_proto::gate::v1::FiguresQuestion;
 
 use crate::{
     counting::Counting,
+    experiments::Live,
     figures::{self, SAMPLE_INTERVAL, Samples},
     prometheus::Page,
     proxy::Gateway,
@@ -67,15 +69,26 @@ impl Parts {
         self.ratelimit.iter().for_each(Embedded::announce_stop);
     }
 
+    /// Replaces the experiments of the gateway and of the rate limit service.
+    pub(crate) fn set_experiments(&self, experiments: &[Arc<Live>]) {
+        self.gateway.set_experiments(experiments);
+        if let Some(service) = &self.ratelimit {
+            service.set_experiments(experiments);
+        }
+    }
+
     /// Returns the figures for operators.
-    pub(crate) fn figures(&self, with_routes: bool) -> Figures {
+    pub(crate) fn figures(&self, question: &FiguresQuestion) -> Figures {
         let is_cut_off = self.counting.unreached_partitions() > 0;
         let cut_off = is_cut_off.then_some("it cannot reach the gates of some partitions");
         let mut figures = figures::totals(&self.gateway, self.obstacle().or(cut_off));
         self.samples.set_rates(&mut figures);
-        if !with_routes {
+        if !question.with_routes {
             figures.routes.clear();
             figures.services.clear();
+        }
+        if let Some(service) = &self.ratelimit {
+            figures.descriptor_limits = service.paths(&question.descriptor_limits);
         }
         figures
     }

@@ -2,7 +2,11 @@
 //!
 //! Missing keys have defaults and unknown ones are ignored, since versions differ during an upgrade.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +24,9 @@ pub struct Figures {
     pub routes: BTreeMap<String, Route>,
     /// The services by name, if they were asked for.
     pub services: BTreeMap<String, Service>,
+    /// The paths of the limits of the rate limit service, if they were asked for.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub descriptor_limits: BTreeSet<String>,
 }
 
 /// A number of requests.
@@ -126,6 +133,7 @@ impl Figures {
     /// Adds the figures of other gates. Descriptions come from the first gate that has the name.
     pub fn add(&mut self, other: Self) {
         self.gates.extend(other.gates);
+        self.descriptor_limits.extend(other.descriptor_limits);
         merge(&mut self.limits, other.limits, |sum, limit| {
             sum.admitted.add(limit.admitted);
             sum.refused.add(limit.refused);

@@ -33,7 +33,7 @@ pub(super) struct Gates(Figures);
 
 impl Gates {
     pub(super) fn ask(cli: &Cli) -> Self {
-        let reply = reply_to(cli, Kind::Figures(FiguresQuestion { with_routes: false }));
+        let reply = reply_to(cli, Kind::Figures(FiguresQuestion::default()));
         let figures = reply
             .ok()
             .and_then(|reply| serde_json::from_str(&reply.json).ok());

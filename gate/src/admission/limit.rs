@@ -10,7 +10,10 @@ use std::{
 use weir_model::requests::{Allowance, Per, RequestLimit, Window};
 
 use super::{figures::Counters, identity::Identity, shared::Admission};
-use crate::counting::{Charge, Counting, Limit};
+use crate::{
+    counting::{Charge, Counting, Limit},
+    experiments::{Condition, Scope},
+};
 
 /// The bits of an IPv6 address that stand for one client.
 const IPV6_CLIENT_MASK: u128 = u128::MAX << 64;
@@ -25,6 +28,10 @@ pub(super) struct Rule {
     /// The keys that lead to the cost in an answer.
     pub(super) cost_path: Option<Arc<[String]>>,
     pub(super) counters: Arc<Counters>,
+    /// The arms of experiments in which it applies.
+    pub(super) condition: Condition,
+    /// The name in the keys of its counters.
+    key_name: String,
 }
 
 /// A limit on one route.
@@ -42,8 +49,29 @@ pub(super) struct Subject<'a> {
     pub(super) route: &'a str,
 }
 
+impl Subject<'_> {
+    /// Returns the values of `per`, joined by commas. Only a customer's name can contain a comma, so
+    /// different values give different texts.
+    pub(super) fn key(self, per: &[Per]) -> String {
+        let mut key = String::new();
+        for part in per {
+            if !key.is_empty() {
+                key.push(',');
+            }
+            match (part, self.identity) {
+                (Per::Route, _) => key.push_str(self.route),
+                (Per::Customer, Some(identity)) => {
+                    key.extend([&identity.auth, "/", &identity.customer])
+                }
+                (Per::Customer | Per::Address, _) => push_address(&mut key, self.address),
+            }
+        }
+        key
+    }
+}
+
 impl Rule {
-    pub(super) fn new(admission: &Admission, limit: &RequestLimit) -> Self {
+    pub(super) fn new(admission: &Admission, limit: &RequestLimit, scope: &Scope) -> Self {
         let name = limit.name.as_str().into();
         Self {
             counters: admission.counters(&name),
@@ -53,6 +81,8 @@ impl Rule {
                 .as_ref()
                 .map(|cost| cost.response_json.as_slice().into()),
             limit: limit.clone(),
+            condition: scope.condition,
+            key_name: scope.counters.as_ref().unwrap_or(&limit.name).clone(),
         }
     }
 
@@ -64,25 +94,6 @@ impl Rule {
         self.limit.allowance_for(plan)
     }
 
-    /// Returns the values of `per`, joined by commas. Only a customer's name can contain a comma, so
-    /// different values give different texts.
-    pub(super) fn key(&self, subject: Subject<'_>) -> String {
-        let mut key = String::new();
-        for part in &self.limit.per {
-            if !key.is_empty() {
-                key.push(',');
-            }
-            match (part, subject.identity) {
-                (Per::Route, _) => key.push_str(subject.route),
-                (Per::Customer, Some(identity)) => {
-                    key.extend([&identity.auth, "/", &identity.customer])
-                }
-                (Per::Customer | Per::Address, _) => push_address(&mut key, subject.address),
-            }
-        }
-        key
-    }
-
     /// Returns a charge that may be held for `wait`, but not beyond `time_left`.
     pub(super) fn charge(
         &self,
@@ -92,7 +103,7 @@ impl Rule {
         hits: u32,
         time_left: Duration,
     ) -> Charge {
-        let key = counting.key(&self.name, [KEY_SPACE, &self.name, key]);
+        let key = counting.key(&self.name, [KEY_SPACE, &self.key_name, key]);
         let wait = self.limit.wait.unwrap_or_default().min(time_left);
         Charge {
             is_strict: self.limit.is_strict,

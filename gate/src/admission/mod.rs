@@ -42,7 +42,7 @@ impl Admission {
     /// Returns the rules of a policy. Figures and the keys of issuers continue from rules that are
     /// still in use.
     #[must_use]
-    pub fn compile(&self, requests: &weir_model::requests::Requests) -> Rules {
-        Rules::new(self, requests)
+    pub fn compile(&self, overlay: &crate::experiments::Overlay) -> Rules {
+        Rules::new(self, overlay)
     }
 }

@@ -13,7 +13,10 @@ use super::{
     rules::{RouteRules, Rules},
     step::refusal_of,
 };
-use crate::counting::Verdict;
+use crate::{
+    counting::Verdict,
+    experiments::{Enrolment, Moment},
+};
 
 /// The result of [`Rules::preview`].
 #[derive(Serialize)]
@@ -65,6 +68,7 @@ impl Rules {
         address: IpAddr,
         headers: &HeaderMap,
         assumed: Option<Identity>,
+        enrolment: &mut Enrolment,
     ) -> Preview {
         let route = self.route(route);
         let access = &route.access;
@@ -82,13 +86,20 @@ impl Rules {
             identity: identity.as_deref(),
             route: &route.name,
         };
+        route.enrol(enrolment, Moment::Arrived, subject, headers);
+        if denied.is_none() {
+            route.enrol(enrolment, Moment::Authenticated, subject, headers);
+        }
         let time_left = route.time_allowed(headers);
         let (mut limits, mut refusal) = (Vec::new(), None);
         for (step, then) in [
             (&route.address_limits, denied),
             (&route.customer_limits, None),
         ] {
-            for limit in step {
+            for limit in step
+                .iter()
+                .filter(|limit| enrolment.meets(limit.rule.condition))
+            {
                 let (preview, refused) = self.preview_limit(route, limit, subject, time_left).await;
                 limits.push(preview);
                 refusal = refusal.or(refused);
@@ -143,7 +154,7 @@ impl Rules {
         let Some(allowance) = rule.allowance(subject) else {
             return (preview("unlimited", None), None);
         };
-        let (counting, key) = (self.admission.counting(), rule.key(subject));
+        let (counting, key) = (self.admission.counting(), subject.key(&rule.limit.per));
         let charge = rule.charge(counting, &key, allowance, 0, time_left);
         let outcome = counting.read(&[charge]).await[0];
         if matches!(outcome.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {

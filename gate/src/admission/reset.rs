@@ -52,25 +52,22 @@ impl Rules {
             .parse_key(rule, key)
             .ok_or_else(|| key_error(rule, key))?;
         let counting = self.admission.counting();
-        // Plans with another period have a counter of their own.
-        for &allowance in rule
-            .limit
-            .plans
-            .values()
-            .flatten()
-            .chain([&rule.limit.allowance])
-        {
-            if !counting
-                .reset(rule.charge(counting, &key, allowance, 0, Duration::ZERO))
-                .await
-            {
-                return Err(ResetError::Unconfirmed);
+        // Arms of experiments, and plans with another period, may have a counter of their own.
+        for rule in self.limits.iter().filter(|rule| *rule.name == *name) {
+            let plans = rule.limit.plans.values().flatten();
+            for &allowance in plans.chain([&rule.limit.allowance]) {
+                let charge = rule.charge(counting, &key, allowance, 0, Duration::ZERO);
+                if !matches!(allowance, Allowance::Concurrent { .. })
+                    && !counting.reset(charge).await
+                {
+                    return Err(ResetError::Unconfirmed);
+                }
             }
         }
         Ok(key)
     }
 
-    /// Returns a key as [`Rule::key`] writes it, if some request can have it.
+    /// Returns a key as [`Subject::key`](super::limit::Subject::key) writes it, if some request can have it.
     fn parse_key(&self, rule: &Rule, text: &str) -> Option<String> {
         let per = &rule.limit.per;
         if per.is_empty() {

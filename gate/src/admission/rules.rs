@@ -7,7 +7,7 @@ use std::{
 };
 
 use http::{HeaderMap, header::ACCEPT_ENCODING};
-use weir_model::requests::{Allowance, Requests, Route};
+use weir_model::requests::{Allowance, Route};
 
 use super::{
     authentication::{Access, Entry},
@@ -18,6 +18,7 @@ use super::{
     shared::Admission,
     step::Step,
 };
+use crate::experiments::{Enrolment, Entrance, Moment, Overlay};
 
 /// A request whose head has arrived.
 pub struct Arrival<'a> {
@@ -29,6 +30,8 @@ pub struct Arrival<'a> {
     pub is_direct: bool,
     /// Its headers. API keys are removed, and `Accept-Encoding` if the answer has to be read.
     pub headers: &'a mut HeaderMap,
+    /// Gets its arms, which it keeps even if the decision is not awaited.
+    pub enrolment: &'a mut Enrolment,
 }
 
 /// The authentication and the limits of one policy.
@@ -48,26 +51,32 @@ pub(super) struct RouteRules {
     pub(super) customer_limits: Vec<RouteRule>,
     timeout: Duration,
     templates: Option<HeaderTemplates>,
+    entrances: Vec<Entrance>,
+    /// True if there is nothing to decide.
+    is_open: bool,
 }
 
 impl Rules {
-    pub(super) fn new(admission: &Admission, requests: &Requests) -> Self {
+    pub(super) fn new(admission: &Admission, overlay: &Overlay) -> Self {
+        let requests = &overlay.requests;
         admission.sweep();
         let entries = requests.auths.iter();
         let entries: Vec<_> = entries
             .map(|auth| Arc::new(Entry::new(admission, auth)))
             .collect();
-        let limits = requests.limits.iter();
+        let limits = requests.limits.iter().zip(&overlay.scopes);
         let limits: Vec<_> = limits
-            .map(|limit| Arc::new(Rule::new(admission, limit)))
+            .map(|(limit, scope)| Arc::new(Rule::new(admission, limit, scope)))
             .collect();
-        let routes = requests.routes.iter();
+        let routes = requests.routes.iter().enumerate();
         Self {
             admission: admission.clone(),
             routes: routes
-                .map(|route| RouteRules::new(route, &entries, &limits))
+                .map(|(index, route)| {
+                    RouteRules::new(route, &entries, &limits, overlay.entrances(Some(index)))
+                })
                 .collect(),
-            unrouted: RouteRules::unrouted(&limits),
+            unrouted: RouteRules::unrouted(&limits, overlay.entrances(None)),
             entries,
             limits,
         }
@@ -80,7 +89,7 @@ impl Rules {
     /// The [`Refusal`].
     pub async fn admit(&self, arrival: Arrival<'_>) -> Result<Pass, Refusal> {
         let route = self.route(arrival.route);
-        if route.is_open() {
+        if route.is_open {
             self.remove_api_keys(arrival.headers);
             return Ok(Pass::default());
         }
@@ -114,7 +123,9 @@ impl Rules {
     ) -> Result<Pass, Refusal> {
         let admission = &self.admission;
         let deadline = Instant::now() + route.time_allowed(arrival.headers);
-        let applies = |limit: &&RouteRule| applies(&limit.rule);
+        let applies = |limit: &RouteRule, enrolment: &Enrolment| {
+            enrolment.meets(limit.rule.condition) && applies(&limit.rule)
+        };
         let mut held = Box::<Held>::default();
         let mut subject = Subject {
             address: arrival.client,
@@ -122,7 +133,11 @@ impl Rules {
             route: &route.name,
         };
 
-        let limits = route.address_limits.iter().filter(applies);
+        route.enrol(arrival.enrolment, Moment::Arrived, subject, arrival.headers);
+        let limits = route
+            .address_limits
+            .iter()
+            .filter(|limit| applies(limit, arrival.enrolment));
         if let Some(mut step) = Step::take(admission, limits, subject, deadline).await {
             if let Err(refusal) = step.enforce(admission).await {
                 if arrival.is_direct {
@@ -139,7 +154,16 @@ impl Rules {
         }
         subject.identity = held.identity.as_deref();
 
-        let limits = route.customer_limits.iter().filter(applies);
+        route.enrol(
+            arrival.enrolment,
+            Moment::Authenticated,
+            subject,
+            arrival.headers,
+        );
+        let limits = route
+            .customer_limits
+            .iter()
+            .filter(|limit| applies(limit, arrival.enrolment));
         if let Some(mut step) = Step::take(admission, limits, subject, deadline).await {
             if let Err(refusal) = step.enforce(admission).await {
                 return Err(held.refuse(refusal, Some(&step)));
@@ -164,7 +188,12 @@ impl Rules {
 }
 
 impl RouteRules {
-    fn new(route: &Route, entries: &[Arc<Entry>], limits: &[Arc<Rule>]) -> Self {
+    fn new(
+        route: &Route,
+        entries: &[Arc<Entry>],
+        limits: &[Arc<Rule>],
+        entrances: &[Entrance],
+    ) -> Self {
         let limits = route.limits.iter().map(|&index| RouteRule {
             rule: limits[index].clone(),
             hits: limits[index].limit.hits(route),
@@ -189,16 +218,20 @@ impl RouteRules {
             customer_limits,
             timeout: route.timeout,
             templates: (!set.is_empty()).then(|| templates.collect()),
+            entrances: entrances.to_vec(),
+            is_open: route.auth.is_empty()
+                && route.limits.is_empty()
+                && set.is_empty()
+                && entrances.is_empty(),
         }
     }
 
-    fn unrouted(limits: &[Arc<Rule>]) -> Self {
-        let limits = limits.iter().filter(|rule| {
-            rule.limit.is_address_limit()
-                && rule.limit.is_for_all_routes
-                && rule.cost_path.is_none()
-        });
+    fn unrouted(limits: &[Arc<Rule>], entrances: &[Entrance]) -> Self {
+        let limits = limits
+            .iter()
+            .filter(|rule| rule.limit.counts_unknown_paths());
         Self {
+            is_open: limits.clone().next().is_none() && entrances.is_empty(),
             name: String::new(),
             access: Access::default(),
             address_limits: limits
@@ -208,6 +241,26 @@ impl RouteRules {
             customer_limits: Vec::new(),
             timeout: Route::DEFAULT_TIMEOUT,
             templates: None,
+            entrances: entrances.to_vec(),
+        }
+    }
+
+    /// Assigns a request in the experiments whose unit is known from this moment on.
+    #[inline]
+    pub(super) fn enrol(
+        &self,
+        enrolment: &mut Enrolment,
+        moment: Moment,
+        subject: Subject<'_>,
+        headers: &HeaderMap,
+    ) {
+        for entrance in &self.entrances {
+            if entrance.moment() == moment
+                && let Some(unit) =
+                    entrance.assign(subject.address, headers, |per| subject.key(per))
+            {
+                enrolment.enter(entrance, unit);
+            }
         }
     }
 
@@ -218,9 +271,5 @@ impl RouteRules {
 
     fn limits(&self) -> impl Iterator<Item = &RouteRule> {
         self.address_limits.iter().chain(&self.customer_limits)
-    }
-
-    fn is_open(&self) -> bool {
-        self.access.entries.is_empty() && self.limits().next().is_none() && self.templates.is_none()
     }
 }

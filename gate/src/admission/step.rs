@@ -57,7 +57,8 @@ impl Step {
             let Some(allowance) = rule.allowance(subject) else {
                 continue;
             };
-            charges.push(rule.charge(counting, &rule.key(subject), allowance, hits, time_left));
+            let key = subject.key(&rule.limit.per);
+            charges.push(rule.charge(counting, &key, allowance, hits, time_left));
             items.push(Item {
                 rule: rule.clone(),
                 allowance,

@@ -6,7 +6,6 @@ use std::{
     convert::Infallible,
     fs,
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
@@ -115,7 +114,8 @@ impl Feed {
         let version = document.version;
         match requests::parse(&document.text, Scope::Fleet) {
             Ok(requests) => {
-                self.gateway.set_policy(version, Arc::new(requests));
+                self.gateway
+                    .set_policy(version, requests, Some(&document.text));
                 info!(version, "requests document in force");
                 true
             }

@@ -1,6 +1,7 @@
 //! The gate's side of the socket of its node.
 
 pub mod endpoints;
+pub(crate) mod experiments;
 pub mod feed;
 pub mod keys_file;
 pub(crate) mod lease;

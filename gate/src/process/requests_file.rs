@@ -5,7 +5,6 @@ use std::{
     fs,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    sync::Arc,
     thread,
     time::Duration,
 };
@@ -52,7 +51,7 @@ impl RequestsFile {
 
     /// Puts the content in force as version 1, and starts a thread that follows changes.
     pub(super) fn follow(self, gateway: Gateway) {
-        gateway.set_policy(1, Arc::new(self.requests));
+        gateway.set_policy(1, self.requests, None);
         thread::spawn(move || {
             let (mut read, mut last) = (self.stamp, self.stamp);
             loop {
@@ -75,7 +74,7 @@ fn load(path: &Path, scope: Scope, gateway: &Gateway) {
     let version = gateway.policy_version().unwrap_or(0);
     match file {
         Some(file) => {
-            gateway.set_policy(version + 1, Arc::new(file.requests));
+            gateway.set_policy(version + 1, file.requests, None);
             info!("{name} has changed; version {} is in force", version + 1);
         }
         None => error!("{name} cannot be used; version {version} stays in force"),

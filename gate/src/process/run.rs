@@ -25,7 +25,7 @@ use super::{
 use crate::{
     admin,
     counting::{Counting, FleetSettings},
-    node::{self, endpoints, feed, keys_file, offenders},
+    node::{self, endpoints, experiments, feed, keys_file, offenders},
     parts::Parts,
     proxy, questions,
     ratelimit::Embedded,
@@ -134,6 +134,8 @@ async fn start_parts(
     let (gateway, node_socket) = (parts.gateway.clone(), plan.config.node_socket.clone());
     if plan.is_in_fleet() {
         tokio::spawn(node::questions::follow(node_socket.clone(), parts.clone()));
+        let experiments = experiments::Follower::start(node_socket.clone(), parts.clone());
+        tokio::spawn(experiments.await.run());
     } else if let Some(socket) = plan.socket.take() {
         tokio::spawn(questions::listen(socket, parts.clone()));
     }

@@ -10,13 +10,14 @@ use weir_model::requests::{Endpoint, Requests, Source};
 
 use super::{
     exchange::explain::{Explanation, Trial},
-    policy::Policy,
+    policy::{Document, Policy},
     report::{figures::GateFigures, metrics, snapshot::Snapshot},
     upstream::service::Service,
 };
 use crate::{
     admission::{Admission, ResetError},
     counting::Counting,
+    experiments::{Live, Overlay},
     throttle::Throttles,
 };
 
@@ -29,9 +30,10 @@ pub struct Gateway(Arc<State>);
 
 struct State {
     policy: ArcSwapOption<Policy>,
-    /// The services of the policy, and others that a registry has reported. Its lock
-    /// also orders changes of the policy.
+    /// The services of the policy, and others that a registry has reported.
     services: Mutex<BTreeMap<String, Arc<Service>>>,
+    /// Its lock also orders changes of the policy.
+    experiments: Mutex<Vec<Arc<Live>>>,
     admission: Admission,
     throttles: Throttles,
     figures: Arc<GateFigures>,
@@ -48,6 +50,7 @@ impl Gateway {
         Self(Arc::new(State {
             policy: ArcSwapOption::empty(),
             services: Mutex::default(),
+            experiments: Mutex::default(),
             admission: Admission::new(counting.clone()),
             throttles: Throttles::new(counting),
             figures: Arc::default(),
@@ -55,8 +58,29 @@ impl Gateway {
     }
 
     /// Puts a policy in force for new requests. Endpoints that stay keep their health and their
-    /// connections, and routes that stay keep their figures.
-    pub fn set_policy(&self, version: u64, requests: Arc<Requests>) {
+    /// connections, and routes that stay keep their figures. Experiments need the document's `text`.
+    pub fn set_policy(&self, version: u64, requests: Requests, text: Option<&str>) {
+        let document = Document {
+            version,
+            requests,
+            text: text.unwrap_or_default().to_owned(),
+        };
+        self.put_in_force(Arc::new(document), &self.experiments());
+    }
+
+    /// Replaces the experiments for new requests.
+    pub(crate) fn set_experiments(&self, new: &[Arc<Live>]) {
+        let mut experiments = self.experiments();
+        *experiments = new.to_vec();
+        if let Some(document) = self.document() {
+            self.put_in_force(document, new);
+        }
+    }
+
+    fn put_in_force(&self, document: Arc<Document>, experiments: &[Arc<Live>]) {
+        let overlay = Overlay::new(&document.requests, &document.text, experiments);
+        let rules = self.0.admission.compile(&overlay);
+        let requests = overlay.requests;
         let mut known = self.services();
         let mut before = std::mem::take(&mut *known);
         let services = requests.services.iter().map(|declared| {
@@ -76,11 +100,10 @@ impl Gateway {
             .filter(|(_, service)| service.has_registered());
         known.extend(waiting.take(MAX_UNUSED_SERVICES));
         self.0.throttles.set_policy(&requests);
-        let rules = self.0.admission.compile(&requests);
         let previous = self.policy();
         let throttles = &self.0.throttles;
         let policy = Policy::new(
-            version,
+            document,
             requests,
             rules,
             services,
@@ -102,12 +125,12 @@ impl Gateway {
     /// Returns the version of the policy in force, if there is one.
     #[must_use]
     pub fn policy_version(&self) -> Option<u64> {
-        self.policy().map(|policy| policy.version)
+        self.policy().map(|policy| policy.document.version)
     }
 
     /// Returns the document in force, if there is one.
-    pub(crate) fn requests(&self) -> Option<Arc<Requests>> {
-        self.policy().map(|policy| policy.requests.clone())
+    pub(crate) fn document(&self) -> Option<Arc<Document>> {
+        self.policy().map(|policy| policy.document.clone())
     }
 
     /// Returns the authentication and the limits.
@@ -154,6 +177,11 @@ impl Gateway {
 
     pub(super) fn figures(&self) -> &Arc<GateFigures> {
         &self.0.figures
+    }
+
+    fn experiments(&self) -> MutexGuard<'_, Vec<Arc<Live>>> {
+        let experiments = self.0.experiments.lock();
+        experiments.unwrap_or_else(PoisonError::into_inner)
     }
 
     fn services(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Service>>> {

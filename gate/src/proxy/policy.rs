@@ -19,10 +19,19 @@ use crate::{
 /// gate's word, and services need them.
 const NEVER_RESERVED: [HeaderName; 2] = [header::HOST, header::AUTHORIZATION];
 
+/// A version of the requests document, without the arms of experiments.
+pub(crate) struct Document {
+    pub(super) version: u64,
+    pub(crate) requests: Requests,
+    /// The text that arms edit; empty without a fleet.
+    pub(super) text: String,
+}
+
 /// A policy. Its lists have the order of those in `requests`.
 pub(crate) struct Policy {
-    pub(super) version: u64,
-    pub(super) requests: Arc<Requests>,
+    pub(super) document: Arc<Document>,
+    /// The document with the limits and services of arms.
+    pub(super) requests: Requests,
     pub(super) table: Table,
     pub(super) rules: Rules,
     /// The headers that some route sets. No client may send them, on any route.
@@ -34,8 +43,8 @@ pub(crate) struct Policy {
 
 impl Policy {
     pub(super) fn new(
-        version: u64,
-        requests: Arc<Requests>,
+        document: Arc<Document>,
+        requests: Requests,
         rules: Rules,
         services: Vec<Arc<Service>>,
         throttles: &Throttles,
@@ -50,7 +59,7 @@ impl Policy {
         let set = routes.clone().flat_map(|route| &route.request_headers.set);
         let set = set.filter_map(|(name, _)| name.parse().ok());
         Self {
-            version,
+            document,
             table: Table::new(&requests),
             rules,
             reserved: set.filter(|name| !NEVER_RESERVED.contains(name)).collect(),

@@ -29,7 +29,7 @@ pub(crate) async fn answer(parts: &Parts, question: GateQuestion) -> GateReply {
     let reply = match question.kind {
         Some(Kind::Explain(question)) => explain(&parts.gateway, question).await,
         Some(Kind::Reset(question)) => reset(&parts.gateway, question).await,
-        Some(Kind::Figures(question)) => reply(&parts.figures(question.with_routes), String::new()),
+        Some(Kind::Figures(question)) => reply(&parts.figures(&question), String::new()),
         None => Err("the gate does not know this command: it is older than this `weir`".into()),
     };
     reply.unwrap_or_else(|obstacle| GateReply {

@@ -23,6 +23,8 @@ pub(super) fn page(explanation: &Explanation) -> String {
     if explanation.route.is_some() {
         rows.push(("client", client(admission)));
     }
+    let arms = explanation.experiments.iter();
+    rows.extend(arms.map(|(name, arm)| ("arm", format!("{arm}, in experiment {name}"))));
     rows.extend(
         admission
             .limits

@@ -1,6 +1,6 @@
 //! The service as a part of `weir-gate`: on the gate's counters, with limits from a directory.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use super::{
     files::{directory::Directory, watch},
@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     counting::Counting,
+    experiments::Live,
     serving::listen::{Closing, Listener},
 };
 
@@ -40,6 +41,16 @@ impl Embedded {
     /// Returns true once valid files were read.
     pub(crate) fn has_limits(&self) -> bool {
         self.0.has_limits()
+    }
+
+    /// Replaces the experiments.
+    pub(crate) fn set_experiments(&self, experiments: &[Arc<Live>]) {
+        self.0.set_experiments(experiments);
+    }
+
+    /// Returns those of `wanted` that are paths of limits, and some other paths unless none is wanted.
+    pub(crate) fn paths(&self, wanted: &[String]) -> BTreeSet<String> {
+        self.0.paths(wanted)
     }
 
     /// Serves until `closing`, and then until all calls are answered.

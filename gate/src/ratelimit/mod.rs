@@ -3,6 +3,7 @@
 //! [`Service`] decides about requests and knows no socket and no variable. [`serve`] runs it with the
 //! ports, limits and metrics of [`Settings`], which [`from_environment`] reads.
 
+mod arms;
 mod embedded;
 mod environment;
 pub mod files;

@@ -1,6 +1,9 @@
 //! The decision about a request, the limits in force, and the health that follows from them.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError, RwLock},
+};
 
 use prost_types::Struct;
 use tokio::sync::watch;
@@ -8,6 +11,7 @@ use tracing::{error, info, warn};
 use weir_gate_core::descriptors::{self, Count, Request, RequestError, Selection, Status};
 
 use super::{
+    arms::{self, Arms},
     load_error::LoadError,
     metadata,
     metrics::{
@@ -19,7 +23,13 @@ use super::{
         ratelimit::{HeaderValue, RateLimitResponse},
     },
 };
-use crate::counting::{Charge, Counting, Limit, Mode, Verdict};
+use crate::{
+    counting::{Charge, Counting, Limit, Mode, Verdict},
+    experiments::Live,
+};
+
+/// Maximum number of paths that [`Service::paths`] adds as examples.
+const MAX_EXAMPLES: usize = 20;
 
 /// Settings that change answers and their metrics.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,13 +82,16 @@ pub struct Service {
     counting: Counting,
     metrics: Metrics,
     in_force: RwLock<Option<Arc<InForce>>>,
+    /// Its lock also orders changes of `in_force`.
+    experiments: Mutex<Vec<Arc<Live>>>,
     health: watch::Sender<Health>,
 }
 
 /// The limits in force. `counters` has one entry for each of [`Limits::all`].
 struct InForce {
-    limits: Limits,
+    limits: Arc<Limits>,
     counters: Vec<Arc<HitCounters>>,
+    arms: Arms,
 }
 
 impl Service {
@@ -94,6 +107,7 @@ impl Service {
             counting,
             metrics: Metrics::default(),
             in_force: RwLock::default(),
+            experiments: Mutex::default(),
             health: watch::Sender::new(health),
         }
     }
@@ -104,10 +118,12 @@ impl Service {
         let paths = limits.all().iter().map(|limit| limit.path.as_str());
         let counters = self.metrics.of_limits(paths);
         let count = counters.len();
-        let in_force = Arc::new(InForce { limits, counters });
-        let lock = self.in_force.write();
-        // The old limits are freed after the lock is released.
-        let _old = { lock.unwrap_or_else(PoisonError::into_inner) }.replace(in_force);
+        let experiments = self
+            .experiments
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        self.put_in_force(Arc::new(limits), counters, &experiments);
+        drop(experiments);
         self.health.send_modify(|health| {
             health.has_news = true;
             health.lacks_domain = self.options.needs_domain && domains == 0;
@@ -118,6 +134,33 @@ impl Service {
         } else {
             info!(domains, limits = count, "loaded the configuration");
         }
+    }
+
+    pub(super) fn set_experiments(&self, new: &[Arc<Live>]) {
+        let mut experiments = self
+            .experiments
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        *experiments = new.to_vec();
+        if let Some(old) = self.in_force() {
+            self.put_in_force(old.limits.clone(), old.counters.clone(), new);
+        }
+    }
+
+    fn put_in_force(
+        &self,
+        limits: Arc<Limits>,
+        counters: Vec<Arc<HitCounters>>,
+        experiments: &[Arc<Live>],
+    ) {
+        let in_force = Arc::new(InForce {
+            arms: Arms::new(&limits, experiments),
+            limits,
+            counters,
+        });
+        let lock = self.in_force.write();
+        // The old limits are freed after the lock is released.
+        let _old = { lock.unwrap_or_else(PoisonError::into_inner) }.replace(in_force);
     }
 
     /// Reports limits that cannot be used. The old ones stay in force.
@@ -137,13 +180,19 @@ impl Service {
             .check()
             .and_then(|()| self.in_force().ok_or(RequestError::NoConfiguration))
             .inspect_err(|_| self.metrics.count(Event::ServiceError))?;
-        let selections = in_force.limits.select(request).unwrap_or_else(|| {
+        let mut selections = in_force.limits.select(request).unwrap_or_else(|| {
             self.metrics.count_unknown_domain(&request.domain);
             let descriptors = request.descriptors.iter();
             descriptors.map(|_| Selection::Nothing).collect()
         });
+        let arms = &in_force.arms;
+        let enrolment = (!arms.is_empty()).then(|| arms.select(request, &mut selections));
         let statuses = self.count(request, selections, &in_force.counters).await;
-        Ok(self.answer(request, &statuses))
+        let answer = self.answer(request, &statuses);
+        if let Some(enrolment) = enrolment {
+            arms::count(enrolment, answer.overall_code == wire::code(true));
+        }
+        Ok(answer)
     }
 
     async fn count<'a>(
@@ -226,6 +275,15 @@ impl Service {
         let in_force = self.in_force();
         let limits = in_force.iter().flat_map(|in_force| in_force.limits.all());
         limits.map(|limit| format!("{limit}\n")).collect()
+    }
+
+    pub(super) fn paths(&self, wanted: &[String]) -> BTreeSet<String> {
+        let in_force = self.in_force().filter(|_| !wanted.is_empty());
+        let limits = in_force.iter().flat_map(|in_force| in_force.limits.all());
+        let listed = limits
+            .enumerate()
+            .filter(|(index, limit)| *index < MAX_EXAMPLES || wanted.contains(&limit.path));
+        listed.map(|(_, limit)| limit.path.clone()).collect()
     }
 
     pub(super) const fn metrics(&self) -> &Metrics {

@@ -42,6 +42,12 @@ impl RequestLimit {
         self.per == [Per::Address]
     }
 
+    /// Returns true if the limit also applies to requests without a route.
+    #[must_use]
+    pub fn counts_unknown_paths(&self) -> bool {
+        self.is_address_limit() && self.is_for_all_routes && self.cost.is_none()
+    }
+
     /// Returns the numbers for a client with this plan; `None` if it is unlimited.
     #[must_use]
     pub fn allowance_for(&self, plan: Option<&str>) -> Option<Allowance> {

@@ -34,7 +34,7 @@ pub(crate) async fn of_fleet(
         ..Figures::default()
     };
     let asked = members.into_iter().take(MAX_ASKED);
-    let asked = asked.map(|member| of_member(member, admin.security().clone(), question));
+    let asked = asked.map(|member| of_member(member, admin.security().clone(), question.clone()));
     let mut asked: JoinSet<_> = asked.collect();
     while let Some(one) = asked.join_next().await {
         figures.add(one.unwrap_or_default());

@@ -79,10 +79,10 @@ impl QuestionsService {
 impl Questions for QuestionsService {
     async fn ask(&self, request: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
         check_permission(&request, role_for(request.get_ref())?)?;
-        if let Some(Kind::Figures(question)) = request.get_ref().kind
+        if let Some(Kind::Figures(question)) = &request.get_ref().kind
             && !is_forwarded(&request)
         {
-            let figures = figures::of_fleet(&self.admin, question).await?;
+            let figures = figures::of_fleet(&self.admin, question.clone()).await?;
             let json = serde_json::json!(figures).to_string();
             return Ok(Response::new(GateReply {
                 json,

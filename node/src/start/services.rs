@@ -19,7 +19,7 @@ use crate::{
     serve::{
         RequestSender,
         admin::AdminService,
-        gate::{EndpointsService, GateRelay, Leases},
+        gate::{EndpointsService, ExperimentFeedService, GateRelay, Leases},
         http,
         locks::LocksService,
         offenders::OffendersService,
@@ -101,6 +101,7 @@ pub(super) fn serve_gates(
         .add_service(leases.server())
         .add_service(relay.server())
         .add_service(EndpointsService::server(discovered))
+        .add_service(ExperimentFeedService::server(copy.experiments()))
         .add_service(OffendersService::server(copy.document(), request_sender))
         .add_service(FeedService::server(copy));
     tokio::spawn(async move {

@@ -52,6 +52,12 @@ impl Unit {
         Self::ALL.into_iter().find(|unit| *unit as i32 == number)
     }
 
+    /// Returns the unit of this length.
+    #[must_use]
+    pub fn from_seconds(seconds: u64) -> Option<Self> {
+        Self::ALL.into_iter().find(|unit| unit.seconds() == seconds)
+    }
+
     /// Returns its name in Envoy's messages.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -101,7 +107,7 @@ impl Rate {
 }
 
 /// A limit of the configuration.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Limit<M> {
     /// Its index in [`Limits::all`](super::Limits::all).
     pub index: usize,
@@ -133,6 +139,18 @@ pub(super) struct Step {
 }
 
 impl<M> Limit<M> {
+    /// Returns the limit with other numbers.
+    #[must_use]
+    pub fn with_rate(&self, rate: Rate) -> Self
+    where
+        M: Clone,
+    {
+        Self {
+            rate: Some(rate),
+            ..self.clone()
+        }
+    }
+
     /// Returns the value that selects the counter at this level of a matching descriptor.
     pub(super) fn counted_value<'a>(&'a self, level: usize, entry: &'a Entry) -> &'a str {
         match self.steps.get(level) {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::{body::Incoming, upgrade::Upgraded};
 
-use super::state::Exchange;
+use super::{outcome::has_grpc_error, state::Exchange};
 use crate::proxy::upstream::pool::Lease;
 use crate::proxy::watch::Phase;
 
@@ -92,21 +92,29 @@ impl Body for Answer {
             _ => return Poll::Ready(None),
         };
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
-            let timeout = exchange.route().map(|route| route.timeout);
+            let timeout = exchange.timeout();
             exchange
                 .watch
                 .enter(Phase::Streaming(timeout.unwrap_or_default()));
             return Poll::Pending;
         };
-        let frame = frame
-            .transpose()
-            .inspect_err(|_| exchange.log("is_cut_off", true))?;
+        let frame = frame.transpose().inspect_err(|_| {
+            exchange.log("is_cut_off", true);
+            exchange.enrolment.count_late_error();
+        })?;
         exchange.watch.enter(Phase::Downloading);
         exchange.watch.note_progress();
         let data = frame.as_ref().and_then(Frame::data_ref);
         if let Some(data) = data {
             exchange.bytes += data.len() as u64;
             exchange.pass.read_answer(data);
+        } else if exchange.enrolment.takes_part()
+            && frame
+                .as_ref()
+                .and_then(Frame::trailers_ref)
+                .is_some_and(has_grpc_error)
+        {
+            exchange.enrolment.count_late_error();
         }
         if data.is_none() || body.is_end_stream() {
             this.complete();

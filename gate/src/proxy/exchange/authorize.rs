@@ -61,7 +61,7 @@ impl Question {
         });
         let arrival = exchange.arrival(route.as_ref().ok().copied(), headers);
         let decision = policy.rules.authorize(arrival).await;
-        exchange.take_decision(decision)?;
+        exchange.take_decision(decision, method, uri)?;
         let route = &policy.requests.routes[route?];
         if let Some(detail) = self.ambiguity(&policy, headers) {
             exchange.pass.refund();

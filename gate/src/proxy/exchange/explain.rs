@@ -1,6 +1,6 @@
 //! The path that a request would take now. Nothing is sent or counted.
 
-use std::{net::IpAddr, time::Instant};
+use std::{collections::BTreeMap, net::IpAddr, time::Instant};
 
 use http::{HeaderMap, Uri};
 use serde::Serialize;
@@ -10,6 +10,7 @@ use weir_model::requests::Route;
 use super::{head::check_method, refusal::Refusal, slot};
 use crate::{
     admission::{Identity, Preview},
+    experiments::Enrolment,
     proxy::{
         policy::Policy,
         report::snapshot::{EndpointSnapshot, ServiceSnapshot},
@@ -32,6 +33,9 @@ pub(crate) struct Trial {
 pub(crate) struct Explanation {
     pub(crate) policy_version: u64,
     pub(crate) route: Option<String>,
+    /// The name of the arm, by the name of each experiment in which the request takes part.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) experiments: BTreeMap<String, String>,
     #[serde(flatten)]
     pub(crate) admission: Preview,
     pub(crate) service: Option<String>,
@@ -55,8 +59,13 @@ impl Explanation {
             assumed,
             ..
         } = trial;
-        let mut admission = policy.rules.preview(index, client, &headers, assumed).await;
+        let mut enrolment = Enrolment::default();
+        let preview = policy
+            .rules
+            .preview(index, client, &headers, assumed, &mut enrolment);
+        let mut admission = preview.await;
         let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
+        let route = enrolment.route().map(|route| &**route).or(route);
         let service = route.map(|route| &*policy.services[route.service]);
         let throttle = route.zip(service).and_then(|(route, service)| {
             let customer = slot::customer(admission.identity.as_ref(), client);
@@ -72,8 +81,9 @@ impl Explanation {
             .or(is_throttled.then(|| Refusal::unavailable("throttled", 0)))
             .or(has_no_endpoint.then(|| Refusal::unavailable("no_endpoint", 0)));
         Self {
-            policy_version: policy.version,
+            policy_version: policy.document.version,
             route: route.map(|route| route.name.clone()),
+            experiments: enrolment.names(),
             admission,
             service: service.map(|service| service.name.clone()),
             endpoints: service

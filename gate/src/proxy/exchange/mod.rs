@@ -7,6 +7,7 @@ pub(super) mod explain;
 mod forward;
 pub(super) mod head;
 mod headers;
+mod outcome;
 pub(super) mod refusal;
 pub(super) mod request;
 mod slot;

@@ -148,7 +148,7 @@ async fn decide(
         Ok(Plan::Forward(index, _)) => Some(index),
         _ => None,
     };
-    admit(exchange, &policy, route, &mut head.headers).await?;
+    admit(exchange, &policy, route, head).await?;
     let (index, uri) = match plan? {
         Plan::Forward(index, uri) => (index, uri),
         Plan::Preflight(cors) => {
@@ -158,7 +158,8 @@ async fn decide(
             ));
         }
     };
-    let route = &policy.requests.routes[index];
+    let of_arm = exchange.enrolment.route().cloned();
+    let route = of_arm.as_deref().unwrap_or(&policy.requests.routes[index]);
     if body
         .as_ref()
         .zip(route.max_body_bytes)
@@ -224,18 +225,22 @@ async fn admit(
     exchange: &mut Exchange,
     policy: &Policy,
     route: Option<usize>,
-    headers: &mut HeaderMap,
+    head: &mut Parts,
 ) -> Result<(), Refusal> {
-    let mut deciding = pin!(policy.rules.admit(exchange.arrival(route, headers)));
-    // Most decisions are ready at once, and need no timer.
-    if let Some(decision) = deciding.as_mut().now_or_never() {
-        return exchange.take_decision(decision);
-    }
-    let patience = exchange
-        .route()
-        .map_or(Route::DEFAULT_TIMEOUT, |route| route.timeout);
-    let decision = timeout_at((exchange.begun + patience).into(), deciding).await;
-    exchange.take_decision(decision.map_err(|_| Refusal::timeout())?)
+    let (begun, found) = (exchange.begun, exchange.route);
+    let decision = 'decided: {
+        let arrival = exchange.arrival(route, &mut head.headers);
+        let mut deciding = pin!(policy.rules.admit(arrival));
+        // Most decisions are ready at once, and need no timer.
+        if let Some(decision) = deciding.as_mut().now_or_never() {
+            break 'decided decision;
+        }
+        let routes = &policy.requests.routes;
+        let patience = found.map_or(Route::DEFAULT_TIMEOUT, |index| routes[index].timeout);
+        let decision = timeout_at((begun + patience).into(), deciding).await;
+        decision.map_err(|_| Refusal::timeout())?
+    };
+    exchange.take_decision(decision, &head.method, &head.uri)
 }
 
 fn remove_route_headers(policy: &Policy, route: &Route, headers: &mut HeaderMap) {

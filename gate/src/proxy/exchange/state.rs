@@ -1,22 +1,30 @@
 //! The state of one request. It counts the request at the head of its answer, and logs it at the end.
 
-use std::{net::IpAddr, rc::Rc, sync::Arc, time::Instant};
+use std::{
+    net::IpAddr,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri,
     header::{CONNECTION, ORIGIN},
     request::Parts,
 };
+use weir_experiment::Outcome;
 use weir_gate_core::routing::{Match, host_name};
 use weir_model::requests::Route;
 
 use super::{
     cors,
     headers::{self, X_REQUEST_ID},
+    outcome,
     refusal::Refusal,
 };
 use crate::{
     admission::{self, Arrival, Identity, Pass},
+    experiments::Enrolment,
     proxy::{
         client::address::{self, Peer},
         policy::Policy,
@@ -48,6 +56,7 @@ pub(super) struct Exchange {
     pub(super) id: HeaderValue,
     origin: Option<HeaderValue>,
     pub(super) pass: Pass,
+    pub(super) enrolment: Enrolment,
     /// The bytes of the answer's body so far.
     pub(super) bytes: u64,
     is_answered: bool,
@@ -89,6 +98,7 @@ impl Exchange {
             id,
             origin: head.headers.get(ORIGIN).cloned(),
             pass: Pass::default(),
+            enrolment: Enrolment::default(),
             bytes: 0,
             is_answered: false,
             line,
@@ -118,8 +128,15 @@ impl Exchange {
         self.policy.clone().ok_or_else(missing)
     }
 
+    /// Returns the route in force. An arm's may differ in its service and its timeout.
     pub(super) fn route(&self) -> Option<&Route> {
         Some(&self.policy.as_ref()?.requests.routes[self.route?])
+    }
+
+    /// Returns the timeout of the route, as the request's arm has it.
+    pub(super) fn timeout(&self) -> Option<Duration> {
+        let of_arm = self.enrolment.route().map(|route| &**route);
+        of_arm.or_else(|| self.route()).map(|route| route.timeout)
     }
 
     /// Notes the result of the look-up, and returns the position of the route.
@@ -138,7 +155,7 @@ impl Exchange {
     }
 
     pub(super) fn arrival<'a>(
-        &self,
+        &'a mut self,
         route: Option<usize>,
         headers: &'a mut HeaderMap,
     ) -> Arrival<'a> {
@@ -147,14 +164,20 @@ impl Exchange {
             client: self.address,
             is_direct: self.client.peer.is_direct,
             headers,
+            enrolment: &mut self.enrolment,
         }
     }
 
-    /// Notes the decision of authentication and limits.
+    /// Notes the decision of authentication and limits about a request with this method and URI.
     pub(super) fn take_decision(
         &mut self,
         decision: Result<Pass, admission::Refusal>,
+        method: &Method,
+        uri: &Uri,
     ) -> Result<(), Refusal> {
+        if self.enrolment.takes_part() {
+            self.enrolment.set_target((method, uri.path()));
+        }
         let identity = match &decision {
             Ok(pass) => pass.identity(),
             Err(refusal) => refusal.identity.as_deref(),
@@ -189,14 +212,18 @@ impl Exchange {
         }
         self.is_answered = true;
         self.watch.enter(Phase::Downloading);
-        self.count(status.as_u16(), verdict);
+        self.count(status.as_u16(), verdict, headers);
     }
 
-    fn count(&mut self, status: u16, verdict: Verdict) {
+    fn count(&mut self, status: u16, verdict: Verdict, headers: &HeaderMap) {
+        let waited = self.begun.elapsed();
+        if self.enrolment.takes_part() {
+            self.count_in_experiments(outcome::of(status, verdict, headers, waited), waited);
+        }
         let routed = self.policy.as_deref().zip(self.route);
         let unrouted = || &self.client.worker.shared.gateway.figures().unrouted;
         let figures = routed.map_or_else(unrouted, |(policy, index)| &policy.figures[index]);
-        figures.count(verdict, self.begun.elapsed());
+        figures.count(verdict, waited);
         let Some(line) = &mut self.line else { return };
         if let Some((policy, index)) = routed {
             line.add("route", &policy.requests.routes[index].name);
@@ -206,6 +233,14 @@ impl Exchange {
             line.add("reason", reason);
         }
     }
+
+    #[cold]
+    fn count_in_experiments(&mut self, outcome: Outcome, waited: Duration) {
+        self.enrolment.count(outcome, waited);
+        if let Some(line) = &mut self.line {
+            line.add("experiments", self.enrolment.names());
+        }
+    }
 }
 
 impl Drop for Exchange {
@@ -213,7 +248,7 @@ impl Drop for Exchange {
         if self.is_answered {
             self.watch.enter(Phase::Idle);
         } else {
-            self.count(CLIENT_LEFT, Verdict::Failed("cancelled"));
+            self.count(CLIENT_LEFT, Verdict::Failed("cancelled"), &HeaderMap::new());
         }
         if let Some((line, log)) = self
             .line

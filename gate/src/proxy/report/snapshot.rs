@@ -94,7 +94,7 @@ impl Snapshot {
         });
         let services = policy.into_iter().flat_map(|policy| &policy.services);
         Self {
-            policy_version: policy.map(|policy| policy.version),
+            policy_version: policy.map(|policy| policy.document.version),
             routes: routes.collect(),
             unrouted: RouteSnapshot::counts(&gate.unrouted),
             services: services

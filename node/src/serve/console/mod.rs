@@ -152,7 +152,10 @@ async fn requests(
     let content = match kept.as_ref().filter(|(until, _)| Instant::now() < *until) {
         Some((_, content)) => content.clone(),
         None => {
-            let question = FiguresQuestion { with_routes: true };
+            let question = FiguresQuestion {
+                with_routes: true,
+                ..Default::default()
+            };
             let content = requests::content(&figures::of_fleet(&console.service, question).await);
             *kept = Some((Instant::now() + console.period, content.clone()));
             content

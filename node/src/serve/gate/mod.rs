@@ -1,9 +1,11 @@
 //! The services for the gates of this host, on a local socket of their own.
 
 mod endpoints;
+mod experiments;
 mod leases;
 mod relay;
 
 pub use endpoints::EndpointsService;
+pub use experiments::ExperimentFeedService;
 pub use leases::Leases;
 pub use relay::GateRelay;

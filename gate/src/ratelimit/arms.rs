@@ -1,0 +1,142 @@
+//! The arms of experiments on limits of the rate limit service.
+//!
+//! The unit is a part of the counter's key, so all hits of a counter are in one arm. It goes on counting
+//! through the start and the end of an experiment.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use prost_types::Struct;
+use tracing::warn;
+use weir_experiment::Outcome;
+use weir_gate_core::descriptors::{self, Limit, Rate, Request, Selection};
+use weir_model::experiment::{Assigned, DescriptorRate, Unit};
+
+use super::wire::Limits;
+use crate::experiments::{Enrolment, Live};
+
+/// The key of the entry in which Envoy sends the client's address.
+const ADDRESS_KEY: &str = "remote_address";
+
+/// The experiments of each limit, by its index.
+#[derive(Default)]
+pub(super) struct Arms(BTreeMap<usize, Vec<Versions>>);
+
+/// One limit in one experiment.
+struct Versions {
+    live: Arc<Live>,
+    /// The limit as each arm has it, if that differs from the one in force.
+    by_arm: Vec<Option<Limit<Struct>>>,
+}
+
+impl Arms {
+    pub(super) fn new(limits: &Limits, experiments: &[Arc<Live>]) -> Self {
+        let mut arms = Self::default();
+        for live in experiments {
+            let experiment = &live.record.experiment;
+            let mut rates = BTreeMap::<&str, Vec<Option<Rate>>>::new();
+            for (index, arm) in experiment.arms.iter().enumerate() {
+                for changed in &arm.descriptor_rates {
+                    let by_arm = rates.entry(&changed.path);
+                    let by_arm = by_arm.or_insert_with(|| vec![None; experiment.arms.len()]);
+                    by_arm[index] = rate(changed).filter(|_| live.arms_differ());
+                }
+            }
+            for (path, rates) in rates {
+                let Some(limit) = limits.all().iter().find(|limit| limit.path == path) else {
+                    let experiment = &experiment.name;
+                    warn!(
+                        experiment,
+                        path, "the files of this gate lack a limit of an experiment"
+                    );
+                    continue;
+                };
+                let by_arm = rates.into_iter().map(|rate| Some(limit.with_rate(rate?)));
+                arms.0.entry(limit.index).or_default().push(Versions {
+                    live: live.clone(),
+                    by_arm: by_arm.collect(),
+                });
+            }
+        }
+        arms
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Replaces the limit of each descriptor by that of its arm.
+    pub(super) fn select<'a>(
+        &'a self,
+        request: &Request,
+        selections: &mut [Selection<'a, Struct>],
+    ) -> Enrolment {
+        let mut enrolment = Enrolment::default();
+        for (selection, descriptor) in selections.iter_mut().zip(&request.descriptors) {
+            let Some(experiments) = selection.limit().and_then(|limit| self.0.get(&limit.index))
+            else {
+                continue;
+            };
+            let counter = selection.counter("", &descriptor.entries).skip(1);
+            let counter: Vec<_> = counter.collect();
+            let mut replacement = None;
+            for Versions { live, by_arm } in experiments {
+                let Some(unit) = assign(live, counter.as_chunks().0) else {
+                    continue;
+                };
+                replacement = replacement.or(by_arm[unit.arm].as_ref());
+                // Reading a counter and giving hits back are no requests of a user.
+                if request.hits(descriptor) > 0 {
+                    enrolment.join(live, unit);
+                }
+            }
+            if let Some(limit) = replacement {
+                *selection = Selection::Configured(limit);
+            }
+        }
+        let entries = request.descriptors.iter().map(|one| &one.entries);
+        if enrolment.takes_part() {
+            enrolment.set_target(Vec::from_iter(entries));
+        }
+        enrolment
+    }
+}
+
+/// Counts a call. The service does not see the answer to Envoy's client, so only a refusal is known.
+pub(super) fn count(mut enrolment: Enrolment, is_refused: bool) {
+    let outcome = Outcome {
+        is_throttled: is_refused,
+        is_good: !is_refused,
+        ..Outcome::default()
+    };
+    enrolment.count(outcome, Duration::ZERO);
+}
+
+/// Returns the place of the counter with these keys and values.
+fn assign(live: &Live, entries: &[[&str; 2]]) -> Option<Assigned> {
+    let assignment = &live.record.assignment;
+    let value = |name: &str| {
+        let entry = entries
+            .iter()
+            .find(|[key, _]| key.eq_ignore_ascii_case(name));
+        entry
+            .map(|[_, value]| *value)
+            .filter(|value| !value.is_empty())
+    };
+    match &live.record.experiment.unit {
+        Unit::Source => assignment.assign_address(value(ADDRESS_KEY)?.parse().ok()?),
+        Unit::Header(name) | Unit::Cookie(name) => assignment.assign_text(value(name)?),
+        Unit::Key => {
+            let values = Vec::from_iter(entries.iter().map(|[_, value]| *value));
+            assignment.assign_text(&values.join(","))
+        }
+    }
+}
+
+fn rate(changed: &DescriptorRate) -> Option<Rate> {
+    Some(Rate {
+        requests: changed.requests,
+        unit: descriptors::Unit::from_seconds(changed.seconds)?,
+        multiplier: None,
+    })
+}
