@@ -11,7 +11,7 @@ const STALE_MS = 3500;
 const AGAIN_MS = 5000;
 // Timeout for the request that finds out why there are no events.
 const REASON_MS = 3000;
-// Pause before the page about requests is fetched again.
+// Pause before a page that the node renders is fetched again.
 const REFRESH_MS = 2000;
 // Maximum number of performance entries for tests.
 const MEASURES = 600;
@@ -187,13 +187,13 @@ function keys(event) {
     k: () => list?.step(-1), ArrowUp: () => list?.step(-1),
     Enter: () => event.target.closest?.("a, button") ? undefined : list?.openSelected(),
     Backspace: () => {
-      const list = { node: "/nodes", limit: "/", changes: "/", requests: "/" }[viewName];
+      const list = { node: "/nodes", limit: "/", changes: "/", requests: "/", experiments: "/" }[viewName];
       if (list) location.assign(list);
     },
     "/": () => search?.focus(),
     s: () => list?.nextSort(),
     1: () => location.assign("/"), 2: () => location.assign("/nodes"), 3: () => location.assign("/changes"),
-    4: () => location.assign("/requests"),
+    4: () => location.assign("/requests"), 5: () => location.assign("/experiments"),
     t: () => { window.weirNextTheme(); },
     "?": () => dialog.showModal(),
   }[event.key];

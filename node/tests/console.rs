@@ -17,13 +17,14 @@ const FAST: Duration = Duration::from_millis(20);
 /// The limit in the daemon, `MAX_STREAMS`.
 const STREAMS: usize = 32;
 
-const PAGES: [&str; 7] = [
+const PAGES: [&str; 8] = [
     "/",
     "/nodes",
     "/limits/dns-0000",
     "/nodes/edge-01",
     "/changes",
     "/requests",
+    "/experiments",
     "/login",
 ];
 

@@ -198,6 +198,39 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
 }
 
 #[tokio::test]
+async fn the_page_about_experiments_shows_effects_and_guards() {
+    let served = serve(FLEET, None, OFTEN).await;
+    in_browser(move |browser| {
+        browser.looks(1440, 1300, "light");
+        browser.open(&format!("http://{}/changes", served.address));
+        browser.press("5");
+        browser.until("document.getElementById('live')?.textContent === 'live'");
+        let text = browser.value("document.querySelector('main').innerText");
+        for part in [
+            "login-20 running",
+            "31 h of 7 days",
+            "better\ntwenty against now",
+            "guard: surely not worse",
+            "orders-v2 ended by the guard on errors",
+            "guard: surely worse by more than 0.20 points",
+            "✓ split as planned",
+        ] {
+            assert!(text.as_str().unwrap().contains(part), "{part} in {text}");
+        }
+        // The band of the running experiment ends below its guard line, and the other one's above.
+        let is_above = browser.value(
+            "[...document.querySelectorAll('.effect .guard')].map((line) => { \
+             const band = line.parentNode.querySelector('.band').points; \
+             return band[band.length / 2].y < line.getBBox().y; })",
+        );
+        assert_eq!(is_above, json!([false, true]));
+        browser.picture("console-experiments");
+        assert_well(browser, &served);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn pages_fit_all_window_sizes() {
     let served = serve(FLEET, None, OFTEN).await;
     in_browser(move |browser| {
@@ -209,6 +242,7 @@ async fn pages_fit_all_window_sizes() {
             ("/nodes/edge-02", "node", true),
             ("/changes", "changes", false),
             ("/requests", "requests", false),
+            ("/experiments", "experiments", false),
             ("/login", "login", false),
         ] {
             browser.looks(1440, 900, "dark");

@@ -1,6 +1,9 @@
 //! The counts of experiments, and their checked conversions.
 
-use weir_experiment::{GROUPS, MAX_ARMS, Tally, TallyKey, histogram::BINS, tally::COUNTERS};
+use prost::Message as _;
+use weir_experiment::{
+    GROUPS, MAX_ARMS, Tally, TallyKey, statistics::histogram::BINS, tally::COUNTERS,
+};
 
 use crate::error::{WireError, required};
 
@@ -33,6 +36,28 @@ impl v1::TallyReport {
         };
         Ok((key, required("tally", self.tally)?.try_into()?))
     }
+}
+
+/// Encodes the state of a judge: its progress as JSON, its counts, and those of the warm-up.
+#[must_use]
+pub fn encode_counts(progress: String, tallies: [&Tally; 2]) -> Vec<u8> {
+    let [tally, warm_up] = tallies.map(|tally| Some(tally.into()));
+    v1::StoredCounts {
+        progress,
+        tally,
+        warm_up,
+    }
+    .encode_to_vec()
+}
+
+/// Reverses [`encode_counts`]. Returns `None` for other bytes.
+#[must_use]
+pub fn decode_counts(bytes: &[u8]) -> Option<(String, [Tally; 2])> {
+    let stored = v1::StoredCounts::decode(bytes).ok()?;
+    Some((
+        stored.progress,
+        [from_wire(stored.tally?)?, from_wire(stored.warm_up?)?],
+    ))
 }
 
 impl From<&Tally> for v1::Tally {
@@ -81,4 +106,58 @@ fn sums(steps: Vec<u64>) -> impl Iterator<Item = u64> {
         *sum = sum.saturating_add(step);
         Some(*sum)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::MAX_MESSAGE_BYTES;
+
+    /// Returns a tally with a full sample, and a million requests in each bin.
+    fn largest() -> Tally {
+        let units = (0..1 << 16).map(|unit| (unit << 26) + unit % 4).collect();
+        let groups = MAX_ARMS * GROUPS;
+        Tally::from_parts(
+            vec![1 << 40; groups * COUNTERS],
+            vec![1_000_000; groups * BINS],
+            units,
+        )
+        .unwrap()
+    }
+
+    #[test]
+    fn the_largest_tally_fits_a_message_and_a_znode() {
+        let key = TallyKey {
+            experiment: 7,
+            stage: 1,
+        };
+        let report = v1::TallyReport::new(key, &largest());
+        assert!(report.encoded_len() < MAX_MESSAGE_BYTES);
+        assert_eq!(report.checked(), Ok((key, largest())));
+
+        let (progress, tallies) = ("x".repeat(150_000), [largest(), Tally::new(MAX_ARMS)]);
+        let bytes = encode_counts(progress.clone(), tallies.each_ref());
+        assert!(bytes.len() < 900_000, "{}", bytes.len());
+        assert_eq!(decode_counts(&bytes), Some((progress, tallies)));
+    }
+
+    #[test]
+    fn malformed_tallies_are_refused() {
+        let flaws: [fn(&mut v1::Tally); 7] = [
+            |tally| tally.counters.push(0),
+            |tally| tally.counters = vec![0; (MAX_ARMS + 1) * GROUPS * COUNTERS],
+            |tally| tally.bin_steps.push(1),
+            |tally| {
+                (tally.bin_steps, tally.bin_counts) = (vec![(2 * GROUPS * BINS) as u64], vec![1])
+            },
+            |tally| tally.unit_steps = vec![2],
+            |tally| tally.unit_steps = vec![1 << 42],
+            |tally| tally.unit_steps = vec![4; 65_537],
+        ];
+        for (number, flaw) in flaws.into_iter().enumerate() {
+            let mut tally = v1::Tally::from(&Tally::new(2));
+            flaw(&mut tally);
+            assert!(Tally::try_from(tally).is_err(), "flaw {number}");
+        }
+    }
 }

@@ -66,7 +66,9 @@ pub use mailbox::{ANSWERS_MAX, Events};
 pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
-pub use requests::{Experiments, InForce, RequestsState, RequestsStore, StoredRequests};
+pub use requests::{
+    Experiments, InForce, RequestsState, RequestsStore, ResultPart, StoredRequests,
+};
 pub use roster::RosterError;
 pub use settings::{
     Credentials, FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Scheme, Settings, SettingsError,

@@ -9,6 +9,8 @@ pub(super) const ELECTION: &str = "/election";
 pub(super) const ENVELOPE: &str = "/envelope";
 /// The records of all experiments, as its own data. Created with the first one.
 pub(super) const EXPERIMENTS: &str = "/experiments";
+/// The reports and counts of experiments. Created with the first one.
+pub(super) const EXPERIMENT_RESULTS: &str = "/experiment-results";
 pub(super) const LIVE: &str = "/live";
 pub(super) const LOCKS: &str = "/locks";
 /// Created with the first gate of a fleet.

@@ -1,9 +1,23 @@
-//! Experiments without input or output: counts and time go in, verdicts come out.
+//! Experiments without input or output: counts and time go in, verdicts and changes of phase come out.
+//!
+//! Hosts count in a [`Tally`]. The leader's [`Judge`] adds the tallies up, looks at the sum every few
+//! seconds, and describes it in a [`Report`]. [`statistics`] has the arithmetic.
 #![no_std]
 
 extern crate alloc;
 
-pub mod histogram;
+mod comparison;
+mod forecast;
+mod judge;
+pub mod report;
+mod shown;
+pub mod statistics;
 pub mod tally;
+pub mod text;
+mod track;
 
-pub use tally::{Counter, GROUPS, MAX_ARMS, Outcome, Tally, TallyKey};
+pub use forecast::Forecast;
+pub use judge::{Judge, Progress};
+pub use report::{Report, Verdict};
+pub use tally::{Counter, Outcome, Tally, TallyKey};
+pub use weir_model::experiment::{GROUPS, MAX_ARMS};

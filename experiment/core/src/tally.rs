@@ -3,12 +3,10 @@
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 use core::time::Duration;
 
-use crate::histogram::{BINS, bin_of};
+use weir_model::experiment::{GROUPS, MAX_ARMS};
 
-/// Number of hash groups in an arm. Variances come from the differences between them.
-pub const GROUPS: usize = 128;
-/// Maximum number of arms.
-pub const MAX_ARMS: usize = 4;
+use crate::statistics::histogram::{BINS, bin_of};
+
 /// Number of kinds of [`Counter`].
 pub const COUNTERS: usize = Counter::Reconnects as usize + 1;
 /// Maximum number of sampled units. Beyond it, those with the smallest hashes stay.
@@ -105,6 +103,7 @@ impl Tally {
     }
 
     /// Adds to one counter.
+    #[inline]
     pub fn add(&mut self, arm: usize, group: usize, counter: Counter, count: u64) {
         let sum = &mut self.counters[cell(arm, group) * COUNTERS + counter as usize];
         *sum = sum.saturating_add(count);
@@ -150,13 +149,31 @@ impl Tally {
     /// Returns one counter of each group of an arm.
     #[must_use]
     pub fn groups(&self, arm: usize, counter: Counter) -> [u64; GROUPS] {
-        core::array::from_fn(|group| self.counters[cell(arm, group) * COUNTERS + counter as usize])
+        let (groups, _) = self.counters.as_chunks::<COUNTERS>();
+        let groups = &groups[arm * GROUPS..][..GROUPS];
+        core::array::from_fn(|group| groups[group][counter as usize])
     }
 
     /// Returns the sum of one counter over an arm.
     #[must_use]
     pub fn total(&self, arm: usize, counter: Counter) -> u64 {
         (self.groups(arm, counter).into_iter()).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the latency bins of each group of an arm; none before the first latency.
+    pub(crate) fn histograms(&self, arm: usize) -> &[[u64; BINS]] {
+        let (groups, _) = self.latencies.as_chunks();
+        groups
+            .get(arm * GROUPS..(arm + 1) * GROUPS)
+            .unwrap_or_default()
+    }
+
+    /// Drops the latencies and the sample, which take most of the memory.
+    pub(crate) fn into_counters(self) -> Self {
+        Self {
+            counters: self.counters,
+            ..Self::new(0)
+        }
     }
 
     /// Returns the number of sampled units in each arm.
@@ -208,6 +225,7 @@ impl Tally {
     }
 }
 
+#[inline]
 fn cell(arm: usize, group: usize) -> usize {
     assert!(group < GROUPS, "group {group}");
     arm * GROUPS + group

@@ -6,15 +6,18 @@ use prometheus::{Histogram, HistogramOpts, TextEncoder, core::Collector as _};
 use weir_abi::Tally;
 use weir_coord::registry::Discovered;
 use weir_coord_core::follower::{Follower, Grant};
+use weir_experiment::Report;
 use weir_loader::{Counters, LimitCount};
 use weir_model::{
     Limit, LimitId, Nanos, Policy,
+    experiment::Record,
     policy::{Mode, OnExpiry, Promise},
 };
 use weir_proto::admin::v1;
 
 use super::{
     coordination::LeaderView,
+    experiment_metrics,
     exposition::{Exposition, Kind},
     gateway_metrics,
     offenders::OffenderCounts,
@@ -75,6 +78,7 @@ pub(super) struct Snapshot {
     outages: OutageCounts,
     clock_error: f64,
     discovered: Discovered,
+    experiments: Vec<(Record, Option<Report>)>,
     offenders: OffenderCounts,
 }
 
@@ -85,6 +89,7 @@ impl Snapshot {
         attachments: &Attachments,
         (ticks, outages): (&TickTimes, OutageCounts),
         discovered: Discovered,
+        experiments: Vec<(Record, Option<Report>)>,
     ) -> Self {
         let enforcement = view.enforcement;
         let dataplane = enforcement.dataplane();
@@ -115,6 +120,7 @@ impl Snapshot {
             outages,
             clock_error: view.clock.error(),
             discovered,
+            experiments,
             offenders: enforcement.offenders().counts,
         }
     }
@@ -131,6 +137,7 @@ impl Snapshot {
             gateway_metrics::offenders(self.offenders, &mut text);
         }
         gateway_metrics::registries(&self.discovered, &mut text);
+        experiment_metrics::add(&self.experiments, &mut text);
         self.fleet(&mut text);
         self.protocol(&mut text);
         let mut attached = text.family(

@@ -6,6 +6,7 @@ mod apply;
 mod clock;
 mod coordination;
 mod enforcement;
+mod experiment_metrics;
 mod experiments;
 mod explain;
 mod exposition;
@@ -60,6 +61,7 @@ pub use view::NodeInfo;
 use crate::{
     attachment::{AttachmentError, Attachments},
     experiments::Follower,
+    judging::Judging,
     requests::LocalCopy,
     serve::{DaemonRequest, Leader, Reply, gate::Leases},
 };
@@ -96,6 +98,8 @@ pub struct Daemon {
     traffic_history: TrafficHistory,
     /// The content of service registries, for metrics.
     discovered: watch::Receiver<Discovered>,
+    /// `None` on a host alone.
+    judging: Option<Judging>,
 }
 
 /// The sources of events.
@@ -145,6 +149,7 @@ impl Daemon {
             outages: OutageTracker::default(),
             traffic_history: TrafficHistory::default(),
             discovered: watch::Sender::default().subscribe(),
+            judging: None,
         };
         if matches!(daemon.coordination, Coordination::Embedded { .. }) {
             daemon
@@ -169,6 +174,11 @@ impl Daemon {
     /// Adds the content of service registries to the metrics.
     pub fn set_discovered(&mut self, discovered: watch::Receiver<Discovered>) {
         self.discovered = discovered;
+    }
+
+    /// Sets the source of the results of experiments.
+    pub fn set_judging(&mut self, judging: Judging) {
+        self.judging = Some(judging);
     }
 
     /// Uses the saved policy, also to lead, until ZooKeeper reports the active one.
@@ -378,6 +388,15 @@ impl Daemon {
             DaemonRequest::Nodes(reply_to) => {
                 let _ = reply_to.send(self.with_leader(self.view().nodes()));
             }
+            DaemonRequest::Experiments(reply_to) => {
+                let judging = self.judging.clone();
+                tokio::spawn(async move {
+                    let _ = reply_to.send(match judging {
+                        Some(judging) => judging.latest().await.map_err(|error| error.to_string()),
+                        None => Err("Experiments need a fleet with ZooKeeper.".to_owned()),
+                    });
+                });
+            }
             DaemonRequest::Alive(reply_to) => {
                 let _ = reply_to.send(());
             }
@@ -393,6 +412,10 @@ impl Daemon {
                     &self.attachments,
                     (&self.ticks, self.outages.counts()),
                     self.discovered.borrow().clone(),
+                    self.judging
+                        .as_ref()
+                        .map(Judging::local)
+                        .unwrap_or_default(),
                 );
                 tokio::task::spawn_blocking(|| {
                     let _ = reply_to.send(snapshot.text());

@@ -6,9 +6,10 @@ use std::{
 };
 
 use weir_experiment::{Tally, TallyKey};
+use weir_model::experiment::MAX_LIVE;
 
 /// Maximum number of tallies that wait. Those of further experiments or stages are dropped.
-const MAX_PENDING: usize = 128;
+const MAX_PENDING: usize = 4 * MAX_LIVE;
 
 /// Sums of counts, by experiment and stage. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -26,8 +27,7 @@ impl PendingTallies {
     }
 
     /// Removes all sums and returns them.
-    #[must_use]
-    pub fn take(&self) -> BTreeMap<TallyKey, Tally> {
+    pub(super) fn take(&self) -> BTreeMap<TallyKey, Tally> {
         std::mem::take(&mut self.lock())
     }
 

@@ -208,7 +208,7 @@ pub(super) async fn questions_of(
 }
 
 /// Connects to another member, for a request that is forwarded to it.
-async fn channel_to(
+pub(crate) async fn channel_to(
     node: NodeId,
     address: &str,
     security: &Security,
@@ -219,7 +219,7 @@ async fn channel_to(
     weir_tls::connect(&endpoint, security, Expected::Node(node)).await
 }
 
-pub(super) fn forwarded_request<T>(message: T) -> Request<T> {
+pub(crate) fn forwarded_request<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request
         .metadata_mut()
@@ -227,7 +227,7 @@ pub(super) fn forwarded_request<T>(message: T) -> Request<T> {
     request
 }
 
-pub(super) fn is_forwarded<T>(request: &Request<T>) -> bool {
+pub(crate) fn is_forwarded<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key(FORWARDED)
 }
 

@@ -17,5 +17,6 @@ pub mod sockets;
 pub(crate) mod versions;
 
 pub use request::{
-    DaemonRequest, Leader, MAX_WAITING_REQUESTS, Offender, Reply, RequestSender, TimeLine,
+    DaemonRequest, ExperimentsReply, Leader, MAX_WAITING_REQUESTS, Offender, Reply, RequestSender,
+    TimeLine,
 };

@@ -3,7 +3,8 @@
 use std::{net::IpAddr, time::Duration};
 
 use tokio::sync::{mpsc, oneshot};
-use weir_model::NodeId;
+use weir_experiment::Report;
+use weir_model::{NodeId, experiment::Record};
 use weir_proto::admin::v1;
 
 /// Maximum number of requests that wait for the daemon. Further callers wait to send theirs.
@@ -46,6 +47,8 @@ pub enum DaemonRequest {
     TimeLine(String, oneshot::Sender<Option<TimeLine>>),
     /// Get all nodes.
     Nodes(oneshot::Sender<Reply<v1::NodesReply>>),
+    /// Get the latest experiments.
+    Experiments(oneshot::Sender<ExperimentsReply>),
     /// Drop the packets of these addresses for a time.
     Drop(Vec<Offender>),
     /// Get the metrics.
@@ -55,6 +58,9 @@ pub enum DaemonRequest {
     /// Check that the host enforces a policy and has a grant; the error describes what is missing.
     Ready(oneshot::Sender<Result<(), &'static str>>),
 }
+
+/// Experiments with their reports, or the reason why they cannot be read.
+pub type ExperimentsReply = Result<Vec<(Record, Option<Report>)>, String>;
 
 /// An address that a request limit with `drop_for` has refused without a pause.
 #[derive(Clone, Debug)]

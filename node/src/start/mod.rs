@@ -35,6 +35,7 @@ use crate::{
     attachment::Attachments,
     config::{Coordinator, GrpcSettings, NodeConfig},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, Ticks},
+    judging::{Judging, PendingTallies},
     privileges::Unprivileged,
     requests::LocalCopy,
     serve::{
@@ -137,6 +138,9 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
     let relay = GateRelay::default();
+    let tallies = PendingTallies::default();
+    let judging =
+        (copy.clone()).map(|copy| Judging::start(copy, tallies.clone(), security.clone()));
     serve_locally(
         sockets.local,
         request_sender.clone(),
@@ -188,6 +192,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
                 security.clone(),
                 copy.clone(),
                 relay.clone(),
+                tallies.clone(),
             )?;
             tokio::spawn(expire_kept_locks(&zookeeper, weir_loader::now));
             let host = Host {
@@ -211,13 +216,24 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     };
     let advertise = node_info.address.clone();
     let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments);
+    if let Some(judging) = judging {
+        daemon.set_judging(judging);
+    }
     if let Some((ensemble, copy)) = ensemble.zip(copy) {
         let discovered = serve_registries(sockets.services, ensemble, &copy, &advertise)?;
         daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
         if let Some((listener, locks)) = sockets.gates {
             let leases = Leases::new(config.node.id, advertise, locks);
-            serve_gates(listener, &leases, copy, discovered, request_sender, relay)?;
+            serve_gates(
+                listener,
+                &leases,
+                copy,
+                discovered,
+                request_sender,
+                relay,
+                tallies,
+            )?;
             daemon.set_gates(leases);
         }
     }

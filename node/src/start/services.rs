@@ -15,6 +15,7 @@ use weir_coord::{
 
 use crate::{
     experiments::ExperimentsService,
+    judging::{PendingTallies, TalliesService},
     requests::{FeedService, LocalCopy, RequestsService, services_of},
     serve::{
         RequestSender,
@@ -95,11 +96,13 @@ pub(super) fn serve_gates(
     discovered: watch::Receiver<Discovered>,
     request_sender: RequestSender,
     relay: GateRelay,
+    tallies: PendingTallies,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let services = Server::builder()
         .add_service(leases.server())
         .add_service(relay.server())
+        .add_service(TalliesService::server(tallies, copy.store().clone()))
         .add_service(EndpointsService::server(discovered))
         .add_service(ExperimentFeedService::server(copy.experiments()))
         .add_service(OffendersService::server(copy.document(), request_sender))
@@ -157,15 +160,18 @@ pub(super) fn serve_fleet(
     security: Security,
     copy: Option<LocalCopy>,
     relay: GateRelay,
+    tallies: PendingTallies,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
+    let tallies = (copy.as_ref()).map(|copy| TalliesService::server(tallies, copy.store().clone()));
     tokio::spawn(async move {
         let router = Server::builder()
             .http2_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(coordination)
+            .add_optional_service(tallies)
             .add_service(QuestionsService::server(
                 relay,
                 request_sender.clone(),

@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "each test uses its part")]
 
 pub(crate) mod browser;
+mod experiments;
 #[path = "../../../ctl/tests/support/feed.rs"]
 pub(crate) mod feed;
 mod gates;
@@ -112,6 +113,9 @@ async fn answer(
             }
             DaemonRequest::History(reply_to) => {
                 let _ = reply_to.send(Reply::Complete(history()));
+            }
+            DaemonRequest::Experiments(reply_to) => {
+                let _ = reply_to.send(Ok(experiments::latest()));
             }
             DaemonRequest::TimeLine(limit, reply_to) => {
                 let _ = reply_to.send((limit != "-").then(time_line));

@@ -10,9 +10,11 @@ mod documents;
 mod experiments;
 mod keys;
 mod mirror;
+mod results;
 mod store;
 mod trial;
 
 pub use documents::{RequestsState, StoredRequests};
 pub use experiments::{Experiments, InForce};
+pub use results::ResultPart;
 pub use store::RequestsStore;

@@ -1,5 +1,7 @@
 //! The console: web pages with the same data as `weir top`. They cannot change anything.
 
+mod effect_chart;
+mod experiments;
 pub(super) mod feed;
 mod files;
 pub(super) mod page;
@@ -50,8 +52,25 @@ struct Console {
     service: AdminService,
     request_sender: RequestSender,
     period: Duration,
-    /// The content of the page about requests, with the time at which it is out of date.
-    requests: Arc<Mutex<Option<(Instant, Markup)>>>,
+    requests: KeptContent,
+    experiments: KeptContent,
+}
+
+/// The content of a page, with the time at which it is out of date.
+#[derive(Clone, Debug, Default)]
+struct KeptContent(Arc<Mutex<Option<(Instant, Markup)>>>);
+
+impl KeptContent {
+    /// Returns the content. It is made at most once in each period, however many pages are open.
+    async fn or_make(&self, period: Duration, make: impl Future<Output = Markup>) -> Markup {
+        let mut kept = self.0.lock().await;
+        if let Some((_, content)) = kept.as_ref().filter(|(until, _)| Instant::now() < *until) {
+            return content.clone();
+        }
+        let content = make.await;
+        *kept = Some((Instant::now() + period, content.clone()));
+        content
+    }
 }
 
 impl FromRef<Console> for Arc<AccessControl> {
@@ -79,7 +98,8 @@ pub(super) fn routes(
         service,
         request_sender,
         period,
-        requests: Arc::default(),
+        requests: KeptContent::default(),
+        experiments: KeptContent::default(),
     };
     Router::new()
         .route("/", get(limits))
@@ -87,6 +107,7 @@ pub(super) fn routes(
         .route("/limits/{name}", get(limit))
         .route("/nodes/{name}", get(node))
         .route("/requests", get(requests))
+        .route("/experiments", get(experiments))
         .route("/changes", get(changes))
         .route("/events", get(fleet_events))
         .route("/events/limits/{name}", get(limit_events))
@@ -143,25 +164,33 @@ async fn node(
     page::live(&PageSubject::Node(name), access_mode)
 }
 
-/// Gates are asked at most once in each period, however many pages are open.
 async fn requests(
     State(console): State<Console>,
     State(access_mode): State<AccessMode>,
 ) -> impl IntoResponse {
-    let mut kept = console.requests.lock().await;
-    let content = match kept.as_ref().filter(|(until, _)| Instant::now() < *until) {
-        Some((_, content)) => content.clone(),
-        None => {
-            let question = FiguresQuestion {
-                with_routes: true,
-                ..Default::default()
-            };
-            let content = requests::content(&figures::of_fleet(&console.service, question).await);
-            *kept = Some((Instant::now() + console.period, content.clone()));
-            content
-        }
+    let make = async {
+        let question = FiguresQuestion {
+            with_routes: true,
+            ..Default::default()
+        };
+        requests::content(&figures::of_fleet(&console.service, question).await)
     };
+    let content = console.requests.or_make(console.period, make).await;
     page::page("requests", "requests", "", content, access_mode)
+}
+
+async fn experiments(
+    State(console): State<Console>,
+    State(access_mode): State<AccessMode>,
+) -> impl IntoResponse {
+    let make = async {
+        let reply = ask(console.request_sender.clone(), DaemonRequest::Experiments).await;
+        experiments::content(
+            &reply.unwrap_or_else(|| Err("The daemon does not answer.".to_owned())),
+        )
+    };
+    let content = console.experiments.or_make(console.period, make).await;
+    page::page("experiments", "experiments", "", content, access_mode)
 }
 
 /// ZooKeeper has the versions, and every node can read them.

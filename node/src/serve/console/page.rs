@@ -95,6 +95,7 @@ fn bar(view: &str) -> Markup {
         ("/nodes", "Nodes", ["nodes", "node"]),
         ("/changes", "Changes", ["changes", ""]),
         ("/requests", "Requests", ["requests", ""]),
+        ("/experiments", "Experiments", ["experiments", ""]),
     ];
     html! {
         header.bar {
@@ -186,7 +187,7 @@ fn keys(access_mode: AccessMode) -> Markup {
         ("/", "filter"),
         ("Esc", "clear the filter, close this"),
         ("s", "sort by the next column"),
-        ("1 2 3 4", "limits, nodes, changes, requests"),
+        ("1 to 5", "limits, nodes, changes, requests, experiments"),
         ("t", "dark, light, as the system"),
         ("?", "this"),
     ];
@@ -301,7 +302,8 @@ fn unproved() -> Markup {
     }
 }
 
-fn span(time: Duration) -> String {
+/// Formats a time in its largest useful unit.
+pub(super) fn span(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),

@@ -1,0 +1,149 @@
+//! The results of an experiment at one look. Their JSON is stored, and printed by `weir --json`.
+//!
+//! Shares and their differences are fractions: 0.01 is one percentage point.
+
+use alloc::{string::String, vec::Vec};
+
+use serde::{Deserialize, Serialize};
+use weir_model::experiment::Metric;
+
+/// The results of an experiment.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    /// True if these are the counts of the warm-up.
+    pub is_warm_up: bool,
+    /// The time that the counts cover.
+    pub elapsed_s: u64,
+    /// The planned time of the warm-up, or of the comparison.
+    pub planned_s: u64,
+    /// The results of each arm but the first, against the first.
+    pub arms: Vec<ArmReport>,
+    /// The number of sampled units in each arm, including the first.
+    pub sampled_units: Vec<u64>,
+    /// False once those numbers have contradicted the plan.
+    pub is_split_as_planned: bool,
+    /// False if a metric differed between the arms in the warm-up; `None` without its counts.
+    pub were_alike: Option<bool>,
+}
+
+impl Report {
+    /// Returns the verdict of the whole experiment: that of its most promising arm.
+    #[must_use]
+    pub fn verdict(&self) -> Verdict {
+        let verdicts = self.arms.iter().map(|arm| arm.verdict);
+        verdicts.min().unwrap_or(Verdict::NotKnownYet)
+    }
+}
+
+/// The results of one arm.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ArmReport {
+    /// The name of the arm.
+    pub name: String,
+    /// Its verdict.
+    pub verdict: Verdict,
+    /// The probability that it is better, with a flat prior. It decides nothing.
+    pub likely_better: Option<f64>,
+    /// The smallest difference that the planned length finds in four of five experiments.
+    pub detectable: Option<f64>,
+    /// The metric that decides, the guards, and then the other metrics that have counts.
+    pub rows: Vec<Row>,
+}
+
+/// The answer of an experiment, with the most promising first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// The arm is proved to be better.
+    Better,
+    /// No other verdict is proved.
+    NotKnownYet,
+    /// The interval lies within `least`.
+    NoDifference,
+    /// The arm is proved to be worse, or a guard has ended the experiment.
+    Worse,
+    /// The arms do not have their planned sizes.
+    NotValid,
+}
+
+/// One metric of one arm.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Row {
+    /// The metric.
+    pub metric: Measure,
+    /// Its purpose.
+    pub role: Role,
+    /// Its value in the first arm and in this one; `None` without counts.
+    pub values: Option<[f64; 2]>,
+    /// The difference; `None` in the warm-up, and with too few units.
+    pub effect: Option<Effect>,
+    /// True if the difference is proved; for a guard, if it has ended the experiment. For a metric
+    /// that is only shown: if it stands out at this look, corrected for their number.
+    pub is_clear: bool,
+    /// The effect at earlier looks, oldest first; empty for a metric that is only shown.
+    pub history: Vec<Point>,
+}
+
+/// A quantity that is compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Measure {
+    /// The median latency in seconds. Its effect is relative.
+    LatencyP50,
+    /// The 99th percentile, likewise.
+    LatencyP99,
+    /// Requests, or else packets, of an arm with the first one's size. Its effect is relative.
+    Volume,
+    /// A share of requests or packets.
+    #[serde(untagged)]
+    Share(Metric),
+}
+
+/// The purpose of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Role {
+    /// It gives the verdict. Its interval holds at all looks together.
+    Decides {
+        /// The smallest difference that matters.
+        least: f64,
+    },
+    /// It ends the experiment. Each end of its interval holds at all looks together.
+    Guard {
+        /// The tolerated harm.
+        worse_by: f64,
+    },
+    /// It is only shown. Its interval holds at one look, with 95 %.
+    Shown,
+}
+
+/// A difference from the first arm, with its interval.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Effect {
+    /// The estimate.
+    pub value: f64,
+    /// The lower end.
+    pub low: f64,
+    /// The upper end.
+    pub high: f64,
+}
+
+impl Effect {
+    pub(crate) fn around(value: f64, margin: f64) -> Self {
+        Self {
+            value,
+            low: value - margin,
+            high: value + margin,
+        }
+    }
+}
+
+/// The effect at one look.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Point {
+    /// The time since the arms began to differ.
+    pub at_s: u64,
+    /// The effect.
+    #[serde(flatten)]
+    pub effect: Effect,
+}

@@ -1,0 +1,157 @@
+//! One question about one arm over time: the metric that decides, or a guard.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use weir_model::{
+    experiment::{Experiment, GROUPS, Metric},
+    policy::PartsPerMillion,
+};
+
+use crate::{
+    report::{Effect, Point, Role, Verdict},
+    statistics::{distribution::student_critical, estimate::Estimate, sequential::Boundary},
+};
+
+/// The probability of a false verdict before the planned end.
+const EARLY_LEVEL: f64 = 0.01;
+/// The probability of a false verdict at the planned end.
+const FINAL_LEVEL: f64 = 0.04;
+/// The probability that any guard ends an experiment whose arms do no more harm than is tolerated.
+const GUARD_LEVEL: f64 = 0.05;
+/// The time at which a guard's interval is tightest.
+const GUARD_HORIZON: Duration = Duration::from_secs(60);
+/// The least τ of a guard: one percentage point. A warm-up without errors has almost no variance, and
+/// would otherwise tune the guard to harm so small that it is slow to find a real one.
+const LEAST_GUARD_SCALE: f64 = 0.01;
+/// The degrees of freedom of a difference between two arms.
+pub(crate) const FREEDOM: u32 = 2 * (GROUPS as u32 - 1);
+/// Maximum number of points in a history. Beyond it the one with the closest neighbours is removed.
+const MAX_POINTS: usize = 48;
+
+/// A question, as the definition of the experiment asks it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Question {
+    pub(crate) arm: usize,
+    pub(crate) metric: Metric,
+    pub(crate) role: Role,
+    boundary: Boundary,
+    /// The number of arms that share the levels.
+    rivals: f64,
+    /// The time at which the interval is tightest.
+    horizon: Duration,
+    /// The least τ.
+    scale: f64,
+}
+
+impl Question {
+    /// Returns the questions of an experiment: for each new arm the decision, then the guards.
+    pub(crate) fn all(experiment: &Experiment) -> Vec<Self> {
+        let rivals = (experiment.arms.len() - 1) as f64;
+        let least = share(experiment.decide.least);
+        let of_arm = |arm| {
+            let decision = Self {
+                arm,
+                metric: experiment.decide.metric,
+                role: Role::Decides { least },
+                boundary: Boundary::TwoSided(EARLY_LEVEL / rivals),
+                rivals,
+                horizon: experiment.length,
+                scale: least,
+            };
+            let guards = experiment.guards.iter().map(move |guard| Self {
+                metric: guard.metric,
+                role: Role::Guard {
+                    worse_by: share(guard.worse_by),
+                },
+                boundary: Boundary::OneSided(GUARD_LEVEL / rivals / experiment.guards.len() as f64),
+                horizon: GUARD_HORIZON,
+                scale: LEAST_GUARD_SCALE,
+                ..decision
+            });
+            [decision].into_iter().chain(guards)
+        };
+        (1..experiment.arms.len()).flat_map(of_arm).collect()
+    }
+
+    pub(crate) const fn is_guard(&self) -> bool {
+        matches!(self.role, Role::Guard { .. })
+    }
+}
+
+/// Converts parts per million.
+pub(crate) fn share(parts: PartsPerMillion) -> f64 {
+    f64::from(parts.0) / 1e6
+}
+
+/// The answers to a [`Question`] so far.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Track {
+    /// τ², which never changes once it is set.
+    tuning: Option<f64>,
+    /// Better or worse, from the first look that proved it. For a guard: worse than it tolerates.
+    pub(crate) proved: Option<Verdict>,
+    /// The last point is the latest look with an estimate.
+    pub(crate) history: Vec<Point>,
+}
+
+impl Track {
+    /// Returns the tuning. The first call sets it, from the variance that `elapsed` of traffic gave.
+    pub(crate) fn tune(&mut self, question: &Question, variance: f64, elapsed: Duration) -> f64 {
+        *self.tuning.get_or_insert_with(|| {
+            let expected = variance
+                * elapsed
+                    .max(Duration::from_secs(1))
+                    .div_duration_f64(question.horizon);
+            (question.boundary.tuning(expected)).max(question.scale * question.scale)
+        })
+    }
+
+    /// Takes one look. The decision's look at the planned end is an ordinary t-test.
+    pub(crate) fn look(&mut self, question: &Question, estimate: Estimate, elapsed: Duration) {
+        let margin = if !question.is_guard() && elapsed >= question.horizon {
+            student_critical(FINAL_LEVEL / question.rivals, FREEDOM) * estimate.error()
+        } else {
+            let tuning = self.tune(question, estimate.variance, elapsed);
+            question.boundary.margin(estimate.variance, tuning)
+        };
+        let harm = harm(question.metric, estimate.difference);
+        self.proved = self.proved.or(match question.role {
+            Role::Guard { worse_by } => (harm - margin > worse_by).then_some(Verdict::Worse),
+            _ if harm > margin => Some(Verdict::Worse),
+            _ => (-harm > margin).then_some(Verdict::Better),
+        });
+        self.remember(Point {
+            at_s: elapsed.as_secs(),
+            effect: Effect::around(estimate.difference, margin),
+        });
+    }
+
+    /// Returns the latest effect.
+    pub(crate) fn effect(&self) -> Option<Effect> {
+        self.history.last().map(|point| point.effect)
+    }
+
+    fn remember(&mut self, point: Point) {
+        self.history.push(point);
+        if self.history.len() > MAX_POINTS {
+            let gaps = self
+                .history
+                .windows(3)
+                .map(|three| three[2].at_s - three[0].at_s);
+            let closest = gaps.enumerate().min_by_key(|(_, gap)| *gap);
+            self.history
+                .remove(closest.map_or(0, |(first, _)| first + 1));
+        }
+    }
+}
+
+/// Returns a difference with the sign that makes harm positive.
+pub(crate) fn harm(metric: Metric, difference: f64) -> f64 {
+    if metric.is_higher_better() {
+        -difference
+    } else {
+        difference
+    }
+}
