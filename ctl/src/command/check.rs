@@ -14,7 +14,7 @@ use weir_model::{
 };
 use weir_proto::admin::v1;
 
-use super::{WRONG_USAGE, experiment::described, print_json};
+use super::{WRONG_USAGE, experiment::shown::described, print_json};
 use crate::{
     FAILED, number,
     source::{MAX_BYTES, MAX_FLEET_BYTES, Source},

@@ -159,6 +159,7 @@ fn a_rollout_ends_by_an_operator_or_by_a_policy() {
             (&started["name"], &started["arms"][1]["slots"]),
             (&json!("limits-1"), &json!([0, slots]))
         );
+        assert_eq!(started["share"], f64::from(slots) / 1e4);
         has_arms(&node, 1);
     }
     weir(&node, "rollback").fails_with("`weir experiment stop limits-1` takes it back");

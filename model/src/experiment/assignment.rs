@@ -5,7 +5,7 @@ use core::{fmt, net::IpAddr, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{identity::LimitId, policy::Key, prefix::Prefix};
+use crate::{identity::LimitId, policy::key::Key, prefix::Prefix};
 
 /// The number of slots into which a hash divides all units.
 pub const SLOTS: u16 = 10_000;

@@ -4,7 +4,7 @@
 //! stores and every host reads. The record and the unit determine the arm, so no host asks another.
 
 mod admission;
-mod assignment;
+pub(crate) mod assignment;
 mod definition;
 mod edit;
 mod metric;

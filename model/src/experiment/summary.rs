@@ -30,7 +30,7 @@ pub struct Summary {
     pub outcome: Option<String>,
     /// The unit, as in a file.
     pub unit: String,
-    /// The part of all units that takes part, from 0 to 1.
+    /// The part of all units that takes part, from 0 to 1; for `weir apply --to`, the part in the new arm.
     pub share: f64,
     /// The layer.
     pub layer: Option<String>,
@@ -92,13 +92,17 @@ impl Summary {
             slots: [slots.start, slots.end],
             changes: changes(arm),
         });
+        let share = match experiment.arms.last().filter(|_| record.is_rollout) {
+            Some(new) => new.weight,
+            None => experiment.share.into(),
+        };
         Self {
             name: experiment.name.clone(),
             state: record.phase.name().to_string(),
             ended_by: ended_by.map(ToString::to_string),
             outcome,
             unit: experiment.unit.to_string(),
-            share: f64::from(experiment.share) / all,
+            share: f64::from(share) / all,
             layer: experiment.layer.clone(),
             warm_up_s: experiment.warm_up.as_secs(),
             length_s: experiment.length.as_secs(),

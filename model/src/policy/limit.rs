@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::matching::Match;
+use super::{key::Key, matching::Match};
 use crate::{
     amount::{Amount, Scale, Units},
     identity::{LimitId, Revision},
@@ -119,26 +119,6 @@ impl Limit {
     #[must_use]
     pub fn key_amount(&self) -> Option<Amount> {
         self.per.is_some().then_some(self.floor)
-    }
-}
-
-/// The keys of a keyed limit: source prefixes of these lengths.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Key {
-    /// Leading bits of an IPv4 source address, 1 to 32.
-    pub source_v4: u8,
-    /// Leading bits of an IPv6 source address, 1 to 128.
-    pub source_v6: u8,
-}
-
-impl Default for Key {
-    /// Returns single IPv4 addresses, and IPv6 networks of 64 bits, since one host can use any
-    /// address of such a network.
-    fn default() -> Self {
-        Self {
-            source_v4: 32,
-            source_v6: 64,
-        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! A [`Policy`] is the validated content of a limits file. Nothing in it can be malformed, so the
 //! layers below never have to reject a limit.
 
+pub(crate) mod key;
 mod limit;
 mod limits;
 mod matching;
@@ -10,7 +11,8 @@ mod split;
 
 use serde::{Deserialize, Serialize};
 
-pub use limit::{Cost, Key, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
+pub use key::Key;
+pub use limit::{Cost, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
 pub use limits::Limits;
 pub use matching::{Fragments, Match, PortRange, Protocol, TcpFlags};
 pub use split::{ArmSources, Arms, MAX_SPLITS, Split};

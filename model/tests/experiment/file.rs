@@ -69,6 +69,9 @@ fn an_arm_changes_only_what_it_names() {
 
 #[test]
 fn only_a_change_of_its_entries_ends_an_experiment() {
+    let without_service = REQUESTS.replace("login-v2", "other");
+    let standing = Documents::new(LIMITS, &without_service).standing(&login(&[]).value.unwrap());
+    assert_eq!(standing, Standing::Superseded);
     let experiment = login(&[(ROUTE, "")]).into_result().unwrap();
     for (old, new, standing) in [
         ("1M packets", "2M packets", Standing::Comparable),

@@ -1,14 +1,19 @@
 //! The adoption of an arm as the policy.
 
 use tonic::{Request, Status};
+use weir_coord::zookeeper::PolicyError;
 use weir_model::{
+    PolicyVersion,
     experiment::{Experiment, Phase, Record},
     file::experiment::{Documents, no_such},
 };
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
 use super::records::{find, in_thread, status};
-use crate::{requests::LocalCopy, serve::admin::AdminService};
+use crate::{
+    requests::{self, LocalCopy},
+    serve::admin::AdminService,
+};
 
 /// Applies the documents of an arm as `weir apply` would, and records the adoption.
 ///
@@ -43,12 +48,16 @@ pub(super) async fn adopt(
         ))
     });
     let (limits, requests) = texts.await.map_err(Status::failed_precondition)?;
-    let apply = |document, expected: weir_model::PolicyVersion| v1::ApplyRequest {
+    let apply = |document, expected: PolicyVersion| v1::ApplyRequest {
         document,
         expected_version: Some(expected.0),
         author: author.clone(),
         ..v1::ApplyRequest::default()
     };
+    let trial = copy.store().state().await.map_err(status)?.trial;
+    if let Some(trial) = trial.filter(|_| requests.is_some()) {
+        return Err(requests::status(PolicyError::OnTrial(trial.version)));
+    }
     if let Some(text) = limits {
         // The caller's certificate comes along, so the version gets the right author.
         admin

@@ -10,3 +10,4 @@ mod versions;
 pub use copy::{DocumentWatch, LocalCopy, RecordsWatch, RequestsDocument, services_of};
 pub use feed::FeedService;
 pub use service::RequestsService;
+pub(crate) use versions::status;

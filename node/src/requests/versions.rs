@@ -23,7 +23,7 @@ use crate::serve::{
 /// Time that a reply waits until this host has its own change.
 const OWN_COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn status(error: PolicyError) -> Status {
+pub(crate) fn status(error: PolicyError) -> Status {
     match error {
         PolicyError::OnTrial(version) => Status::failed_precondition(format!(
             "version {version} waits to be confirmed: `weir confirm --document requests` keeps it, \

@@ -6,10 +6,8 @@ use tokio::time::sleep;
 use zookeeper_client::{Client, Error, OneshotWatcher};
 
 use super::store::RequestsStore;
-use crate::zookeeper::{
-    link::SharedSession,
-    outcome::{FailureLog, explain},
-};
+use crate::zookeeper::link::SharedSession;
+use crate::zookeeper::outcome::{FailureLog, explain};
 
 /// The pause after a failed read.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

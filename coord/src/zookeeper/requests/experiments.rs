@@ -18,11 +18,9 @@ use super::{
     documents::StoredRequests,
     store::{MAX_ATTEMPTS, RequestsStore, contended, if_present},
 };
-use crate::zookeeper::{
-    link::parse,
-    path::{self, EXPERIMENTS},
-    policy::{self, NO_LIMITS, PolicyError, RECORD_BYTES_MAX, json, unread},
-};
+use crate::zookeeper::link::parse;
+use crate::zookeeper::path::{self, EXPERIMENTS};
+use crate::zookeeper::policy::{self, NO_LIMITS, PolicyError, RECORD_BYTES_MAX, json, unread};
 
 /// The format of the znode. A node that finds another one keeps its last records, and writes none.
 const FORMAT: u32 = 1;

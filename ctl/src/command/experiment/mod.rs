@@ -1,7 +1,6 @@
 //! `weir experiment`, and `weir apply --to`.
 
 mod commands;
-mod shown;
+pub(super) mod shown;
 
 pub(super) use commands::{roll_out, run};
-pub(super) use shown::described;

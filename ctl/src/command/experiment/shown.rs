@@ -57,11 +57,6 @@ impl Shown {
         } = &self.summary;
         let names: Vec<&str> = arms.iter().map(|arm| arm.name.as_str()).collect();
         let (first, others) = names.split_first().unwrap_or((&"", &[]));
-        // An uneven split of all units is better told by the part that gets a change.
-        let share = match &arms[..] {
-            [now, new] if now.share != new.share && self.summary.share == 1.0 => new.share,
-            _ => self.summary.share,
-        };
         let state = match outcome {
             Some(outcome) => format!(" {}: {outcome}.", capitalised(state)),
             None => String::new(),
@@ -70,7 +65,11 @@ impl Shown {
             true => format!(" {}.", capitalised(&self.verdict)),
             false => String::new(),
         };
-        let (others, share, units) = (others.join(" and "), percent(share), units(unit));
+        let (others, share, units) = (
+            others.join(" and "),
+            percent(self.summary.share),
+            units(unit),
+        );
         format!(
             "{name}: {others} against {first}, {share} of {units}, {}.{verdict}{state}\n",
             self.progress()

@@ -31,7 +31,7 @@ pub enum Standing {
     Comparable,
     /// They are those of the arm at this position.
     Adopted(usize),
-    /// They have changed in another way.
+    /// They have changed in another way, or an arm is no longer valid.
     Superseded,
 }
 
@@ -65,7 +65,13 @@ impl<'t> Documents<'t> {
                 self.outline(edit.section).entry(edit.section, &edit.name) == expected.as_ref()
             })
         };
+        // An arm may need entries that it does not change, such as the service of its route.
+        let is_valid = |arm: &Arm| match self.requests_with(&arm.edits) {
+            Ok(Some(text)) => requests::parse(&text, requests::Scope::Fleet).is_ok(),
+            unchanged => unchanged.is_ok(),
+        };
         match experiment.arms.iter().position(is_in_force) {
+            Some(0) if !experiment.arms.iter().all(is_valid) => Standing::Superseded,
             Some(0) => Standing::Comparable,
             Some(arm) => Standing::Adopted(arm),
             None => Standing::Superseded,
