@@ -102,6 +102,21 @@ fn an_experiment_goes_from_its_file_to_the_policy() {
     let large = LOGIN.replace("login-20", "large").replace("20%", "90%");
     with_file(&one, "experiment start -", &large).fails_with("110% of all units");
 
+    wait_until("the leader has looked at the arms", || {
+        shown(&two, "login-20")["report"]["is_warm_up"] == true
+    });
+    let text = weir(&two, "experiment login-20").text();
+    assert!(
+        text.contains("20 % of sources, warming up, ") && text.contains("Not known yet."),
+        "{text}"
+    );
+    let envoy = LOGIN.replace("route ", "#").replace("errors", "retries");
+    let envoy = envoy
+        .replace("login-per-client", "'edge.user'")
+        .replace("packets", "requests");
+    with_file(&one, "experiment start -", &envoy)
+        .fails_with("no limit of the rate limit service \"edge.user\"");
+
     // The changed limit counts by /24, so that is the unit.
     let slot = |node, address| {
         weir(node, &format!("experiment arm login-20 {address} --json")).json()["slot"].take()
@@ -195,7 +210,10 @@ fn the_next_leader_takes_the_arms_away() {
     wait_until("all members vote", || {
         weir(&nodes[0], "voters").output.contains("3 of 3 live")
     });
-    with_file(&nodes[0], "apply -", &limits(60, 100)).text();
+    // The change of voters begins a new term, and nothing can be applied meanwhile.
+    wait_until("the limits are in force", || {
+        with_file(&nodes[0], "apply -", &limits(60, 100)).code == Some(0)
+    });
     with_file(&nodes[0], "apply - --to 10%", &limits(20, 100)).text();
     let leader = weir(&nodes[0], "status --json").json()["leader"]["name"].take();
     let leader = (1..=3).position(|number| leader == format!("node-{number}"));

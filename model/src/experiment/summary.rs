@@ -20,6 +20,8 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
+    /// The identity, which tells runs with one name apart.
+    pub id: u64,
     /// The name.
     pub name: String,
     /// `warming up`, `running`, `ended` or `adopted`.
@@ -97,6 +99,7 @@ impl Summary {
             None => experiment.share.into(),
         };
         Self {
+            id: record.id.0,
             name: experiment.name.clone(),
             state: record.phase.name().to_string(),
             ended_by: ended_by.map(ToString::to_string),

@@ -20,6 +20,7 @@ use super::{
     start::start,
 };
 use crate::{
+    judging,
     requests::LocalCopy,
     serve::{
         RequestSender,
@@ -135,7 +136,14 @@ impl Experiments for ExperimentsService {
             Some(name) => vec![find(store, name).await?],
             None => store.experiments().await.map_err(status)?.records,
         };
-        let experiments = records.iter().rev().map(|one| reply(one, None)).collect();
+        let mut experiments = Vec::new();
+        for record in records.iter().rev() {
+            let report = judging::report(store, record.id).await.map_err(status)?;
+            experiments.push(v1::ExperimentReply {
+                report: report.map(|report| serde_json::json!(report).to_string()),
+                ..reply(record, None)
+            });
+        }
         Ok(Response::new(v1::ListExperimentsReply { experiments }))
     }
 

@@ -13,12 +13,12 @@ use weir_model::{
         experiment::{self, Documents, with_arms},
     },
 };
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
 use super::records::{in_thread, status};
 use crate::{
     requests::LocalCopy,
-    serve::{admin::AdminService, http::random_number},
+    serve::{admin::AdminService, figures, http::random_number},
 };
 
 /// Number of attempts while other nodes change the records.
@@ -28,7 +28,7 @@ const MAX_ATTEMPTS: usize = 8;
 /// and warnings.
 pub(super) async fn start(
     copy: &LocalCopy,
-    _admin: &AdminService,
+    admin: &AdminService,
     request: v1::StartExperimentRequest,
 ) -> Result<(Record, Vec<String>), Status> {
     let store = copy.store();
@@ -42,6 +42,7 @@ pub(super) async fn start(
         return Err(status(PolicyError::OnTrial(version)));
     }
     warnings.extend(copy.check_readers(LEVEL, "run experiments").await?);
+    check_descriptors(&experiment, admin).await?;
     let random = || random_number().map(|number| number as u64);
     let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let start = Start {
@@ -132,4 +133,31 @@ fn admit(start: Start, records: &mut Vec<Record>, limits: &str) -> Result<Record
         }
     }
     Ok(records[position].clone())
+}
+
+/// Checks that the gates' rate limit service has the limits that arms change.
+async fn check_descriptors(experiment: &Experiment, admin: &AdminService) -> Result<(), Status> {
+    if !experiment.changes_descriptors() {
+        return Ok(());
+    }
+    let question = FiguresQuestion {
+        descriptor_limits: experiment.descriptor_paths().map(str::to_owned).collect(),
+        ..FiguresQuestion::default()
+    };
+    let figures = figures::of_fleet(admin, question).await?;
+    let known: Vec<&str> = figures
+        .descriptor_limits
+        .iter()
+        .map(String::as_str)
+        .collect();
+    match experiment
+        .descriptor_paths()
+        .find(|path| !known.contains(path))
+    {
+        Some(path) => {
+            let error = experiment::no_such("limit of the rate limit service", path, &known);
+            Err(Status::failed_precondition(error.to_string()))
+        }
+        None => Ok(()),
+    }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use anyhow::Context as _;
 use serde::Serialize;
+use weir_experiment::Report;
 use weir_model::experiment::{Experiment, SLOTS, Summary};
 use weir_proto::admin::v1;
 
@@ -20,7 +21,7 @@ pub(super) struct Shown {
     /// The verdict in words.
     pub(super) verdict: String,
     /// `None` before the leader's first look.
-    pub(super) report: Option<serde_json::Value>,
+    pub(super) report: Option<Report>,
     pub(super) warnings: Vec<String>,
     /// Only for a start.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -30,12 +31,9 @@ pub(super) struct Shown {
 impl Shown {
     pub(super) fn of(reply: v1::ExperimentReply) -> anyhow::Result<Self> {
         let unreadable = "cannot read the daemon's reply; use the `weir` of its version";
-        let report = reply
-            .report
-            .as_deref()
-            .map(serde_json::from_str::<serde_json::Value>);
+        let report = reply.report.as_deref().map(serde_json::from_str::<Report>);
         let report = report.transpose().context(unreadable)?;
-        let verdict = report.as_ref().map(|report| report["verdict"].to_string());
+        let verdict = report.as_ref().map(|report| report.verdict().to_string());
         Ok(Self {
             summary: serde_json::from_str(&reply.summary).context(unreadable)?,
             verdict: verdict.unwrap_or_else(|| "not known yet".to_owned()),
@@ -80,10 +78,14 @@ impl Shown {
     fn progress(&self) -> String {
         let [warm_up, length] = [self.summary.warm_up_s, self.summary.length_s].map(seconds);
         match &self.report {
-            _ if self.summary.warm_up_s > 0 => {
+            Some(report) if report.is_warm_up => {
+                format!("warming up, {} of {warm_up}", seconds(report.elapsed_s))
+            }
+            Some(report) => format!("{} of {length}", seconds(report.elapsed_s)),
+            None if self.summary.warm_up_s > 0 => {
                 format!("{length} after warming up for {warm_up}")
             }
-            _ => length,
+            None => length,
         }
     }
 
