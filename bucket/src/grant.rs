@@ -46,7 +46,8 @@ pub struct LimitSlot {
     /// The limit's revision.
     pub revision: u64,
     /// Upper bound of the reserve for prepaid tokens, in units; 0 until a CPU charges tokens in
-    /// advance. Then it stays as long as the limit owns the slot. Older versions never write it.
+    /// advance. Then it stays as long as the limit owns the slot. A program that does not
+    /// clear it for the next owner must have another layout.
     pub max_reserve: u64,
     /// Zero.
     pub reserved: [u64; 4],

@@ -20,19 +20,21 @@ mod install;
 mod keys;
 pub mod maps;
 mod policy;
+mod split;
 
 pub use counters::{LimitCounters, Reason, Tally, TokenTally, Totals};
 pub use events::Event;
 pub use install::{InstallHeader, SweepRequest};
 pub use keys::HotKey;
 pub use policy::{Cost, OnExpiry, PolicyRecord, PortRange, Prepayment, Protocol, Rule, Service};
+pub use split::{ArmSet, GroupCounters, SampledUnit, Slots, Split};
 pub use weir_bucket::{Grant, InstallRequest, InstallStatus, KeyLine, LimitSlot, Operation};
 
 /// The version of the map layouts. It is part of the path under which maps are pinned.
 pub const LAYOUT_VERSION: u32 = if cfg!(feature = "other-layout") {
     1_000_000
 } else {
-    4
+    5
 };
 
 /// The version of the requests to kernel programs. A daemon asks the program of another layout for

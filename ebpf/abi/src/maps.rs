@@ -39,6 +39,14 @@ pub const POLICIES: &str = "POLICIES";
 pub const RULES: &str = "RULES";
 /// `[Service; 2 · SERVICES]`, by [`sided`] number.
 pub const SERVICES: &str = "SERVICES";
+/// `[Split; 2 · SPLITS_PER_SIDE]`, by [`sided`] number.
+pub const SPLITS: &str = "SPLITS";
+/// `[GroupCounters; ARM_INDEXES · GROUPS]`, per CPU, by [`arm_index`] and then by group. Another
+/// layout does not take them over.
+pub const GROUP_COUNTERS: &str = "GROUP_COUNTERS";
+/// `[[u64; UNITS_PER_LINE]; UNIT_LINES]`: [`crate::SampledUnit`]s. Packets add them, and user space
+/// removes them.
+pub const UNITS: &str = "UNITS";
 /// Destination prefix → number of a service within its side; [`Key4`], IPv4.
 pub const DESTINATIONS4: &str = "DESTINATIONS4";
 /// The same for IPv6, [`Key6`].
@@ -63,7 +71,7 @@ pub const TEST_CLOCK_SWITCH: &str = "TEST_CLOCK_SWITCH";
 
 /// Pinned maps. Their state survives a restart of the daemon. The allow-list is not among them,
 /// since it is frozen and created anew with each load.
-pub const PINNED: [&str; 18] = [
+pub const PINNED: [&str; 21] = [
     LIMITS,
     COUNTERS,
     KEYS,
@@ -78,6 +86,9 @@ pub const PINNED: [&str; 18] = [
     POLICIES,
     RULES,
     SERVICES,
+    SPLITS,
+    GROUP_COUNTERS,
+    UNITS,
     DESTINATIONS4,
     DESTINATIONS6,
     SOURCES4,
@@ -137,6 +148,27 @@ pub const PORTS: usize = 65_536;
 pub const MANAGEMENT_INDEXES: usize = 2 * PORTS + 256;
 /// Number of fragmented datagrams to keep. In a flood of fragments the oldest are dropped.
 pub const DATAGRAMS: usize = 8_192;
+/// Maximum number of experiments in one policy.
+pub const SPLITS_PER_SIDE: usize = 4;
+/// Maximum number of arms of an experiment.
+pub const ARMS_PER_SPLIT: usize = 4;
+/// Number of arms in both policies together.
+pub const ARM_INDEXES: usize = 2 * SPLITS_PER_SIDE * ARMS_PER_SPLIT;
+/// Number of groups of an arm.
+pub const GROUPS: usize = 128;
+/// Number of lines in [`UNITS`]. A unit whose line is full is left out until the next reading.
+pub const UNIT_LINES: usize = 8_192;
+/// Number of units in a line, which is a cache line.
+pub const UNITS_PER_LINE: usize = 8;
+/// Number of SYNs under experiment to keep. A later one with the same index replaces an earlier one.
+pub const SYN_CELLS: usize = 65_536;
+
+/// Returns the index of an arm among those of both policies, from the [`sided`] number of its split.
+#[inline(always)]
+#[must_use]
+pub const fn arm_index(split: u32, arm: u32) -> u32 {
+    split * ARMS_PER_SPLIT as u32 + arm
+}
 
 /// Returns the index of a protocol in [`MANAGEMENT_PORTS`].
 #[inline(always)]

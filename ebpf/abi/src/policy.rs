@@ -3,7 +3,7 @@
 //! There is room for two policies, on side 0 and side 1. The word in [`crate::maps::SIDE`] selects
 //! the active one, and each packet reads it once.
 
-use crate::{Plain, maps};
+use crate::{Plain, maps, split::ArmSet};
 
 /// The limits for the addresses of one most specific destination prefix.
 #[repr(C)]
@@ -60,8 +60,9 @@ pub struct Rule {
     pub quic: u8,
     /// See `key_interval`.
     pub key_shift: u8,
-    /// Zero.
-    pub reserved: u8,
+    /// 1 + the number of the first [split](crate::Split) that counts the limit's packets; 0 unless
+    /// an experiment changes the limit.
+    pub split: u8,
     /// Mask of the IPv4 source bits that form the key, in memory order.
     pub key_mask4: u32,
     /// Seed for the hashes of this limit's keys.
@@ -79,12 +80,17 @@ pub struct Rule {
     pub hot_alone: u32,
     /// Source ports.
     pub source_ports: [PortRange; maps::PORT_RANGES_PER_RULE],
-    /// Zero.
-    pub spare: [u32; 1],
-    /// Tokens that CPUs charge in advance. Older versions write zeros.
+    /// The limit does not apply to sources with one of these places.
+    pub excluded: ArmSet,
+    /// Tokens that CPUs charge in advance.
     pub prepayment: Prepayment,
+    /// Further splits that count the limit's packets, one bit each.
+    pub other_splits: u32,
+    /// 1 + the slot of the limit to try for an excluded source; 0 for none. It matches the same
+    /// packets, so no service lists it.
+    pub alternative: u32,
     /// Zero.
-    pub more_spare: [u32; 8],
+    pub spare: [u32; 6],
 }
 
 // SAFETY: integers that fill the size, as asserted below.
@@ -179,8 +185,7 @@ pub struct PolicyRecord {
     pub services: [u32; 2],
     /// Non-zero if IP packets that cannot be parsed pass.
     pub unparsed_passes: u32,
-    /// Non-zero if limits with ports also apply to management traffic to these ports. Older
-    /// versions write zero.
+    /// Non-zero if limits with ports also apply to management traffic to these ports.
     pub limits_management: u32,
 }
 

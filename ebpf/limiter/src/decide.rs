@@ -4,6 +4,8 @@ use weir_abi::{HotKey, PolicyRecord, Reason, Rule, maps};
 use weir_bucket::{KeyCharge, KeySlots, KeyTable as _, cost_ns};
 
 use crate::{
+    arm_counting::count_arms,
+    arms::limit_of_arm,
     charging::charge_all,
     counting::{count, sample},
     environment::{Environment, Turn},
@@ -78,6 +80,14 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     if let Err(reason) = find(environment, number, state) {
         return reason;
     }
+    let reason = enforce(environment, state);
+    count_arms(environment, reason.passes(), state);
+    reason
+}
+
+/// Decides about a packet by the limits that apply, and counts it for them.
+#[inline(always)]
+fn enforce<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     if state.count() == 0 {
         return unlimited(state);
     }
@@ -250,7 +260,14 @@ fn match_limit<E: Environment>(environment: &E, slot: u32, state: &mut PacketSta
         return false;
     };
     let is_spared = state.is_management != 0 && rule.port_ranges == 0;
-    if !is_spared && applies(rule, &state.packet, state.sets) {
+    if is_spared || !applies(rule, &state.packet, state.sets) {
+        return true;
+    }
+    let limit = match rule.split {
+        0 => Some((slot, rule)),
+        _ => limit_of_arm(environment, slot, rule, state),
+    };
+    if let Some((slot, rule)) = limit {
         add_match(environment, slot, rule, state);
     }
     true

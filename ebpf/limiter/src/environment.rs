@@ -1,6 +1,9 @@
 //! Access to the host, which the kernel program and tests implement.
 
-use weir_abi::{Event, HotKey, LimitCounters, PolicyRecord, Rule, Service, Totals};
+use weir_abi::{
+    Event, GroupCounters, HotKey, LimitCounters, PolicyRecord, Rule, Service, Split, Totals,
+    maps::UNITS_PER_LINE,
+};
 use weir_bucket::{KeyTable, LimitRef};
 
 use crate::{
@@ -56,6 +59,15 @@ pub trait Environment: Clock {
     /// Returns the match and the cost of the limit in a slot.
     fn rule(&self, side: u32, slot: u32) -> Option<&Rule>;
 
+    /// Returns the assignment of sources in an experiment.
+    fn split(&self, side: u32, number: u32) -> Option<&Split>;
+
+    /// Returns a line of the sampled units of experiments.
+    fn units(&self, line: u32) -> Option<*mut [u64; UNITS_PER_LINE]>;
+
+    /// Returns the record of a SYN under experiment; below [`weir_abi::maps::SYN_CELLS`].
+    fn syn(&self, index: u32) -> Option<*mut u64>;
+
     /// Returns a limit's grant and bucket.
     fn limit(&self, slot: u32) -> Option<LimitRef<'_, <Self::Keys as KeyTable>::Memory>>;
 
@@ -93,6 +105,9 @@ pub trait Environment: Clock {
 
     /// Updates the counters of one limit.
     fn count_limit(&self, slot: u32, count: impl FnOnce(&mut LimitCounters));
+
+    /// Updates the counters of a group, by index into [`weir_abi::maps::GROUP_COUNTERS`].
+    fn count_group(&self, index: u32, count: impl FnOnce(&mut GroupCounters));
 
     /// Updates the counters for all packets.
     fn count_total(&self, count: impl FnOnce(&mut Totals));

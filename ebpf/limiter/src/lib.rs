@@ -5,6 +5,8 @@
 //! no clock. Maps and time come in through [`Environment`], and a packet through [`Frame`].
 #![no_std]
 
+mod arm_counting;
+mod arms;
 mod charging;
 mod clock;
 mod counting;

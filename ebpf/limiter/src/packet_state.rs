@@ -1,6 +1,9 @@
 //! The working state of a decision.
 
-use weir_abi::{Event, maps::RULES_PER_SERVICE};
+use weir_abi::{
+    ArmSet, Event,
+    maps::{RULES_PER_SERVICE, SPLITS_PER_SIDE},
+};
 use weir_bucket::KeyCharge;
 
 use crate::{
@@ -21,6 +24,8 @@ pub struct PacketState {
     pub(crate) service: u32,
     /// The source lists that contain its source, one bit each.
     pub(crate) sets: u64,
+    /// The place of its source in each split in which it was assigned.
+    pub(crate) arms: VolatileCell<ArmSet>,
     /// True if a limit of its destination has no rule.
     pub(crate) lacks_rule: bool,
     /// True if it passes. Used for counting.
@@ -46,6 +51,20 @@ pub struct PacketState {
     matches: [Match; RULES_PER_SERVICE],
     /// Written before it is sent.
     pub(crate) event: Event,
+    /// By split; valid for those in which `arms` has an arm.
+    pub(crate) participations: [Participation; SPLITS_PER_SIDE],
+}
+
+/// The place of a packet's source in an experiment.
+#[derive(Clone, Copy, Debug, Default)]
+#[repr(C)]
+pub(crate) struct Participation {
+    /// The hash of its unit, for the group and the sample.
+    pub(crate) hash: u64,
+    /// See [`arm_index`](weir_abi::maps::arm_index).
+    pub(crate) arm_index: u32,
+    /// See [`Split::sample_bound`](weir_abi::Split::sample_bound).
+    pub(crate) sample_bound: u32,
 }
 
 /// One limit that applies.
@@ -138,6 +157,7 @@ impl Default for PacketState {
             side: 0,
             service: 0,
             sets: 0,
+            arms: VolatileCell::default(),
             lacks_rule: false,
             passes: false,
             verdict: VolatileCell::default(),
@@ -152,6 +172,7 @@ impl Default for PacketState {
             unsent: 0,
             matches: [Match::default(); RULES_PER_SERVICE],
             event: Event::default(),
+            participations: Default::default(),
         }
     }
 }
@@ -160,6 +181,7 @@ impl PacketState {
     #[inline(always)]
     pub(crate) fn clear(&mut self) {
         self.count.set(0);
+        self.arms.set(ArmSet::default());
         self.lacks_rule = false;
     }
 

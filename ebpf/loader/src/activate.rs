@@ -88,6 +88,7 @@ impl Dataplane {
         let side = (generation & 1) as u32;
         self.clear(side)?;
         self.write(side, &tables, &buckets)?;
+        self.splits.write(&mut self.maps, side, policy.splits())?;
         self.write_record(side, policy, &tables, version)?;
         let limits = tables.rules.iter().map(|(limit, _, _)| *limit);
         Ok(PreparedTables {
@@ -235,7 +236,8 @@ impl Dataplane {
         tables: &Tables,
         buckets: &[Bucket],
     ) -> Result<(), DataplaneError> {
-        for ((_, _, rule), bucket) in tables.rules.iter().zip(buckets) {
+        for (limit, ((_, _, rule), bucket)) in tables.rules.iter().zip(buckets).enumerate() {
+            let alternative = tables.alternatives.get(&limit);
             let index = maps::sided(bucket.slot, side);
             let rule = Rule {
                 hot_keys: if rule.keyed == 0 {
@@ -243,6 +245,7 @@ impl Dataplane {
                 } else {
                     self.hot.count(bucket.slot)
                 },
+                alternative: alternative.map_or(0, |other| buckets[*other].slot + 1),
                 ..*rule
             };
             self.maps
@@ -291,6 +294,7 @@ impl Dataplane {
     fn clear(&mut self, side: u32) -> Result<(), DataplaneError> {
         self.maps.destinations.clear(side)?;
         self.maps.sources.clear(side)?;
+        self.splits.clear(&mut self.maps, side)?;
         let error = map_error(maps::RULES);
         // The entries of a former daemon are unknown.
         let used = self.used[side as usize].take();

@@ -3,7 +3,7 @@
 //! The kernel only looks up the longest matching prefix. So the entry of each prefix also lists the limits of
 //! all prefixes that contain it. Sources work the same way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weir_abi::{
     Cost, KeyLine, OnExpiry, PolicyRecord, PortRange, Prepayment, Protocol, Rule, maps,
@@ -14,7 +14,10 @@ use weir_model::{
     prefix::Prefix,
 };
 
-use crate::error::DataplaneError;
+use crate::{
+    error::DataplaneError,
+    splits::{alternatives, with_arms},
+};
 
 /// Properties of a data plane that affect the compiled policy.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +37,8 @@ pub(crate) struct Capacity {
 pub(crate) struct Tables {
     /// Identity, revision and rule of each limit.
     pub(crate) rules: Vec<(LimitId, Revision, Rule)>,
+    /// The [alternative](Rule::alternative) of each limit that has one.
+    pub(crate) alternatives: BTreeMap<usize, usize>,
     /// The different lists of limits. A list with more than [`maps::SLOTS_PER_SERVICE`] limits continues in
     /// further entries behind all first parts.
     pub(crate) services: Vec<Vec<usize>>,
@@ -59,12 +64,13 @@ pub(crate) fn compile(policy: &Policy, capacity: Capacity) -> Result<Tables, Dat
         .map(|(limit, source_set)| {
             let rule = Rule {
                 source_set,
-                ..rule(limit, capacity)?
+                ..with_arms(rule(limit, capacity)?, limit.matches.arms.as_ref())
             };
             Ok((limit.id, limit.revision, rule))
         })
         .collect::<Result<_, DataplaneError>>()?;
-    let (services, destinations) = services(policy)?;
+    let alternatives = alternatives(policy);
+    let (services, destinations) = services(policy, &alternatives.values().copied().collect())?;
     let sources = sources(&sets);
     // The tries hold two policies during a switch.
     bounded(
@@ -76,6 +82,7 @@ pub(crate) fn compile(policy: &Policy, capacity: Capacity) -> Result<Tables, Dat
     bounded("services", services.len(), maps::SERVICES_PER_SIDE)?;
     Ok(Tables {
         rules,
+        alternatives,
         services,
         destinations,
         sources,
@@ -311,9 +318,12 @@ pub(crate) fn all_addresses() -> [Prefix; 2] {
 
 type Services = (Vec<Vec<usize>>, Vec<(Prefix, usize)>);
 
-fn services(policy: &Policy) -> Result<Services, DataplaneError> {
+fn services(policy: &Policy, unlisted: &BTreeSet<usize>) -> Result<Services, DataplaneError> {
     let mut of_prefix: BTreeMap<Prefix, Vec<usize>> = BTreeMap::new();
     for (index, limit) in policy.limits.iter().enumerate() {
+        if unlisted.contains(&index) {
+            continue;
+        }
         let to = if limit.matches.is_to_any() {
             all_addresses().to_vec()
         } else {

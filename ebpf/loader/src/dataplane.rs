@@ -16,6 +16,7 @@ use crate::{
     pins::PinGroup,
     programs::Programs,
     slots::{Bucket, Slots},
+    splits::{SplitCounts, Splits},
     sys::{self, now},
 };
 
@@ -28,6 +29,7 @@ pub struct Dataplane {
     pub(crate) maps: Maps,
     pub(crate) slots: Slots,
     pub(crate) hot: HotKeys,
+    pub(crate) splits: Splits,
     pub(crate) programs: Programs,
     pub(crate) test_clock: Option<Array<MapData, u64>>,
     /// The value of [`weir_abi::maps::SIDE`]. It only grows, and its lowest bit is the active side.
@@ -71,6 +73,7 @@ impl Dataplane {
             used: [None, None],
             slots: Slots::default(),
             hot: HotKeys::default(),
+            splits: Splits::default(),
             maps,
             programs,
             test_clock,
@@ -98,6 +101,7 @@ impl Dataplane {
         let limits: Vec<u32> = self.hot_limits().collect();
         self.count_hot_keys(limits.into_iter())?;
         self.inherited = Inherited::read(&self.maps)?;
+        self.splits = Splits::read(&self.maps)?;
         Ok(())
     }
 
@@ -223,6 +227,16 @@ impl Dataplane {
         Ok(counters::sum_totals(
             of_cpus.chain([self.inherited.totals()]),
         ))
+    }
+
+    /// Returns the packets of experiments since the last call, also of those that have ended. Call it about once
+    /// a second.
+    ///
+    /// # Errors
+    ///
+    /// If a map cannot be read or written.
+    pub fn take_split_counts(&mut self) -> Result<Vec<SplitCounts>, DataplaneError> {
+        self.splits.take(&mut self.maps)
     }
 
     /// Sets the clock of the programs, if they were loaded with [`Clock::Test`](crate::Clock::Test).

@@ -34,6 +34,7 @@ mod programs;
 mod raw;
 mod requests;
 mod slots;
+mod splits;
 mod sys;
 mod tries;
 mod undo;
@@ -52,5 +53,6 @@ pub use crate::{
     management::ManagementEntry,
     options::{AttachMode, Clock, LoadOptions, Sizes},
     preflight::preflight,
+    splits::SplitCounts,
     sys::now,
 };

@@ -7,12 +7,14 @@ use aya::{
     maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf},
 };
 use weir_abi::{
-    HotKey, LimitCounters, LimitSlot, Plain, PolicyRecord, Rule, Service, Totals, maps,
+    GroupCounters, HotKey, LimitCounters, LimitSlot, Plain, PolicyRecord, Rule, Service, Split,
+    Totals, maps,
 };
 
 use crate::{
     batch::Batch,
     error::{LoadError, file_error, refused},
+    raw::{MappedWords, WordMap},
     sys,
     tries::Tries,
 };
@@ -46,6 +48,9 @@ pub(crate) struct Maps {
     pub(crate) policies: Array<MapData, Raw<PolicyRecord>>,
     pub(crate) rules: Array<MapData, Raw<Rule>>,
     pub(crate) services: Array<MapData, Raw<Service>>,
+    pub(crate) splits: Array<MapData, Raw<Split>>,
+    pub(crate) group_counters: Batch<GroupCounters>,
+    pub(crate) units: MappedWords,
     pub(crate) destinations: Tries<u32>,
     pub(crate) sources: Tries<[u32; 2]>,
 }
@@ -80,6 +85,11 @@ impl Maps {
             policies: typed(maps::POLICIES, open(maps::POLICIES)?)?,
             rules: typed(maps::RULES, open(maps::RULES)?)?,
             services: typed(maps::SERVICES, open(maps::SERVICES)?)?,
+            splits: typed(maps::SPLITS, open(maps::SPLITS)?)?,
+            group_counters: Batch::open(&path(maps::GROUP_COUNTERS))?,
+            units: WordMap::open(&path(maps::UNITS))
+                .and_then(|units| units.memory())
+                .map_err(|source| refused(maps::UNITS, source))?,
             destinations: Tries::new([maps::DESTINATIONS4, maps::DESTINATIONS6], open)?,
             sources: Self::open_sources(open)?,
         })

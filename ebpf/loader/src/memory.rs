@@ -41,7 +41,7 @@ fn needed(sizes: Sizes, cpus: usize) -> u64 {
     let bytes = maps::PINNED.into_iter().map(|name| {
         let (_, value, entries) = shape(name, sizes);
         let copies = match name {
-            maps::COUNTERS | maps::TOTALS => cpus as u64,
+            maps::COUNTERS | maps::GROUP_COUNTERS | maps::TOTALS => cpus as u64,
             maps::EVENTS => return u64::from(entries),
             maps::DESTINATIONS4 | maps::DESTINATIONS6 | maps::SOURCES4 | maps::SOURCES6 => 0,
             _ => 1,

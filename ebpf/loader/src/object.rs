@@ -207,7 +207,9 @@ fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), LoadError> {
 
 /// Returns the sizes of key and value in bytes, and the number of entries.
 pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
-    use weir_abi::{HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Totals};
+    use weir_abi::{
+        GroupCounters, HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Totals,
+    };
     let index = size_of::<u32>();
     let slots = sizes.limit_slots as usize;
     let all_slots = slots + maps::HOT_SLOTS;
@@ -223,6 +225,17 @@ pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
         maps::POLICIES => (index, size_of::<PolicyRecord>(), 2),
         maps::RULES => (index, size_of::<Rule>(), 2 * slots),
         maps::SERVICES => (index, size_of::<Service>(), 2 * maps::SERVICES_PER_SIDE),
+        maps::SPLITS => (index, size_of::<Split>(), 2 * maps::SPLITS_PER_SIDE),
+        maps::GROUP_COUNTERS => (
+            index,
+            size_of::<GroupCounters>(),
+            maps::ARM_INDEXES * maps::GROUPS,
+        ),
+        maps::UNITS => (
+            index,
+            size_of::<[u64; maps::UNITS_PER_LINE]>(),
+            maps::UNIT_LINES,
+        ),
         maps::DESTINATIONS4 => (size_of::<maps::Key4>(), size_of::<u32>(), maps::PREFIXES),
         maps::DESTINATIONS6 => (size_of::<maps::Key6>(), size_of::<u32>(), maps::PREFIXES),
         maps::SOURCES4 => (size_of::<maps::Key4>(), size_of::<u64>(), maps::PREFIXES),

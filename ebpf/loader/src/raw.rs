@@ -129,6 +129,11 @@ pub(crate) struct MappedWords {
     words: usize,
 }
 
+// SAFETY: the mapping belongs to the process, and contains only atomics.
+unsafe impl Send for MappedWords {}
+// SAFETY: as above.
+unsafe impl Sync for MappedWords {}
+
 impl std::ops::Deref for MappedWords {
     type Target = [AtomicU64];
 

@@ -6,13 +6,15 @@
 
 mod kernel_support;
 
-use std::{fs, net::IpAddr, os::unix::process::ExitStatusExt as _};
+use std::{fs, mem::offset_of, net::IpAddr, os::unix::process::ExitStatusExt as _};
 
+use aya::maps::{Array, Map, MapData};
 use kernel_support::{
     TestHost, Wire, amount, frames, ip, policy, udp_limit,
     upgrade::{self, Build, Counted, Loaded, VERSION},
     wait_for,
 };
+use weir_abi::{LimitSlot, maps};
 use weir_loader::{GrantRequest, LoadError, LoadOptions, Step};
 use weir_model::{
     Amount, Limit, LimitId, Nanos, Policy, Scale,
@@ -440,5 +442,39 @@ fn a_missing_interface_does_not_prevent_an_upgrade() {
         let (far, near) = (Wire::open("far"), Wire::open("near"));
         far.send(&to(FREE));
         wait_for("a packet", || near.receive().is_some());
+    });
+}
+
+/// Some versions with layout 4 give a slot to another limit without clearing its `max_reserve`.
+#[test]
+fn a_stale_reserve_from_a_downgrade_closes_no_limit() {
+    const WORDS: usize = size_of::<LimitSlot>() / size_of::<u64>();
+    const PACKET: u64 = 1 << 20;
+    let mut small = at("small", LOCAL);
+    small.promise = Promise::Local;
+    small.scale = Scale { fraction_bits: 20 };
+    small.budget = amount(1_000_000 * PACKET, PACKET);
+    let small = policy([small]);
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let options = SMALL.options(host, Some(small.clone()));
+        let mut loaded = SMALL.load(&options).unwrap();
+        loaded.activate(&small);
+        wait_for("a token", || loaded.passes(&to(LOCAL)));
+
+        let group = host.bpffs().join("weir/test");
+        let pinned = MapData::from_pin(group.join(SMALL.layout()).join(maps::LIMITS));
+        let mut slots = Array::<_, [u64; WORDS]>::try_from(Map::Array(pinned.unwrap())).unwrap();
+        let mut slot = slots.get(&0, 0).unwrap();
+        slot[offset_of!(LimitSlot, max_reserve) / size_of::<u64>()] = 64;
+        slots.set(0, slot, 0).unwrap();
+        assert!((0..1_000).all(|_| !loaded.passes(&to(LOCAL))));
+        drop(loaded);
+        let older = format!("v4-{}-{}", SMALL.limit_slots, SMALL.key_slots);
+        fs::rename(group.join(SMALL.layout()), group.join(older)).unwrap();
+
+        let mut loaded = SMALL.load(&options).unwrap();
+        loaded.activate(&small);
+        wait_for("a token after the upgrade", || loaded.passes(&to(LOCAL)));
     });
 }

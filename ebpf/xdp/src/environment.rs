@@ -10,8 +10,9 @@ use aya_ebpf::{
     },
 };
 use weir_abi::{
-    Event, HotKey, KeyLine, LimitCounters, PolicyRecord, Rule, Service, Totals,
-    maps::{SIDE_BITS, sided},
+    Event, GroupCounters, HotKey, KeyLine, LimitCounters, PolicyRecord, Rule, Service, Split,
+    Totals,
+    maps::{SIDE_BITS, UNITS_PER_LINE, sided},
 };
 use weir_bucket::{KeyTable, LimitRef};
 use weir_limiter::{
@@ -145,6 +146,21 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
+    fn split(&self, side: u32, number: u32) -> Option<&Split> {
+        maps::SPLITS.get(sided(number, side))
+    }
+
+    #[inline(always)]
+    fn units(&self, line: u32) -> Option<*mut [u64; UNITS_PER_LINE]> {
+        maps::UNITS.get_ptr_mut(line)
+    }
+
+    #[inline(always)]
+    fn syn(&self, index: u32) -> Option<*mut u64> {
+        maps::SYNS.get_ptr_mut(index)
+    }
+
+    #[inline(always)]
     fn limit(&self, slot: u32) -> Option<LimitRef<'_, KernelMemory>> {
         limit(slot)
     }
@@ -208,6 +224,14 @@ impl Environment for Surroundings {
     #[inline(always)]
     fn count_limit(&self, slot: u32, count: impl FnOnce(&mut LimitCounters)) {
         if let Some(counters) = maps::COUNTERS.get_ptr_mut(slot) {
+            // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
+            count(unsafe { &mut *counters });
+        }
+    }
+
+    #[inline(always)]
+    fn count_group(&self, index: u32, count: impl FnOnce(&mut GroupCounters)) {
+        if let Some(counters) = maps::GROUP_COUNTERS.get_ptr_mut(index) {
             // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
             count(unsafe { &mut *counters });
         }

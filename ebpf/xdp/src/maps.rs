@@ -8,7 +8,8 @@ use aya_ebpf::{
     macros::btf_map,
 };
 use weir_abi::{
-    HotKey, KeyLine, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Totals, maps::*,
+    GroupCounters, HotKey, KeyLine, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split,
+    Totals, maps::*,
 };
 use weir_limiter::{Datagram, DatagramKey, PacketState, SPARED_KINDS};
 
@@ -65,6 +66,16 @@ pub(crate) static POLICIES: Array<PolicyRecord, 2> = Array::new();
 pub(crate) static RULES: Array<Rule, { 2 * DEFAULT_SLOTS }, PAGE_ALIGNED> = Array::new();
 #[btf_map]
 pub(crate) static SERVICES: Array<Service, { 2 * SERVICES_PER_SIDE }> = Array::new();
+#[btf_map]
+pub(crate) static SPLITS: Array<Split, { 2 * SPLITS_PER_SIDE }, PAGE_ALIGNED> = Array::new();
+#[btf_map]
+pub(crate) static GROUP_COUNTERS: PerCpuArray<GroupCounters, { ARM_INDEXES * GROUPS }> =
+    PerCpuArray::new();
+#[btf_map]
+pub(crate) static UNITS: Array<[u64; UNITS_PER_LINE], UNIT_LINES, PAGE_ALIGNED> = Array::new();
+/// The latest SYNs of sources under experiment. Another program does not take them over.
+#[btf_map]
+pub(crate) static SYNS: Array<u64, SYN_CELLS> = Array::new();
 #[btf_map]
 pub(crate) static DESTINATIONS4: LpmTrie<Data4, u32, { PREFIXES }, SPARSE> = LpmTrie::new();
 #[btf_map]

@@ -245,11 +245,12 @@ fn check_layers(experiments: &[Comparison]) -> Result<(), String> {
 /// Returns the policy with the limits of all arms.
 fn combined(base: &Policy, experiments: &[Comparison]) -> Policy {
     let splits: Shared<[Split]> = experiments.iter().map(|one| one.split.clone()).collect();
-    let under_experiment = |mut limit: Limit, watched_by, sources| {
+    let under_experiment = |mut limit: Limit, watched_by, sources, replaces| {
         limit.matches.arms = Some(Arms {
             splits: splits.clone(),
             watched_by,
             sources,
+            replaces,
         });
         limit
     };
@@ -263,6 +264,7 @@ fn combined(base: &Policy, experiments: &[Comparison]) -> Policy {
         for (limit, arm) in &experiment.added {
             let arm_name = &split.arm_names[*arm];
             let name = format!("{}@{}.{arm_name}", limit.name, split.experiment);
+            let replaces = Some(limit.id);
             let limit = Limit {
                 id: LimitId::of(&name),
                 name,
@@ -272,7 +274,12 @@ fn combined(base: &Policy, experiments: &[Comparison]) -> Policy {
                 true => ArmSources::Nobody,
                 false => ArmSources::Only(index, *arm),
             };
-            added.push(under_experiment(limit, Vec::from([index]), sources));
+            added.push(under_experiment(
+                limit,
+                Vec::from([index]),
+                sources,
+                replaces,
+            ));
         }
     }
     let in_force = base.limits.iter().cloned().map(|limit| {
@@ -282,7 +289,7 @@ fn combined(base: &Policy, experiments: &[Comparison]) -> Policy {
         let mut watched_by: Vec<usize> = arms.iter().map(|(split, _)| *split).collect();
         watched_by.dedup();
         arms.retain(|(split, _)| !splits[*split].is_warming_up);
-        under_experiment(limit, watched_by, ArmSources::Except(arms))
+        under_experiment(limit, watched_by, ArmSources::Except(arms), None)
     });
     Policy {
         fleet: base.fleet.clone(),

@@ -11,7 +11,7 @@ use core::{
 
 use serde::Deserialize;
 
-use crate::{experiment::Assignment, shared::Shared};
+use crate::{experiment::assignment::Assignment, identity::LimitId, shared::Shared};
 
 /// Maximum number of splits in a policy: the capacity of the kernel's tables.
 pub const MAX_SPLITS: usize = 4;
@@ -60,6 +60,8 @@ pub struct Arms {
     pub watched_by: Vec<usize>,
     /// The sources that the limit applies to.
     pub sources: ArmSources,
+    /// For a limit of an arm: the identity of the limit in force with its name, which may not exist.
+    pub replaces: Option<LimitId>,
 }
 
 /// The sources of a limit under experiment. An arm is the index of its split, and its index there.

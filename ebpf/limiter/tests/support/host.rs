@@ -7,8 +7,8 @@ use std::{
 };
 
 use weir_abi::{
-    Event, HotKey, InstallRequest, InstallStatus, KeyLine, LimitCounters, LimitSlot, Operation,
-    PolicyRecord, PortRange, Protocol, Reason, Rule, Service, Totals, maps,
+    Event, GroupCounters, HotKey, InstallRequest, InstallStatus, KeyLine, LimitCounters, LimitSlot,
+    Operation, PolicyRecord, PortRange, Protocol, Reason, Rule, Service, Split, Totals, maps,
 };
 use weir_bucket::{KeyTable, LimitRef, Memory, SharedMemory, install, multiplier, sweep};
 use weir_limiter::{
@@ -302,6 +302,21 @@ impl<M: Memory> Environment for Host<M> {
     fn rule(&self, _: u32, slot: u32) -> Option<&Rule> {
         self.rules.get(slot as usize)
     }
+
+    // This host has no experiments.
+    fn split(&self, _: u32, _: u32) -> Option<&Split> {
+        None
+    }
+
+    fn units(&self, _: u32) -> Option<*mut [u64; maps::UNITS_PER_LINE]> {
+        None
+    }
+
+    fn syn(&self, _: u32) -> Option<*mut u64> {
+        None
+    }
+
+    fn count_group(&self, _: u32, _: impl FnOnce(&mut GroupCounters)) {}
 
     fn limit(&self, slot: u32) -> Option<LimitRef<'_, M>> {
         let slot = NonNull::new(self.slots.get(slot as usize)?.get())?;

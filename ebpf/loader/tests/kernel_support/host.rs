@@ -9,8 +9,9 @@ use std::{
 };
 
 use weir_abi::{
-    Cost, Event, HotKey as Entry, InstallRequest, InstallStatus, KeyLine, LimitCounters, LimitSlot,
-    OnExpiry, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule, Service, Totals, maps,
+    Cost, Event, GroupCounters, HotKey as Entry, InstallRequest, InstallStatus, KeyLine,
+    LimitCounters, LimitSlot, OnExpiry, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule,
+    Service, Split, Totals, maps,
 };
 use weir_bucket::{LimitRef, SharedMemory, multiplier};
 use weir_limiter::{
@@ -421,6 +422,21 @@ impl Environment for HostKernel {
     fn rule(&self, _: u32, slot: u32) -> Option<&Rule> {
         self.rules.get(slot as usize)
     }
+
+    // This host has no experiments.
+    fn split(&self, _: u32, _: u32) -> Option<&Split> {
+        None
+    }
+
+    fn units(&self, _: u32) -> Option<*mut [u64; maps::UNITS_PER_LINE]> {
+        None
+    }
+
+    fn syn(&self, _: u32) -> Option<*mut u64> {
+        None
+    }
+
+    fn count_group(&self, _: u32, _: impl FnOnce(&mut GroupCounters)) {}
 
     fn limit(&self, slot: u32) -> Option<LimitRef<'_, SharedMemory>> {
         Some(self.slot(slot as usize))

@@ -4,6 +4,7 @@
 //! everything in it disappears with the thread.
 #![allow(dead_code, missing_docs, unreachable_pub, clippy::unwrap_used)]
 
+pub mod arms;
 pub mod frames;
 pub mod host;
 #[path = "../../../../bucket/tests/support/table.rs"]
