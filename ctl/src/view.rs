@@ -13,7 +13,7 @@ mod status;
 
 pub(crate) use basic::{Key, Node, UNKNOWN};
 pub(crate) use changes::{Applied, Change, Entry};
-pub(crate) use explained::{Dropped, Explained, ExplainedLimit, PastMinute};
+pub(crate) use explained::{Dropped, Explained, ExplainedExperiment, ExplainedLimit, PastMinute};
 pub(crate) use fleet::{Author, Confirmed, Drained, History, Removed, Version, Voters};
 pub(crate) use limits::{HeavySource, Limit, Limits, Top};
 pub(crate) use lists::ListProblems;

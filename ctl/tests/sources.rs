@@ -294,6 +294,30 @@ for it to pass:
 }
 
 #[test]
+fn explain_shows_the_arm_in_each_experiment() {
+    let experiment = |name: &str, arm: Option<&str>| v1::ExplainedExperiment {
+        name: name.to_owned(),
+        arm: arm.map(str::to_owned),
+        is_arm_hidden: name == "secret",
+        is_warming_up: name == "early",
+    };
+    let daemon = explaining(|reply| {
+        reply.experiments = vec![
+            experiment("early", Some("twenty")),
+            experiment("small", None),
+            experiment("secret", None),
+        ];
+    });
+    let expected = "
+experiment early (warming up): it is in arm twenty
+experiment small: it takes no part
+experiment secret: only the limits of its arm apply, and the role `operate` is needed to see which
+";
+    let page = output_of(&daemon, &ASK, 0);
+    assert!(page.contains(expected), "{page}");
+}
+
+#[test]
 fn the_first_line_shows_the_current_treatment() {
     type Change = fn(&mut v1::ExplainReply);
     let nothing: Change = |reply| {

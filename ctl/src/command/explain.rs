@@ -13,7 +13,7 @@ use crate::{
     client::{Client, ClientError},
     number::{about, for_each, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{Dropped, Explained, ExplainedLimit, Node, PastMinute},
+    view::{Dropped, Explained, ExplainedExperiment, ExplainedLimit, Node, PastMinute},
 };
 
 /// Prints a node's data about a source.
@@ -241,7 +241,27 @@ fn verdict(explained: &Explained) -> Vec<String> {
             "{entry} pass {node} before any limit: `management` in its node file, or the default without one"
         )
     });
-    [first, second].into_iter().chain(managed).collect()
+    let arms = explained.experiments.iter().map(arm);
+    [first, second]
+        .into_iter()
+        .chain(managed)
+        .chain(arms)
+        .collect()
+}
+
+fn arm(experiment: &ExplainedExperiment) -> String {
+    let place = match &experiment.arm {
+        Some(arm) => &format!("it is in arm {arm}"),
+        None if experiment.arm_hidden => {
+            "only the limits of its arm apply, and the role `operate` is needed to see which"
+        }
+        None => "it takes no part",
+    };
+    let phase = match experiment.warming_up {
+        true => " (warming up)",
+        false => "",
+    };
+    format!("experiment {}{phase}: {place}", experiment.name)
 }
 
 fn culprit(limit: &ExplainedLimit) -> String {

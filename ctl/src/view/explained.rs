@@ -28,6 +28,31 @@ pub(crate) struct Explained {
     /// The reason why all its packets are dropped for a time; left out if they are not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) offence: Option<Offence>,
+    /// The experiments that change packet limits; left out if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) experiments: Vec<ExplainedExperiment>,
+}
+
+/// The place of the source in an experiment.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ExplainedExperiment {
+    pub(crate) name: String,
+    /// `None` if the source takes no part, or its arm is hidden.
+    pub(crate) arm: Option<String>,
+    /// True if the caller may not learn the arm.
+    pub(crate) arm_hidden: bool,
+    pub(crate) warming_up: bool,
+}
+
+impl From<v1::ExplainedExperiment> for ExplainedExperiment {
+    fn from(experiment: v1::ExplainedExperiment) -> Self {
+        Self {
+            name: experiment.name,
+            arm: experiment.arm,
+            arm_hidden: experiment.is_arm_hidden,
+            warming_up: experiment.is_warming_up,
+        }
+    }
 }
 
 /// A drop because of `drop_for` in a request limit.
@@ -121,6 +146,7 @@ impl From<v1::ExplainReply> for Explained {
             sampled_one_in: reply.sampled_one_in,
             samples_lost: reply.samples_lost,
             management: reply.management,
+            experiments: reply.experiments.into_iter().map(Into::into).collect(),
             offence: reply.offence.map(
                 |v1::Offence {
                      source,

@@ -25,12 +25,13 @@ use weir_model::{
 };
 
 use super::{
+    arms,
     lists::Lists,
     observation::Observation,
     offenders::Offenders,
     state_file::{LocalTrial, StateFile},
 };
-use crate::{config::ManagementEntry, serve::Offender};
+use crate::{config::ManagementEntry, judging::PendingTallies, serve::Offender};
 use host::LocalHost;
 
 /// The limits that this host enforces.
@@ -216,6 +217,21 @@ impl Enforcement {
     /// Lets the kernel drop the present offenders. Call it about once a second.
     pub fn drop_offenders(&mut self) {
         self.host.drop_offenders(self.limits.policy());
+    }
+
+    /// Adds the packets that the kernel has counted for experiments. Call it about once a second.
+    pub fn tally_arms(&mut self, tallies: &PendingTallies) {
+        let Some(dataplane) = &mut self.host.dataplane else {
+            return;
+        };
+        match dataplane.take_split_counts() {
+            Ok(counts) => {
+                for (key, tally) in counts.iter().map(arms::tally) {
+                    tallies.add(key, tally);
+                }
+            }
+            Err(error) => error!(%error, "could not read the counts of experiments"),
+        }
     }
 
     /// Returns the addresses that are dropped because of `drop_for`.

@@ -11,6 +11,7 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::{
+    arms,
     lists::Lists,
     observation::{self, DroppedPacket, prefix_of},
     sums::is_endless,
@@ -21,8 +22,8 @@ use super::{
 const MAX_DROPS_IN_REPLY: usize = 20;
 
 impl View<'_> {
-    /// Returns this node's data about a source.
-    pub(super) fn explain(&self, source: IpAddr) -> v1::ExplainReply {
+    /// Returns this node's data about a source. Without `shows_arms`, the limits of all arms seem to apply.
+    pub(super) fn explain(&self, source: IpAddr, shows_arms: bool) -> v1::ExplainReply {
         let now = weir_loader::now();
         // IPv4-mapped addresses are limited as IPv4.
         let source = source.to_canonical();
@@ -44,6 +45,7 @@ impl View<'_> {
             .dataplane()
             .and_then(|maps| maps.totals().ok());
         let unmatched = self.unmatched();
+        let splits = policy.splits().iter();
         v1::ExplainReply {
             node: Some(self.this_node()),
             address: source.to_string(),
@@ -53,7 +55,7 @@ impl View<'_> {
                 .iter()
                 .map(|limit| v1::ExplainedLimit {
                     never_matched: unmatched.reason(limit).unwrap_or_default(),
-                    ..self.explain_limit(limit, source, now)
+                    ..self.explain_limit(limit, source, shows_arms, now)
                 })
                 .collect(),
             drops,
@@ -61,6 +63,9 @@ impl View<'_> {
             drops_since_ms: millis(now - seen.drops_since()),
             samples_lost: totals.as_ref().map_or(0, |totals| totals.events_lost),
             term: self.term(),
+            experiments: splits
+                .map(|split| arms::explained(split, shows_arms.then_some(source)))
+                .collect(),
             management: self.managed_from(source),
             offence: self
                 .enforcement
@@ -84,11 +89,21 @@ impl View<'_> {
         entries.map(ToString::to_string).collect()
     }
 
-    fn explain_limit(&self, limit: &Limit, source: IpAddr, now: Nanos) -> v1::ExplainedLimit {
+    fn explain_limit(
+        &self,
+        limit: &Limit,
+        source: IpAddr,
+        shows_arms: bool,
+        now: Nanos,
+    ) -> v1::ExplainedLimit {
+        let by_arm = || {
+            let arms = limit.matches.arms.as_ref()?;
+            arms::reason_for_no_effect(arms, shows_arms.then_some(source))
+        };
         let exempt = match self.enforcement.dataplane() {
-            Some(_) => {
-                reason_for_no_effect(limit, source, self.enforcement.lists()).unwrap_or_default()
-            }
+            Some(_) => reason_for_no_effect(limit, source, self.enforcement.lists())
+                .or_else(by_arm)
+                .unwrap_or_default(),
             None => String::from("this host has no interfaces with packet limits"),
         };
         let seen = self.enforcement.observation();

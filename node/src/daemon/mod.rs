@@ -3,6 +3,7 @@
 
 mod alone;
 mod apply;
+mod arms;
 mod clock;
 mod coordination;
 mod enforcement;
@@ -61,7 +62,7 @@ pub use view::NodeInfo;
 use crate::{
     attachment::{AttachmentError, Attachments},
     experiments::Follower,
-    judging::Judging,
+    judging::{Judging, PendingTallies},
     requests::LocalCopy,
     serve::{DaemonRequest, Leader, Reply, gate::Leases},
 };
@@ -100,6 +101,8 @@ pub struct Daemon {
     discovered: watch::Receiver<Discovered>,
     /// `None` on a host alone.
     judging: Option<Judging>,
+    /// The counts of experiments, to which the daemon adds those of packets.
+    tallies: PendingTallies,
 }
 
 /// The sources of events.
@@ -150,6 +153,7 @@ impl Daemon {
             traffic_history: TrafficHistory::default(),
             discovered: watch::Sender::default().subscribe(),
             judging: None,
+            tallies: PendingTallies::default(),
         };
         if matches!(daemon.coordination, Coordination::Embedded { .. }) {
             daemon
@@ -179,6 +183,11 @@ impl Daemon {
     /// Sets the source of the results of experiments.
     pub fn set_judging(&mut self, judging: Judging) {
         self.judging = Some(judging);
+    }
+
+    /// Adds the packets under experiment to these counts from now on.
+    pub fn set_tallies(&mut self, tallies: PendingTallies) {
+        self.tallies = tallies;
     }
 
     /// Uses the saved policy, also to lead, until ZooKeeper reports the active one.
@@ -231,6 +240,7 @@ impl Daemon {
                     self.last_maintenance = Instant::now();
                     self.enforcement.retry_persisting();
                     self.enforcement.drop_offenders();
+                    self.enforcement.tally_arms(&self.tallies);
                     self.attachments.check()?;
                 }
             }
@@ -376,8 +386,12 @@ impl Daemon {
                 let overview = self.view().overview(&request, self.trial());
                 let _ = reply_to.send(self.with_leader(overview));
             }
-            DaemonRequest::Explain(address, reply_to) => {
-                let _ = reply_to.send(self.view().explain(address));
+            DaemonRequest::Explain {
+                source,
+                shows_arms,
+                reply_to,
+            } => {
+                let _ = reply_to.send(self.view().explain(source, shows_arms));
             }
             DaemonRequest::Demand(reply_to) => {
                 let _ = reply_to.send(self.view().demand());

@@ -48,9 +48,11 @@ impl View<'_> {
 }
 
 impl Unmatched {
-    /// Returns a likely reason why a limit has never matched a packet on this host; `None` if it has.
+    /// Returns a likely reason why a limit has never matched a packet on this host; `None` if it has, or is
+    /// under experiment.
     pub(super) fn reason(&self, limit: &Limit) -> Option<String> {
-        if !self.limits.contains(&limit.id) {
+        // A limit under experiment may have no source in its arms.
+        if !self.limits.contains(&limit.id) || limit.matches.arms.is_some() {
             return None;
         }
         let packets = |reason| self.totals.by_reason[reason as usize].packets;

@@ -414,10 +414,16 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::ExplainReply>, Status> {
         check_permission(&request, Role::Read)?;
         let text = &request.get_ref().address;
-        let address = text.parse().map_err(|_| {
+        let source = text.parse().map_err(|_| {
             Status::invalid_argument(format!("{text:?} is not an IPv4 or IPv6 address"))
         })?;
-        let reply = self.ask(|reply_to| DaemonRequest::Explain(address, reply_to));
+        // Otherwise a reader could search for addresses of the looser arm.
+        let shows_arms = check_permission(&request, Role::Operate).is_ok();
+        let reply = self.ask(|reply_to| DaemonRequest::Explain {
+            source,
+            shows_arms,
+            reply_to,
+        });
         Ok(Response::new(reply.await?))
     }
 

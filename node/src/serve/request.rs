@@ -40,7 +40,14 @@ pub enum DaemonRequest {
         oneshot::Sender<Reply<v1::OverviewReply>>,
     ),
     /// Explain why a source is, or is not, being dropped on this host.
-    Explain(IpAddr, oneshot::Sender<v1::ExplainReply>),
+    Explain {
+        /// The source.
+        source: IpAddr,
+        /// True if the caller may learn its arms in experiments.
+        shows_arms: bool,
+        /// The receiver of the reply.
+        reply_to: oneshot::Sender<v1::ExplainReply>,
+    },
     /// Get the traffic that was offered to each limit on this host.
     Demand(oneshot::Sender<v1::DemandReply>),
     /// Get the last minutes of a limit on this host; `None` if it has no history.

@@ -219,6 +219,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     if let Some(judging) = judging {
         daemon.set_judging(judging);
     }
+    daemon.set_tallies(tallies.clone());
     if let Some((ensemble, copy)) = ensemble.zip(copy) {
         let discovered = serve_registries(sockets.services, ensemble, &copy, &advertise)?;
         daemon.follow_experiments(&copy);
