@@ -3,13 +3,16 @@
 use std::{
     cmp::Reverse,
     collections::BinaryHeap,
-    io::{self, BufRead, Read as _},
+    io::{self, BufRead, BufReader, Read as _},
     net::IpAddr,
     time::Duration,
 };
 
 use serde::Deserialize;
 
+use crate::source::Source;
+
+const DEFAULT_LOG: &str = "/var/log/weir/access.log";
 /// Maximum length of a line. Longer ones count as unreadable.
 const MAX_LINE_BYTES: u64 = 1 << 20;
 /// Number of entries that are sorted at once: a gate writes each when its answer has ended. An entry
@@ -28,6 +31,10 @@ pub(crate) struct Entry {
     pub(super) auth: Option<String>,
     pub(super) customer: Option<String>,
     pub(super) plan: Option<String>,
+    #[serde(default)]
+    pub(super) status: u16,
+    /// The limit that refused it.
+    pub(super) limit: Option<String>,
     /// The number that the gate found in the answer.
     pub(super) cost: Option<u64>,
     #[serde(rename = "duration_ms", deserialize_with = "milliseconds", default)]
@@ -86,8 +93,26 @@ impl Time {
     }
 }
 
+/// Opens a log, by default that of this host's gate. The error is a message for the operator.
+pub(crate) fn open(log: Option<&Source>) -> Result<Entries<impl BufRead + use<>>, String> {
+    let default = Source::File(DEFAULT_LOG.into());
+    let log = log.unwrap_or(&default);
+    let advice = "name the file of the gate's `[log] access` with --log";
+    let reader = log
+        .open()
+        .map_err(|error| format!("{log}: {error}; {advice}"))?;
+    Ok(Entries {
+        name: log.to_string(),
+        log: BufReader::new(reader),
+        waiting: BinaryHeap::new(),
+        unreadable: 0,
+    })
+}
+
 /// The entries of a log.
 pub(crate) struct Entries<R> {
+    /// The name of the file, for messages.
+    pub(crate) name: String,
     log: R,
     waiting: BinaryHeap<Reverse<Entry>>,
     /// The number of lines that are no entries.
@@ -95,14 +120,6 @@ pub(crate) struct Entries<R> {
 }
 
 impl<R: BufRead> Entries<R> {
-    pub(crate) const fn new(log: R) -> Self {
-        Self {
-            log,
-            waiting: BinaryHeap::new(),
-            unreadable: 0,
-        }
-    }
-
     /// Returns the entry that arrived next; `None` at the end.
     pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
         let mut line = Vec::new();

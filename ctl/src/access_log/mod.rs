@@ -3,6 +3,8 @@
 mod counter;
 mod entry;
 mod replay;
+mod tally;
 
-pub(crate) use entry::Entries;
+pub(crate) use entry::open;
 pub(crate) use replay::{Outcome, Replay};
+pub(crate) use tally::tally;

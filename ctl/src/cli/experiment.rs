@@ -20,6 +20,16 @@ pub(crate) struct Experiments {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ExperimentCommand {
+    /// Show how small an effect the experiment of a file will find, from recorded traffic.
+    #[command(after_help = "Example: weir experiment plan login.toml --log access.log")]
+    Plan {
+        /// The experiment file; - for standard input.
+        #[arg(value_name = "FILE")]
+        file: Source,
+        /// The gates' access log; - for standard input. Default: /var/log/weir/access.log.
+        #[arg(long, value_name = "LOG")]
+        log: Option<Source>,
+    },
     /// Start the experiment of a file in the whole fleet.
     #[command(after_help = "Example: weir experiment start login.toml")]
     Start {

@@ -1,6 +1,6 @@
 //! `weir replay` for a requests file.
 
-use std::{fmt::Write as _, io::BufReader, process::ExitCode};
+use std::{fmt::Write as _, process::ExitCode};
 
 use anyhow::{Context as _, ensure};
 use weir_model::file::requests::{self, Scope};
@@ -8,13 +8,10 @@ use weir_model::file::requests::{self, Scope};
 use super::{WRONG_USAGE, check::verdict, print_json};
 use crate::{
     FAILED,
-    access_log::{Entries, Outcome, Replay},
+    access_log::{self, Outcome, Replay},
     cli::{self, Cli},
-    source::Source,
     table::{Align, Cell, Table, output_has_colour},
 };
-
-const DEFAULT_LOG: &str = "/var/log/weir/access.log";
 
 /// Prints the logged requests that the file with this text would have limited.
 pub(super) fn run(cli: &Cli, arguments: &cli::Replay, text: &str) -> anyhow::Result<ExitCode> {
@@ -26,21 +23,16 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay, text: &str) -> anyhow::Res
         eprintln!("{}", verdict(&arguments.file, &checked.problems));
         return Ok(ExitCode::from(FAILED));
     };
-    let log = arguments
-        .log
-        .clone()
-        .unwrap_or_else(|| Source::File(DEFAULT_LOG.into()));
-    let mut entries = match log.open() {
-        Ok(reader) => Entries::new(BufReader::new(reader)),
+    let mut entries = match access_log::open(arguments.log.as_ref()) {
+        Ok(entries) => entries,
         Err(error) => {
-            eprintln!(
-                "weir: {log}: {error}; name the file of the gate's `[log] access` with --log"
-            );
+            eprintln!("weir: {error}");
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
+    let log = entries.name.clone();
     let mut replay = Replay::new(requests);
-    while let Some(entry) = entries.next().with_context(|| log.to_string())? {
+    while let Some(entry) = entries.next().with_context(|| log.clone())? {
         replay.request(entry)?;
     }
     let outcome = replay.finish(entries.unreadable);

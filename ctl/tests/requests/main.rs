@@ -9,4 +9,5 @@ mod gates;
 mod questions;
 mod start;
 mod support;
+mod verdicts;
 mod versions;

@@ -14,7 +14,10 @@ use weir_proto::admin::{
     v1::{self, experiments_client::ExperimentsClient},
 };
 
-use super::shown::{Shown, table};
+use super::{
+    plan,
+    shown::{Shown, table},
+};
 use crate::{
     FAILED,
     author::author,
@@ -34,6 +37,7 @@ pub(crate) fn run(cli: &Cli, arguments: &Experiments) -> anyhow::Result<ExitCode
         return Ok(ExitCode::from(WRONG_USAGE));
     }
     match command {
+        ExperimentCommand::Plan { file, log } => plan::run(cli, file, log.as_ref()),
         ExperimentCommand::Start { file, dry_run } => start(cli, file, *dry_run, None),
         ExperimentCommand::Stop { name } => {
             let request = v1::StopExperimentRequest { name: name.clone() };
