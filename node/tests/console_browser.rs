@@ -201,7 +201,7 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
 async fn the_page_about_experiments_shows_effects_and_guards() {
     let served = serve(FLEET, None, OFTEN).await;
     in_browser(move |browser| {
-        browser.looks(1440, 1300, "light");
+        browser.looks(1440, 1400, "light");
         browser.open(&format!("http://{}/changes", served.address));
         browser.press("5");
         browser.until("document.getElementById('live')?.textContent === 'live'");

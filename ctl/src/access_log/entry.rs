@@ -33,6 +33,8 @@ pub(crate) struct Entry {
     pub(super) plan: Option<String>,
     #[serde(default)]
     pub(super) status: u16,
+    /// The reason for which the gate answered it itself.
+    pub(super) reason: Option<String>,
     /// The limit that refused it.
     pub(super) limit: Option<String>,
     /// The number that the gate found in the answer.

@@ -10,8 +10,6 @@ use weir_model::experiment::{Assignment, Experiment, SLOTS, Seeds, Unit, arm_ran
 
 use super::entry::{Entries, Entry};
 
-/// The status of a request whose client left before the answer.
-const CLIENT_LEFT: u16 = 499;
 /// Any seeds do, since the groups only give a variance.
 const SEEDS: Seeds = Seeds {
     layer: 1,
@@ -52,7 +50,7 @@ fn outcome(entry: &Entry, slow: Duration) -> Outcome {
         is_error,
         is_throttled,
         is_slow,
-        is_good: !(is_error || is_throttled || is_slow || entry.status == CLIENT_LEFT),
+        is_good: !(is_error || is_throttled || is_slow || entry.reason.is_some()),
         ..Outcome::default()
     }
 }

@@ -48,13 +48,14 @@ fn judged(
     for _ in 0..31 {
         let mut tally = Tally::new(2);
         for (arm, group) in (0..2 * GROUPS).map(|cell| (cell % 2, cell / 2)) {
+            let requests = random.u64(30..50);
             let mut draw =
-                |odds: u64| (0..40).filter(|_| random.u64(..1_000) < odds).count() as u64;
+                |odds: u64| (0..requests).filter(|_| random.u64(..1_000) < odds).count() as u64;
             let (errors, refused) = (draw(errors[arm]), draw(refused[arm]));
-            tally.add(arm, group, Counter::Requests, 40);
+            tally.add(arm, group, Counter::Requests, requests);
             tally.add(arm, group, Counter::Errors, errors);
             tally.add(arm, group, Counter::Throttled, refused);
-            tally.add(arm, group, Counter::Good, 40 - errors - refused);
+            tally.add(arm, group, Counter::Good, requests - errors - refused);
             tally.sample(arm, random.u64(..));
         }
         judge.add(record.stage(), &tally);
