@@ -8,11 +8,9 @@ use weir_model::{
 use zookeeper_client::Client;
 
 use super::store::{RequestsStore, contended, if_present};
-use crate::zookeeper::{
-    link::parse,
-    path::{self, EXPERIMENT_RESULTS},
-    policy::{PolicyError, RECORD_BYTES_MAX, unread},
-};
+use crate::zookeeper::link::parse;
+use crate::zookeeper::path::{self, EXPERIMENT_RESULTS};
+use crate::zookeeper::policy::{PolicyError, RECORD_BYTES_MAX, unread};
 
 /// One of the two znodes with the results of an experiment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
