@@ -37,7 +37,7 @@ fn login(burst: u64) -> String {
 /// Returns sources of both families that differ in every prefix of these tests.
 fn sources(count: u16) -> impl Iterator<Item = IpAddr> {
     (0..count).map(|number| match number.to_be_bytes() {
-        [high, low] if number % 2 == 0 => IpAddr::from([10, high, low, 7]),
+        [high, low] if number.is_multiple_of(2) => IpAddr::from([10, high, low, 7]),
         _ => IpAddr::from([0x2001, 0xdb8, number, 9, 0, 0, 0, 1]),
     })
 }
