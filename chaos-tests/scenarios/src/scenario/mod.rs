@@ -4,6 +4,7 @@ mod broken;
 mod catalogue;
 mod declared;
 mod expect;
+mod experiment;
 mod hot;
 mod leaks;
 mod lock_holders;

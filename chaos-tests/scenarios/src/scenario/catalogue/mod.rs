@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::{
     declared::Declared,
     expect::Expect,
-    locks, operations, restored,
+    experiment, locks, operations, restored,
     runner::{Kind, Scenario},
     take_over,
     testbed::{Needs, RATE, even, ms},
@@ -38,7 +38,7 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
     scripts.into_iter().flatten().chain(&PROCEDURES)
 }
 
-const PROCEDURES: [Scenario; 6] = [
+const PROCEDURES: [Scenario; 7] = [
     Scenario {
         name: "lock-cut-off",
         story: "The ZooKeeper server of a lock's holder is cut off, and still answers reads.",
@@ -77,6 +77,16 @@ const PROCEDURES: [Scenario; 6] = [
             hosts: 4,
             servers: 1,
             run: operations::run,
+        },
+    },
+    Scenario {
+        name: "experiment",
+        story: "Sources get the rates of their arms, and a harmful limit is rolled back, while leaders are killed.",
+        is_short: false,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 1,
+            run: experiment::run,
         },
     },
     Scenario {
