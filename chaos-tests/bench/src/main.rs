@@ -3,6 +3,7 @@
 mod accuracy;
 mod against;
 mod attached;
+mod experiment;
 mod features;
 mod flood;
 mod footprint;
@@ -67,6 +68,9 @@ struct DataPlane {
     /// Measure only the figures with bars and one of each other kind, in short windows
     #[arg(long)]
     quick: bool,
+    /// Measure only what an experiment adds to the cost of a packet
+    #[arg(long, conflicts_with_all = ["against", "gate", "record"])]
+    experiment: bool,
     /// Print one JSON object on standard output; progress goes to standard error
     #[arg(long)]
     json: bool,
@@ -160,6 +164,10 @@ impl DataPlane {
             }
         };
         let rounds = self.pairs.unwrap_or(if self.quick { 3 } else { 7 });
+        if self.experiment {
+            print(&experiment::Costs::measure(rounds.max(1))?, self.json)?;
+            return Ok(true);
+        }
         let window = Duration::from_millis(self.window.max(1));
         let form = if self.quick { "--quick " } else { "" };
         let options = format!("{form}--pairs {rounds} --window {}", self.window);
