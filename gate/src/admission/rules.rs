@@ -18,7 +18,7 @@ use super::{
     shared::Admission,
     step::Step,
 };
-use crate::experiments::{Enrolment, Entrance, Moment, Overlay};
+use crate::experiments::{Condition, Enrolment, Entrance, Moment, Overlay};
 
 /// A request whose head has arrived.
 pub struct Arrival<'a> {
@@ -52,6 +52,8 @@ pub(super) struct RouteRules {
     timeout: Duration,
     templates: Option<HeaderTemplates>,
     entrances: Vec<Entrance>,
+    /// The conditions of its limits with a cost from the answer.
+    metered: Vec<Condition>,
     /// True if there is nothing to decide.
     is_open: bool,
 }
@@ -172,7 +174,7 @@ impl Rules {
         }
 
         self.remove_api_keys(arrival.headers);
-        if route.limits().any(|limit| limit.rule.cost_path.is_some()) {
+        if route.reads_answer(arrival.enrolment) {
             arrival.headers.remove(ACCEPT_ENCODING);
         }
         held.templates.clone_from(&route.templates);
@@ -198,6 +200,10 @@ impl RouteRules {
             rule: limits[index].clone(),
             hits: limits[index].limit.hits(route),
         });
+        let metered = limits
+            .clone()
+            .filter(|limit| limit.rule.cost_path.is_some());
+        let metered = metered.map(|limit| limit.rule.condition).collect();
         let (address_limits, customer_limits) =
             limits.partition(|limit| limit.rule.limit.is_address_limit());
         let set = &route.request_headers.set;
@@ -218,6 +224,7 @@ impl RouteRules {
             customer_limits,
             timeout: route.timeout,
             templates: (!set.is_empty()).then(|| templates.collect()),
+            metered,
             entrances: entrances.to_vec(),
             is_open: route.auth.is_empty()
                 && route.limits.is_empty()
@@ -241,6 +248,7 @@ impl RouteRules {
             customer_limits: Vec::new(),
             timeout: Route::DEFAULT_TIMEOUT,
             templates: None,
+            metered: Vec::new(),
             entrances: entrances.to_vec(),
         }
     }
@@ -269,7 +277,7 @@ impl RouteRules {
         client_timeout(headers).map_or(self.timeout, |time| time.min(self.timeout))
     }
 
-    fn limits(&self) -> impl Iterator<Item = &RouteRule> {
-        self.address_limits.iter().chain(&self.customer_limits)
+    fn reads_answer(&self, enrolment: &Enrolment) -> bool {
+        self.metered.iter().any(|&one| enrolment.meets(one))
     }
 }

@@ -35,7 +35,7 @@ pub struct Overlay {
 struct Placed<'a> {
     position: usize,
     limit: &'a RequestLimit,
-    /// The positions of its routes, as in [`Overlay::entrances`].
+    /// The positions of its routes, and `None` if it counts requests without one.
     routes: Vec<Option<usize>>,
 }
 
