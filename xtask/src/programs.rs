@@ -137,7 +137,7 @@ pub(crate) fn become_fleet_bench(arguments: &[OsString]) -> Result<bool> {
     const PACKAGES: &str = "--package weir-node --package weir-gate --package weir";
     if asks_for_help(arguments) {
         println!(
-            "Measures moves, failures and strict quotas in a fleet of three hosts on loopback.\n"
+            "Measures moves, failures, strict quotas and rollouts in a fleet of three hosts on loopback.\n"
         );
         println!("Example: cargo xtask bench fleet planned_moves");
         return Ok(true);

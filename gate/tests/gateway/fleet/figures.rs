@@ -6,6 +6,7 @@ use nix::sys::signal::Signal;
 
 use super::{
     hosts::Fleet,
+    rollout::Rollout,
     strict::{spend_with_kills, strict_quota},
     traffic::{Answers, Traffic},
 };
@@ -148,4 +149,49 @@ async fn strict_decisions() {
             fleet.sum(0..3, "weir_state_writes_total").await,
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures times"]
+async fn rollout_with_harm() {
+    for case in ["stays", "is killed and starts again", "is killed for good"] {
+        let mut rollout = Rollout::start("10%", 1_000, 5).await;
+        rollout.counts(0, 1.0).await;
+        let (begun, mut asked) = (Instant::now(), 0);
+        rollout.harm(2);
+        if case != "stays" {
+            let [killed, leader] = rollout.kill_leader().await;
+            asked = leader;
+            if case.ends_with("again") {
+                rollout.fleet.nodes[killed].restart();
+            }
+        }
+        print(
+            &format!(
+                "from 2 points more errors to the rollback on all hosts, if the leader {case}"
+            ),
+            rollout.rolled_back(asked).await - begun,
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes a minute"]
+async fn rollout_with_a_killed_leader() {
+    let mut rollout = Rollout::start("10%", 1_000, 5).await;
+    rollout.counts(0, 20_000.0).await;
+    let [killed, leader] = rollout.kill_leader().await;
+    rollout.fleet.nodes[killed].restart();
+    let ([sent, _], _) = rollout.requests(leader);
+    rollout.counts(leader, sent).await;
+    print(
+        "percent of users in the new arm; none in both",
+        100.0 * rollout.share_of_users(),
+    );
+    let (sent, counted) = rollout.finish(leader).await;
+    print("requests of each arm, at 1,000 requests/s", sent);
+    print(
+        "percent of them that the counts lack",
+        [0, 1].map(|arm| 100.0 * (1.0 - counted[arm] / sent[arm])),
+    );
 }

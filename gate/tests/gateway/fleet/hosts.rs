@@ -3,6 +3,7 @@
 use std::fs;
 
 use nix::sys::signal::Signal;
+use serde_json::Value;
 use weir_coord::testing::{Node, Options, ZooKeeperServer};
 
 use crate::support::{Backend, Gate, free_address, until};
@@ -51,6 +52,36 @@ impl<const HOSTS: usize> Fleet<HOSTS> {
         };
         fleet.settled(0..HOSTS).await;
         fleet
+    }
+
+    /// Runs `weir --json` on a host, and returns its output. It must succeed.
+    pub(super) fn weir(&self, host: usize, arguments: &[&str]) -> Value {
+        let output = self.nodes[host]
+            .weir(arguments)
+            .arg("--json")
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    /// Applies a requests file, and waits until all gates have it.
+    pub(super) async fn apply(&self, requests: &str) {
+        const VERSION: &str = "weir_requests_version";
+        let before = self.gates[0].metric(VERSION).await;
+        let file = self.gates[0].write("applied.toml", requests);
+        self.weir(0, &["apply", file.to_str().unwrap()]);
+        for gate in &self.gates {
+            gate.metric_reaches(VERSION, before + 1.0).await;
+        }
+    }
+
+    /// Returns a metric of an experiment in its two arms, as of the leader's last look.
+    pub(super) fn counted(&self, host: usize, experiment: &str, metric: &str) -> Option<[f64; 2]> {
+        let shown = self.weir(host, &["experiment", experiment]);
+        let rows = shown["report"]["arms"][0]["rows"].as_array()?;
+        let row = rows.iter().find(|row| row["metric"] == metric)?;
+        serde_json::from_value(row["values"].clone()).unwrap()
     }
 
     /// Returns the sum of a metric over some hosts.

@@ -1,7 +1,9 @@
 //! Gates of a real fleet: ZooKeeper, nodes without interfaces, and a gate beside each.
 
+mod arms;
 mod figures;
 mod hosts;
 mod owners;
+mod rollout;
 mod strict;
 mod traffic;

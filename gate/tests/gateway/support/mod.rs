@@ -10,7 +10,7 @@ pub(crate) mod ratelimit;
 mod raw;
 
 pub(crate) use self::{
-    backend::{Backend, answer},
+    backend::{Backend, Received, answer},
     client::{Body, Client, Reply, body, get, request},
     gate::{Gate, PROGRAM},
     load::Load,
