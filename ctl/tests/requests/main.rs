@@ -2,10 +2,12 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod experiments;
 mod figures;
 mod files;
 mod gates;
 mod questions;
 mod start;
 mod support;
+mod verdicts;
 mod versions;

@@ -12,6 +12,7 @@ mod compile;
 mod conflict;
 mod defaults;
 pub mod document;
+pub mod experiment;
 pub mod host;
 mod keyed;
 mod language;
@@ -31,6 +32,7 @@ mod reading;
 pub mod requests;
 mod revision;
 mod rewrite;
+pub mod splits;
 mod suggest;
 mod syntax;
 mod terms;
@@ -75,9 +77,7 @@ impl Scope {
     /// Parses a limits file for this scope, and returns warnings too.
     #[must_use]
     pub fn check(self, text: &str) -> Outcome<Policy> {
-        let document = Document::parse(text);
-        let policy = policy::read(document.root(), self);
-        document.finish(policy)
+        splits::check(self, text)
     }
 
     /// Parses a limits file as its author wrote it, to be applied in this scope.

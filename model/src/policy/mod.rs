@@ -3,15 +3,19 @@
 //! A [`Policy`] is the validated content of a limits file. Nothing in it can be malformed, so the
 //! layers below never have to reject a limit.
 
+pub(crate) mod key;
 mod limit;
 mod limits;
 mod matching;
+mod split;
 
 use serde::{Deserialize, Serialize};
 
-pub use limit::{Cost, Key, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
+pub use key::Key;
+pub use limit::{Cost, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
 pub use limits::Limits;
 pub use matching::{Fragments, Match, PortRange, Protocol, TcpFlags};
+pub use split::{ArmSources, Arms, MAX_SPLITS, Split};
 
 use crate::identity::LimitId;
 
@@ -36,6 +40,14 @@ impl Policy {
     #[must_use]
     pub fn limit(&self, id: LimitId) -> Option<&Limit> {
         self.limits.with_id(id)
+    }
+
+    /// Returns the splits of the experiments that change its limits, in O(n).
+    #[must_use]
+    pub fn splits(&self) -> &[Split] {
+        let mut limits = self.limits.iter();
+        let arms = limits.find_map(|limit| limit.matches.arms.as_ref());
+        arms.map_or(&[], |arms| &arms.splits)
     }
 }
 

@@ -3,9 +3,12 @@
 
 mod alone;
 mod apply;
+mod arms;
 mod clock;
 mod coordination;
 mod enforcement;
+mod experiment_metrics;
+mod experiments;
 mod explain;
 mod exposition;
 mod gateway_metrics;
@@ -58,6 +61,9 @@ pub use view::NodeInfo;
 
 use crate::{
     attachment::{AttachmentError, Attachments},
+    experiments::Follower,
+    judging::{Judging, PendingTallies},
+    requests::LocalCopy,
     serve::{DaemonRequest, Leader, Reply, gate::Leases},
 };
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
@@ -80,6 +86,8 @@ pub struct Daemon {
     attachments: Attachments,
     /// `None` on a host alone.
     gates: Option<Leases>,
+    /// `None` on a host alone.
+    experiments: Option<Follower>,
     clock: HostClock,
     /// The trial on a host alone.
     local_trial: Option<Countdown>,
@@ -91,6 +99,10 @@ pub struct Daemon {
     traffic_history: TrafficHistory,
     /// The content of service registries, for metrics.
     discovered: watch::Receiver<Discovered>,
+    /// `None` on a host alone.
+    judging: Option<Judging>,
+    /// The counts of experiments, to which the daemon adds those of packets.
+    tallies: PendingTallies,
 }
 
 /// The sources of events.
@@ -131,6 +143,7 @@ impl Daemon {
             coordination,
             attachments,
             gates: None,
+            experiments: None,
             clock: HostClock::default(),
             local_trial: None,
             last_maintenance: Instant::now(),
@@ -139,6 +152,8 @@ impl Daemon {
             outages: OutageTracker::default(),
             traffic_history: TrafficHistory::default(),
             discovered: watch::Sender::default().subscribe(),
+            judging: None,
+            tallies: PendingTallies::default(),
         };
         if matches!(daemon.coordination, Coordination::Embedded { .. }) {
             daemon
@@ -155,9 +170,24 @@ impl Daemon {
         self.gates = Some(gates);
     }
 
+    /// Keeps the arms in the limits equal to the fleet's experiments from now on, whenever this node leads.
+    pub fn follow_experiments(&mut self, copy: &LocalCopy) {
+        self.experiments = Some(Follower::new(copy));
+    }
+
     /// Adds the content of service registries to the metrics.
     pub fn set_discovered(&mut self, discovered: watch::Receiver<Discovered>) {
         self.discovered = discovered;
+    }
+
+    /// Sets the source of the results of experiments.
+    pub fn set_judging(&mut self, judging: Judging) {
+        self.judging = Some(judging);
+    }
+
+    /// Adds the packets under experiment to these counts from now on.
+    pub fn set_tallies(&mut self, tallies: PendingTallies) {
+        self.tallies = tallies;
     }
 
     /// Uses the saved policy, also to lead, until ZooKeeper reports the active one.
@@ -210,6 +240,7 @@ impl Daemon {
                     self.last_maintenance = Instant::now();
                     self.enforcement.retry_persisting();
                     self.enforcement.drop_offenders();
+                    self.enforcement.tally_arms(&self.tallies);
                     self.attachments.check()?;
                 }
             }
@@ -245,6 +276,11 @@ impl Daemon {
             }
         }
         self.poll_trial(self.clock.steady());
+        if let Some((experiments, fleet)) = self.experiments.as_mut().zip(self.coordination.fleet())
+        {
+            let leader = fleet.leader().map(|_| fleet.zookeeper());
+            experiments.tick(leader, self.enforcement.policy());
+        }
         if let Some(mut report) = self.enforcement.report() {
             if let (FromNode::Report(report), Some(gates)) = (&mut report, &self.gates) {
                 report.gates = gates.take_news();
@@ -350,8 +386,12 @@ impl Daemon {
                 let overview = self.view().overview(&request, self.trial());
                 let _ = reply_to.send(self.with_leader(overview));
             }
-            DaemonRequest::Explain(address, reply_to) => {
-                let _ = reply_to.send(self.view().explain(address));
+            DaemonRequest::Explain {
+                source,
+                shows_arms,
+                reply_to,
+            } => {
+                let _ = reply_to.send(self.view().explain(source, shows_arms));
             }
             DaemonRequest::Demand(reply_to) => {
                 let _ = reply_to.send(self.view().demand());
@@ -361,6 +401,15 @@ impl Daemon {
             }
             DaemonRequest::Nodes(reply_to) => {
                 let _ = reply_to.send(self.with_leader(self.view().nodes()));
+            }
+            DaemonRequest::Experiments(reply_to) => {
+                let judging = self.judging.clone();
+                tokio::spawn(async move {
+                    let _ = reply_to.send(match judging {
+                        Some(judging) => judging.latest().await.map_err(|error| error.to_string()),
+                        None => Err("Experiments need a fleet with ZooKeeper.".to_owned()),
+                    });
+                });
             }
             DaemonRequest::Alive(reply_to) => {
                 let _ = reply_to.send(());
@@ -377,6 +426,10 @@ impl Daemon {
                     &self.attachments,
                     (&self.ticks, self.outages.counts()),
                     self.discovered.borrow().clone(),
+                    self.judging
+                        .as_ref()
+                        .map(Judging::local)
+                        .unwrap_or_default(),
                 );
                 tokio::task::spawn_blocking(|| {
                     let _ = reply_to.send(snapshot.text());

@@ -59,7 +59,7 @@ pub struct AdminService {
 
 impl AdminService {
     /// Creates the service for callers within the process.
-    pub(super) fn new(request_sender: RequestSender, security: Security) -> Self {
+    pub(crate) fn new(request_sender: RequestSender, security: Security) -> Self {
         let request_limiter = Arc::new(Mutex::new(RequestLimiter::new(MAX_REQUESTS_PER_SECOND)));
         Self {
             request_sender,
@@ -208,7 +208,7 @@ pub(super) async fn questions_of(
 }
 
 /// Connects to another member, for a request that is forwarded to it.
-async fn channel_to(
+pub(crate) async fn channel_to(
     node: NodeId,
     address: &str,
     security: &Security,
@@ -219,7 +219,7 @@ async fn channel_to(
     weir_tls::connect(&endpoint, security, Expected::Node(node)).await
 }
 
-pub(super) fn forwarded_request<T>(message: T) -> Request<T> {
+pub(crate) fn forwarded_request<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request
         .metadata_mut()
@@ -227,7 +227,7 @@ pub(super) fn forwarded_request<T>(message: T) -> Request<T> {
     request
 }
 
-pub(super) fn is_forwarded<T>(request: &Request<T>) -> bool {
+pub(crate) fn is_forwarded<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key(FORWARDED)
 }
 
@@ -414,10 +414,16 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::ExplainReply>, Status> {
         check_permission(&request, Role::Read)?;
         let text = &request.get_ref().address;
-        let address = text.parse().map_err(|_| {
+        let source = text.parse().map_err(|_| {
             Status::invalid_argument(format!("{text:?} is not an IPv4 or IPv6 address"))
         })?;
-        let reply = self.ask(|reply_to| DaemonRequest::Explain(address, reply_to));
+        // Otherwise a reader could search for addresses of the looser arm.
+        let shows_arms = check_permission(&request, Role::Operate).is_ok();
+        let reply = self.ask(|reply_to| DaemonRequest::Explain {
+            source,
+            shows_arms,
+            reply_to,
+        });
         Ok(Response::new(reply.await?))
     }
 

@@ -19,7 +19,7 @@ const MAX_ASKED: usize = 128;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the sums of all gates.
-pub(super) async fn of_fleet(
+pub(crate) async fn of_fleet(
     admin: &AdminService,
     question: FiguresQuestion,
 ) -> Result<Figures, Status> {
@@ -34,7 +34,7 @@ pub(super) async fn of_fleet(
         ..Figures::default()
     };
     let asked = members.into_iter().take(MAX_ASKED);
-    let asked = asked.map(|member| of_member(member, admin.security().clone(), question));
+    let asked = asked.map(|member| of_member(member, admin.security().clone(), question.clone()));
     let mut asked: JoinSet<_> = asked.collect();
     while let Some(one) = asked.join_next().await {
         figures.add(one.unwrap_or_default());

@@ -3,7 +3,7 @@
 pub mod admin;
 pub(crate) mod author;
 mod console;
-mod figures;
+pub(crate) mod figures;
 pub mod gate;
 pub mod http;
 pub mod locks;
@@ -17,5 +17,6 @@ pub mod sockets;
 pub(crate) mod versions;
 
 pub use request::{
-    DaemonRequest, Leader, MAX_WAITING_REQUESTS, Offender, Reply, RequestSender, TimeLine,
+    DaemonRequest, ExperimentsReply, Leader, MAX_WAITING_REQUESTS, Offender, Reply, RequestSender,
+    TimeLine,
 };

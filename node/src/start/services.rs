@@ -14,11 +14,13 @@ use weir_coord::{
 };
 
 use crate::{
+    experiments::ExperimentsService,
+    judging::{PendingTallies, TalliesService},
     requests::{FeedService, LocalCopy, RequestsService, services_of},
     serve::{
         RequestSender,
         admin::AdminService,
-        gate::{EndpointsService, GateRelay, Leases},
+        gate::{EndpointsService, ExperimentFeedService, GateRelay, Leases},
         http,
         locks::LocksService,
         offenders::OffendersService,
@@ -58,6 +60,11 @@ pub(super) fn serve_locally(
                 request_sender.clone(),
                 security.clone(),
             ))
+            .add_service(ExperimentsService::server(
+                copy.clone(),
+                request_sender.clone(),
+                security.clone(),
+            ))
             .add_service(AdminService::server(request_sender, security))
             .add_service(RequestsService::server(copy));
         let incoming = UnixListenerStream::new(listener);
@@ -89,12 +96,15 @@ pub(super) fn serve_gates(
     discovered: watch::Receiver<Discovered>,
     request_sender: RequestSender,
     relay: GateRelay,
+    tallies: PendingTallies,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let services = Server::builder()
         .add_service(leases.server())
         .add_service(relay.server())
+        .add_service(TalliesService::server(tallies, copy.store().clone()))
         .add_service(EndpointsService::server(discovered))
+        .add_service(ExperimentFeedService::server(copy.experiments()))
         .add_service(OffendersService::server(copy.document(), request_sender))
         .add_service(FeedService::server(copy));
     tokio::spawn(async move {
@@ -150,17 +160,25 @@ pub(super) fn serve_fleet(
     security: Security,
     copy: Option<LocalCopy>,
     relay: GateRelay,
+    tallies: PendingTallies,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
+    let tallies = (copy.as_ref()).map(|copy| TalliesService::server(tallies, copy.store().clone()));
     tokio::spawn(async move {
         let router = Server::builder()
             .http2_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(coordination)
+            .add_optional_service(tallies)
             .add_service(QuestionsService::server(
                 relay,
+                request_sender.clone(),
+                security.clone(),
+            ))
+            .add_service(ExperimentsService::server(
+                copy.clone(),
                 request_sender.clone(),
                 security.clone(),
             ))
