@@ -114,6 +114,12 @@ fn changes_for_all_users_are_refused() {
             "[\"address\"]\ndrop_for = \"1min\"",
             "`drop_for`",
         ),
+        (
+            REQUESTS,
+            "[\"customer\"]",
+            "[\"address\"]",
+            "\"customer\" counts by customer",
+        ),
         (REQUESTS, "5s", "6s", "[defaults] applies to all users"),
     ] {
         let refused = to(1000, &text.replace(old, new)).unwrap_err();

@@ -128,6 +128,15 @@ fn request_edits(text: &str, in_force: &Documents<'_>) -> Result<(Vec<Edit>, Uni
         Some(per) if per.contains(&Per::Customer) => Unit::Key,
         _ => Unit::Source,
     };
+    let by_customer = limits.iter().find(|one| !one.per.contains(&Per::Address));
+    if let Some(limit) = by_customer.filter(|_| unit == Unit::Source) {
+        return Err(format!(
+            "\"{}\" counts by customer, and the changed limits differ in `per`, so each customer would \
+             get a new allowance in each arm; change limits with the same `per` at a time, or write an \
+             experiment file",
+            limit.name
+        ));
+    }
     Ok((edits, unit))
 }
 
