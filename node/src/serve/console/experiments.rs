@@ -8,7 +8,7 @@ use weir_experiment::{
     report::{ArmReport, Measure, Role, Row},
     text::points,
 };
-use weir_model::experiment::{End, Phase, Record};
+use weir_model::experiment::{End, Phase, Record, Summary};
 
 use super::{effect_chart::chart, page::span};
 use crate::serve::request::ExperimentsReply;
@@ -32,12 +32,13 @@ pub(super) fn content(experiments: &ExperimentsReply) -> Markup {
 fn experiment(record: &Record, report: Option<&Report>) -> Markup {
     let time = |seconds| span(Duration::from_secs(seconds));
     let (state, tone) = state(record);
+    let percent = (Summary::of(record).share * 1e4).round() / 100.0;
     html! {
         section.experiment {
             h2 {
                 (record.experiment.name) " " span class={ "tag " (tone) } { (state) }
                 span.quiet {
-                    (f64::from(record.experiment.share) / 100.0) " % of units, by " (record.experiment.unit)
+                    (percent) " % of units, by " (record.experiment.unit)
                     @if let Some(report) = report {
                         " · " (time(report.elapsed_s)) " of " (time(report.planned_s))
                     }
