@@ -5,7 +5,7 @@ use weir_coord::zookeeper::PolicyError;
 use weir_model::{
     PolicyVersion,
     experiment::{Experiment, Phase, Record},
-    file::experiment::{Documents, no_such},
+    file::experiment::{Documents, Standing, no_such},
 };
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
@@ -26,11 +26,6 @@ pub(super) async fn adopt(
     let (metadata, extensions, v1::AdoptArmRequest { name, arm, author }) = request.into_parts();
     let mut record = find(copy.store(), &name).await?;
     let arm = position(&record.experiment, arm.as_deref())?;
-    if matches!(record.phase, Phase::Adopted { arm: adopted } if adopted != arm) {
-        return Err(Status::failed_precondition(format!(
-            "another arm of {name} has been adopted; `weir rollback` takes it back"
-        )));
-    }
     if !record.experiment.arms[arm].descriptor_rates.is_empty() {
         return Err(Status::failed_precondition(format!(
             "the limits of the rate limit service are in its own files: write the new rates there, and \
@@ -40,8 +35,15 @@ pub(super) async fn adopt(
     let in_force = copy.store().in_force().await.map_err(status)?;
     let versions = (in_force.limits_version, in_force.requests.version);
     let edits = record.experiment.arms[arm].edits.clone();
+    let has_other = matches!(record.phase, Phase::Adopted { arm: adopted } if adopted != arm);
+    let experiment = record.experiment.clone();
     let texts = in_thread(move || -> Result<_, String> {
         let documents = Documents::new(&in_force.limits, &in_force.requests.text);
+        if has_other && documents.standing(&experiment) != Standing::Comparable {
+            return Err(format!(
+                "another arm of {name} has been adopted; `weir rollback` takes it back"
+            ));
+        }
         Ok((
             documents.limits_with(&edits)?,
             documents.requests_with(&edits)?,
