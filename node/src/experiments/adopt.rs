@@ -4,7 +4,7 @@ use tonic::{Request, Status};
 use weir_coord::zookeeper::PolicyError;
 use weir_model::{
     PolicyVersion,
-    experiment::{Experiment, Phase, Record},
+    experiment::{End, Experiment, Phase, Record},
     file::experiment::{Documents, Standing, no_such},
 };
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
@@ -25,6 +25,14 @@ pub(super) async fn adopt(
 ) -> Result<Record, Status> {
     let (metadata, extensions, v1::AdoptArmRequest { name, arm, author }) = request.into_parts();
     let mut record = find(copy.store(), &name).await?;
+    if let Phase::Ended(End::Guard { metric, .. }) = record.phase
+        && arm.is_none()
+    {
+        return Err(Status::failed_precondition(format!(
+            "the guard on {metric} has ended {name}; to give an arm to all users anyway, name it: \
+             `weir experiment adopt {name} ARM`"
+        )));
+    }
     let arm = position(&record.experiment, arm.as_deref())?;
     if !record.experiment.arms[arm].descriptor_rates.is_empty() {
         return Err(Status::failed_precondition(format!(
