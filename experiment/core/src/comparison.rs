@@ -37,7 +37,9 @@ impl Fraction {
         let has_packets = experiment.changes_packets() && tally.total(0, Counter::Packets) > 0;
         let has_only_packets = has_packets && tally.total(0, Counter::Requests) == 0;
         let (part, whole) = match metric {
-            Metric::Throttled if has_packets => (Counter::Dropped, Counter::Packets),
+            Metric::Throttled if experiment.changes_packets() => {
+                (Counter::Dropped, Counter::Packets)
+            }
             Metric::Good if has_only_packets => (Counter::Dropped, Counter::Packets),
             Metric::Reconnects => (Counter::Reconnects, Counter::Syns),
             Metric::Errors => (Counter::Errors, Counter::Requests),

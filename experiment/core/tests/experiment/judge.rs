@@ -215,6 +215,12 @@ fn limits_on_packets_are_judged_by_packets() {
     tally.merge(&even(&[0, 500]));
     assert_eq!(values(&tally, Metric::Throttled), Some([0.125, 0.25]));
     assert_eq!(values(&tally, Metric::Good), Some([1.0, 0.5]));
+    record.experiment.decide.metric = Metric::Throttled;
+    let without_packets = after_a_minute(&record, &even(&[0, 0])).report();
+    assert_eq!(
+        row(&without_packets, Measure::Share(Metric::Throttled)).values,
+        None
+    );
 }
 
 #[test]
