@@ -3,9 +3,11 @@
 use std::{
     fs,
     io::{self, BufRead, Read, Write},
-    net::{Ipv4Addr, Shutdown, TcpListener, TcpStream},
+    net::{Ipv4Addr, Shutdown, TcpStream},
+    ops::Range,
     path::Path,
     process::{Child, Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -15,6 +17,7 @@ use nix::{
     unistd::Pid,
 };
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 /// Jar files of Debian's package `zookeeper`. The server's manifest names its dependencies, but not
 /// all that TLS needs.
@@ -281,13 +284,28 @@ impl Drop for ZooKeeperServer {
     }
 }
 
-/// Returns a loopback port that is free now.
+/// Returns a loopback port that is free now, and that no other call of this process has returned lately.
 ///
 /// # Errors
 ///
 /// If there is none.
 pub fn free_port() -> io::Result<u16> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
-        .local_addr()?
-        .port())
+    /// Ports below those that the kernel gives to connections, which could take one before its server starts.
+    const PORTS: Range<u32> = 20_000..32_000;
+    /// The distance between the first ports of processes with consecutive ids.
+    const SPREAD: u32 = 997;
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let first = std::process::id().wrapping_mul(SPREAD) % PORTS.len() as u32;
+    let mut candidates = PORTS.map(|_| {
+        let number = first + CALLS.fetch_add(1, Ordering::Relaxed);
+        (PORTS.start + number % PORTS.len() as u32) as u16
+    });
+    // It does not listen, so that a copy in a process that is just starting blocks no server.
+    let bind = |port| {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())
+    };
+    let free = candidates.find(|&port| bind(port).is_ok());
+    free.ok_or_else(|| io::ErrorKind::AddrInUse.into())
 }

@@ -281,6 +281,19 @@ fn problems_name_their_cause_and_what_exists() {
 }
 
 #[test]
+fn a_key_of_a_strict_limit_must_lie_in_one_arm() {
+    let strict = (
+        PACKET_LIMIT,
+        "customer = { quota = \"9 requests/day\", promise = \"strict\" }",
+    );
+    for unit in ["source", "header:x-user", "cookie:user"] {
+        let error = error(&[strict, ("source", unit)]);
+        assert!(error.contains("\"customer\" is strict"), "{error}");
+    }
+    assert!(login(&[strict, ("source", "key")]).value.is_some());
+}
+
+#[test]
 fn doubtful_files_get_warnings() {
     for (old, new, expected) in [
         ("20 packets/min", "1 packet/s", "has these values already"),

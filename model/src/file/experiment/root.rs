@@ -306,6 +306,20 @@ fn check_unit(experiment: &mut Experiment, limits: &[RequestLimit], place: &Valu
     let key = splittable::common_key(&limits.iter().collect::<Vec<_>>());
     let counts_customers = limits.iter().any(|one| one.per.contains(&Per::Customer));
     let has_packets = experiment.changes_packets();
+    // Otherwise each arm has counters of its own.
+    let has_one_arm = |limit: &RequestLimit| match experiment.unit {
+        Unit::Key => true,
+        Unit::Source => limit.per.contains(&Per::Address),
+        Unit::Header(_) | Unit::Cookie(_) => false,
+    };
+    if let Some(limit) = limits.iter().find(|one| one.is_strict && !has_one_arm(one)) {
+        let error = Diagnostic::new(format!(
+            "\"{}\" is strict, and with this unit one key could spend it in each arm",
+            limit.name
+        ));
+        place.error(error.suggest("write unit = \"key\""));
+        return;
+    }
     match experiment.unit {
         // The key of a packet limit is its source.
         Unit::Key if has_packets && !counts_customers => experiment.unit = Unit::Source,
