@@ -9,6 +9,7 @@ use weir_model::{
 };
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
+use super::follow::settled;
 use super::records::{find, in_thread, status};
 use crate::{
     requests::{self, LocalCopy},
@@ -40,7 +41,7 @@ pub(super) async fn adopt(
              then run `weir experiment stop {name}`"
         )));
     }
-    let in_force = copy.store().in_force().await.map_err(status)?;
+    let in_force = settled(copy.store()).await.map_err(status)?;
     let versions = (in_force.limits_version, in_force.requests.version);
     let edits = record.experiment.arms[arm].edits.clone();
     let has_other = matches!(record.phase, Phase::Adopted { arm: adopted } if adopted != arm);

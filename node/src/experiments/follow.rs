@@ -8,7 +8,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinHandle, time::sleep};
 use tracing::{debug, warn};
 use weir_coord::zookeeper::{
-    Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, ZooKeeperHandle,
+    Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, RequestsStore,
+    ZooKeeperHandle,
 };
 use weir_model::{
     PolicyDocument, PolicyVersion,
@@ -24,6 +25,8 @@ use crate::requests::{DocumentWatch, LocalCopy, RecordsWatch};
 
 /// Pause after a failed attempt. Attempts go on for as long as this node leads.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Maximum number of such pauses for which a command waits for the leader.
+const MAX_PAUSES: usize = 10;
 /// The author of versions that change only arms.
 const AUTHOR: &str = "weir experiment";
 
@@ -127,6 +130,22 @@ async fn follow(zookeeper: &ZooKeeperHandle, enforced: PolicyVersion) -> Result<
         zookeeper.publish(publication).await?;
     }
     Ok(())
+}
+
+/// Returns the documents in force, once the leader has had time to follow the last change. Until then a replaced
+/// experiment blocks its limits, and the version of the limits is about to change.
+pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyError> {
+    for _ in 0..MAX_PAUSES {
+        let records = store.experiments().await?.records;
+        let in_force = store.in_force().await?;
+        let ((ends, limits), in_force) =
+            in_thread(move || (plan(records, &in_force), in_force)).await;
+        if ends.is_empty() && limits.is_none() {
+            return Ok(in_force);
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    store.in_force().await
 }
 
 /// Returns the experiments to end, and the limits document to publish unless it is in force.

@@ -15,7 +15,10 @@ use weir_model::{
 };
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
-use super::records::{in_thread, status};
+use super::{
+    follow::settled,
+    records::{in_thread, status},
+};
 use crate::{
     requests::LocalCopy,
     serve::{admin::AdminService, figures, http::random_number},
@@ -32,7 +35,7 @@ pub(super) async fn start(
     request: v1::StartExperimentRequest,
 ) -> Result<(Record, Vec<String>), Status> {
     let store = copy.store();
-    let in_force = store.in_force().await.map_err(status)?;
+    let in_force = settled(store).await.map_err(status)?;
     let (asked, documents) = (request.clone(), in_force.clone());
     let (experiment, mut warnings) = in_thread(move || definition(&asked, &documents)).await?;
     if let Some(version) = in_force
