@@ -23,7 +23,7 @@ const MAX_BALANCING_COPIES: usize = 64;
 struct Candidate {
     gate: Gate,
     is_leaving: bool,
-    /// Whether it has a disk, and whether its host is in service; `None` if it stops.
+    /// Its rank for placement: a disk counts first, then a host in service; `None` if it stops.
     rank: Option<(bool, bool)>,
     load: u32,
     /// True if it should have partitions and copies.
