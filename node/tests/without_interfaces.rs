@@ -106,16 +106,11 @@ fn a_member_without_interfaces_leads_without_privileges() {
 fn members_without_interfaces_elect_another_leader() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let mut nodes = Node::fleet::<3>(&zookeeper.connect_string());
-    let has = |node: &Node, line| {
+    let leads = |node: &Node| {
         node.page("/metrics")
-            .is_some_and(|text| text.contains(line))
+            .is_some_and(|text| text.contains("weir_is_leader 1"))
     };
-    let leads = |node: &Node| has(node, "weir_is_leader 1");
-    wait_until("all vote", || {
-        nodes
-            .iter()
-            .any(|node| leads(node) && has(node, "weir_voters 3"))
-    });
+    wait_until("a node leads", || nodes.iter().any(leads));
     nodes.iter_mut().find(|node| leads(node)).unwrap().kill();
     wait_until("another node leads", || nodes.iter().any(leads));
 }

@@ -5,7 +5,7 @@ mod nodes;
 mod proxy;
 mod server;
 
-use std::time::Duration;
+use std::{error::Error, thread, time::Duration};
 
 use zookeeper_client::{Acls, Client, CreateMode};
 
@@ -23,10 +23,21 @@ const SLOW_MACHINE: Duration = Duration::from_secs(60);
 ///
 /// The server's answer.
 pub async fn make_path(servers: &str, path: &str) -> Result<(), zookeeper_client::Error> {
-    let client = Client::connector()
-        .with_session_timeout(SLOW_MACHINE)
-        .connect(servers)
-        .await?;
     let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
-    client.mkdir(path, &options).await
+    connect(servers).await?.mkdir(path, &options).await
+}
+
+/// Returns the data of a znode. It blocks, and uses a thread of its own because the caller may be in a runtime.
+fn read(servers: &str, path: &str) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
+    let read = async { Ok(connect(servers).await?.get_data(path).await?.0) };
+    let run = || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build()?.block_on(read)
+    };
+    thread::scope(|scope| scope.spawn(run).join()).map_err(|_| "the reader panicked")?
+}
+
+async fn connect(servers: &str) -> Result<Client, zookeeper_client::Error> {
+    let connector = Client::connector().with_session_timeout(SLOW_MACHINE);
+    connector.connect(servers).await
 }

@@ -15,8 +15,9 @@ use std::{
 
 use tempfile::TempDir;
 use uuid::Uuid;
+use weir_coord_core::record::TermRecord;
 
-use super::server::free_port;
+use super::{read, server::free_port};
 
 /// Time limit for every condition.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -53,11 +54,21 @@ pub struct Node {
 
 impl Node {
     /// Starts nodes with the names `node-1`, `node-2` and so on, and waits until all are members.
+    ///
+    /// A new fleet has one voter. Three members begin another term with three voters, and survive the loss of any
+    /// host only once that term has committed. This waits for that too.
     #[must_use]
     pub fn fleet<const COUNT: usize>(zookeeper: &str) -> [Self; COUNT] {
         let start = |index| Self::start(zookeeper, &format!("node-{}", index + 1), "");
         let nodes = std::array::from_fn(start);
         nodes.iter().for_each(Self::wait_until_ready);
+        if COUNT >= 3 {
+            wait_until("a term with several voters has committed", || {
+                let stored = read(zookeeper, "/weir/test/term").ok();
+                let term = stored.and_then(|json| serde_json::from_slice::<TermRecord>(&json).ok());
+                term.is_some_and(|term| term.voters.len() >= 3 && term.former.is_empty())
+            });
+        }
         nodes
     }
 

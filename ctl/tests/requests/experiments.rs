@@ -207,13 +207,7 @@ fn a_rollout_ends_by_an_operator_or_by_a_policy() {
 fn the_next_leader_takes_the_arms_away() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let mut nodes: [Node; 3] = Node::fleet(&zookeeper.connect_string());
-    wait_until("all members vote", || {
-        weir(&nodes[0], "voters").output.contains("3 of 3 live")
-    });
-    // The change of voters begins a new term, and nothing can be applied meanwhile.
-    wait_until("the limits are in force", || {
-        with_file(&nodes[0], "apply -", &limits(60, 100)).code == Some(0)
-    });
+    with_file(&nodes[0], "apply -", &limits(60, 100)).text();
     with_file(&nodes[0], "apply - --to 10%", &limits(20, 100)).text();
     let leader = weir(&nodes[0], "status --json").json()["leader"]["name"].take();
     let leader = (1..=3).position(|number| leader == format!("node-{number}"));

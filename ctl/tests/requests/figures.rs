@@ -47,6 +47,10 @@ fn a_node_without_a_gate_shows_the_sums_of_all_gates() {
         let text = weir(&third, command).text();
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
     }
+    // Without a copy of its counters, the host of a killed gate would stay in the list as awaited.
+    wait_until("all partitions have a backup", || {
+        sum(&status()["gates"], "/backups") == 256.0
+    });
     gates[1].kill();
     wait_until("one gate has all partitions", || {
         let gates = &status()["gates"];
