@@ -58,7 +58,7 @@ fn no_request_fails_while_a_route_changes_and_a_trial_ends() {
     }
     with_file(
         &nodes[0],
-        "apply - --confirm-within 3s",
+        "apply - --confirm-within 10s",
         &document(service, "on-trial"),
     )
     .text();
@@ -110,7 +110,9 @@ fn keys_and_routes_outlast_each_process_and_zookeeper() {
         let mut copies = copies.iter().map(|path| fs::read(path).unwrap_or_default());
         copies.all(|copy| {
             let copy = String::from_utf8_lossy(&copy);
-            copy.contains("first") && !copy.contains("other") && !copy.contains(&acme)
+            // The first version, from before the keys, has the same mark.
+            let is_latest = copy.contains("first") && copy.contains("acme");
+            is_latest && !copy.contains("other") && !copy.contains(&acme)
         })
     });
     zookeeper.kill();

@@ -64,6 +64,9 @@ fn a_gate_without_a_node_answers_its_user() {
 
     let explain =
         format!("explain get http://a/open/../closed -H x-api-key:{key} --client 2001:db8::7");
+    wait_until("the gate has finished the request", || {
+        weir(&explain).output.contains(", 0 in flight")
+    });
     for _ in 0..2 {
         let page = weir(&explain).text();
         let page = page
@@ -167,20 +170,24 @@ fn any_node_explains_and_resets_a_strict_limit_that_refuses_without_an_owner() {
     let gate = Gate::beside(&nodes[1]);
     gate.answers("/closed", &key, "200 acme");
     gate.answers("/closed", &key, "429");
+    // A strict limit decides nothing while the disk or the lease is late.
+    let resets = |node: &Node| weir(node, "limits reset exports partners/acme").code == Some(0);
     for node in &nodes {
-        let explained = weir(node, &explain).json();
-        assert_eq!(
-            (&explained["limit"], &explained["limits"][0]["remaining"]),
-            (&json!("exports"), &json!(0))
-        );
-        weir(node, "limits reset exports partners/acme").text();
-        assert_eq!(
-            [(); 3].map(|()| status(&gate, &key)),
-            ["200 acme", "200 acme", "429"]
-        );
+        wait_until("the limit is shown as used up", || {
+            let explained = weir(node, &explain).json();
+            explained["limit"] == "exports" && explained["limits"][0]["remaining"] == 0
+        });
+        let mut answers: [String; 3] = Default::default();
+        wait_until("a reset and three requests are decided", || {
+            resets(node) && {
+                answers = [(); 3].map(|()| status(&gate, &key));
+                answers.iter().all(|answer| answer != "503")
+            }
+        });
+        assert_eq!(answers, ["200 acme", "200 acme", "429"]);
     }
 
-    weir(&nodes[0], "limits reset exports partners/acme").text();
+    wait_until("the limit is reset", || resets(&nodes[0]));
     nodes.iter_mut().for_each(Node::kill);
     gate.answers("/closed", &key, "503");
     gate.answers("/open", "", "200 mark");

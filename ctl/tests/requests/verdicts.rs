@@ -91,6 +91,7 @@ fn leads(node: &Node) -> bool {
 fn the_next_leader_continues_the_counts_and_a_guard_ends_the_experiment() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let mut nodes = Node::fleet::<3>(&zookeeper.connect_string());
+    wait_until("a node leads", || nodes.iter().any(leads));
     nodes.sort_by_key(|node| !leads(node));
     let [mut leader, one, two] = nodes;
     let started = with_file(&one, "experiment start - --json", FILE).json();
