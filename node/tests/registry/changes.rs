@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     net::{Ipv4Addr, SocketAddr},
     process::Command,
     sync::{
@@ -12,7 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use prost::Message as _;
 use weir_coord::testing::{Ensemble, Node, Options, free_port, program, wait_until};
+use weir_proto::gate::v1::EndpointChanges;
 
 use crate::{
     daemon_support::{Host, PATIENCE},
@@ -86,6 +89,17 @@ impl Testbed {
                 .map(|_| get(self.listen).ok())
                 .collect::<BTreeSet<_>>()
                 == expected
+        });
+    }
+
+    /// Waits until the gate's copy on disk has exactly the endpoints from this port on.
+    fn wait_for_saved_endpoints(&self, first: u16) {
+        let expected: BTreeSet<u32> = (first..first + ENDPOINTS).map(u32::from).collect();
+        wait_until("the gate has saved the endpoints", || {
+            let bytes = fs::read(self.node.path("gate/endpoints")).unwrap_or_default();
+            let saved = EndpointChanges::decode(bytes.as_slice()).unwrap_or_default();
+            let endpoints = saved.services.values().flat_map(|list| &list.endpoints);
+            endpoints.map(|one| one.port).collect::<BTreeSet<u32>>() == expected
         });
     }
 
@@ -176,6 +190,7 @@ fn change_everything(servers: usize, rate: u32, time: Duration) {
         testbed.interrupt_zookeeper(time, FIRST_PORT + count)
     });
     // A new gate has the endpoints of the last one, also without the node.
+    testbed.wait_for_saved_endpoints(FIRST_PORT + count + 1);
     testbed.node.kill();
     testbed.restart_gate();
     testbed.wait_for_endpoints(FIRST_PORT + count + 1);

@@ -160,7 +160,7 @@ fn changes_during_a_lost_connection_are_found() {
     network.set(Fault::LoseReplies);
     put(2);
     kazoo.ask("delete /services/orders/1");
-    assert_eq!(endpoints(&node, "orders").unwrap(), "http://192.0.2.1:80");
+    wait_for(&node, "orders", "http://192.0.2.1:80");
     network.set(Fault::None);
     wait_for(&node, "orders", "http://192.0.2.2:80");
 }

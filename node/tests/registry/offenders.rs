@@ -181,6 +181,8 @@ fn drops_end_by_themselves_and_spare_others() {
         testbed.report(&testbed.client, "brief");
         testbed.is_dropped()
     });
-    wait_until("its drop ends", || testbed.host.flood(10) == 10);
-    assert_eq!(testbed.metric("weir_offenders"), 2);
+    // Packets also pass while the daemon is late with the renewal of all drops.
+    wait_until("only its drop ends", || {
+        testbed.host.flood(10) == 10 && testbed.metric("weir_offenders") == 2
+    });
 }

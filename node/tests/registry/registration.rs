@@ -27,6 +27,16 @@ fn register(node: &Node, arguments: &str) -> std::process::Command {
     weir
 }
 
+/// Runs `weir register` until ZooKeeper has answered in time. A repetition changes nothing else.
+fn answered(node: &Node, arguments: &str) -> Ended {
+    let mut last = None;
+    wait_until("ZooKeeper answers", || {
+        let ended = last.insert(Ended::of(&mut register(node, arguments)));
+        !ended.output.contains("ZooKeeper does not answer")
+    });
+    last.unwrap()
+}
+
 fn terminate(mut process: Process) -> Option<i32> {
     kill(Pid::from_raw(process.0.id().cast_signed()), Signal::SIGTERM).unwrap();
     process.0.wait().unwrap().code()
@@ -37,7 +47,7 @@ fn curator_finds_registered_services() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [node] = Node::fleet(&zookeeper.connect_string());
     let mut curator = Process::curator(&zookeeper.connect_string());
-    let once = |arguments| Ended::of(&mut register(&node, arguments));
+    let once = |arguments| answered(&node, arguments);
 
     once("orders --host 192.0.2.7 --port 80 --once --lifetime 1h --json")
         .expect(0, &["/services/orders/weir-192.0.2.7:80"]);
@@ -99,10 +109,10 @@ fn registrations_return_after_a_lost_session_and_a_restart() {
     };
 
     // Nothing renews this one.
-    Ended::of(&mut register(
+    answered(
         &node,
         "orders --host 192.0.2.7 --port 80 --once --lifetime 1h",
-    ))
+    )
     .expect(0, &[]);
     let first = next_owner(80, "");
     zookeeper.pause().unwrap();
