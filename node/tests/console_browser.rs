@@ -174,8 +174,8 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
         browser.open(&format!("http://{}/changes", served.address));
         browser.press("4");
         browser.until("document.getElementById('live')?.textContent === 'live'");
-        let text = browser.value("document.querySelector('main').innerText");
-        for part in [
+        // A gate that replies late is missing until the next refresh.
+        let parts = json!([
             "3792",
             "2 of 4",
             "20 requests/s\t3876\t183",
@@ -184,9 +184,10 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
             "108\t108\t15\tlevel 41",
             "edge-03\tit cannot write its state directory",
             "edge-04\tit does not run",
-        ] {
-            assert!(text.as_str().unwrap().contains(part), "{part} in {text}");
-        }
+        ]);
+        browser.until(&format!(
+            "{parts}.every((part) => document.querySelector('main').innerText.includes(part))"
+        ));
         browser.picture("console-requests");
         served.is(Mood::Silent);
         browser.until("document.querySelector('main > .notice')");
