@@ -14,7 +14,7 @@ use kernel_support::{
     upgrade::{Build, Loaded},
 };
 use weir_abi::{GroupCounters, maps::GROUPS};
-use weir_loader::{Dataplane, SplitCounts};
+use weir_loader::{Clock, Dataplane, LoadOptions, Sizes, SplitCounts};
 use weir_model::{Nanos, Policy, PolicyVersion, policy::Split};
 
 const PORT: u16 = 443;
@@ -102,7 +102,16 @@ impl<'s> Expected<'s> {
 #[test]
 fn sources_get_the_limits_of_their_arms_and_are_counted_there() {
     TestHost::run(|host| {
-        let mut dataplane = host.load_detached();
+        // The table's seed is random. With the default size two keys share a bucket in one of 2,000 runs.
+        let options = LoadOptions {
+            clock: Clock::Test,
+            sizes: Sizes {
+                key_slots: 1 << 24,
+                ..Sizes::default()
+            },
+            ..host.options(&[])
+        };
+        let mut dataplane = host.load(&options).unwrap();
         let parts: [fn(&mut Dataplane); 7] = [
             arms_change_and_remove_a_limit,
             all_arms_count_the_packets_that_match_in_one,
