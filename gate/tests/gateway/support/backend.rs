@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{
     client::{Body, body},
-    ratelimit::free_address,
+    ratelimit::{free_address, until},
 };
 
 /// A complete request.
@@ -111,7 +111,14 @@ impl Backend {
     where
         F: Future<Output = hyper::Result<Response<Body>>> + Send + 'static,
     {
-        let listener = TcpListener::bind(address).await.unwrap();
+        // Processes that other tests start hold a copy of an earlier backend's socket for a moment.
+        let mut listener = None;
+        until("the address is free", async || {
+            listener = TcpListener::bind(address).await.ok();
+            listener.is_some()
+        })
+        .await;
+        let listener = listener.unwrap();
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
