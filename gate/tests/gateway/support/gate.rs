@@ -15,6 +15,7 @@ use nix::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
+use weir_coord::testing::wait_until;
 
 use super::{
     client::{Body, Client, Reply, get},
@@ -148,7 +149,12 @@ impl Gate {
 
     /// Starts the process with a changed [`Gate::command`], and does not wait.
     pub(crate) fn spawn_as(&mut self, mut command: Command) {
+        let killed = self.running();
         self.end();
+        // The process of a reload is no child of the test, and keeps its ports until it has ended.
+        wait_until("the killed processes have ended", || {
+            killed.iter().copied().all(has_ended)
+        });
         let log = self.directory().join("gate.log");
         self.process = Some(Process::spawn(&mut command, &log));
     }
@@ -270,6 +276,14 @@ impl Gate {
         }
         self.process = None;
     }
+}
+
+/// Returns true if all threads of a process have ended, so that its files are closed.
+fn has_ended(pid: Pid) -> bool {
+    let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else {
+        return true;
+    };
+    status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
 }
 
 impl Drop for Gate {
