@@ -277,8 +277,9 @@ async fn a_full_disk_under_the_logs_fails_no_request() {
     assert_eq!(gate.get("/", &[]).await.status, 200);
     // The same for its own output.
     gate.spawn_as(gate.command(&["/bin/sh", "-c", "exec \"$@\" > /dev/full 2>&1", "sh"]));
-    let is_open = async || TcpStream::connect(gate.http).await.is_ok();
-    until("the port is open", is_open).await;
+    // The admin port opens after the one for clients.
+    let is_open = async || TcpStream::connect(gate.admin).await.is_ok();
+    until("the ports are open", is_open).await;
     gate.apply(&backend.requests("cost = 2")).await;
     assert_eq!(gate.get("/", &[]).await.status, 200);
 }
