@@ -10,6 +10,7 @@ use rustls::{
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use weir_coord::testing::free_port;
 
 use super::setup::{GRPC, service};
 use crate::support::{Authority, Backend, Client, Gate, free_address, get, until};
@@ -140,9 +141,7 @@ async fn no_request_fails_while_certificates_change() {
 
 #[tokio::test]
 async fn a_service_with_tls_must_have_a_trusted_certificate_for_its_name() {
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = socket.local_addr().unwrap();
-    drop(socket);
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
     let site = Site::start(address, &[("a", "localhost")]).await;
     let requests = |host| service(&[format!("https://{host}:{}", address.port())], "");
     let trusting =
