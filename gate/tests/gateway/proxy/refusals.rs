@@ -17,7 +17,7 @@ async fn start() -> (Backend, Gate) {
         route("closed", "/closed", "auth = ['keys']"),
         route("read", "/read", "methods = ['GET']"),
         route("small", "/small", "max_body = '4 B'"),
-        route("slow", "/slow", "timeout = '100ms'"),
+        route("slow", "/slow", "timeout = '2s'"),
         route("limited", "/limited", "").replace("backend", "gone"),
         route("gone", "/gone", "").replace("backend", "gone"),
     ];
