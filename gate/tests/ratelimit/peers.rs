@@ -1,6 +1,6 @@
 //! Several servers that share their counters.
 
-use std::{cell::Cell, fs};
+use std::{cell::Cell, fs, mem};
 
 use nix::sys::signal::Signal;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -43,12 +43,15 @@ async fn metrics(servers: &[Server], name: &str) -> Vec<u64> {
     futures::future::join_all(servers.iter().map(|server| server.metric(name))).await
 }
 
-/// Waits until all servers are linked, and each partition has one owner.
+/// Waits until all servers are linked, each partition has one owner, and none moves any more.
 async fn wait_for_partitions(servers: &[Server]) {
+    let mut previous = Vec::new();
     until("the partitions are spread", async || {
         let peers = metrics(servers, "weir_peers_reachable").await;
         let owned = metrics(servers, "weir_partitions_owned").await;
-        peers.iter().all(|&peers| peers + 1 == servers.len() as u64)
+        // Partitions move one at a time, and the sum is also complete between two moves.
+        mem::replace(&mut previous, owned.clone()) == owned
+            && peers.iter().all(|&peers| peers + 1 == servers.len() as u64)
             && owned.iter().all(|&owned| owned >= 32)
             && owned.iter().sum::<u64>() == 256
     })
