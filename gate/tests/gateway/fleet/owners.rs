@@ -54,18 +54,23 @@ async fn three_hosts_serve_envoys_from_one_set_of_limits_while_one_is_killed() {
         })
         .await;
     }
-    assert!(fleet.gates[0].metric("weir_partitions_owned").await > 0.0);
-    fleet.nodes[0].kill();
-    fleet.stop(0, Signal::SIGKILL).await;
-    fleet.settled(1..3).await;
+    // If one gate reports its requests before the others, all partitions move to that one.
+    let (mut hosts, mut killed) = ((0..3_usize).cycle(), 0_usize);
+    until("a gate owns partitions", async || {
+        killed = hosts.next().unwrap();
+        fleet.gates[killed].metric("weir_partitions_owned").await > 0.0
+    })
+    .await;
+    let others = [(killed + 1) % 3, (killed + 2) % 3];
+    fleet.nodes[killed].kill();
+    fleet.stop(killed, Signal::SIGKILL).await;
+    fleet.settled(others).await;
+    let [first, second] = others.map(|host| &envoys[host]);
     for tenant in 0..TENANTS {
-        let statuses = [
-            send(&envoys[1], 1, tenant).await,
-            send(&envoys[2], 2, tenant).await,
-        ];
+        let statuses = [send(first, 1, tenant).await, send(second, 2, tenant).await];
         assert_eq!(statuses.concat(), [200, 200, 429], "tenant {tenant}");
     }
-    assert_eq!(envoys[1].errors().await + envoys[2].errors().await, 0);
+    assert_eq!(first.errors().await + second.errors().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
