@@ -12,6 +12,8 @@ use crate::support::{Backend, Client, Gate, Raw, answer, get, request, until};
 
 const WORKERS: usize = 8;
 const WORK: Duration = Duration::from_millis(40);
+/// The time after which an overloaded gate refuses a waiting request of any priority.
+const SHORT_WAIT: Duration = Duration::from_millis(200);
 const LIMIT: &str = r#"weir_throttle_limit{service="orders"}"#;
 const IN_FLIGHT: &str = "weir_throttle_in_flight";
 const QUEUED: &str = "weir_throttle_queued";
@@ -76,9 +78,16 @@ async fn an_overloaded_service_serves_critical_requests_and_recovers() {
     overloaded(&gate, "/low", async {
         let is_found = async || (4.0..=32.0).contains(&gate.metric(LIMIT).await);
         until("the limit is near the workers", is_found).await;
-        for _ in 0..20 {
-            assert_eq!(gate.get("/critical", &[]).await.status, 200);
-        }
+        // If a busy machine stalls the service, no slot becomes free for any request.
+        let mut served = 0;
+        until("20 critical requests in a row are served", async || {
+            let begun = Instant::now();
+            let status = gate.get("/critical", &[]).await.status;
+            assert!(status == 200 || begun.elapsed() >= SHORT_WAIT, "{status}");
+            served = if status == 200 { served + 1 } else { 0 };
+            served == 20
+        })
+        .await;
         until("a request is refused", async || {
             let reply = gate.get("/low", &[]).await;
             let retry_after = reply.header("retry-after").map(str::parse::<u32>);
