@@ -22,11 +22,13 @@ const REPEATED_WITHIN: u32 = (3_000_000_000_u64 >> SYN_TIME_SHIFT) as u32;
 /// Counts a decided packet in each experiment in which its source has an arm.
 #[inline(always)]
 pub(crate) fn count_arms<E: Environment>(environment: &E, passes: bool, state: &mut PacketState) {
-    if state.arms.get() == ArmSet::default() {
-        return;
-    }
     for number in 0..SPLITS_PER_SIDE {
-        if state.arms.get().meets(ArmSet::arms_of(number as u32)) {
+        let arms = state.arms.get();
+        if arms == ArmSet::default() {
+            return;
+        }
+        state.arms.set(arms.without(ArmSet::all_of(number as u32)));
+        if arms.meets(ArmSet::arms_of(number as u32)) {
             count_arm(environment, passes, state.participations[number], state);
         }
     }
@@ -108,6 +110,7 @@ fn sample<E: Environment>(environment: &E, unit: u64) {
 /// # Safety
 ///
 /// `line` is valid.
+#[cold]
 #[inline(never)]
 unsafe fn insert<E: Environment>(line: *mut [u64; UNITS_PER_LINE], unit: u64) {
     for index in 0..UNITS_PER_LINE {

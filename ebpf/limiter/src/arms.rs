@@ -40,6 +40,7 @@ pub(crate) fn limit_of_arm<'e, E: Environment>(
 
 /// Assigns the source in these splits, which have one bit each. A separate function in the kernel,
 /// since few limits are in several experiments.
+#[cold]
 #[inline(never)]
 fn assign_all<E: Environment>(environment: &E, splits: u32, state: &mut PacketState) {
     for number in 0..SPLITS_PER_SIDE as u32 {

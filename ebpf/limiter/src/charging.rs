@@ -1,5 +1,7 @@
 //! Checks and charges the buckets of all limits that apply to a packet.
 
+use core::hint::cold_path;
+
 use weir_abi::{OnExpiry, Reason, maps::RULES_PER_SERVICE};
 use weir_bucket::{Entitlement, KeyVerdict, LimitRef, Memory, charge, entitlement_at, shortfall};
 
@@ -50,6 +52,7 @@ fn charge_in_turn<E: Environment>(environment: &E, state: &mut PacketState) -> R
             return reason;
         }
     }
+    cold_path();
     state.verdict.set(Reason::Internal as u32);
     environment.repeat::<CheckNext>(MAX_TURNS - CHEAP_TURNS, state);
     match state.verdict.get() {

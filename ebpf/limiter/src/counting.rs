@@ -1,5 +1,7 @@
 //! Counters and sampled events for decided packets.
 
+use core::hint::cold_path;
+
 use weir_abi::{Event, LimitCounters, Reason, TokenTally, maps::RULES_PER_SERVICE};
 
 use crate::{
@@ -21,6 +23,7 @@ pub(crate) fn count<E: Environment>(environment: &E, reason: Reason, state: &mut
     }
     let others = (state.count() as u32).saturating_sub(CHEAP_TURNS);
     if others > 0 {
+        cold_path();
         environment.repeat::<CountNext<CHEAP_TURNS>>(others, state);
     }
 }
@@ -123,6 +126,7 @@ pub(crate) fn sample<E: Environment>(environment: &E, reason: Reason, state: &mu
 
 /// Describes the packet and the deciding limit. A separate function in the kernel, since it is
 /// rarely needed and the stack is small.
+#[cold]
 #[inline(never)]
 fn describe(state: &mut PacketState, reason: Reason) {
     let packet = &state.packet;

@@ -1,6 +1,8 @@
 //! The decision about a packet.
 
-use weir_abi::{HotKey, PolicyRecord, Reason, Rule, maps};
+use core::hint::cold_path;
+
+use weir_abi::{HotKey, Reason, Rule, Service, maps};
 use weir_bucket::{KeyCharge, KeySlots, KeyTable as _, cost_ns};
 
 use crate::{
@@ -13,10 +15,11 @@ use crate::{
     fragments::{Datagram, DatagramKey},
     frame::through_memory,
     matching::{applies, tokens, units},
-    packet::{Address, Family, Packet, Transport, protocol},
+    packet::{Address, Packet, Transport, protocol},
     packet_state::{Match, PacketState},
     parse::Parsed,
     recent_clock::decide_by_last_reading,
+    service_cache::{Position, Services},
     source_key::{hash, masked},
     tunnel::is_tunnel,
 };
@@ -29,16 +32,19 @@ pub fn decide<E: Environment>(
     headers: impl FnOnce(&mut Packet) -> Parsed,
 ) -> Reason {
     let bytes = u64::from(length);
-    let reading = |state: &mut PacketState| match headers(&mut state.packet) {
-        Parsed::Ip => judge(environment, state),
-        Parsed::NotIp => Reason::NotIp,
-        Parsed::Tunnel => Reason::Tunnel,
-        Parsed::Malformed if passes_unparsed(environment) => Reason::UnparsedPassed,
-        Parsed::Malformed => Reason::Unparsed,
-        Parsed::TooManyHeaders if passes_unparsed(environment) => Reason::TooManyHeadersPassed,
-        Parsed::TooManyHeaders => Reason::TooManyHeaders,
-    };
-    let reason = environment.with_state(reading).unwrap_or(Reason::Internal);
+    let reason = environment.with_state(
+        #[inline(always)]
+        |state| match headers(&mut state.packet) {
+            Parsed::Ip => judge(environment, state),
+            Parsed::NotIp => Reason::NotIp,
+            Parsed::Tunnel => Reason::Tunnel,
+            Parsed::Malformed if passes_unparsed(environment) => Reason::UnparsedPassed,
+            Parsed::Malformed => Reason::Unparsed,
+            Parsed::TooManyHeaders if passes_unparsed(environment) => Reason::TooManyHeadersPassed,
+            Parsed::TooManyHeaders => Reason::TooManyHeaders,
+        },
+    );
+    let reason = reason.unwrap_or(Reason::Internal);
     // The verifier of Linux 6.1 does not know that a reason is below their number.
     let number = through_memory(&mut 0, reason as usize);
     environment.count_total(|totals| {
@@ -74,10 +80,9 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     if state.is_management != 0 && !limits_management(environment, state) {
         return Reason::Management;
     }
-    let Some(number) = service(environment, generation, state) else {
-        return unlimited(state);
-    };
-    if let Err(reason) = find(environment, number, state) {
+    let services = ServicesOf(environment, state.side);
+    let service = (state.service_cache).find(generation, &state.packet.destination, &services);
+    if let Err(reason) = find(environment, service, state) {
         return reason;
     }
     let reason = enforce(environment, state);
@@ -109,6 +114,7 @@ fn enforce<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
 
 /// Sets the ports of a later fragment to those of the first one, and stores those of a first one. A
 /// separate function in the kernel, since most packets are not fragmented.
+#[cold]
 #[inline(never)]
 fn join_fragment<E: Environment>(environment: &E, state: &mut PacketState) {
     state.clock.update(environment);
@@ -125,28 +131,23 @@ const fn side(generation: u64) -> u32 {
     (generation & 1) as u32
 }
 
-/// Returns the number of the service for the packet's destination. If all destinations share one
-/// service, there is no search.
-#[inline(always)]
-fn service<E: Environment>(
-    environment: &E,
-    generation: u64,
-    state: &mut PacketState,
-) -> Option<u32> {
-    let side = state.side;
-    let [of_v4, of_v6] = environment.policy(side)?.services;
-    let known = match state.packet.destination.family {
-        Family::V4 => of_v4,
-        Family::V6 => of_v6,
-    };
-    match known {
-        PolicyRecord::SEARCH => {
-            let destination = &state.packet.destination;
-            state.service_cache.find(generation, destination, || {
-                environment.service_number(side, destination)
-            })
-        }
-        known => known.checked_sub(1),
+/// The services on one side.
+struct ServicesOf<'e, E>(&'e E, u32);
+
+impl<E: Environment> Services for ServicesOf<'_, E> {
+    #[inline(always)]
+    fn lookups(&self) -> Option<[u32; 2]> {
+        self.0.policy(self.1).map(|policy| policy.services)
+    }
+
+    #[inline(always)]
+    fn search(&self, destination: &Address) -> Option<u32> {
+        self.0.service_number(self.1, destination)
+    }
+
+    #[inline(always)]
+    fn service(&self, number: u32) -> Option<&Service> {
+        self.0.service(self.1, number)
     }
 }
 
@@ -163,7 +164,11 @@ fn is_management<E: Environment>(environment: &E, packet: &Packet) -> bool {
     } else {
         environment.management_port(maps::management_protocol(packet.protocol))
     };
-    entries != 0 && entries & environment.management_source(&packet.source) != 0
+    if entries == 0 {
+        return false;
+    }
+    cold_path();
+    entries & environment.management_source(&packet.source) != 0
 }
 
 /// Returns the first index of the packet's protocol in the allow-list.
@@ -205,30 +210,30 @@ fn unlimited(state: &PacketState) -> Reason {
 #[inline(always)]
 fn find<E: Environment>(
     environment: &E,
-    number: u32,
+    position: Position,
     state: &mut PacketState,
 ) -> Result<(), Reason> {
     state.clear();
-    let Some(service) = environment.service(state.side, number) else {
-        return Ok(());
-    };
-    state.service = number;
-    state.sets = if service.asks_source == 0 {
+    state.sets = if state.service_cache.at(position).service.asks_source == 0 {
         0
     } else {
         environment.source_sets(state.side, &state.packet.source)
     };
-    for (index, slot) in (0_u32..).zip(&service.slots) {
-        if index >= service.count {
+    for index in 0..maps::SLOTS_PER_SERVICE {
+        let service = &state.service_cache.at(position).service;
+        if index as u32 >= service.count {
             return Ok(());
         }
-        if !match_limit(environment, *slot, state) {
+        if !match_limit(environment, service.slots[index], state) {
             return Err(Reason::Internal);
         }
     }
     // Few destinations have more limits.
-    let others = service.count.saturating_sub(maps::SLOTS_PER_SERVICE as u32);
+    let cached = state.service_cache.at(position);
+    let others = (cached.service.count).saturating_sub(maps::SLOTS_PER_SERVICE as u32);
     if others > 0 {
+        cold_path();
+        state.service = cached.number;
         environment.repeat::<FindNext>(others, state);
     }
     if state.lacks_rule {
@@ -296,6 +301,7 @@ fn add_match<E: Environment>(environment: &E, slot: u32, rule: &Rule, state: &mu
             burst_ns: rule.key_burst_ns,
         };
         if rule.hot_keys != 0 {
+            cold_path();
             add_hot_key(environment, rule, &key, one);
         }
     } else {

@@ -6,6 +6,8 @@
 //! pass as a host needs, and limits apply to the rest. RFC 4890, section 4.4.1, lists the ICMPv6
 //! messages that a host must receive.
 
+use core::hint::cold_path;
+
 use weir_bucket::{Entitlement, KeyTable, Memory, charge};
 
 use crate::{
@@ -118,6 +120,7 @@ pub(crate) fn is_essential<E: Environment>(environment: &E, state: &mut PacketSt
         }
         _ => return false,
     };
+    cold_path();
     has_room(environment, state, kind)
 }
 

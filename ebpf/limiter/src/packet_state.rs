@@ -20,11 +20,11 @@ pub struct PacketState {
     pub(crate) packet: Packet,
     /// The side of the active policy when the packet arrived.
     pub(crate) side: u32,
-    /// Number of the service for its destination.
+    /// Number of the service for its destination, if that has more limits than one entry holds.
     pub(crate) service: u32,
     /// The source lists that contain its source, one bit each.
     pub(crate) sets: u64,
-    /// The place of its source in each split in which it was assigned.
+    /// The place of its source in each split in which it was assigned and is not counted yet.
     pub(crate) arms: VolatileCell<ArmSet>,
     /// True if a limit of its destination has no rule.
     pub(crate) lacks_rule: bool,
@@ -51,7 +51,7 @@ pub struct PacketState {
     matches: [Match; RULES_PER_SERVICE],
     /// Written before it is sent.
     pub(crate) event: Event,
-    /// By split; valid for those in which `arms` has an arm.
+    /// By split; valid for those in which its source has an arm.
     pub(crate) participations: [Participation; SPLITS_PER_SIDE],
 }
 

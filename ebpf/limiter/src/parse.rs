@@ -4,6 +4,8 @@
 //! headers, is reported as such. Sources: RFC 791, RFC 8200, RFC 4302 (the authentication header
 //! counts its length in another unit), RFC 9293, RFC 9000 and 9369 (QUIC).
 
+use core::hint::cold_path;
+
 use crate::{
     frame::{Frame, MAX_OFFSET, through_memory},
     link::{ETHERNET_BYTES, IPV4, IPV6, Link, link},
@@ -50,6 +52,7 @@ pub fn parse(frame: &impl Frame, packet: &mut Packet) -> Parsed {
 
 /// Parses a frame with tags. A separate function in the kernel, so that the verifier checks regular
 /// frames without it.
+#[cold]
 #[inline(never)]
 fn behind_tags(frame: &impl Frame, ethertype: u16, packet: &mut Packet) -> Parsed {
     match link(frame, ethertype, &mut packet.header_offset) {
@@ -108,6 +111,7 @@ fn ipv4(frame: &impl Frame, offset: usize, packet: &mut Packet) -> Option<Above>
     packet.protocol = protocol;
     let fragment = frame.half(offset + 6)?;
     if fragment & (FRAGMENT_OFFSET | MORE_FRAGMENTS) != 0 {
+        cold_path();
         packet.is_fragment = true;
         packet.fragment_id = u32::from(frame.half(offset + 4)?);
     }
@@ -160,6 +164,7 @@ fn walk(frame: &impl Frame, first: u8, offset: usize, packet: &mut Packet) -> Op
                 offset,
             });
         }
+        cold_path();
         // Reads both bytes at once. The verifier gains no bounds from a single byte at an unknown
         // offset.
         let [next, length] = frame.half(offset)?.to_be_bytes();

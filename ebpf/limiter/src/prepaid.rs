@@ -56,6 +56,7 @@ pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
 
 /// Tops up this CPU's tokens of a limit. A separate function in the kernel, since few packets of such a
 /// limit read the clock.
+#[cold]
 #[inline(never)]
 fn charge_ahead<E: Environment>(environment: &E, slot: u32, state: &mut PacketState) {
     let now = state.clock.now;

@@ -1,11 +1,15 @@
 //! Cache of services by destination.
 //!
 //! A lookup in the trie of destinations costs a call and a walk through memory for each packet,
-//! while most traffic of a host goes to few addresses. So each CPU caches some results. Each entry
-//! contains the generation of its policy and is ignored in any other, so nothing has to be
-//! invalidated.
+//! and each lookup in an array waits for the one before. Most traffic of a host goes to few
+//! addresses, so each CPU keeps copies of some services. Each copy contains the generation of its
+//! policy and is ignored in any other, so nothing has to be invalidated.
 
-use crate::packet::Address;
+use core::hint::cold_path;
+
+use weir_abi::{PolicyRecord, Service, maps::SLOTS_PER_SERVICE};
+
+use crate::packet::{Address, Family};
 
 /// Number of entries, a power of two.
 const ENTRIES: usize = 16;
@@ -13,60 +17,120 @@ const ENTRIES: usize = 16;
 /// (Knuth, The Art of Computer Programming 3, 6.4).
 const GOLDEN: u32 = 0x9e37_79b9;
 
+/// The maps of one policy that the cache copies from.
+pub(crate) trait Services {
+    /// Returns [`PolicyRecord::services`].
+    fn lookups(&self) -> Option<[u32; 2]>;
+    /// Returns the number of a destination's service, by the longest matching prefix.
+    fn search(&self, destination: &Address) -> Option<u32>;
+    /// Returns a service by its number.
+    fn service(&self, number: u32) -> Option<&Service>;
+}
+
 /// The cache. Destinations with the same hash share an entry.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
 pub(crate) struct ServiceCache {
+    /// 1 + the generation of `lookups`; 0 before the first packet.
+    generation: u64,
+    /// A copy of [`PolicyRecord::services`].
+    lookups: [u32; 2],
     entries: [CachedService; ENTRIES],
 }
 
+/// The service of a destination.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
-struct CachedService {
+pub(crate) struct CachedService {
     /// The generation of the policy.
     generation: u64,
     /// The family of the address; 0 for an unused entry.
     family: u32,
+    /// The address; zero if all destinations of the family have one service.
     words: [u32; 4],
-    /// The service's number plus one; 0 if there is none.
-    found: u32,
+    /// The number of the service.
+    pub(crate) number: u32,
+    /// The service; one without limits if there is none.
+    pub(crate) service: Service,
 }
+
+/// The position of an entry in the cache.
+#[derive(Clone, Copy)]
+pub(crate) struct Position(usize);
+
+const NO_LIMITS: Service = Service {
+    count: 0,
+    asks_source: 0,
+    slots: [0; SLOTS_PER_SERVICE],
+};
 
 impl ServiceCache {
     pub(crate) const NONE: Self = Self {
+        generation: 0,
+        lookups: [0; 2],
         entries: [CachedService {
             generation: 0,
             family: 0,
             words: [0; 4],
-            found: 0,
+            number: 0,
+            service: NO_LIMITS,
         }; ENTRIES],
     };
 
-    /// Returns the cached service of a destination, or searches for it.
+    /// Returns the position of a destination's service, after copying it if necessary.
     #[inline(always)]
     pub(crate) fn find(
         &mut self,
         generation: u64,
         destination: &Address,
-        search: impl FnOnce() -> Option<u32>,
-    ) -> Option<u32> {
-        let [a, b, c, d] = destination.words;
-        let stirred = (a ^ b ^ c ^ d).wrapping_mul(GOLDEN);
-        let entry = &mut self.entries[(stirred >> 28) as usize % ENTRIES];
+        services: &impl Services,
+    ) -> Position {
+        if self.generation != generation.wrapping_add(1) {
+            cold_path();
+            self.generation = generation.wrapping_add(1);
+            self.lookups = services.lookups().unwrap_or_default();
+        }
+        let lookup = match destination.family {
+            Family::V4 => self.lookups[0],
+            Family::V6 => self.lookups[1],
+        };
+        let is_searched = lookup == PolicyRecord::SEARCH;
+        let words @ [a, b, c, d] = if is_searched {
+            destination.words
+        } else {
+            [0; 4]
+        };
+        let family = destination.family as u32;
+        let stirred = (family ^ a ^ b ^ c ^ d).wrapping_mul(GOLDEN);
+        let position = (stirred >> 28) as usize % ENTRIES;
+        let entry = &mut self.entries[position];
         // Word by word, as the parser has just written them: a wider read would wait for the writes.
         let [e, f, g, h] = entry.words;
         let is_known = entry.generation == generation
-            && entry.family == destination.family as u32
+            && entry.family == family
             && (a ^ e) | (b ^ f) | (c ^ g) | (d ^ h) == 0;
         if !is_known {
-            *entry = CachedService {
-                generation,
-                family: destination.family as u32,
-                words: destination.words,
-                found: search().map_or(0, |number| number.wrapping_add(1)),
+            cold_path();
+            (entry.generation, entry.family, entry.words) = (generation, family, words);
+            entry.service.count = 0;
+            entry.service.asks_source = 0;
+            let number = match is_searched {
+                true => services.search(destination),
+                false => lookup.checked_sub(1),
             };
+            if let Some(number) = number
+                && let Some(service) = services.service(number)
+            {
+                (entry.number, entry.service) = (number, *service);
+            }
         }
-        entry.found.checked_sub(1)
+        Position(position)
+    }
+
+    /// Returns the entry at a position.
+    #[inline(always)]
+    pub(crate) const fn at(&self, position: Position) -> &CachedService {
+        &self.entries[position.0 % ENTRIES]
     }
 }
 
@@ -92,57 +156,100 @@ mod tests {
         }
     }
 
-    /// The expected result: none for some destinations, and a different one in each generation.
-    fn truth(generation: u64, number: u8) -> Option<u32> {
-        let found = u32::from(number) + generation as u32;
-        found.is_multiple_of(5).then_some(found / 5)
+    /// A policy with another service for each destination and generation, and none for some. Every third
+    /// generation has one service for all of IPv6.
+    #[derive(Default)]
+    struct Policy {
+        generation: u64,
+        services: Vec<Service>,
+        searches: Cell<usize>,
+    }
+
+    impl Policy {
+        fn new(generation: u64) -> Self {
+            let service = |number: u32| Service {
+                count: 1 + number,
+                asks_source: number % 2,
+                slots: [number + generation as u32; SLOTS_PER_SERVICE],
+            };
+            Self {
+                generation,
+                services: (0..4).map(service).collect(),
+                ..Self::default()
+            }
+        }
+
+        fn number(&self, destination: &Address) -> Option<u32> {
+            if destination.family == Family::V6 && self.generation.is_multiple_of(3) {
+                return Some(2);
+            }
+            let [a, b, ..] = destination.words;
+            let sum = a / 3 + b + destination.family as u32 + self.generation as u32;
+            Some(sum % 5).filter(|number| *number < 4)
+        }
+    }
+
+    impl Services for Policy {
+        fn lookups(&self) -> Option<[u32; 2]> {
+            let is_shared = self.generation.is_multiple_of(3);
+            let of_v6 = if is_shared { 3 } else { PolicyRecord::SEARCH };
+            Some([PolicyRecord::SEARCH, of_v6])
+        }
+
+        fn search(&self, destination: &Address) -> Option<u32> {
+            self.searches.set(self.searches.get() + 1);
+            self.number(destination)
+        }
+
+        fn service(&self, number: u32) -> Option<&Service> {
+            self.services.get(number as usize)
+        }
     }
 
     proptest! {
         #[test]
-        fn cached_results_equal_those_of_a_search(
+        fn cached_services_equal_those_of_a_search(
             steps in prop::collection::vec((0_u64..3, 0_u8..60), 1..300),
         ) {
-            let mut service_cache = ServiceCache::NONE;
+            let mut cache = ServiceCache::NONE;
             let mut generation = 0;
             for (newer, number) in steps {
                 generation += newer / 2;
-                let found = service_cache.find(generation, &address(number), || truth(generation, number));
-                prop_assert_eq!(found, truth(generation, number));
+                let (policy, destination) = (Policy::new(generation), address(number));
+                let position = cache.find(generation, &destination, &policy);
+                let found = cache.at(position);
+                match policy.number(&destination) {
+                    Some(number) => {
+                        prop_assert_eq!(found.number, number);
+                        prop_assert_eq!(Some(&found.service), policy.service(number));
+                    }
+                    None => prop_assert_eq!((found.service.count, found.service.asks_source), (0, 0)),
+                }
             }
         }
     }
 
     #[test]
     fn successful_and_failed_searches_are_cached() {
-        let made = Cell::new(0);
-        let mut service_cache = ServiceCache::NONE;
-        let mut find = |generation, found| {
-            service_cache.find(generation, &Address::v4(0), || {
-                made.set(made.get() + 1);
-                found
-            })
-        };
-        let found: Vec<_> = [(0, None), (0, None), (1, Some(0)), (1, None), (0, None)]
-            .map(|(generation, found)| find(generation, found))
-            .into();
-        assert_eq!(found, [None, None, Some(0), Some(0), None]);
-        assert_eq!(made.get(), 3);
+        let (mut cache, destination) = (ServiceCache::NONE, Address::v4(0));
+        let policies = [0, 1].map(Policy::new);
+        let limits = [0, 0, 1, 1, 0].map(|generation| {
+            let position = cache.find(generation as u64, &destination, &policies[generation]);
+            cache.at(position).service.count
+        });
+        assert_eq!(limits, [0, 0, 1, 1, 0]);
+        assert_eq!(policies.map(|policy| policy.searches.get()), [2, 1]);
     }
 
     #[test]
     fn neighbouring_addresses_have_separate_entries() {
-        let made = Cell::new(0);
-        let mut service_cache = ServiceCache::NONE;
+        let (mut cache, policy) = (ServiceCache::NONE, Policy::new(0));
         for _ in 0..10 {
             for host in 1..=4_u8 {
                 let destination = Address::v4(u32::from_ne_bytes([192, 0, 2, host]));
-                service_cache.find(0, &destination, || {
-                    made.set(made.get() + 1);
-                    None
-                });
+                cache.find(0, &destination, &policy);
             }
         }
-        assert_eq!(made.get(), 4);
+        assert_eq!(policy.searches.get(), 4);
     }
 }

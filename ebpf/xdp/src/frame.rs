@@ -1,5 +1,7 @@
 //! Access to a packet's bytes, including those in fragments.
 
+use core::hint::cold_path;
+
 use aya_ebpf::{
     bindings::xdp_md,
     helpers::generated::{bpf_check_mtu, bpf_xdp_get_buff_len, bpf_xdp_load_bytes},
@@ -74,6 +76,7 @@ impl XdpFrame {
             data_end: context.data_end(),
             length,
             packets: if length > USUAL_BYTES {
+                cold_path();
                 merged(context, length)
             } else {
                 1
@@ -138,6 +141,7 @@ impl Frame for XdpFrame {
 }
 
 /// Parses a fragmented frame. A separate function in the kernel, since such frames are rare.
+#[cold]
 #[inline(never)]
 fn read_scattered(
     context: *mut xdp_md,
