@@ -6,8 +6,7 @@ use std::{
     io,
     os::fd::{AsFd as _, AsRawFd as _},
     process::Command,
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result};
@@ -16,12 +15,9 @@ use weir_chaos::command;
 
 use crate::{
     frame::{self, Family},
-    processor::{CPU, run_with_priority},
     testbed::Site,
 };
 
-/// Number of runs in one measurement, which takes about a tenth of a second.
-const RUNS: u32 = 1_000_000;
 /// XDP verdict that drops a packet.
 pub(super) const XDP_DROP: u32 = 1;
 /// XDP verdict that passes a packet to the stack.
@@ -86,21 +82,9 @@ impl AttachedProgram {
         Ok(information(self.id)?.verified_instruction_count())
     }
 
-    /// Runs the program repeatedly on a frame of a flood's first source, after its daemon has settled.
-    /// Returns the last verdict and the mean duration of a run.
-    pub(super) fn test_run(&self, settling_time: Duration) -> Result<(u32, Duration)> {
-        run_with_priority(CPU, || {
-            let begun = Instant::now();
-            while begun.elapsed() < settling_time {
-                self.run_repeatedly(RUNS / 50)?;
-                // A limit that admits packets has tokens for a few million runs.
-                thread::sleep(Duration::from_millis(10));
-            }
-            self.run_repeatedly(RUNS)
-        })
-    }
-
-    fn run_repeatedly(&self, runs: u32) -> Result<(u32, Duration)> {
+    /// Runs the program repeatedly on a frame of a flood's first source. Returns the last verdict and the mean
+    /// duration of a run.
+    pub(super) fn test_run(&self, runs: u32) -> Result<(u32, Duration)> {
         let mut frame = frame::template(Family::V4);
         frame::set_source(&mut frame, Family::V4, 0);
         let mut attributes = Attributes {

@@ -1,15 +1,15 @@
-//! Cost of an experiment for a packet, by test runs. One loaded program gets each policy in turn, since the
-//! place of its code in memory changes its speed by as much as an experiment does.
+//! Cost of an experiment for a packet, by test runs. One policy has a destination for each case, since the place of
+//! a program's code in memory changes its speed by as much as an experiment does.
 
 use std::{fmt, path::Path};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::Serialize;
 use weir_chaos::{environment::Environment, interrupt, resources};
 use weir_loader::{AttachMode, Clock, Dataplane, LoadOptions, Sizes};
 use weir_model::{
     Policy,
-    experiment::{Assignment, SLOTS, Seeds},
+    experiment::{Assignment, Seeds},
     file::{Scope, splits::with_splits},
     policy::Split,
 };
@@ -21,10 +21,11 @@ use crate::{
     row::{median, rounded},
 };
 
-/// Packets in one test run.
-const RUNS: u32 = 5_000;
-/// Test runs in one window. The fastest counts: other work on the machine only adds time.
-const ATTEMPTS: usize = 20;
+/// Number of test runs in one turn of a case. The kernel adds a pause of some milliseconds to each turn of a
+/// program without an interface.
+const RUNS_PER_TURN: u32 = 20_000;
+/// Number of turns of each case in a round.
+const TURNS_PER_ROUND: usize = 10;
 
 /// The situations that are compared with [`Case::Without`].
 const CASES: [Case; 4] = [Case::Arm(0), Case::Arm(1), Case::NoArm, Case::OtherLimit];
@@ -32,7 +33,7 @@ const CASES: [Case; 4] = [Case::Arm(0), Case::Arm(1), Case::NoArm, Case::OtherLi
 /// The relation of a packet to an experiment with two arms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Case {
-    /// There is no experiment.
+    /// No limit of its destination is under experiment.
     Without,
     /// Its source is in this arm.
     Arm(usize),
@@ -42,6 +43,37 @@ enum Case {
     OtherLimit,
 }
 
+impl Case {
+    /// Returns the last byte of its destination.
+    const fn host(self) -> u8 {
+        match self {
+            Self::Without => 1,
+            Self::OtherLimit => 2,
+            Self::Arm(_) | Self::NoArm => 3,
+        }
+    }
+
+    const fn arm(self) -> Option<usize> {
+        match self {
+            Self::Arm(arm) => Some(arm),
+            _ => None,
+        }
+    }
+
+    /// Returns a frame from a source in its arm.
+    fn frame(self, family: Family) -> Result<Vec<u8>> {
+        let arm_of = |source| Some(assignment().assign_address(source)?.arm);
+        let mut frame = frame::template(family);
+        frame::set_destination(&mut frame, frame::host(family, self.host()));
+        let is_suited = |&number: &u32| {
+            frame::set_source(&mut frame, family, number);
+            arm_of(frame::source(&frame, family)) == self.arm()
+        };
+        (0..1_000).find(is_suited).context("no source in the arm")?;
+        Ok(frame)
+    }
+}
+
 /// The costs of one kind of packet.
 #[derive(Debug, Serialize)]
 struct Row {
@@ -49,7 +81,7 @@ struct Row {
     family: u8,
     /// Median nanoseconds without an experiment.
     without_ns: f64,
-    /// Median of the further nanoseconds in each round, for each of [`CASES`].
+    /// Median of the further nanoseconds in each turn, for each of [`CASES`].
     further_ns: [f64; CASES.len()],
 }
 
@@ -88,89 +120,97 @@ fn rows(bpffs: &Path, rounds: usize) -> Result<Vec<Row>> {
     })?;
     let mut rows = Vec::new();
     for verdict in [Verdict::Pass, Verdict::Drop] {
-        let mut windows = Vec::new();
-        for _ in 0..rounds {
-            let without = window(&mut dataplane, verdict, Case::Without)?;
-            let cases = CASES.map(|case| window(&mut dataplane, verdict, case));
-            windows.push((without, cases.into_iter().collect::<Result<Vec<_>>>()?));
-        }
-        for (index, family) in FAMILIES.into_iter().enumerate() {
-            let further = |case: usize| {
-                let windows = windows.iter();
-                let further = windows.map(|(without, cases)| cases[case][index] - without[index]);
-                rounded(median(further.collect()))
-            };
-            let without = windows.iter().map(|(without, _)| without[index]);
-            rows.push(Row {
+        let version = dataplane.active_policy().next();
+        dataplane.activate(&policy(verdict)?, version)?;
+        for family in [Family::V4, Family::V6] {
+            rows.push(row(
+                &mut dataplane,
                 verdict,
-                family: family.version(),
-                without_ns: median(without.collect()),
-                further_ns: std::array::from_fn(further),
-            });
+                family,
+                rounds * TURNS_PER_ROUND,
+            )?);
         }
     }
     Ok(rows)
 }
 
-const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
-
-/// Activates the policy of a case, and returns the nanoseconds for a packet of each family.
-fn window(dataplane: &mut Dataplane, verdict: Verdict, case: Case) -> Result<[f64; 2]> {
-    interrupt::check()?;
-    let version = dataplane.active_policy().next();
-    dataplane.activate(&policy(verdict, case)?, version)?;
-    let mut costs = [f64::INFINITY; 2];
-    for (family, cost) in FAMILIES.into_iter().zip(&mut costs) {
-        let mut frame = frame::template(family);
-        frame::set_source(&mut frame, family, 0);
-        for _ in 0..ATTEMPTS {
-            *cost = cost.min(dataplane.frame_cost_ns(&frame, RUNS)?.into());
-        }
-        let passes = dataplane.run_frame(&frame)?;
-        ensure!(
-            passes == (verdict == Verdict::Pass),
-            "{case:?}: wrong verdict"
-        );
+/// Measures all cases, which take short turns.
+fn row(dataplane: &mut Dataplane, verdict: Verdict, family: Family, turns: usize) -> Result<Row> {
+    let mut frames = Vec::new();
+    for case in [Case::Without].into_iter().chain(CASES) {
+        let frame = case.frame(family)?;
+        check(dataplane, &frame, verdict, case)?;
+        frames.push(frame);
     }
+    let turn = |_| -> Result<Vec<f64>> {
+        interrupt::check()?;
+        let cost = |frame: &Vec<u8>| Ok(dataplane.frame_cost_ns(frame, RUNS_PER_TURN)?.into());
+        frames.iter().map(cost).collect()
+    };
+    let turns = (0..turns).map(turn).collect::<Result<Vec<_>>>()?;
+    let further = |case: usize| turns.iter().map(move |costs| costs[case + 1] - costs[0]);
+    Ok(Row {
+        verdict,
+        family: family.version(),
+        without_ns: median(turns.iter().map(|costs| costs[0]).collect()),
+        further_ns: std::array::from_fn(|case| rounded(median(further(case).collect()))),
+    })
+}
+
+/// Checks that a frame gets its verdict, and is counted in its arm alone.
+fn check(dataplane: &mut Dataplane, frame: &[u8], verdict: Verdict, case: Case) -> Result<()> {
+    dataplane.take_split_counts()?;
+    dataplane.frame_cost_ns(frame, RUNS_PER_TURN)?;
+    let passes = dataplane.run_frame(frame)?;
+    ensure!(
+        passes == (verdict == Verdict::Pass),
+        "{case:?}: wrong verdict"
+    );
     let counts = dataplane.take_split_counts()?;
     let is_counted = |arm: usize| {
         let mut groups = counts.iter().flat_map(|counts| &counts.arms[arm]);
         groups.any(|group| group.packets > 0)
     };
-    let is_right = (0..2).all(|arm| is_counted(arm) == (case == Case::Arm(arm)));
+    let is_right = (0..2).all(|arm| is_counted(arm) == (case.arm() == Some(arm)));
     ensure!(is_right, "{case:?}: counted in the wrong arm");
-    Ok(costs)
+    Ok(())
 }
 
-/// Returns a policy with a keyed limit that gives the verdict in both arms, and one for another port.
-fn policy(verdict: Verdict, case: Case) -> Result<Policy> {
-    let (rate, burst) = match verdict {
-        Verdict::Pass => ("1M packets/s", 1_000_000_000),
-        Verdict::Drop => ("1 packets/h", 1),
-    };
-    let limit = |port: u16, more: u32| {
-        format!(
-            "[[limit]]\nname = \"{}-{port}\"\nproto = \"udp\"\nports = [{port}]\nper = {{}}\n\
-             rate = \"{rate}\"\nburst = \"{} packets\"\n",
-            verdict.name(),
-            burst + more
-        )
-    };
-    let document = |[own, other]: [u32; 2]| {
-        format!(
-            "version = 1\n{}{}",
-            limit(PORT, own),
-            limit(PORT + 1, other)
-        )
-    };
-    let mut arms = vec![0..0; 2];
-    if let Case::Arm(arm) = case {
-        arms[arm] = 0..SLOTS;
-    }
+/// Returns an assignment with a third of the sources in each of two arms.
+fn assignment() -> Assignment {
     let seeds = Seeds {
         layer: 1,
         arm: 2,
         group: 3,
+    };
+    Assignment::new("bench", None, seeds, vec![0..3_333, 5_000..8_333])
+}
+
+/// Returns a policy in which each destination has a keyed limit that gives the verdict, and one for another port.
+fn policy(verdict: Verdict) -> Result<Policy> {
+    let (rate, burst) = match verdict {
+        Verdict::Pass => ("1M packets/s", 1_000_000_000),
+        Verdict::Drop => ("1 packets/h", 1),
+    };
+    let limit = |case: Case, port: u16, more: u32| {
+        let [v4, v6] = [Family::V4, Family::V6].map(|family| frame::host(family, case.host()));
+        format!(
+            "[[limit]]\nname = \"{}-{}-{port}\"\nto = [\"{v4}\", \"{v6}\"]\nproto = \"udp\"\n\
+             ports = [{port}]\nper = {{}}\nrate = \"{rate}\"\nburst = \"{} packets\"\n",
+            verdict.name(),
+            case.host(),
+            burst + more
+        )
+    };
+    let document = |more: u32| {
+        let changes = [
+            (Case::Without, 0, 0),
+            (Case::OtherLimit, 0, more),
+            (Case::NoArm, more, 0),
+        ];
+        let limits = changes
+            .map(|(case, own, other)| limit(case, PORT, own) + &limit(case, PORT + 1, other));
+        format!("version = 1\n{}", limits.concat())
     };
     let split = Split {
         experiment: "bench".to_owned(),
@@ -178,14 +218,9 @@ fn policy(verdict: Verdict, case: Case) -> Result<Policy> {
         stage: 1,
         is_warming_up: false,
         arm_names: vec!["now".to_owned(), "new".to_owned()],
-        assignment: Assignment::new("bench", None, seeds, arms),
+        assignment: assignment(),
     };
-    let splits = match case {
-        Case::Without => Vec::new(),
-        Case::Arm(_) | Case::NoArm => vec![(split, vec![document([1, 0])])],
-        Case::OtherLimit => vec![(split, vec![document([0, 1])])],
-    };
-    let stored = with_splits(Scope::OneHost, &document([0, 0]), &splits);
+    let stored = with_splits(Scope::OneHost, &document(0), &[(split, vec![document(1)])]);
     let policy = Scope::OneHost.parse(&stored.map_err(anyhow::Error::msg)?);
     policy.map_err(|problems| anyhow!("{problems:?}"))
 }

@@ -40,10 +40,14 @@ pub(crate) fn measure(laboratory: &Laboratory, weir_node: &Path) -> Result<Vec<F
         .iter()
         .map(|(_, verdict, variant)| laboratory.set_up(variant, Family::V4, 1, *verdict));
     let mut subjects = subjects.collect::<Result<Vec<_>>>()?;
+    let mut subjects: Vec<_> = subjects.iter_mut().collect();
     let mut costs = vec![Vec::new(); subjects.len()];
     for _ in 0..laboratory.rounds {
-        for (subject, costs) in subjects.iter_mut().zip(&mut costs) {
-            costs.push(laboratory.sample(subject, conditions)?.ns_per_packet);
+        for (costs, sample) in costs
+            .iter_mut()
+            .zip(laboratory.sample(&mut subjects, conditions)?)
+        {
+            costs.push(sample.ns_per_packet);
         }
     }
     let costs: Vec<f64> = costs.into_iter().map(median).collect();

@@ -1,6 +1,9 @@
 //! Frames of the flood.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    time::Duration,
+};
 
 use crate::testbed::{RECEIVER_MAC, RECEIVER_V4, RECEIVER_V6, SENDER_MAC};
 
@@ -92,6 +95,34 @@ pub(crate) fn set_source4(frame: &mut [u8], source: Ipv4Addr) {
     header[12..16].copy_from_slice(&source.octets());
     let checksum = !fold(sum(header));
     header[10..12].copy_from_slice(&checksum.to_be_bytes());
+}
+
+/// Returns the source address of a frame.
+pub(crate) fn source(frame: &[u8], family: Family) -> IpAddr {
+    match family {
+        Family::V4 => <[u8; 4]>::into(std::array::from_fn(|index| frame[ETHERNET + 12 + index])),
+        Family::V6 => <[u8; 16]>::into(std::array::from_fn(|index| frame[ETHERNET + 8 + index])),
+    }
+}
+
+/// Returns the receiver's address with another last byte.
+pub(crate) const fn host(family: Family, last: u8) -> IpAddr {
+    match family {
+        Family::V4 => IpAddr::V4(Ipv4Addr::from_bits(
+            RECEIVER_V4.to_bits() & !0xff | last as u32,
+        )),
+        Family::V6 => IpAddr::V6(Ipv6Addr::from_bits(
+            RECEIVER_V6.to_bits() & !0xff | last as u128,
+        )),
+    }
+}
+
+/// Writes the destination of a frame for test runs, which need no valid checksum.
+pub(crate) fn set_destination(frame: &mut [u8], destination: IpAddr) {
+    match destination {
+        IpAddr::V4(v4) => frame[ETHERNET + 16..][..4].copy_from_slice(&v4.octets()),
+        IpAddr::V6(v6) => frame[ETHERNET + 24..][..16].copy_from_slice(&v6.octets()),
+    }
 }
 
 /// Writes a time that [`time4`] can read.

@@ -1,9 +1,14 @@
 //! Measurement of a group of variants. All are set up first, and each gets one window in every round, so that
 //! other work on the machine affects all of them.
 
-use std::{hint::black_box, os::fd::OwnedFd, thread, time::Duration};
+use std::{
+    hint::black_box,
+    os::fd::OwnedFd,
+    thread,
+    time::{Duration, Instant},
+};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use aya::sys::{Stats, enable_stats};
 use serde::{Deserialize, Serialize};
 use weir_chaos::{interrupt, progress};
@@ -15,7 +20,7 @@ use crate::{
     frame::Family,
     plan::Group,
     processor::{CPU, run_with_priority},
-    row::{Conditions, Method, Row, Sample},
+    row::{Conditions, Method, Row, Sample, median},
     testbed::{ReceivingThreads, Site, Testbed},
     variant::{Allowance, Installed, Variant, count_behind},
 };
@@ -31,6 +36,13 @@ const READY_PART: f64 = 0.995;
 const MIN_JUDGED_PART: f64 = 0.98;
 /// Size that exceeds the private caches of a CPU. Shared caches cannot be emptied from one CPU.
 const SWEEP_BYTES: usize = 16 << 20;
+
+/// Number of test runs in one turn of a variant, which takes less than a millisecond.
+const RUNS_PER_TURN: u32 = 5_000;
+/// Number of turns in one measurement by test runs.
+const TURNS: usize = 200;
+/// The pause between turns while daemons settle. A limit that admits packets has tokens for a few million runs.
+const SETTLING_PAUSE: Duration = Duration::from_millis(2);
 
 /// Resources for measurements.
 pub(crate) struct Laboratory {
@@ -183,11 +195,11 @@ impl Laboratory {
             conditions.method == Method::Softirq || subject.program.is_some()
         };
         let mut subjects: Vec<_> = subjects.iter_mut().filter(suited).collect();
-        let _statistics = statistics(conditions.method)?;
         let mut samples = vec![Vec::new(); subjects.len()];
         for _ in 0..self.rounds {
-            for (subject, samples) in subjects.iter_mut().zip(&mut samples) {
-                samples.push(self.sample(subject, conditions)?);
+            let round = self.sample(&mut subjects, conditions)?;
+            for (samples, sample) in samples.iter_mut().zip(round) {
+                samples.push(sample);
             }
         }
         let rows = subjects.iter().zip(&samples).map(|(subject, own)| {
@@ -199,20 +211,80 @@ impl Laboratory {
         rows.collect()
     }
 
-    /// Measures a subject once. The method `bpf-stats` needs [`statistics`].
-    pub(crate) fn sample(&self, subject: &mut Subject, conditions: Conditions) -> Result<Sample> {
+    /// Measures each subject once.
+    pub(crate) fn sample(
+        &self,
+        subjects: &mut [&mut Subject],
+        conditions: Conditions,
+    ) -> Result<Vec<Sample>> {
         interrupt::check()?;
-        let sample = match conditions.method {
-            Method::TestRun => subject.test_run(),
-            Method::BpfStats | Method::Softirq => subject.window(self.window, conditions),
+        if conditions.method == Method::TestRun {
+            return test_runs(subjects);
+        }
+        let _statistics = statistics(conditions.method)?;
+        let window = |subject: &mut &mut Subject| {
+            interrupt::check()?;
+            let sample = subject.window(self.window, conditions);
+            sample.with_context(|| subject.name.clone())
         };
-        sample.with_context(|| subject.name.clone())
+        subjects.iter_mut().map(window).collect()
     }
+}
+
+/// Measures subjects by test runs. They take short turns, since other work on the machine changes its speed by half
+/// within a second.
+fn test_runs(subjects: &[&mut Subject]) -> Result<Vec<Sample>> {
+    let programs = subjects
+        .iter()
+        .map(|one| one.program.as_ref().context("no XDP program"));
+    let programs = programs.collect::<Result<Vec<_>>>()?;
+    let settling = subjects
+        .iter()
+        .map(|one| one.active.installed.settling_time());
+    let settled = Instant::now() + settling.max().unwrap_or_default();
+    let turns: Vec<Vec<_>> = run_with_priority(CPU, || {
+        let turn = || -> Result<Vec<_>> {
+            programs
+                .iter()
+                .map(|one| one.test_run(RUNS_PER_TURN))
+                .collect()
+        };
+        while Instant::now() < settled {
+            turn()?;
+            thread::sleep(SETTLING_PAUSE);
+        }
+        (0..TURNS).map(|_| turn()).collect()
+    })?;
+    let sample = |(index, subject): (usize, &&mut Subject)| {
+        let expected = match subject.behind {
+            Some(_) => XDP_PASS,
+            None => XDP_DROP,
+        };
+        let wrong = turns
+            .iter()
+            .filter(|turn| turn[index].0 != expected)
+            .count();
+        ensure!(
+            (TURNS - wrong) as f64 >= MIN_JUDGED_PART * TURNS as f64,
+            "{}: {wrong} of {TURNS} turns ended with another verdict than {expected} (1: drop, 2: pass)",
+            subject.name
+        );
+        let costs = turns.iter().map(|turn| turn[index].1.as_secs_f64() * 1e9);
+        let ns_per_packet = median(costs.collect());
+        // Runs follow each other without pause.
+        let mpps = 1e3 / ns_per_packet;
+        Ok(Sample {
+            offered_mpps: mpps,
+            mpps,
+            ns_per_packet,
+        })
+    };
+    subjects.iter().enumerate().map(sample).collect()
 }
 
 /// Enables the kernel's run-time statistics if the method needs them. Closing the result disables them, which
 /// also happens if the benchmark is killed.
-pub(crate) fn statistics(method: Method) -> Result<Option<OwnedFd>> {
+fn statistics(method: Method) -> Result<Option<OwnedFd>> {
     Ok(match method {
         Method::BpfStats => Some(enable_stats(Stats::RunTime)?),
         Method::TestRun | Method::Softirq => None,
@@ -306,27 +378,6 @@ impl Subject {
             offered_mpps: mpps(after.offered - before.offered),
             mpps: mpps(received),
             ns_per_packet: (after.worked - before.worked).as_secs_f64() * 1e9 / packets as f64,
-        })
-    }
-
-    /// Runs the program repeatedly on a frame of the first source.
-    fn test_run(&self) -> Result<Sample> {
-        let program = self.program.as_ref().context("no XDP program")?;
-        let (verdict, taken) = program.test_run(self.active.installed.settling_time())?;
-        let expected = match self.behind {
-            Some(_) => XDP_PASS,
-            None => XDP_DROP,
-        };
-        if verdict != expected {
-            bail!("the verdict is {verdict}, expected {expected} (1: drop, 2: pass)");
-        }
-        let ns_per_packet = taken.as_secs_f64() * 1e9;
-        // Runs follow each other without pause.
-        let mpps = 1e3 / ns_per_packet;
-        Ok(Sample {
-            offered_mpps: mpps,
-            mpps,
-            ns_per_packet,
         })
     }
 }

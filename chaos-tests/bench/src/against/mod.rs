@@ -3,12 +3,7 @@
 
 mod plan;
 
-use std::{
-    fmt,
-    path::Path,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fmt, path::Path, thread, time::Duration};
 
 use anyhow::{Context as _, Result};
 use serde::Serialize;
@@ -18,13 +13,16 @@ use self::plan::{Group, Pair};
 pub(crate) use self::plan::{POOLS, QUICK_POOLS};
 use crate::{
     frame::Family,
-    laboratory::{Laboratory, Subject, Verdict, statistics},
+    laboratory::{Laboratory, Subject, Verdict},
     row::{Conditions, Method, median, rounded},
     variant::Variant,
 };
 
 /// Time in which a key with the highest rate regains the tokens of a test run.
 const REFILLED: Duration = Duration::from_secs(1);
+
+/// Number of windows for each variant after it was set up.
+const WINDOWS_PER_ROUND: usize = 2;
 
 /// Comparison of two builds and of other limiters.
 #[derive(Clone, Debug, Serialize)]
@@ -154,27 +152,37 @@ impl<'a> Round<'a> {
         Ok(subject)
     }
 
-    /// Appends two costs to every series.
+    /// Appends [`WINDOWS_PER_ROUND`] costs to every series.
     fn sample(&mut self, series: &mut [Series]) -> Result<()> {
-        let laboratory = self.laboratory;
-        for is_last in [false, true] {
-            let begun = Instant::now();
-            for one in &mut *series {
-                let conditions = Conditions {
-                    keys: self.group.keys,
-                    method: one.method,
-                    family: Family::V4.version(),
-                    cold: false,
-                };
-                let _statistics = statistics(one.method)?;
-                let sample = laboratory.sample(self.subject(&one.variant)?, conditions)?;
-                one.costs.push(sample.ns_per_packet);
+        for number in 1..=WINDOWS_PER_ROUND {
+            for method in [Method::TestRun, Method::BpfStats, Method::Softirq] {
+                self.sample_by(method, series)?;
             }
             // Reverse the order, so that no variant always comes first.
-            series.reverse();
-            if self.group.keys == 1 && !is_last {
-                thread::sleep(REFILLED.saturating_sub(begun.elapsed()));
+            self.subjects.reverse();
+            if self.group.keys == 1 && number < WINDOWS_PER_ROUND {
+                thread::sleep(REFILLED);
             }
+        }
+        Ok(())
+    }
+
+    /// Appends a cost to each series of one method.
+    fn sample_by(&mut self, method: Method, series: &mut [Series]) -> Result<()> {
+        let conditions = Conditions {
+            keys: self.group.keys,
+            method,
+            family: Family::V4.version(),
+            cold: false,
+        };
+        let measured = self.subjects.iter_mut().filter_map(|(variant, subject)| {
+            let is_own = |one: &Series| one.variant == *variant && one.method == method;
+            Some((series.iter().position(is_own)?, subject))
+        });
+        let (positions, mut subjects): (Vec<_>, Vec<_>) = measured.unzip();
+        let samples = self.laboratory.sample(&mut subjects, conditions)?;
+        for (position, sample) in positions.into_iter().zip(samples) {
+            series[position].costs.push(sample.ns_per_packet);
         }
         Ok(())
     }
