@@ -29,6 +29,7 @@ pub(crate) struct Fraction {
     whole: Counter,
     /// True if the metric is the rest of the whole.
     is_rest: bool,
+    is_jackknifed: bool,
 }
 
 impl Fraction {
@@ -52,6 +53,15 @@ impl Fraction {
             part,
             whole,
             is_rest: metric == Metric::Good && has_only_packets,
+            is_jackknifed: false,
+        }
+    }
+
+    /// Returns the same metric with the variance of [`Ratio::jackknifed`].
+    pub(crate) const fn jackknifed(self) -> Self {
+        Self {
+            is_jackknifed: true,
+            ..self
         }
     }
 
@@ -62,7 +72,11 @@ impl Fraction {
         if self.is_rest {
             parts = core::array::from_fn(|group| wholes[group] - parts[group]);
         }
-        Ratio::new(&parts, &wholes)
+        let ratio = Ratio::new(&parts, &wholes)?;
+        Some(match self.is_jackknifed {
+            true => ratio.jackknifed(&wholes),
+            false => ratio,
+        })
     }
 
     /// Compares an arm with the first. The counts of a warm-up remove the differences that existed before.

@@ -10,6 +10,7 @@ use weir_model::experiment::{End, Experiment, Phase, Record};
 use crate::{
     comparison::{Comparison, Fraction},
     forecast::detectable,
+    recent::Recent,
     report::{ArmReport, Measure, Report, Role, Row, Verdict},
     shown,
     statistics::{distribution::normal, mismatch::log_evidence},
@@ -61,6 +62,7 @@ pub struct Judge {
     tally: Tally,
     /// The counters of the warm-up, once that is over; empty without one.
     warm_up: Tally,
+    recent: Recent,
 }
 
 impl Judge {
@@ -81,6 +83,7 @@ impl Judge {
             progress: Progress::new(record),
             warm_up: tally.clone(),
             tally,
+            recent: Recent::default(),
         }
     }
 
@@ -121,7 +124,7 @@ impl Judge {
         }
         self.progress = next;
         let empty = Tally::new(self.tally.arms());
-        self.warm_up = mem::replace(&mut self.tally, empty).into_counters();
+        self.warm_up = mem::replace(&mut self.tally, empty).counters();
     }
 
     /// Adds counts. Those of another stage are ignored.
@@ -151,6 +154,28 @@ impl Judge {
         for (index, question) in self.questions.iter().enumerate() {
             if let Some(estimate) = self.compare(question).and_then(|found| found.estimate) {
                 self.progress.tracks[index].look(question, estimate, self.progress.elapsed);
+            }
+        }
+        if !self.experiment.guards.is_empty() && self.next_phase().is_none() {
+            self.look_at_recent(passed);
+        }
+    }
+
+    /// Lets the guards judge the counts of the last seconds.
+    fn look_at_recent(&mut self, passed: Duration) {
+        let Some(recent) = self.recent.look(&self.tally, self.progress.elapsed) else {
+            return;
+        };
+        let part = passed.div_duration_f64(self.experiment.length);
+        for (question, track) in self.questions.iter().zip(&mut self.progress.tracks) {
+            // Within seconds one user often sends most requests of an arm.
+            let fraction =
+                Fraction::of(question.metric, &self.experiment, &self.tally).jackknifed();
+            if question.is_guard()
+                && let Some(found) = fraction.compare(&recent, None, question.arm, &self.shares)
+                && let Some(estimate) = found.estimate
+            {
+                track.look_at_recent(question, estimate, part);
             }
         }
     }
@@ -194,6 +219,7 @@ impl Judge {
             values: self.compare(question).map(|found| found.values),
             effect: track.effect(),
             is_clear: track.proved.is_some(),
+            is_recent: track.is_recent,
             history: track.history.clone(),
         });
         let mut rows: Vec<_> = judged.collect();

@@ -9,6 +9,7 @@ extern crate alloc;
 mod comparison;
 mod forecast;
 mod judge;
+mod recent;
 pub mod report;
 mod shown;
 pub mod statistics;

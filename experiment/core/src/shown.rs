@@ -46,6 +46,7 @@ pub(crate) fn rows(experiment: &Experiment, tally: &Tally, arm: usize, shares: &
         values: Some(found.values),
         effect: effect(metric, found),
         is_clear: p_value < LEVEL,
+        is_recent: false,
         history: Vec::new(),
     })
     .collect()

@@ -168,10 +168,21 @@ impl Tally {
             .unwrap_or_default()
     }
 
-    /// Drops the latencies and the sample, which take most of the memory.
-    pub(crate) fn into_counters(self) -> Self {
+    /// Returns a copy without the latencies and the sample, which take most of the memory.
+    pub(crate) fn counters(&self) -> Self {
         Self {
-            counters: self.counters,
+            counters: self.counters.clone(),
+            ..Self::new(0)
+        }
+    }
+
+    /// Returns the counters that were added since an earlier copy.
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
+        let pairs = self.counters.iter().zip(&earlier.counters);
+        Self {
+            counters: pairs
+                .map(|(now, earlier)| now.saturating_sub(*earlier))
+                .collect(),
             ..Self::new(0)
         }
     }

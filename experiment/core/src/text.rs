@@ -8,6 +8,7 @@ use alloc::{
 use core::fmt;
 
 use crate::{
+    recent::WINDOW,
     report::{ArmReport, Effect, Measure, Report, Role, Row, Verdict},
     track::harm,
 };
@@ -112,6 +113,11 @@ impl Report {
         match (row.role, row.metric, row.effect) {
             (Role::Decides { .. }, ..) if is_thin => "decides; too few units so far".into(),
             (Role::Decides { .. }, ..) => self.outlook(arm),
+            (Role::Guard { worse_by }, ..) if row.is_recent => format!(
+                "guard: surely worse by more than {} in the last {} s",
+                points(worse_by),
+                WINDOW.as_secs()
+            ),
             (Role::Guard { worse_by }, ..) if row.is_clear => {
                 format!("guard: surely worse by more than {}", points(worse_by))
             }

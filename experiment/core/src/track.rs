@@ -20,6 +20,8 @@ const EARLY_LEVEL: f64 = 0.01;
 const FINAL_LEVEL: f64 = 0.04;
 /// The probability that any guard ends an experiment whose arms do no more harm than is tolerated.
 const GUARD_LEVEL: f64 = 0.05;
+/// The further probability that a guard ends it by recent counts. All looks and guards share it.
+const RECENT_LEVEL: f64 = 0.01;
 /// The time at which a guard's interval is tightest.
 const GUARD_HORIZON: Duration = Duration::from_secs(60);
 /// The least τ of a guard: one percentage point. A warm-up without errors has almost no variance, and
@@ -37,7 +39,7 @@ pub(crate) struct Question {
     pub(crate) metric: Metric,
     pub(crate) role: Role,
     boundary: Boundary,
-    /// The number of arms that share the levels.
+    /// The number of questions that share the levels: one for each arm, or for each guard of each arm.
     rivals: f64,
     /// The time at which the interval is tightest.
     horizon: Duration,
@@ -49,6 +51,7 @@ impl Question {
     /// Returns the questions of an experiment: for each new arm the decision, then the guards.
     pub(crate) fn all(experiment: &Experiment) -> Vec<Self> {
         let rivals = (experiment.arms.len() - 1) as f64;
+        let all_guards = rivals * experiment.guards.len() as f64;
         let least = share(experiment.decide.least);
         let of_arm = |arm| {
             let decision = Self {
@@ -65,7 +68,8 @@ impl Question {
                 role: Role::Guard {
                     worse_by: share(guard.worse_by),
                 },
-                boundary: Boundary::OneSided(GUARD_LEVEL / rivals / experiment.guards.len() as f64),
+                boundary: Boundary::OneSided(GUARD_LEVEL / all_guards),
+                rivals: all_guards,
                 horizon: GUARD_HORIZON,
                 scale: LEAST_GUARD_SCALE,
                 ..decision
@@ -92,6 +96,9 @@ pub(crate) struct Track {
     tuning: Option<f64>,
     /// Better or worse, from the first look that proved it. For a guard: worse than it tolerates.
     pub(crate) proved: Option<Verdict>,
+    /// True if a guard's proof is from recent counts.
+    #[serde(default)]
+    pub(crate) is_recent: bool,
     /// The last point is the latest look with an estimate.
     pub(crate) history: Vec<Point>,
 }
@@ -126,6 +133,18 @@ impl Track {
             at_s: elapsed.as_secs(),
             effect: Effect::around(estimate.difference, margin),
         });
+    }
+
+    /// Takes a guard's look at recent counts: a one-sided t-test with this part of the level.
+    pub(crate) fn look_at_recent(&mut self, question: &Question, estimate: Estimate, part: f64) {
+        let Role::Guard { worse_by } = question.role else {
+            return;
+        };
+        let excess = harm(question.metric, estimate.difference) - worse_by;
+        let level = RECENT_LEVEL * part / question.rivals;
+        if excess > 0.0 && excess > student_critical(2.0 * level, FREEDOM) * estimate.error() {
+            (self.proved, self.is_recent) = (Some(Verdict::Worse), true);
+        }
     }
 
     /// Returns the latest effect.

@@ -38,6 +38,17 @@ impl Ratio {
         })
     }
 
+    /// Returns the ratio with the variance of the jackknife: each group's residual is the change of the ratio without
+    /// it. A group with most of the traffic then cannot pass its own value off as certain.
+    #[must_use]
+    pub fn jackknifed(mut self, denominators: &[f64]) -> Self {
+        let total: f64 = denominators.iter().sum();
+        for (residual, own) in self.residuals.iter_mut().zip(denominators) {
+            *residual *= total / (total - own).max(1.0);
+        }
+        self
+    }
+
     /// Returns the variance of the ratio.
     #[must_use]
     pub fn variance(&self) -> f64 {
