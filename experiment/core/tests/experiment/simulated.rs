@@ -4,17 +4,20 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use fastrand::Rng;
 use weir_experiment::{
-    Forecast, GROUPS, Judge, Outcome, Tally, Verdict, report::Measure,
+    Forecast, GROUPS, Judge, Outcome, Tally, Verdict,
+    report::{ArmReport, Measure},
     statistics::sequential::Boundary,
 };
 use weir_model::experiment::{End, Metric, Phase, Record};
 
 use crate::{
     support::{MINUTE, count, guarded, record, warming_up},
-    users::{self, User, normal, population, true_effect},
+    users::{self, User, normal, population, population_of, true_effect},
 };
 
 const LOOKS: usize = 60;
+/// The time between two looks of a leader.
+const LOOK: Duration = Duration::from_secs(5);
 
 /// An experiment of 60 looks. All requests of a user fall at one look.
 #[derive(Clone)]
@@ -175,20 +178,54 @@ fn an_effect_of_the_planned_size_is_found() {
     );
 }
 
-/// Another simulation of this setting found 77.8 % in 600 runs, give or take 3.4.
+/// The expected percentages are from another simulation of these settings. A few users send most requests, so one
+/// population has a power of its own; the runs here draw from 20.
 #[test]
-fn more_errors_are_found_and_intervals_hold() {
+fn more_errors_are_found_as_often_as_elsewhere() {
+    const RUNS: u64 = 2_000;
+    const RUNS_PER_POPULATION: u64 = 100;
+    type Test = (&'static str, fn(&ArmReport) -> bool);
+    let decision: Test = ("the decision", |arm| arm.verdict == Verdict::Worse);
+    let ordinary: Test = ("an ordinary test at the end", |arm| {
+        arm.likely_better.is_some_and(|likely| likely < 0.025)
+    });
+    for (factor, returning, their_runs, tests) in [
+        (1.3, 0.0, 600.0, &[(decision, 77.8), (ordinary, 78.8)][..]),
+        (1.2, 0.0, 1_500.0, &[(ordinary, 54.0)]),
+        (1.2, 0.9, 1_500.0, &[(ordinary, 90.0)]),
+    ] {
+        let mut arms = Vec::new();
+        for first in (0..RUNS).step_by(RUNS_PER_POPULATION as usize) {
+            let users = population_of(first, |odds| odds * factor);
+            let setting = Setting {
+                returning,
+                strangers: 0,
+                ..Setting::new(&users)
+            };
+            let seeds = first..first + RUNS_PER_POPULATION;
+            arms.extend(seeds.map(|seed| setting.run(seed).report().arms.remove(0)));
+        }
+        for &((test, is_found), expected) in tests {
+            // Three standard errors of the difference between both simulations.
+            let spread: f64 = expected * (100.0 - expected);
+            let margin = 3.0 * (spread / their_runs + spread / RUNS as f64).sqrt();
+            expect(
+                &format!("errors × {factor}, {returning} returning, found by {test}, %"),
+                percentage(RUNS, |run| is_found(&arms[run as usize])),
+                expected - margin..=expected + margin,
+            );
+        }
+    }
+}
+
+#[test]
+fn intervals_hold() {
     let users = population(|odds| odds * 1.3);
     let (setting, truth) = (Setting::new(&users), true_effect(&users));
     let runs: Vec<_> = (0..1_000)
         .map(|seed| setting.run(seed).report().arms.remove(0))
         .collect();
     let of_runs = |holds: &dyn Fn(usize) -> bool| percentage(1_000, |seed| holds(seed as usize));
-    expect(
-        "errors × 1.3 found, %",
-        of_runs(&|run| runs[run].verdict == Verdict::Worse),
-        74.4..=81.2,
-    );
     let holds = |run: usize| {
         let points = runs[run].rows[0].history.iter();
         points.map(|point| (point.effect.low..point.effect.high).contains(&truth))
@@ -199,24 +236,6 @@ fn more_errors_are_found_and_intervals_hold() {
         "last interval holds, %",
         of_runs(&|run| holds(run).next_back() == Some(true)),
         95.0..=97.5,
-    );
-}
-
-#[test]
-fn a_warm_up_with_the_same_users_finds_smaller_effects() {
-    let users = population(|odds| odds * 1.2);
-    let found = |returning| {
-        Setting {
-            returning,
-            ..Setting::new(&users)
-        }
-        .decided(300)
-    };
-    expect("errors × 1.2 found, %", found(0.0), 35.0..=60.0);
-    expect(
-        "errors × 1.2 found with returning users, %",
-        found(0.9),
-        75.0..=100.0,
     );
 }
 
@@ -239,41 +258,82 @@ fn guards_rarely_end_an_experiment_without_harm() {
     }
 }
 
-/// A tenth of 1,000 requests/s fails two points more often. The leader looks every 5 s.
+/// Returns a rollout to a tenth of the users for a day, with the guards of `weir apply --to`.
+fn rollout() -> Record {
+    let record = guarded(record(&[9, 1]), Metric::Errors, 2_000);
+    let mut record = guarded(record, Metric::Good, 50_000);
+    record.experiment.length = 24 * 60 * MINUTE;
+    record
+}
+
+/// A tenth of 1,000 requests/s fails two points more often, from the start or after six hours without harm. The
+/// leader looks every 5 s.
 #[test]
 fn a_guard_finds_two_points_of_errors_within_a_minute() {
-    let record = guarded(
-        guarded(record(&[9, 1]), Metric::Errors, 2_000),
-        Metric::Good,
-        50_000,
-    );
-    for usual in [0.0, 0.005] {
+    let record = rollout();
+    for (usual, quiet_s, most) in [
+        (0.0, 0, [20.0, 45.0]),
+        (0.005, 0, [20.0, 45.0]),
+        (0.0, 21_600, [35.0, 50.0]),
+        (0.005, 21_600, [35.0, 50.0]),
+    ] {
         let seconds = |seed| {
             let (mut random, mut judge) = (Rng::with_seed(seed), Judge::new(&record));
+            // The earlier hours at once, and the last minute of them look by look.
+            if quiet_s > 0 {
+                let mut tally = Tally::new(2);
+                for (arm, rate) in [(0, 900), (1, 100)] {
+                    let requests = rate * (quiet_s - 60) / GROUPS as u64;
+                    let errors = (requests as f64 * usual) as u64;
+                    (0..GROUPS).for_each(|group| count(&mut tally, arm, group, requests, errors));
+                }
+                judge.add(1, &tally);
+                judge.look(Duration::from_secs(quiet_s - 60));
+            }
+            let mut elapsed_s = quiet_s.saturating_sub(60);
             while judge.next_phase().is_none() {
+                let harm = if elapsed_s < quiet_s { 0.0 } else { 0.02 };
                 let mut tally = Tally::new(2);
                 for _ in 0..5_000 {
                     let arm = usize::from(random.u8(..10) == 0);
-                    let is_error = random.f64() < usual + 0.02 * arm as f64;
+                    let is_error = random.f64() < usual + harm * arm as f64;
                     count(&mut tally, arm, random.usize(..GROUPS), 1, is_error.into());
                 }
                 judge.add(1, &tally);
-                judge.look(Duration::from_secs(5));
+                judge.look(LOOK);
+                elapsed_s += LOOK.as_secs();
             }
-            judge.report().elapsed_s as f64
+            elapsed_s as f64 - quiet_s as f64
         };
         let mut all: Vec<_> = (0..300).map(seconds).collect();
         all.sort_by(f64::total_cmp);
-        expect(
-            &format!("seconds from {usual} errors, median"),
-            all[150],
-            5.0..=20.0,
-        );
-        expect(
-            &format!("seconds from {usual} errors, 99 in 100"),
-            all[296],
-            5.0..=45.0,
-        );
+        let what = format!("seconds from {usual} errors after {quiet_s} s");
+        expect(&format!("{what}, least"), all[0], 5.0..=most[0]);
+        expect(&format!("{what}, median"), all[150], 5.0..=most[0]);
+        expect(&format!("{what}, 99 in 100"), all[296], 5.0..=most[1]);
+    }
+}
+
+/// Each of 720 looks in an hour has other users, so each window of recent counts is another chance for an alarm.
+#[test]
+fn recent_counts_rarely_end_an_experiment_without_harm() {
+    let users = population(|odds| odds);
+    for users_per_look in [20, 100, 500] {
+        let setting = Setting {
+            record: guarded(guarded(record(&[9, 1]), Metric::Errors, 0), Metric::Good, 0),
+            ..Setting::new(&users)
+        };
+        let is_ended = |seed| {
+            let (mut random, mut judge) = (Rng::with_seed(seed), Judge::new(&setting.record));
+            while judge.next_phase().is_none() {
+                judge.add(1, &setting.count(&mut random, users_per_look, false));
+                judge.look(LOOK);
+            }
+            let rows = judge.report().arms.remove(0).rows;
+            rows.iter().any(|row| row.is_recent)
+        };
+        let what = format!("ended by recent counts, {users_per_look} users a look, %");
+        expect(&what, percentage(200, is_ended), 0.0..=1.0);
     }
 }
 

@@ -15,7 +15,12 @@ pub(crate) struct User {
 
 /// Returns users whose odds of errors the new arm changes by `treat`.
 pub(crate) fn population(treat: impl Fn(f64) -> f64) -> Vec<User> {
-    let mut random = Rng::with_seed(0);
+    population_of(0, treat)
+}
+
+/// Returns such users from another seed.
+pub(crate) fn population_of(seed: u64, treat: impl Fn(f64) -> f64) -> Vec<User> {
+    let mut random = Rng::with_seed(seed);
     let user = |_| {
         let (requests, odds) = (requests(&mut random, 2_000), odds(&mut random));
         let mut errors = [0; 3];

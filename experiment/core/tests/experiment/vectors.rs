@@ -13,6 +13,8 @@ use weir_experiment::statistics::{
 
 /// The published results take no planned sizes into account.
 const EQUAL: [f64; 2] = [1.0; 2];
+/// The critical value of the normal distribution at the level 0.05.
+const Z_975: f64 = 1.959_964;
 
 /// Compares with a published number, to one unit of its last digit.
 #[track_caller]
@@ -238,4 +240,34 @@ fn likely_better() {
     let likely = |estimate: Estimate| normal(estimate.score() / 0.99_f64.sqrt());
     agrees(likely(Estimate::relative(&arms)), "0.60918");
     agrees(likely(Estimate::absolute(&arms, EQUAL)), "0.61137");
+}
+
+/// 400,000 users in three arms, with a mean of 10 and a variance of 3,910.
+#[test]
+fn power_of_a_relative_difference() {
+    const USERS: usize = 400_000 / 3;
+    let arm = |value: f64| {
+        let sum = value * USERS as f64;
+        mean(USERS, sum, sum * value + 3_910.0 * (USERS - 1) as f64)
+    };
+    let power = |effect: f64| {
+        let score = Estimate::relative(&[arm(10.0), arm(10.0 * (1.0 + effect))]).score();
+        normal(score - Z_975) + normal(-score - Z_975)
+    };
+    agrees(power(0.05), "0.52144");
+    agrees(power(0.07027), "0.8000");
+}
+
+/// For two arms, χ² is the square of a normal number.
+#[test]
+fn mismatch_at_a_fixed_size() {
+    for (first, second, share, published) in [
+        (1_000.0, 1_200.0, 0.5, "0.000020079"),
+        (135.0, 115.0, 0.5, "0.205903211"),
+        (310.0, 98.0, 0.75, "0.647434186"),
+    ] {
+        let all: f64 = first + second;
+        let score = (first - all * share) / (all * share * (1.0 - share)).sqrt();
+        agrees(2.0 * normal(-score.abs()), published);
+    }
 }
