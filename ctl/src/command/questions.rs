@@ -41,6 +41,7 @@ pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode
             .to_string(),
         customer: arguments.customer.clone(),
         plan: arguments.plan.clone(),
+        hides_arms: false,
     };
     ask(cli, Kind::Explain(question))
 }

@@ -61,14 +61,15 @@ pub(crate) struct CounterPreview {
 }
 
 impl Rules {
-    /// Returns the decision about a request. `assumed` takes the place of its credential.
+    /// Returns the decision about a request. `assumed` takes the place of its credential. Without an
+    /// `enrolment` it takes part in no experiment.
     pub(crate) async fn preview(
         &self,
         route: Option<usize>,
         address: IpAddr,
         headers: &HeaderMap,
         assumed: Option<Identity>,
-        enrolment: &mut Enrolment,
+        mut enrolment: Option<&mut Enrolment>,
     ) -> Preview {
         let route = self.route(route);
         let access = &route.access;
@@ -86,10 +87,14 @@ impl Rules {
             identity: identity.as_deref(),
             route: &route.name,
         };
-        route.enrol(enrolment, Moment::Arrived, subject, headers);
-        if denied.is_none() {
-            route.enrol(enrolment, Moment::Authenticated, subject, headers);
+        if let Some(enrolment) = &mut enrolment {
+            route.enrol(enrolment, Moment::Arrived, subject, headers);
+            if denied.is_none() {
+                route.enrol(enrolment, Moment::Authenticated, subject, headers);
+            }
         }
+        let outside = Enrolment::default();
+        let enrolment = enrolment.as_deref().unwrap_or(&outside);
         let time_left = route.time_allowed(headers);
         let (mut limits, mut refusal) = (Vec::new(), None);
         for (step, then) in [

@@ -66,6 +66,7 @@ async fn explain(gateway: &Gateway, question: ExplainQuestion) -> Result<GateRep
         headers: headers.collect::<Result<_, Obstacle>>()?,
         client: question.client.parse()?,
         assumed: assumed.transpose()?,
+        hides_arms: question.hides_arms,
     };
     let explanation = gateway.explain(trial).await.ok_or(NO_POLICY)?;
     reply(&explanation, text::page(&explanation))

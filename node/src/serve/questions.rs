@@ -77,8 +77,8 @@ impl QuestionsService {
 
 #[tonic::async_trait]
 impl Questions for QuestionsService {
-    async fn ask(&self, request: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
-        check_permission(&request, role_for(request.get_ref())?)?;
+    async fn ask(&self, mut request: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
+        authorize(&mut request)?;
         if let Some(Kind::Figures(question)) = &request.get_ref().kind
             && !is_forwarded(&request)
         {
@@ -98,14 +98,21 @@ impl Questions for QuestionsService {
     }
 }
 
-fn role_for(question: &GateQuestion) -> Result<Role, Status> {
-    match question.kind {
-        Some(Kind::Explain(_) | Kind::Figures(_)) => Ok(Role::Read),
-        Some(Kind::Reset(_)) => Ok(Role::Operate),
-        None => Err(Status::unimplemented(
-            "this node does not know the question",
-        )),
+/// Checks the caller's role, and hides the arms of experiments from a reader.
+fn authorize(request: &mut Request<GateQuestion>) -> Result<(), Status> {
+    check_permission(request, Role::Read)?;
+    let as_operator = check_permission(request, Role::Operate);
+    match &mut request.get_mut().kind {
+        Some(Kind::Explain(question)) => question.hides_arms |= as_operator.is_err(),
+        Some(Kind::Figures(_)) => {}
+        Some(Kind::Reset(_)) => as_operator?,
+        None => {
+            return Err(Status::unimplemented(
+                "this node does not know the question",
+            ));
+        }
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -114,6 +121,20 @@ mod tests {
     use weir_tls::{Identity, Peer};
 
     use super::*;
+    use crate::serve::author::by_reader;
+
+    #[test]
+    fn only_readers_get_explanations_without_arms() {
+        let question = GateQuestion {
+            kind: Some(Kind::Explain(ExplainQuestion::default())),
+        };
+        let hides_arms = |mut request| {
+            authorize(&mut request).unwrap();
+            matches!(request.into_inner().kind, Some(Kind::Explain(asked)) if asked.hides_arms)
+        };
+        assert!(hides_arms(by_reader(question.clone())));
+        assert!(!hides_arms(Request::new(question)));
+    }
 
     #[tokio::test]
     async fn readers_may_explain_but_not_reset() {

@@ -26,6 +26,8 @@ pub(crate) struct Trial {
     pub(crate) client: IpAddr,
     /// The client, in place of a credential.
     pub(crate) assumed: Option<Identity>,
+    /// True if the request takes part in no experiment.
+    pub(crate) hides_arms: bool,
 }
 
 /// The decision about a request, with each step.
@@ -57,12 +59,12 @@ impl Explanation {
             headers,
             client,
             assumed,
+            hides_arms,
             ..
         } = trial;
         let mut enrolment = Enrolment::default();
-        let preview = policy
-            .rules
-            .preview(index, client, &headers, assumed, &mut enrolment);
+        let arms = (!hides_arms).then_some(&mut enrolment);
+        let preview = policy.rules.preview(index, client, &headers, assumed, arms);
         let mut admission = preview.await;
         let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
         let route = enrolment.route().map(|route| &**route).or(route);
