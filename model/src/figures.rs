@@ -2,11 +2,7 @@
 //!
 //! Missing keys have defaults and unknown ones are ignored, since versions differ during an upgrade.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    string::String,
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +20,10 @@ pub struct Figures {
     pub routes: BTreeMap<String, Route>,
     /// The services by name, if they were asked for.
     pub services: BTreeMap<String, Service>,
-    /// The paths of the limits of the rate limit service, if they were asked for.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub descriptor_limits: BTreeSet<String>,
+    /// The limits of the rate limit service by path, if they were asked for. Each has the keys of the descriptor's
+    /// entries whose values have counters of their own.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub descriptor_limits: BTreeMap<String, Vec<String>>,
 }
 
 /// A number of requests.

@@ -9,13 +9,10 @@ use prost_types::Struct;
 use tracing::warn;
 use weir_experiment::Outcome;
 use weir_gate_core::descriptors::{self, Limit, Rate, Request, Selection};
-use weir_model::experiment::{Assigned, DescriptorRate, Unit};
+use weir_model::experiment::{ADDRESS_KEY, Assigned, DescriptorRate, Unit};
 
 use super::wire::Limits;
 use crate::experiments::{Enrolment, Live};
-
-/// The key of the entry in which Envoy sends the client's address.
-const ADDRESS_KEY: &str = "remote_address";
 
 /// The experiments of each limit, by its index.
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! The service as a part of `weir-gate`: on the gate's counters, with limits from a directory.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use super::{
     files::{directory::Directory, watch},
@@ -48,8 +48,9 @@ impl Embedded {
         self.0.set_experiments(experiments);
     }
 
-    /// Returns those of `wanted` that are paths of limits, and some other paths unless none is wanted.
-    pub(crate) fn paths(&self, wanted: &[String]) -> BTreeSet<String> {
+    /// Returns those of `wanted` that are paths of limits, and some other paths unless none is wanted. Each has
+    /// the keys that its limit counts by.
+    pub(crate) fn paths(&self, wanted: &[String]) -> BTreeMap<String, Vec<String>> {
         self.0.paths(wanted)
     }
 

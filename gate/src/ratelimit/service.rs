@@ -1,7 +1,7 @@
 //! The decision about a request, the limits in force, and the health that follows from them.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError, RwLock},
 };
 
@@ -277,13 +277,20 @@ impl Service {
         limits.map(|limit| format!("{limit}\n")).collect()
     }
 
-    pub(super) fn paths(&self, wanted: &[String]) -> BTreeSet<String> {
+    pub(super) fn paths(&self, wanted: &[String]) -> BTreeMap<String, Vec<String>> {
         let in_force = self.in_force().filter(|_| !wanted.is_empty());
         let limits = in_force.iter().flat_map(|in_force| in_force.limits.all());
         let listed = limits
             .enumerate()
             .filter(|(index, limit)| *index < MAX_EXAMPLES || wanted.contains(&limit.path));
-        listed.map(|(_, limit)| limit.path.clone()).collect()
+        listed
+            .map(|(_, limit)| {
+                (
+                    limit.path.clone(),
+                    limit.counted_keys().map(str::to_owned).collect(),
+                )
+            })
+            .collect()
     }
 
     pub(super) const fn metrics(&self) -> &Metrics {

@@ -79,6 +79,9 @@ impl Experiment {
     }
 }
 
+/// The key of the descriptor's entry in which Envoy sends the client's address.
+pub const ADDRESS_KEY: &str = "remote_address";
+
 /// The thing that is assigned to an arm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -13,7 +13,7 @@ mod summary;
 
 pub use admission::{MAX_FINISHED, Start};
 pub use assignment::{Assigned, Assignment, GROUPS, SLOTS, Seeds, arm_ranges, text_slot};
-pub use definition::{Arm, Decide, DescriptorRate, Experiment, Guard, MAX_ARMS, Unit};
+pub use definition::{ADDRESS_KEY, Arm, Decide, DescriptorRate, Experiment, Guard, MAX_ARMS, Unit};
 pub use edit::{Edit, Keys, Section};
 pub use metric::Metric;
 pub use record::{End, ExperimentId, LEVEL, MAX_LIVE, Phase, Record};

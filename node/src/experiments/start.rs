@@ -7,7 +7,7 @@ use tracing::info;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
 use weir_model::{
     PolicyVersion,
-    experiment::{Experiment, ExperimentId, LEVEL, Record, Seeds, Start},
+    experiment::{ADDRESS_KEY, Experiment, ExperimentId, LEVEL, Record, Seeds, Start, Unit},
     file::{
         self, Severity,
         experiment::{self, Documents, with_arms},
@@ -138,7 +138,7 @@ fn admit(start: Start, records: &mut Vec<Record>, limits: &str) -> Result<Record
     Ok(records[position].clone())
 }
 
-/// Checks that the gates' rate limit service has the limits that arms change.
+/// Checks that the gates' rate limit service has the limits that arms change, and can divide their users.
 async fn check_descriptors(experiment: &Experiment, admin: &AdminService) -> Result<(), Status> {
     if !experiment.changes_descriptors() {
         return Ok(());
@@ -148,19 +148,34 @@ async fn check_descriptors(experiment: &Experiment, admin: &AdminService) -> Res
         ..FiguresQuestion::default()
     };
     let figures = figures::of_fleet(admin, question).await?;
-    let known: Vec<&str> = figures
-        .descriptor_limits
-        .iter()
-        .map(String::as_str)
-        .collect();
-    match experiment
-        .descriptor_paths()
-        .find(|path| !known.contains(path))
-    {
-        Some(path) => {
+    for path in experiment.descriptor_paths() {
+        let Some(keys) = figures.descriptor_limits.get(path) else {
+            let known = Vec::from_iter(figures.descriptor_limits.keys().map(String::as_str));
             let error = experiment::no_such("limit of the rate limit service", path, &known);
-            Err(Status::failed_precondition(error.to_string()))
+            return Err(Status::failed_precondition(error.to_string()));
+        };
+        check_unit(&experiment.unit, path, keys).map_err(Status::failed_precondition)?;
+    }
+    Ok(())
+}
+
+/// Checks that a limit which counts by these keys has a counter for each unit. Otherwise all its users would be in
+/// one arm or in none, and no guard could act.
+fn check_unit(unit: &Unit, path: &str, keys: &[String]) -> Result<(), String> {
+    let needed = match unit {
+        _ if keys.is_empty() => {
+            return Err(format!(
+                "all users share one counter of the limit {path:?}, so arms cannot differ in it"
+            ));
         }
-        None => Ok(()),
+        Unit::Key => return Ok(()),
+        Unit::Source => ADDRESS_KEY,
+        Unit::Header(name) | Unit::Cookie(name) => name,
+    };
+    match keys.iter().any(|key| key.eq_ignore_ascii_case(needed)) {
+        true => Ok(()),
+        false => Err(format!(
+            "the limit {path:?} does not count by {needed:?}, but by {keys:?}; write unit = \"key\""
+        )),
     }
 }

@@ -134,6 +134,8 @@ pub struct Limit<M> {
 pub(super) struct Step {
     /// The place of its composite in [`Limit::path`].
     pub composite: Range<usize>,
+    /// The length of its key, with which the composite begins.
+    pub key_bytes: usize,
     pub share_threshold: bool,
     pub value_to_metric: bool,
 }
@@ -149,6 +151,15 @@ impl<M> Limit<M> {
             rate: Some(rate),
             ..self.clone()
         }
+    }
+
+    /// Returns the keys of the entries whose values select one of several counters.
+    pub fn counted_keys(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(|step| {
+            let (key, value) = self.path[step.composite.clone()].split_at(step.key_bytes);
+            let has_many = value.is_empty() || (value.contains('*') && !step.share_threshold);
+            has_many.then_some(key)
+        })
     }
 
     /// Returns the value that selects the counter at this level of a matching descriptor.

@@ -100,6 +100,7 @@ impl<M> Limits<M> {
         }
         let step = Step {
             composite: parent.len() + 1..path.len(),
+            key_bytes: key.text.len(),
             share_threshold: rule.share_threshold,
             value_to_metric: rule.value_to_metric,
         };

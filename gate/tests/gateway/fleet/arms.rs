@@ -55,6 +55,10 @@ per = ["address"]
 quota = "2 requests/day"
 "#;
 
+const DESCRIPTORS: &str = "- {key: user, <2>}\n- {key: tenant, <2>}\n- {key: plan, value: free, <2>}\n\
+                           - {key: plan, value: paid, descriptors: [{key: id, <2>}]}\n\
+                           - {key: path, value: '/a*', share_threshold: true, <2>}";
+
 struct Lab {
     fleet: Fleet<1>,
     document: String,
@@ -73,6 +77,7 @@ async fn arms_get_their_limits_and_routes_and_are_counted() {
         a_layer_divides_one_limit_also_for_another_proxy(&lab).await;
         a_rollout_adds_and_removes_limits(&lab).await;
         descriptors_get_the_rate_of_their_arm(&lab).await;
+        a_descriptor_without_the_unit_is_refused(&lab);
         outcomes_reach_the_leader(&lab).await;
         a_reload_changes_no_arm_and_the_log_names_it(&lab).await;
     })
@@ -294,6 +299,29 @@ async fn descriptors_get_the_rate_of_their_arm(lab: &Lab) {
     }
 }
 
+fn a_descriptor_without_the_unit_is_refused(lab: &Lab) {
+    for (path, unit, expected) in [
+        ("edge.plan_free", "key", "all users share one counter"),
+        ("edge.path_/a*", "key", "all users share one counter"),
+        ("edge.plan_paid.id", "header:plan", "but by [\"id\"]"),
+        (
+            "edge.plan_paid.id",
+            "source",
+            "not count by \"remote_address\"",
+        ),
+    ] {
+        let change = format!("limit = {{ '{path}' = {{ rate = '5 requests/day' }} }}");
+        let file = lab.file("refused", unit, "", &change);
+        let mut start = lab.fleet.nodes[0].weir(&["experiment", "start", &file]);
+        let output = start.output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && said.contains(expected),
+            "{said}"
+        );
+    }
+}
+
 async fn outcomes_reach_the_leader(lab: &Lab) {
     lab.experiment("same", "header:x-visitor", "slow = '1s'", "")
         .await;
@@ -393,7 +421,7 @@ const MOST_REQUESTS: usize = 8;
 impl Lab {
     async fn start() -> Self {
         let fleet = Fleet::start("", |gate| {
-            let limits = limits("- {key: user, <2>}\n- {key: tenant, <2>}").replace("year", "day");
+            let limits = limits(DESCRIPTORS).replace("year", "day");
             let (file, directory) = (
                 gate.write("ratelimit/edge.yaml", &limits),
                 gate.directory().to_owned(),
@@ -430,8 +458,14 @@ impl Lab {
         }
     }
 
-    /// Starts an experiment with the arms `now` and `new`. It has no warm-up, unless `more` sets one.
+    /// Starts the experiment of a [file](Self::file).
     async fn experiment(&self, name: &str, unit: &str, more: &str, change: &str) {
+        let file = self.file(name, unit, more, change);
+        self.change(&["experiment", "start", &file]).await;
+    }
+
+    /// Writes an experiment with the arms `now` and `new`. It has no warm-up, unless `more` sets one.
+    fn file(&self, name: &str, unit: &str, more: &str, change: &str) -> String {
         let warm_up = if more.contains("warm_up") {
             ""
         } else {
@@ -442,8 +476,7 @@ impl Lab {
              [[arm]]\nname = 'now'\n[[arm]]\nname = 'new'\n{change}\n"
         );
         let file = self.fleet.gates[0].write("experiment.toml", &text);
-        self.change(&["experiment", "start", file.to_str().unwrap()])
-            .await;
+        file.display().to_string()
     }
 
     /// Runs a command, and waits until it has changed the gate's experiments.
