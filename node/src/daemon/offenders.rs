@@ -23,6 +23,8 @@ const MAX_OFFENDERS: usize = 4_096;
 const LEASE: Duration = Duration::from_secs(3);
 /// Each change writes the whole policy. The pause before the next one is this many times as long as that took.
 const PAUSE_FACTOR: u32 = 20;
+/// Maximum length of that pause. One stall of the host must not keep new offenders out for long.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// The pause after a change that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
@@ -120,7 +122,7 @@ impl Offenders {
         let is_written = policy.is_some();
         if let Some(policy) = policy {
             let pause = match self.load(dataplane, policy) {
-                Ok(()) => (weir_loader::now() - now) * PAUSE_FACTOR,
+                Ok(()) => MAX_PAUSE.min((weir_loader::now() - now) * PAUSE_FACTOR),
                 Err(error) => {
                     error!(%error, "cannot change the addresses that `drop_for` drops; will retry");
                     RETRY_PAUSE
