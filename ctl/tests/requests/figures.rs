@@ -31,9 +31,12 @@ fn a_node_without_a_gate_shows_the_sums_of_all_gates() {
         let mut client = Client::connect(gate.http).unwrap();
         client.get("/closed", "wrong").unwrap();
     }
-    let limits = &weir(&third, "limits --json").json()["request_limits"];
-    let [admitted, refused] = ["/admitted/total", "/refused/total"].map(|key| sum(limits, key));
-    assert!(admitted + refused == 8.0 && refused > 0.0, "{limits}");
+    // A gate that replies late is left out of the sums.
+    wait_until("the sums have all requests", || {
+        let limits = &weir(&third, "limits --json").json()["request_limits"];
+        let [admitted, refused] = ["/admitted/total", "/refused/total"].map(|key| sum(limits, key));
+        admitted + refused == 8.0 && refused > 0.0
+    });
     wait_until("the rate of forwarded requests shows", || {
         gates[0].answers("/open", "", "200 mark");
         let nodes = weir(&third, "nodes --json").json();
@@ -44,8 +47,10 @@ fn a_node_without_a_gate_shows_the_sums_of_all_gates() {
         ("nodes", &["PARTITIONS"]),
         ("limits", &["no packet limits", "few", "elastic"]),
     ] {
-        let text = weir(&third, command).text();
-        assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+        wait_until(&format!("`weir {command}` shows {parts:?}"), || {
+            let text = weir(&third, command).text();
+            parts.iter().all(|part| text.contains(part))
+        });
     }
     // Without a copy of its counters, the host of a killed gate would stay in the list as awaited.
     wait_until("all partitions have a backup", || {
