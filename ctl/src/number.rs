@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use weir_model::time::millis;
+
 /// Below this number, [`short`] prints 0. It is less than one packet a month in packets/s.
 const LEAST: f64 = 1e-7;
 
@@ -59,11 +61,6 @@ pub(crate) fn span(milliseconds: u64) -> String {
 pub(crate) fn ago(at_ms: i64) -> String {
     let at = SystemTime::UNIX_EPOCH + Duration::from_millis(u64::try_from(at_ms).unwrap_or(0));
     format!("{} ago", span(millis(at.elapsed().unwrap_or_default())))
-}
-
-/// Returns a duration in whole milliseconds.
-pub(crate) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -65,6 +65,12 @@ impl fmt::Display for Nanos {
     }
 }
 
+/// Converts a duration to whole milliseconds, saturating.
+#[must_use]
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Converts a duration to nanoseconds, saturating after 584 years.
 #[must_use]
 pub const fn nanos_of(duration: Duration) -> u64 {

@@ -10,6 +10,7 @@ use weir_model::{
         experiment::is_experiment_file,
         requests::{self, is_requests_file},
     },
+    time::millis,
 };
 use weir_proto::admin::v1;
 
@@ -23,7 +24,7 @@ use crate::{
     author::author,
     cli::{Apply, Cli, Document},
     client::ClientError,
-    number::{millis, span},
+    number::span,
     source::{MAX_FLEET_BYTES, Source},
     table::{Cell, Tone, output_has_colour},
     view::{Applied, Change, Entry},
@@ -110,6 +111,12 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
         }
         Err(status) => return Err(ClientError::from(status).into()),
     };
+    // Those about the file begin with a line number, and are printed already.
+    for warning in &reply.warnings {
+        if !warning.starts_with(|first: char| first.is_ascii_digit()) {
+            eprintln!("weir: warning: {warning}");
+        }
+    }
     let applied = Applied {
         confirm_within_ms: within,
         ..Applied::of(reply, dry_run)

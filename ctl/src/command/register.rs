@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use serde_json::json;
 use tokio::time::sleep;
 use tonic::Code;
+use weir_model::time::millis;
 use weir_proto::registration::{
     socket_beside,
     v1::{RegisterReply, RegisterRequest, registration_client::RegistrationClient},
@@ -20,7 +21,6 @@ use crate::{
     FAILED,
     cli::{Cli, RegisterArguments},
     client::{ClientError, connect_beside},
-    number::millis,
 };
 
 /// The longest pause between two renewals. A daemon that has restarted knows the service after the next one.

@@ -178,6 +178,12 @@ fn a_rollout_ends_by_an_operator_or_by_a_policy() {
         has_arms(&node, 1);
     }
     weir(&node, "rollback").fails_with("`weir experiment stop limits-1` takes it back");
+    let again = apply(" --dry-run", 60, 200);
+    assert!(
+        again.errors.contains("the experiment limits-1 goes on"),
+        "{}",
+        again.errors
+    );
     for _ in 0..2 {
         assert_eq!(
             weir(&node, "experiment stop limits-1 --json").json()["ended_by"],

@@ -70,7 +70,7 @@ impl Summary {
         let name = |arm: usize| experiment.arms.get(arm).map_or("", |arm| &arm.name);
         let (ended_by, outcome) = match record.phase {
             Phase::WarmingUp | Phase::Running => (None, None),
-            Phase::Adopted { arm } => (None, Some(format!("{} is the policy", name(arm)))),
+            Phase::Adopted { arm } => (None, Some(format!("{} became the policy", name(arm)))),
             Phase::Ended(end) => Some(match end {
                 End::Guard { metric, arm } => (
                     "guard",

@@ -7,10 +7,10 @@ use tonic::Status;
 use tracing::{error, warn};
 use weir_coord::zookeeper::{NO_LIMITS, PolicyError, Publication};
 use weir_coord_core::trial::{Countdown, Trial, TrialAction};
-use weir_model::{Nanos, PolicyVersion};
+use weir_model::{Nanos, PolicyVersion, time::millis};
 use weir_proto::admin::v1;
 
-use super::{Daemon, apply::change_list, state_file::LocalTrial, view::millis};
+use super::{Daemon, apply::change_list, state_file::LocalTrial};
 use crate::serve::versions::policy_status;
 
 const NOT_SAVED: &str =

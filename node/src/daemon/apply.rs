@@ -27,7 +27,7 @@ use crate::{
     experiments::Follower,
     serve::{
         Reply, author,
-        versions::{change_to_proto, join_names, policy_status, trial_time},
+        versions::{change_to_proto, join_names, policy_status, rollout_warning, trial_time},
     },
 };
 
@@ -85,9 +85,11 @@ impl Daemon {
         }
         warnings.extend(need.and_then(|need| self.absent_readers(&need)));
         let current = self.enforcement.policy_version();
+        let changes = change_list(&authored_policy(&self.enforcement), &policy);
+        warnings.extend(rollout_warning(&records, true).filter(|_| changes.is_empty()));
         let reply = v1::ApplyReply {
             version: current.0,
-            changes: change_list(&authored_policy(&self.enforcement), &policy),
+            changes,
             warnings,
         };
         let expected = request.expected_version.map_or(current, PolicyVersion);

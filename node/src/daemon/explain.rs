@@ -7,6 +7,7 @@ use weir_model::{
     Amount, HotKey, Limit, Nanos, Units, UnitsPerSecond,
     policy::{OnExpiry, Promise},
     prefix::Prefix,
+    time::millis,
 };
 use weir_proto::admin::v1;
 
@@ -15,7 +16,7 @@ use super::{
     lists::Lists,
     observation::{self, DroppedPacket, prefix_of},
     sums::is_endless,
-    view::{View, millis},
+    view::View,
 };
 
 /// Maximum number of sampled drops in a reply.

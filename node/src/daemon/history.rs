@@ -7,14 +7,13 @@ use weir_coord::{
     zookeeper::{NO_LIMITS, PolicyError, Publication, ZooKeeperHandle},
 };
 use weir_coord_core::record::LiveNode;
-use weir_model::{Policy, PolicyVersion, file};
+use weir_model::{Policy, PolicyVersion, file, time::millis};
 use weir_proto::admin::v1;
 
 use super::{
     Coordination, Daemon,
     apply::{change_list, check_readers, wait_until_active},
     experiments::{authored_policy, with_running_arms},
-    view::millis,
 };
 use crate::serve::{
     Reply, author,

@@ -11,7 +11,7 @@ use weir_coord_core::{
     record::MemberRecord,
 };
 use weir_model::{
-    Limit, LimitId, Nanos, NodeId, Policy, Term, message::ListReport, prefix::Prefix,
+    Limit, LimitId, Nanos, NodeId, Policy, Term, message::ListReport, prefix::Prefix, time::millis,
 };
 use weir_proto::admin::v1;
 
@@ -539,8 +539,4 @@ impl View<'_> {
 
 fn name_of(node: Option<&v1::Node>) -> &str {
     node.map_or("", |node| node.name.as_str())
-}
-
-pub(super) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -16,7 +16,8 @@ use super::copy::{LocalCopy, RequestsDocument, check};
 use crate::serve::{
     author,
     versions::{
-        change_to_proto, check_rollback, entry_to_proto, join_names, policy_status, trial_time,
+        change_to_proto, check_rollback, entry_to_proto, join_names, policy_status,
+        rollout_warning, trial_time,
     },
 };
 
@@ -60,9 +61,14 @@ impl LocalCopy {
             true => current,
             false => self.publish(&publication).await?,
         };
+        let changes = change_list(before, requests).await?;
+        if changes.is_empty() {
+            let records = self.store.experiments().await.unwrap_or_default().records;
+            warnings.extend(rollout_warning(&records, false));
+        }
         Ok(v1::ApplyReply {
             version: version.0,
-            changes: change_list(before, requests).await?,
+            changes,
             warnings,
         })
     }

@@ -91,10 +91,7 @@ pub(crate) fn entry_to_proto(entry: &PolicyEntry, confirm_within_ms: Option<u64>
 /// Refuses a rollback to "the previous version" during `weir apply --to`. Its author would expect it to undo
 /// that command, but it would take away the version before.
 pub(crate) fn check_rollback(records: &[Record], is_for_packets: bool) -> Result<(), Status> {
-    let mut rollouts = records
-        .iter()
-        .filter(|one| one.is_rollout && one.phase.is_live());
-    match rollouts.find(|one| one.experiment.changes_packets() == is_for_packets) {
+    match rollout(records, is_for_packets) {
         Some(Record { experiment, .. }) => Err(Status::failed_precondition(format!(
             "the last change is in force for some users only: `weir experiment stop {}` takes it back. To \
              restore an earlier version, give its number",
@@ -102,4 +99,20 @@ pub(crate) fn check_rollback(records: &[Record], is_for_packets: bool) -> Result
         ))),
         None => Ok(()),
     }
+}
+
+/// Returns a warning for a file without changes during `weir apply --to`, for the same reason.
+pub(crate) fn rollout_warning(records: &[Record], is_for_packets: bool) -> Option<String> {
+    let name = &rollout(records, is_for_packets)?.experiment.name;
+    Some(format!(
+        "the experiment {name} goes on, and some users keep its changes; `weir experiment stop {name}` takes them \
+         back"
+    ))
+}
+
+fn rollout(records: &[Record], is_for_packets: bool) -> Option<&Record> {
+    let mut rollouts = records
+        .iter()
+        .filter(|one| one.is_rollout && one.phase.is_live());
+    rollouts.find(|one| one.experiment.changes_packets() == is_for_packets)
 }

@@ -10,13 +10,14 @@ use weir_experiment::{
 use weir_model::{
     experiment::{Experiment, Metric},
     file::experiment::check,
+    time::millis,
 };
 
 use crate::{
     access_log,
     cli::Cli,
     command::{WRONG_USAGE, check::verdict, print_json},
-    number::{millis, span},
+    number::span,
     source::{MAX_FLEET_BYTES, Source},
 };
 

@@ -8,6 +8,7 @@ use std::{
 
 use tokio::time::sleep;
 use tonic::Code;
+use weir_model::time::millis;
 use weir_proto::locks::v1::{HoldRequest, Keep};
 
 use super::{
@@ -21,7 +22,6 @@ use crate::{
         child::{Child, Signals},
         with_runtime,
     },
-    number::millis,
 };
 
 /// Exit codes, as in `sysexits.h` and in shells.

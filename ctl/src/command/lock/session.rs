@@ -9,12 +9,12 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, TimeoutExpired};
+use weir_model::time::millis;
 use weir_proto::locks::v1::{HoldReply, HoldRequest, Take};
 
 use crate::{
     cli::{Cli, LockArguments},
     client::{ClientError, connect_to_locks},
-    number::millis,
 };
 
 /// The pause between two attempts to reach a daemon that restarts.

@@ -5,13 +5,14 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
+use weir_model::time::millis;
 
 use super::{
     cut,
     grid::{Pen, shifted, width_of},
 };
 use crate::{
-    number::{millis, span},
+    number::span,
     top::{screen::Screen, theme::Theme},
     view::Overview,
 };

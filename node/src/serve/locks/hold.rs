@@ -6,9 +6,10 @@ use nix::{errno::Errno, sys::signal::kill, unistd::Pid};
 use tokio::{sync::mpsc, time::sleep};
 use tonic::{Status, Streaming};
 use weir_coord::locks::{Held, Keep, LockFailure};
+use weir_model::time::millis;
 use weir_proto::locks::v1::{HoldReply, HoldRequest, Take};
 
-use super::host::{LocksService, millis, status};
+use super::host::{LocksService, status};
 
 /// Pause between two checks whether the processes of a command are gone.
 const PROCESS_POLL: Duration = Duration::from_millis(100);

@@ -1,9 +1,6 @@
 //! This host's access to the fleet's locks.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::sync::{Arc, OnceLock};
 
 use tonic::Status;
 use weir_coord::{
@@ -76,8 +73,4 @@ pub(super) fn status(failure: LockFailure) -> Status {
             Status::unavailable(message)
         }
     }
-}
-
-pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

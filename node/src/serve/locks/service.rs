@@ -4,6 +4,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use weir_coord::locks::{LockState, Place};
+use weir_model::time::millis;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     locks::v1::{
@@ -14,7 +15,7 @@ use weir_proto::{
 
 use super::{
     hold::Hold,
-    host::{LocksService, millis, status},
+    host::{LocksService, status},
 };
 
 impl LocksService {
