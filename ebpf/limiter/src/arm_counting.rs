@@ -1,5 +1,7 @@
 //! Counts for the arms of experiments: packets by group, repeated SYNs, and a sample of the units.
 
+use core::hint::cold_path;
+
 use weir_abi::{
     ArmSet, SampledUnit,
     maps::{GROUPS, SPLITS_PER_SIDE, SYN_CELLS, UNIT_LINES, UNITS_PER_LINE},
@@ -99,6 +101,7 @@ fn sample<E: Environment>(environment: &E, unit: u64) {
     };
     // SAFETY: the environment returns a valid line.
     if unsafe { MemoryOf::<E>::load(line.cast()) } != unit {
+        cold_path();
         // SAFETY: the same line.
         unsafe { insert::<E>(line, unit) };
     }
@@ -110,7 +113,6 @@ fn sample<E: Environment>(environment: &E, unit: u64) {
 /// # Safety
 ///
 /// `line` is valid.
-#[cold]
 #[inline(never)]
 unsafe fn insert<E: Environment>(line: *mut [u64; UNITS_PER_LINE], unit: u64) {
     for index in 0..UNITS_PER_LINE {

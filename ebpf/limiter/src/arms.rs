@@ -3,6 +3,8 @@
 //! A source is assigned when its packet matches a limit of any arm, whichever arm it turns out to be
 //! in. So all arms count the same packets, and other packets cost no hash.
 
+use core::hint::cold_path;
+
 use weir_abi::{
     ArmSet, Rule, Slots, Split,
     maps::{self, ARMS_PER_SPLIT, SPLITS_PER_SIDE},
@@ -26,6 +28,7 @@ pub(crate) fn limit_of_arm<'e, E: Environment>(
 ) -> Option<(u32, &'e Rule)> {
     assign(environment, u32::from(rule.split).wrapping_sub(1), state);
     if rule.other_splits != 0 {
+        cold_path();
         assign_all(environment, rule.other_splits, state);
     }
     for _ in 0..SPLITS_PER_SIDE * ARMS_PER_SPLIT {
@@ -40,7 +43,6 @@ pub(crate) fn limit_of_arm<'e, E: Environment>(
 
 /// Assigns the source in these splits, which have one bit each. A separate function in the kernel,
 /// since few limits are in several experiments.
-#[cold]
 #[inline(never)]
 fn assign_all<E: Environment>(environment: &E, splits: u32, state: &mut PacketState) {
     for number in 0..SPLITS_PER_SIDE as u32 {

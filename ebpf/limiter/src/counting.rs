@@ -111,6 +111,7 @@ pub(crate) fn sample<E: Environment>(environment: &E, reason: Reason, state: &mu
     if state.weight < distance {
         return;
     }
+    cold_path();
     // The lowest bits of the clock vary from packet to packet, which is random enough.
     state.jitter = (state.clock.now as u32).wrapping_mul(0x9e37_79b1) >> 8;
     // The next successful event also represents these packets.
@@ -126,7 +127,6 @@ pub(crate) fn sample<E: Environment>(environment: &E, reason: Reason, state: &mu
 
 /// Describes the packet and the deciding limit. A separate function in the kernel, since it is
 /// rarely needed and the stack is small.
-#[cold]
 #[inline(never)]
 fn describe(state: &mut PacketState, reason: Reason) {
     let packet = &state.packet;

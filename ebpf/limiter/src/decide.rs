@@ -69,6 +69,7 @@ fn passes_unparsed<E: Environment>(environment: &E) -> bool {
 #[inline(always)]
 fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     if state.packet.is_fragment {
+        cold_path();
         join_fragment(environment, state);
     }
     if is_essential(environment, state) {
@@ -114,7 +115,6 @@ fn enforce<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
 
 /// Sets the ports of a later fragment to those of the first one, and stores those of a first one. A
 /// separate function in the kernel, since most packets are not fragmented.
-#[cold]
 #[inline(never)]
 fn join_fragment<E: Environment>(environment: &E, state: &mut PacketState) {
     state.clock.update(environment);

@@ -128,11 +128,14 @@ pub(crate) fn is_essential<E: Environment>(environment: &E, state: &mut PacketSt
 #[inline(always)]
 pub(crate) fn is_answer<E: Environment>(environment: &E, state: &mut PacketState) -> bool {
     let packet = &state.packet;
-    matches!(packet.transport, Transport::Ports)
+    let has_port = matches!(packet.transport, Transport::Ports)
         && packet.protocol == protocol::UDP
-        && matches!(packet.source_port, DNS | NTP)
-        && environment.is_awaited(packet)
-        && has_room(environment, state, Kind::ANSWERS)
+        && matches!(packet.source_port, DNS | NTP);
+    if !has_port {
+        return false;
+    }
+    cold_path();
+    environment.is_awaited(packet) && has_room(environment, state, Kind::ANSWERS)
 }
 
 /// Returns true if an IPv6 message comes from the host's own link. Routers lower the hop limit, and

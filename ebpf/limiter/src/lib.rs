@@ -3,6 +3,9 @@
 //! The crate is compiled twice: for the host, where tests call it, and for BPF, where the XDP
 //! program is a shell around it. It depends only on layouts and buckets, performs no I/O and reads
 //! no clock. Maps and time come in through [`Environment`], and a packet through [`Frame`].
+//!
+//! Rare paths call `cold_path`. No function may be `#[cold]`: that moves it to a section whose calls
+//! aya does not link correctly.
 #![no_std]
 
 mod arm_counting;

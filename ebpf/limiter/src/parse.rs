@@ -45,14 +45,16 @@ pub fn parse(frame: &impl Frame, packet: &mut Packet) -> Parsed {
     };
     match frame.half(ETHERTYPE) {
         Some(ethertype @ (IPV4 | IPV6)) => network(frame, ethertype, packet),
-        Some(ethertype) => behind_tags(frame, ethertype, packet),
+        Some(ethertype) => {
+            cold_path();
+            behind_tags(frame, ethertype, packet)
+        }
         None => Parsed::Malformed,
     }
 }
 
 /// Parses a frame with tags. A separate function in the kernel, so that the verifier checks regular
 /// frames without it.
-#[cold]
 #[inline(never)]
 fn behind_tags(frame: &impl Frame, ethertype: u16, packet: &mut Packet) -> Parsed {
     match link(frame, ethertype, &mut packet.header_offset) {

@@ -8,6 +8,8 @@
 //! [reserve](weir_bucket::reserve()). So the limit admits no more than one exact bucket. The tokens
 //! are lost when another grant replaces the one that they were charged to, and expire with it.
 
+use core::hint::cold_path;
+
 use weir_bucket::{charge, entitlement_at, reserve};
 
 use crate::{
@@ -49,6 +51,7 @@ pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
         && let Some(one) = state.get(usize::from(count == MAX_LIMITS))
         && one.is_prepaid
     {
+        cold_path();
         let slot = one.slot;
         charge_ahead(environment, slot, state);
     }
@@ -56,7 +59,6 @@ pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
 
 /// Tops up this CPU's tokens of a limit. A separate function in the kernel, since few packets of such a
 /// limit read the clock.
-#[cold]
 #[inline(never)]
 fn charge_ahead<E: Environment>(environment: &E, slot: u32, state: &mut PacketState) {
     let now = state.clock.now;

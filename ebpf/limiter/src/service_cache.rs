@@ -35,6 +35,9 @@ pub(crate) struct ServiceCache {
     generation: u64,
     /// A copy of [`PolicyRecord::services`].
     lookups: [u32; 2],
+    /// For each family, the bits of an address that select its service: all or none. A branch in their place
+    /// would make the verifier follow the limits of a service three times.
+    masks: [u32; 2],
     entries: [CachedService; ENTRIES],
 }
 
@@ -68,6 +71,7 @@ impl ServiceCache {
     pub(crate) const NONE: Self = Self {
         generation: 0,
         lookups: [0; 2],
+        masks: [0; 2],
         entries: [CachedService {
             generation: 0,
             family: 0,
@@ -89,17 +93,20 @@ impl ServiceCache {
             cold_path();
             self.generation = generation.wrapping_add(1);
             self.lookups = services.lookups().unwrap_or_default();
+            self.masks = (self.lookups).map(|lookup| {
+                if lookup == PolicyRecord::SEARCH {
+                    u32::MAX
+                } else {
+                    0
+                }
+            });
         }
-        let lookup = match destination.family {
-            Family::V4 => self.lookups[0],
-            Family::V6 => self.lookups[1],
+        let of_family = |[v4, v6]: [u32; 2]| match destination.family {
+            Family::V4 => v4,
+            Family::V6 => v6,
         };
-        let is_searched = lookup == PolicyRecord::SEARCH;
-        let words @ [a, b, c, d] = if is_searched {
-            destination.words
-        } else {
-            [0; 4]
-        };
+        let mask = of_family(self.masks);
+        let words @ [a, b, c, d] = destination.words.map(|word| word & mask);
         let family = destination.family as u32;
         let stirred = (family ^ a ^ b ^ c ^ d).wrapping_mul(GOLDEN);
         let position = (stirred >> 28) as usize % ENTRIES;
@@ -114,9 +121,9 @@ impl ServiceCache {
             (entry.generation, entry.family, entry.words) = (generation, family, words);
             entry.service.count = 0;
             entry.service.asks_source = 0;
-            let number = match is_searched {
-                true => services.search(destination),
-                false => lookup.checked_sub(1),
+            let number = match of_family(self.lookups) {
+                PolicyRecord::SEARCH => services.search(destination),
+                shared => shared.checked_sub(1),
             };
             if let Some(number) = number
                 && let Some(service) = services.service(number)

@@ -247,7 +247,6 @@ impl Environment for Surroundings {
 }
 
 /// Returns true if a UDP socket of the interface's network namespace is connected to the packet's source.
-#[cold]
 #[inline(never)]
 fn is_connected(context: *mut xdp_md, packet: &Packet) -> bool {
     /// `TCP_ESTABLISHED`, which connected UDP sockets have as well.

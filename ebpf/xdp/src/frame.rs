@@ -104,6 +104,7 @@ impl XdpFrame {
         if self.data_end - self.data >= self.length as usize {
             return parse(self, packet);
         }
+        cold_path();
         read_scattered(self.context, [self.length, self.packets], packet)
     }
 }
@@ -141,7 +142,6 @@ impl Frame for XdpFrame {
 }
 
 /// Parses a fragmented frame. A separate function in the kernel, since such frames are rare.
-#[cold]
 #[inline(never)]
 fn read_scattered(
     context: *mut xdp_md,

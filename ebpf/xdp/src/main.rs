@@ -20,8 +20,9 @@ use weir_limiter::{Frame as _, Packet};
 
 use crate::{environment::Surroundings, frame::XdpFrame};
 
-/// Decides about a packet.
+/// Decides about a packet. The macro wraps it in another function, which would otherwise call it.
 #[xdp(frags)]
+#[inline(always)]
 fn weir_xdp(context: XdpContext) -> u32 {
     let frame = XdpFrame::new(&context);
     let surroundings = Surroundings {
