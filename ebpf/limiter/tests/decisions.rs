@@ -19,7 +19,7 @@ fn a_refusal_by_one_limit_charges_no_other() {
     assert_eq!(spent[1].over_limit.packets, 37);
     assert_eq!(spent[2].refused_elsewhere.packets, 37);
     let mut alone = host;
-    alone.services[0].count = 1;
+    alone.keep_only(0);
     assert_eq!(alone.passed(&udp(53), 200), 97);
 }
 

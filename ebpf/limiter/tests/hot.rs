@@ -152,7 +152,7 @@ fn a_refusal_by_another_limit_does_not_charge_the_leased_bucket() {
     let hot = host.make_hot(0, source(1), 5) as usize;
     assert_eq!(host.passed(&by(1), 100), 0);
     assert_eq!(host.counted(hot).refused_elsewhere.packets, 100);
-    host.services[0].count = 1;
+    host.keep_only(0);
     assert_eq!(host.passed(&by(1), 100), 5 + COLD as usize);
 }
 

@@ -195,15 +195,14 @@ fn refused_packets_charge_neither_keys_nor_aggregates() {
     assert_eq!(host.passed(&udp(53), 50), 4);
     assert_eq!(host.counted(0).refused_elsewhere.packets, 46);
     assert_eq!(host.counted(1).over_limit.packets, 46);
-    host.services[0].count = 1;
+    host.keep_only(0);
     assert_eq!(host.passed(&udp(53), 50), 6);
     // The key refuses, so the aggregate limit is not charged.
     let mut host = Host::new([(keyed(MILLISECOND, 4), 0), (any(), 10)]);
     assert_eq!(host.passed(&udp(53), 50), 4);
     assert_eq!(host.counted(0).over_limit.packets, 46);
     assert_eq!(host.counted(1).refused_elsewhere.packets, 46);
-    host.services[0].count = 1;
-    host.services[0].slots[0] = 1;
+    host.keep_only(1);
     assert_eq!(host.passed(&udp(53), 50), 6);
     // With two keyed limits before it, whichever refuses.
     for (first, second) in [(2, 5), (5, 2)] {
@@ -213,9 +212,8 @@ fn refused_packets_charge_neither_keys_nor_aggregates() {
         };
         let mut host = Host::new([(keyed(MILLISECOND, first), 0), (other, 0), (any(), 100)]);
         assert_eq!(host.passed(&udp(53), 50), 2);
-        host.services[0].count = 1;
         for (slot, left) in [(0, first - 2), (1, second - 2)] {
-            host.services[0].slots[0] = slot;
+            host.keep_only(slot);
             assert_eq!(host.passed(&udp(53), 50) as u64, left, "slot {slot}");
         }
         assert_eq!(host.counted(2).passed.packets, 2);
@@ -238,7 +236,7 @@ fn keyed_limits_in_shadow_mode() {
     assert_eq!(counted.over_limit.packets, 0);
     // Packets that it would have dropped are not charged.
     host.now += MILLISECOND;
-    host.services[0].count = 1;
+    host.keep_only(0);
     host.passed(&udp(53), 20);
     assert_eq!(host.counted(0).would_drop.packets, 5 + 19);
 }

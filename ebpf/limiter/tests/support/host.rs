@@ -157,6 +157,13 @@ impl<M: Memory> Host<M> {
         host
     }
 
+    /// Activates a policy in which only the limit in this slot applies.
+    pub fn keep_only(&mut self, slot: u32) {
+        self.services[0].count = 1;
+        self.services[0].slots[0] = slot;
+        self.generation += 2;
+    }
+
     /// Makes a source's key hot, with a leased bucket of this number of tokens that never refills.
     /// Returns its slot.
     pub fn make_hot(&mut self, slot: u32, source: [u8; 4], tokens: u64) -> u32 {
