@@ -173,9 +173,8 @@ impl Judge {
                 Fraction::of(question.metric, &self.experiment, &self.tally).jackknifed();
             if question.is_guard()
                 && let Some(found) = fraction.compare(&recent, None, question.arm, &self.shares)
-                && let Some(estimate) = found.estimate
             {
-                track.look_at_recent(question, estimate, part);
+                track.look_at_recent(question, found, part, self.progress.elapsed);
             }
         }
     }
@@ -216,10 +215,10 @@ impl Judge {
         let judged = tracks().map(|(question, track)| Row {
             metric: Measure::Share(question.metric),
             role: question.role,
-            values: self.compare(question).map(|found| found.values),
+            values: (track.recent).or_else(|| Some(self.compare(question)?.values)),
             effect: track.effect(),
             is_clear: track.proved.is_some(),
-            is_recent: track.is_recent,
+            is_recent: track.recent.is_some(),
             history: track.history.clone(),
         });
         let mut rows: Vec<_> = judged.collect();

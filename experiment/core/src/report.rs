@@ -80,7 +80,7 @@ pub struct Row {
     /// True if the difference is proved; for a guard, if it has ended the experiment. For a metric
     /// that is only shown: if it stands out at this look, corrected for their number.
     pub is_clear: bool,
-    /// True if a guard has proved the harm by the counts of the last 45 s. `values` and `effect` are of all counts.
+    /// True if a guard has proved the harm by the counts of the last 45 s. `values` and `effect` are then of those.
     #[serde(default)]
     pub is_recent: bool,
     /// The effect at earlier looks, oldest first; empty for a metric that is only shown.

@@ -10,6 +10,7 @@ use weir_model::{
 };
 
 use crate::{
+    comparison::Comparison,
     report::{Effect, Point, Role, Verdict},
     statistics::{distribution::student_critical, estimate::Estimate, sequential::Boundary},
 };
@@ -96,9 +97,8 @@ pub(crate) struct Track {
     tuning: Option<f64>,
     /// Better or worse, from the first look that proved it. For a guard: worse than it tolerates.
     pub(crate) proved: Option<Verdict>,
-    /// True if a guard's proof is from recent counts.
-    #[serde(default)]
-    pub(crate) is_recent: bool,
+    /// The values of both arms, if a guard's proof is from recent counts.
+    pub(crate) recent: Option<[f64; 2]>,
     /// The last point is the latest look with an estimate.
     pub(crate) history: Vec<Point>,
 }
@@ -129,21 +129,32 @@ impl Track {
             _ if harm > margin => Some(Verdict::Worse),
             _ => (-harm > margin).then_some(Verdict::Better),
         });
-        self.remember(Point {
-            at_s: elapsed.as_secs(),
-            effect: Effect::around(estimate.difference, margin),
-        });
+        self.remember(estimate, margin, elapsed);
     }
 
-    /// Takes a guard's look at recent counts: a one-sided t-test with this part of the level.
-    pub(crate) fn look_at_recent(&mut self, question: &Question, estimate: Estimate, part: f64) {
-        let Role::Guard { worse_by } = question.role else {
+    /// Takes a guard's look at recent counts: a one-sided t-test with this part of the level. A proof replaces the
+    /// effect of all counts, which may show next to nothing.
+    pub(crate) fn look_at_recent(
+        &mut self,
+        question: &Question,
+        recent: Comparison,
+        part: f64,
+        elapsed: Duration,
+    ) {
+        let (Role::Guard { worse_by }, Some(estimate)) = (question.role, recent.estimate) else {
             return;
         };
         let excess = harm(question.metric, estimate.difference) - worse_by;
+        // Most looks end here, without the search for a critical value.
+        if excess <= 0.0 {
+            return;
+        }
         let level = RECENT_LEVEL * part / question.rivals;
-        if excess > 0.0 && excess > student_critical(2.0 * level, FREEDOM) * estimate.error() {
-            (self.proved, self.is_recent) = (Some(Verdict::Worse), true);
+        let margin = student_critical(2.0 * level, FREEDOM) * estimate.error();
+        if excess > margin {
+            (self.proved, self.recent) = (Some(Verdict::Worse), Some(recent.values));
+            self.history.pop();
+            self.remember(estimate, margin, elapsed);
         }
     }
 
@@ -152,8 +163,11 @@ impl Track {
         self.history.last().map(|point| point.effect)
     }
 
-    fn remember(&mut self, point: Point) {
-        self.history.push(point);
+    fn remember(&mut self, estimate: Estimate, margin: f64, elapsed: Duration) {
+        self.history.push(Point {
+            at_s: elapsed.as_secs(),
+            effect: Effect::around(estimate.difference, margin),
+        });
         if self.history.len() > MAX_POINTS {
             let gaps = self
                 .history

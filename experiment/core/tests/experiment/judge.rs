@@ -286,3 +286,27 @@ fn a_report_is_text_and_json() {
         report
     );
 }
+
+#[test]
+fn a_guard_shows_the_recent_counts_that_proved_a_late_harm() {
+    let mut judge = Judge::new(&guarded(record(&[1, 1]), Metric::Errors, 2_000));
+    let look = |judge: &mut Judge, errors| {
+        judge.add(1, &even(&[10, errors]));
+        judge.look(Duration::from_secs(5));
+    };
+    (0..600).for_each(|_| look(&mut judge, 10));
+    assert_eq!(judge.next_phase(), None);
+    look(&mut judge, 100);
+    let (metric, arm) = (Metric::Errors, 1);
+    let ended = Phase::Ended(End::Guard { metric, arm });
+    assert_eq!(judge.next_phase(), Some(ended));
+    let text = judge.report().to_string();
+    let line = text.lines().find(|line| line.contains("guard")).unwrap();
+    for part in [
+        "1.00 % → 2.00 %",
+        "+1.00 points",
+        "0.20 points in the last 45 s",
+    ] {
+        assert!(line.contains(part), "{line}");
+    }
+}
