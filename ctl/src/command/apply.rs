@@ -111,12 +111,7 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
         }
         Err(status) => return Err(ClientError::from(status).into()),
     };
-    // Those about the file begin with a line number, and are printed already.
-    for warning in &reply.warnings {
-        if !warning.starts_with(|first: char| first.is_ascii_digit()) {
-            eprintln!("weir: warning: {warning}");
-        }
-    }
+    print_warnings(&reply.warnings);
     let applied = Applied {
         confirm_within_ms: within,
         ..Applied::of(reply, dry_run)
@@ -153,6 +148,18 @@ fn hand_over_requests(
         ..Applied::of(reply, dry_run)
     };
     print(cli, Document::Requests, &applied)
+}
+
+/// Returns true if a warning of a daemon is about a line of the file.
+pub(super) fn has_position(warning: &str) -> bool {
+    warning.starts_with(|first: char| first.is_ascii_digit())
+}
+
+/// Prints the warnings of a daemon, except for those about the file.
+pub(super) fn print_warnings(warnings: &[String]) {
+    for warning in warnings.iter().filter(|warning| !has_position(warning)) {
+        eprintln!("weir: warning: {warning}");
+    }
 }
 
 /// Prints the actual or possible changes.

@@ -23,7 +23,12 @@ use crate::{
     author::author,
     cli::{Apply, Cli, ExperimentCommand, Experiments},
     client::{self, ClientError},
-    command::{WRONG_USAGE, check::verdict, print_json, with_runtime},
+    command::{
+        WRONG_USAGE,
+        apply::{has_position, print_warnings},
+        check::verdict,
+        print_json, with_runtime,
+    },
     source::{MAX_FLEET_BYTES, Source},
 };
 
@@ -127,6 +132,9 @@ fn start(
         Err(status) => return Err(ClientError::from(status).into()),
     };
     reply.warnings.retain(|warning| !printed.contains(warning));
+    for warning in reply.warnings.iter().filter(|one| has_position(one)) {
+        eprintln!("{file}:{warning}");
+    }
     let shown = Shown {
         dry_run: Some(dry_run),
         ..Shown::of(reply)?
@@ -165,9 +173,7 @@ fn check(text: &str, is_rollout: bool) -> Result<(bool, Vec<Problem>), &'static 
 }
 
 fn print_change(cli: &Cli, shown: &Shown, advice: &str) -> anyhow::Result<ExitCode> {
-    for warning in &shown.warnings {
-        eprintln!("weir: warning: {warning}");
-    }
+    print_warnings(&shown.warnings);
     match cli.json {
         true => print_json(shown)?,
         false => print!("{}{}{advice}", shown.heading(), shown.arms()),
