@@ -183,8 +183,11 @@ async fn a_body_that_differs_from_its_length_never_completes_at_the_service() {
         let start = [
             head(END_HEADERS, 1, length.as_slice()),
             frame(DATA, 0, 1, first.as_bytes()),
+            frame(PING, 0, 0, &[0; 8]),
         ];
         let mut client = Frames::send(gate.http, &start).await;
+        // A late worker would read the end together with the head, and never begin the request.
+        assert_eq!(client.event().await, "pong");
         // The gate forwards what it has, and the service is done with another request.
         assert_eq!(gate.get("/", &[]).await.status, 200);
         client.0.write(last).await;
