@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.stream.Collectors;
 
 import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryForever;
 import org.apache.curator.x.discovery.ServiceDiscoveryBuilder;
 import org.apache.curator.x.discovery.ServiceInstance;
@@ -21,20 +22,35 @@ public class Discovery {
         // The default serializer leaves `enabled` out.
         var discovery = ServiceDiscoveryBuilder.builder(Object.class).client(client).basePath("/services")
             .serializer(new JsonInstanceSerializer<>(Object.class, false)).build();
-        discovery.start();
         var registered = new HashMap<String, ServiceInstance<Object>>();
+        // The listener of `discovery.start()` does the same, but may restore a server that is being removed.
+        client.getConnectionStateListenable().addListener((unused, state) -> {
+            if (state == ConnectionState.RECONNECTED) {
+                synchronized (registered) {
+                    for (var instance : registered.values()) {
+                        try {
+                            discovery.registerService(instance);
+                        } catch (Exception error) {
+                            error.printStackTrace();
+                        }
+                    }
+                }
+            }
+        });
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null;) {
             String[] words = line.split(" ");
             String answer = "done";
-            switch (words[0]) {
-                case "add" -> {
-                    registered.put(words[3], instance(words[1], words[2], Integer.parseInt(words[3]), words[4]));
-                    discovery.registerService(registered.get(words[3]));
+            synchronized (registered) {
+                switch (words[0]) {
+                    case "add" -> {
+                        registered.put(words[3], instance(words[1], words[2], Integer.parseInt(words[3]), words[4]));
+                        discovery.registerService(registered.get(words[3]));
+                    }
+                    case "remove" -> discovery.unregisterService(registered.remove(words[1]));
+                    default -> answer = discovery.queryForInstances(words[1]).stream()
+                        .map(ServiceInstance::buildUriSpec).sorted().collect(Collectors.joining(" "));
                 }
-                case "remove" -> discovery.unregisterService(registered.remove(words[1]));
-                default -> answer = discovery.queryForInstances(words[1]).stream()
-                    .map(ServiceInstance::buildUriSpec).sorted().collect(Collectors.joining(" "));
             }
             System.out.println(answer);
         }
