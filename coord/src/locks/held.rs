@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use weir_coord_core::timing::DRIFT_PER_MILLE;
-use weir_model::{Nanos, NodeId};
+use weir_model::{Nanos, NodeId, time::millis};
 use zookeeper_client::{CreateMode, Error};
 
 use super::{
@@ -244,7 +244,7 @@ impl Held {
             is_member: client.check_stat(&member).await?.is_some(),
             has_drained: terms.has_drained || old.is_some_and(|old| old.has_drained),
             countdown: terms.at_most.map(|at_most| {
-                let at_most_ms = u64::try_from(at_most.as_millis()).unwrap_or(u64::MAX);
+                let at_most_ms = millis(at_most);
                 Countdown {
                     at_most_ms,
                     left_ms: at_most_ms,

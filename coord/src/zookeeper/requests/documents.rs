@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use weir_coord_core::trial::Trial;
-use weir_model::PolicyVersion;
+use weir_model::{PolicyVersion, time::millis};
 use zookeeper_client::{Client, Error, MultiWriter};
 
 use super::store::{MAX_ATTEMPTS, RequestsStore, contended, if_present};
@@ -120,7 +120,7 @@ impl RequestsStore {
         let trial = trial.map(|within| Trial {
             version,
             fallback: expected,
-            left_ms: u64::try_from(within.as_millis()).unwrap_or(u64::MAX),
+            left_ms: millis(within),
         });
         for _ in 0..MAX_ATTEMPTS {
             let state = self.state().await?;
