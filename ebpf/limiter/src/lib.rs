@@ -4,8 +4,8 @@
 //! program is a shell around it. It depends only on layouts and buckets, performs no I/O and reads
 //! no clock. Maps and time come in through [`Environment`], and a packet through [`Frame`].
 //!
-//! Rare paths call `cold_path`. No function may be `#[cold]`: that moves it to a section whose calls
-//! aya does not link correctly.
+//! Rare paths call `cold_path`. No function may be `#[cold]`: that moves it to another section,
+//! and Linux 6.1 then refuses the program.
 #![no_std]
 
 mod arm_counting;
