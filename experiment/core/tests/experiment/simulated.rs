@@ -178,8 +178,8 @@ fn an_effect_of_the_planned_size_is_found() {
     );
 }
 
-/// The expected percentages are from another simulation of these settings. A few users send most requests, so one
-/// population has a power of its own; the runs here draw from 20.
+/// Another simulation of these settings found 77.8 % by the decision in the first, and 78.8, 54 and 90 % by an
+/// ordinary test. A few users send most requests, so one population has a power of its own; the runs draw from 20.
 #[test]
 fn more_errors_are_found_as_often_as_elsewhere() {
     const RUNS: u64 = 2_000;
@@ -189,10 +189,14 @@ fn more_errors_are_found_as_often_as_elsewhere() {
     let ordinary: Test = ("an ordinary test at the end", |arm| {
         arm.likely_better.is_some_and(|likely| likely < 0.025)
     });
-    for (factor, returning, their_runs, tests) in [
-        (1.3, 0.0, 600.0, &[(decision, 77.8), (ordinary, 78.8)][..]),
-        (1.2, 0.0, 1_500.0, &[(ordinary, 54.0)]),
-        (1.2, 0.9, 1_500.0, &[(ordinary, 90.0)]),
+    for (factor, returning, tests) in [
+        (1.3, 0.0, [(decision, 74.4..=81.2), (ordinary, 75.4..=82.2)]),
+        (1.2, 0.0, [(decision, 35.0..=60.0), (ordinary, 49.0..=59.0)]),
+        (
+            1.2,
+            0.9,
+            [(decision, 75.0..=100.0), (ordinary, 87.0..=93.0)],
+        ),
     ] {
         let mut arms = Vec::new();
         for first in (0..RUNS).step_by(RUNS_PER_POPULATION as usize) {
@@ -205,14 +209,11 @@ fn more_errors_are_found_as_often_as_elsewhere() {
             let seeds = first..first + RUNS_PER_POPULATION;
             arms.extend(seeds.map(|seed| setting.run(seed).report().arms.remove(0)));
         }
-        for &((test, is_found), expected) in tests {
-            // Three standard errors of the difference between both simulations.
-            let spread: f64 = expected * (100.0 - expected);
-            let margin = 3.0 * (spread / their_runs + spread / RUNS as f64).sqrt();
+        for ((test, is_found), bar) in tests {
             expect(
                 &format!("errors × {factor}, {returning} returning, found by {test}, %"),
                 percentage(RUNS, |run| is_found(&arms[run as usize])),
-                expected - margin..=expected + margin,
+                bar,
             );
         }
     }
