@@ -26,9 +26,10 @@ weir-gate-core: weir-bucket weir-model
 weir-gate: weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-node: weir-abi weir-coord weir-coord-core weir-experiment weir-loader weir-model weir-proto weir-tls
 weir: weir-bucket weir-experiment weir-gate-core weir-model weir-proto weir-tls
-weir-chaos: weir-bpf-builder weir-model weir-proto weir-sim
+weir-reference:
+weir-chaos: weir-bpf-builder weir-model weir-proto weir-reference
 weir-bench: weir-chaos weir-loader weir-model
-weir-sim: weir-bucket weir-coord-core weir-gate-core weir-model
+weir-sim: weir-bucket weir-coord-core weir-gate-core weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
 weir-gateway-bench: weir-bench-servers

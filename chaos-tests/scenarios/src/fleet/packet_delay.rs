@@ -18,7 +18,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use weir_sim::rng::Rng;
+use weir_reference::rng::Rng;
 
 use super::plan::{MANAGEMENT, Plan};
 use crate::{clock, interrupt::Flag, namespace::Namespace};

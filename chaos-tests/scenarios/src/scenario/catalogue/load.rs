@@ -1,6 +1,6 @@
 //! Scenarios with changes of traffic.
 
-use weir_sim::rng::Rng;
+use weir_reference::rng::Rng;
 
 use super::{OVERLOAD, UTILISED, flood, isolated, long, short};
 use crate::{

@@ -1,6 +1,6 @@
 //! Scenario with random faults.
 
-use weir_sim::rng::Rng;
+use weir_reference::rng::Rng;
 
 use super::{OVERLOAD, UTILISED, isolated, long, skewed};
 use crate::{
