@@ -10,7 +10,7 @@ use super::traffic;
 use crate::{
     command,
     fleet::{
-        Footprint, Plan, Setup,
+        Daemon, Footprint, Operator, Plan, Setup,
         plan::{INTERFACE, Site},
     },
 };
@@ -26,7 +26,9 @@ pub(crate) enum Command {
     Up(Up),
     /// Run a command on a host
     ///
-    /// Example: fleet exec host1 -- ip address
+    /// `weir` is on the path, and talks to the daemon of that host. Elsewhere it talks to the first host.
+    ///
+    /// Example: fleet exec host1 -- weir status
     Exec(Exec),
     /// Send UDP packets to a host, and count them before and behind its limiter
     ///
@@ -108,7 +110,8 @@ impl Up {
 impl Exec {
     /// Replaces this process with the command.
     fn run(self) -> Result<bool> {
-        let plan = Footprint::existing(&self.name)?.plan()?;
+        let footprint = Footprint::existing(&self.name)?;
+        let plan = footprint.plan()?;
         let namespace = if self.node == "router" {
             plan.router.clone()
         } else {
@@ -118,7 +121,12 @@ impl Exec {
             .command
             .split_first()
             .context("a command is required")?;
-        Err(namespace.command(program).args(arguments).exec().into())
+        let mut command = namespace.command(program);
+        let sockets = plan.hosts.iter().map(|site| socket(&footprint, site));
+        // Without an address, `weir` would reach a real daemon of this machine.
+        let host = plan.hosts.iter().position(|site| site.name == self.node);
+        Operator::new(sockets.collect())?.equip(&mut command, host.unwrap_or(0))?;
+        Err(command.args(arguments).exec().into())
     }
 }
 
@@ -148,7 +156,6 @@ impl Which {
     fn show(&self, footprint: &Footprint) -> Result<bool> {
         let plan = footprint.plan()?;
         let host = |site: &Site| -> Result<Value> {
-            let socket = footprint.directory().join(&site.name).join("node.sock");
             Ok(json!({
                 "name": site.name,
                 "netns": site.namespace.name(),
@@ -156,7 +163,7 @@ impl Which {
                 "address_v6": site.v6(),
                 "iface": INTERFACE,
                 "pid": daemon_pid(site)?,
-                "socket": socket,
+                "socket": socket(footprint, site),
             }))
         };
         let client = |site: &Site| {
@@ -199,6 +206,10 @@ impl Which {
         }
         Ok(true)
     }
+}
+
+fn socket(footprint: &Footprint, host: &Site) -> PathBuf {
+    Daemon::of(footprint, host).socket()
 }
 
 fn text(value: &Value) -> &str {

@@ -17,10 +17,11 @@ mod zookeeper;
 
 pub use self::{build::Setup, plan::Plan, running::Fleet, timing::Timing};
 pub(crate) use self::{
+    daemon::Daemon,
     footprint::Footprint,
     host_faults::DaemonResources,
     network::{NetworkFault, NetworkFaultKind},
-    operator::FleetStatus,
+    operator::{FleetStatus, Operator},
     packet_delay::PacketDelay,
     running::count_voters,
     zookeeper::Probe,

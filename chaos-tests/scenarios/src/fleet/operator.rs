@@ -119,6 +119,21 @@ impl Operator {
         &self.sockets[host]
     }
 
+    /// Lets a command call `weir` without a path or an address, and reach a host's daemon.
+    pub(crate) fn equip(&self, command: &mut Command, host: usize) -> Result<()> {
+        let own = self.weir.parent().map(Path::to_owned);
+        let others = env::var_os("PATH").unwrap_or_default();
+        let path = env::join_paths(own.into_iter().chain(env::split_paths(&others)))?;
+        command
+            .env("PATH", path)
+            .env("WEIR_ADDRESS", self.address(host));
+        Ok(())
+    }
+
+    fn address(&self, host: usize) -> String {
+        format!("unix:{}", self.sockets[host].display())
+    }
+
     /// Returns the program of the daemons.
     pub(crate) fn daemon(&self) -> &Path {
         &self.daemon
@@ -185,8 +200,7 @@ impl Operator {
     /// Returns `weir` for a host's daemon, without a time limit.
     pub(crate) fn weir(&self, host: usize) -> Command {
         let mut weir = Command::new(&self.weir);
-        let address = format!("unix:{}", self.sockets[host].display());
-        weir.args(["--address", &address, "--json"]);
+        weir.args(["--address", &self.address(host), "--json"]);
         weir
     }
 
