@@ -10,7 +10,13 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Args;
 
-use crate::{alerts, output, package, programs, setup, shell, tally::Tally, tidy};
+use crate::{
+    alerts, output, package, programs,
+    setup::{self, Need},
+    shell,
+    tally::Tally,
+    tidy,
+};
 
 /// Options of the checks.
 #[derive(Debug, Args)]
@@ -47,14 +53,15 @@ const QUICK: [Step; 9] = [
     ("alert rules and dashboard", alerts::tally),
     // This runs before the normal programs are built, which replace its files.
     ("tests of a daemon with traces", traces),
-    ("build", || programs::build().map(|()| Tally::of(true))),
+    ("build", || {
+        command(&mut shell::cargo("build --workspace --all-targets"))
+    }),
     // All tests of all packages, including those that need root, kernel features or ZooKeeper.
     ("tests", || {
         counted(&mut shell::cargo("test --workspace --no-fail-fast"))
     }),
     ("explorer of the protocol, short", || {
-        let mut cargo = shell::cargo("run --quiet --package weir-model-check -- --steps");
-        command(cargo.arg(MODEL_STEPS))
+        lab("weir-model-check", &["--steps", MODEL_STEPS])
     }),
 ];
 
@@ -63,7 +70,6 @@ const FLEETS: [Step; 5] = [
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
     ("fault scenario with a broken rule", || {
-        programs::build_broken()?;
         lab("weir-chaos", &["chaos", "--broken", "--rule", BROKEN_RULE])
     }),
     ("commands in documents", || {
@@ -88,7 +94,7 @@ const FLEETS: [Step; 5] = [
 
 /// Runs all steps. The last line on standard output is `N passed, N failed`.
 pub(crate) fn run(options: &Options) -> Result<bool> {
-    setup::run()?;
+    setup::run(&[&[Need::Kernel], Need::CHECKS].concat())?;
     let fleets: &[Step] = if options.quick { &[] } else { &FLEETS };
     let steps: Vec<&Step> = QUICK.iter().chain(fleets).collect();
     let mut sum = Tally::default();
@@ -130,17 +136,21 @@ fn command(command: &mut Command) -> Result<Tally> {
     shell::watch(command).map(|()| Tally::of(true))
 }
 
-/// Tests the parts of the daemon that need the feature for traces.
+/// Tests the parts of the daemon that need the feature for traces. The same daemon later breaks a rule, which
+/// saves a build.
 fn traces() -> Result<Tally> {
     // Build all packages, so that libraries have the same features as for the normal programs.
-    const DAEMON: &str = "--workspace --features weir-node/otlp --test otlp";
+    const DAEMON: &str = "--workspace --features weir-node/otlp,weir-node/broken-rules --test otlp";
     let lints = format!("clippy --quiet --lib {DAEMON} -- -D warnings");
     command(&mut shell::cargo(&lints))?;
-    counted(&mut shell::cargo(&format!("test {DAEMON}")))
+    let tally = counted(&mut shell::cargo(&format!("test {DAEMON}")))?;
+    programs::keep_broken_daemon()?;
+    Ok(tally)
 }
 
 fn lab(program: &str, arguments: &[&str]) -> Result<Tally> {
     let mut lab = Command::new(shell::beside("debug")?.join(program));
+    lab.env(programs::ALREADY_BUILT, "1");
     command(lab.current_dir(shell::root()).args(arguments))
 }
 

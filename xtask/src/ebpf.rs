@@ -12,7 +12,7 @@ const PACKAGES: [&str; 2] = ["weir-object", "weir-chaos"];
 
 /// Builds the programs and prints the path of each object.
 pub(crate) fn run() -> Result<()> {
-    setup::run()?;
+    setup::run(&[setup::Need::BpfCompiler])?;
     let mut cargo = shell::cargo("build --message-format json-render-diagnostics");
     for package in PACKAGES {
         cargo.args(["--package", package]);

@@ -22,6 +22,8 @@ use std::{ffi::OsString, process::ExitCode};
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 
+use self::setup::Need;
+
 /// Chores of the Weir workspace
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
@@ -32,7 +34,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Chore {
-    /// Install missing tools: packages, ZooKeeper, the linker for kernel programs
+    /// Install every missing tool of the checks; other chores install only their own
     ///
     /// Example: cargo xtask setup
     Setup,
@@ -143,7 +145,7 @@ fn run(chore: Chore) -> Result<bool> {
         )
     };
     match chore {
-        Chore::Setup => setup::run().map(|()| true),
+        Chore::Setup => setup::run(Need::CHECKS).map(|()| true),
         Chore::Ebpf => ebpf::run().map(|()| true),
         Chore::OldKernel(options) => old_kernel::run(&options),
         Chore::Demo(forwarded) => lab("demo", forwarded),
@@ -163,10 +165,11 @@ fn run(chore: Chore) -> Result<bool> {
             }
             Some((what, rest)) if what == "fleet" => programs::become_fleet_bench(rest),
             Some((what, rest)) if what == "gateway" => {
-                programs::become_proxy_bench("weir-gateway-bench", rest)
+                programs::become_proxy_bench("weir-gateway-bench", &[], rest)
             }
             Some((what, rest)) if what == "throttle" => {
-                programs::become_proxy_bench("weir-throttle-bench", rest)
+                // Its plots come from the package that has the receiver's kernel program.
+                programs::become_proxy_bench("weir-throttle-bench", &[Need::BpfCompiler], rest)
             }
             Some((what, rest)) if what == "ratelimit" => programs::become_ratelimit_bench(rest),
             _ => programs::become_lab("weir-bench", forwarded.arguments),

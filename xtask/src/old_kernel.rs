@@ -12,7 +12,11 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 
-use crate::{output, programs, setup, shell};
+use crate::{
+    output, programs,
+    setup::{self, Need},
+    shell,
+};
 
 /// Options of the chore.
 #[derive(Debug, Args)]
@@ -48,9 +52,9 @@ poweroff -f
 
 /// Runs the chore. Returns false if a program misses the bar.
 pub(crate) fn run(options: &Options) -> Result<bool> {
-    setup::run()?;
+    setup::run(&[Need::Debian, Need::BpfCompiler])?;
     let kernel = kernel()?;
-    programs::build()?;
+    programs::build(&["weir-node"])?;
     let archive = root_file_system()?;
     output::heading("booting the kernel in QEMU");
     let console = boot(&kernel, &archive)?;

@@ -31,7 +31,7 @@ pub(crate) struct Options {
 
 /// Builds missing parts and the package, and prints its path.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    setup::run()?;
+    setup::run(&[setup::Need::BpfCompiler, setup::Need::Packager])?;
     setup::program(PACKAGER, PACKAGER_VERSION)?;
     let mut build = shell::cargo("build --package weir-node --package weir-gate --package weir");
     let mut package = shell::cargo("deb --package weir-node --no-build --quiet");

@@ -1,66 +1,106 @@
 //! Builds programs of the workspace, and replaces this process with them.
 
-use std::{ffi::OsString, os::unix::process::CommandExt as _, process::Command};
+use std::{
+    env, ffi::OsString, os::unix::process::CommandExt as _, process::Command, time::Instant,
+};
 
 use anyhow::{Context as _, Result};
 
-use crate::{against, output, package, setup, shell};
+use crate::{
+    against, output, package,
+    setup::{self, Need},
+    shell,
+};
 
-/// Builds all programs of a fleet.
-const BUILD: &str = "build --package weir-node --package weir-gate --package weir --package weir-chaos --package weir-bench";
+/// Environment variable that says that all development programs are built. The test of the documents calls
+/// many chores with `--help`, and none of them should compile anything.
+pub(crate) const ALREADY_BUILT: &str = "WEIR_ALREADY_BUILT";
 
-/// Installs missing tools, builds the programs of a fleet, and replaces this process with one of them. Returns
-/// only on failure.
+/// Installs missing tools, builds the programs that a chore with real hosts runs, and replaces this process
+/// with one of them. Returns only on failure.
 pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<bool> {
     let mut command = Command::new(shell::beside("debug")?.join(program));
-    if asks_for_help(&arguments) {
-        build()?;
+    if only_prints(&arguments) {
+        if !is_already_built() {
+            setup::run(&[Need::BpfCompiler])?;
+            build(&[program])?;
+        }
         return replace(command.args(arguments));
     }
-    setup::run()?;
     let words: Vec<_> = arguments
         .iter()
         .map(|word| word.to_string_lossy())
         .collect();
-    let breaks_rules = words
-        .iter()
-        .any(|word| word == "--broken" || word == "--without");
     let words: Vec<&str> = words.iter().map(|word| &**word).collect();
+    setup::run(&needs_of(&words))?;
     match words[..] {
-        ["compose", "test", ..] => setup::containers()?,
-        ["documents", ..] => package::run(&package::Options { development: true })?,
+        ["documents", ..] => {
+            build(&[])?;
+            package::run(&package::Options { development: true })?;
+            command.env(ALREADY_BUILT, "1");
+        }
         ["idle", ..] => {
             // Daemons are optimised, as in a release.
             shell::run(&mut shell::cargo(
                 "build --release --package weir-node --package weir",
             ))?;
             command.env("WEIR_PROGRAMS", shell::beside("release")?);
+            build(&[program])?;
         }
-        _ => {}
+        ["fleet", ..] | ["compose", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
+        _ => {
+            let breaks_rule =
+                |word: &&str| *word == "--broken" || word.split('=').next() == Some("--without");
+            if words.iter().any(breaks_rule) {
+                shell::run(
+                    development(&["weir-node"]).args(["--features", "weir-node/broken-rules"]),
+                )?;
+                keep_broken_daemon()?;
+            }
+            build(&[program, "weir-node", "weir"])?;
+        }
     }
     if let Some(commit) = against::commit(&arguments) {
         arguments.extend(["--against-node".into(), against::daemon(commit)?.into()]);
-    }
-    if breaks_rules {
-        build_broken()?;
-    } else {
-        build()?;
     }
     // Output files belong in `target` of the workspace, wherever this was called from.
     replace(command.args(arguments).current_dir(shell::root()))
 }
 
+/// Returns the needs of the chore that these arguments of `weir-chaos` or `weir-bench` select.
+fn needs_of(words: &[&str]) -> Vec<Need> {
+    let further: &[Need] = match words {
+        ["fleet", "status", ..] => return vec![Need::BpfCompiler, Need::Namespaces],
+        ["chaos", ..] => &[Need::ZooKeeper, Need::Faults],
+        ["compose", ..] => &[Need::Debian, Need::Containers],
+        ["data-plane", ..] => &[Need::Netfilter],
+        ["documents", ..] => &[
+            Need::ZooKeeper,
+            Need::Packager,
+            Need::Documents,
+            Need::Envoy,
+        ],
+        _ => &[Need::ZooKeeper],
+    };
+    [
+        &[Need::Kernel, Need::BpfCompiler, Need::Namespaces],
+        further,
+    ]
+    .concat()
+}
+
 /// Builds a program that needs only a Rust toolchain, and replaces this process with it. With `release` it is
 /// optimised, without debug assertions. Returns only on failure.
 pub(crate) fn become_pure(package: &str, arguments: &[OsString], release: bool) -> Result<bool> {
-    let release = release && !asks_for_help(arguments);
-    let mut cargo = shell::cargo("build --quiet --package");
-    cargo.arg(package);
-    if release {
-        cargo.arg("--release");
-    }
-    shell::run(&mut cargo)?;
-    let profile = if release { "release" } else { "debug" };
+    let profile = if release && !only_prints(arguments) {
+        shell::run(shell::cargo("build --release --package").arg(package))?;
+        "release"
+    } else {
+        if !is_already_built() {
+            shell::run(development(&[package]).arg("--quiet"))?;
+        }
+        "debug"
+    };
     replace(Command::new(shell::beside(profile)?.join(package)).args(arguments))
 }
 
@@ -68,33 +108,39 @@ pub(crate) fn become_pure(package: &str, arguments: &[OsString], release: bool) 
 /// the benchmark. Returns only on failure.
 pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
     const BENCH: &str = "weir-ratelimit-bench";
-    if asks_for_help(arguments) {
+    if only_prints(arguments) {
         return become_pure(BENCH, arguments, false);
     }
-    setup::run()?;
+    setup::run(&[Need::Envoy, Need::RivalLimiter])?;
     let release = shell::beside("release")?;
+    let tools = setup::tools();
     let mut bench = Command::new(release.join(BENCH));
     bench
         .env("WEIR_RATELIMIT", release.join("ratelimit"))
-        .env("WEIR_ENVOY", setup::tools().join("envoy/_bin/envoy"))
-        .env("WEIR_THROTTLECRAB", setup::throttlecrab()?);
+        .env("WEIR_ENVOY", tools.join("envoy/_bin/envoy"))
+        .env("WEIR_THROTTLECRAB", tools.join("bin/throttlecrab-server"));
     // No registry has this rival.
     bench.envs(shell::find("limitador-server").map(|path| ("WEIR_LIMITADOR", path)));
-    shell::run(shell::cargo("build --release --package weir-gate --package").arg(BENCH))?;
+    build_with_bench("ratelimit", BENCH)?;
     replace(bench.args(arguments))
 }
 
 /// Installs other proxies and `h2load`, builds the gate and its benchmark, and replaces this process with the
-/// benchmark. Returns only on failure.
-pub(crate) fn become_proxy_bench(package: &str, arguments: &[OsString]) -> Result<bool> {
-    if asks_for_help(arguments) {
+/// benchmark. `needs` are the benchmark's further needs. Returns only on failure.
+pub(crate) fn become_proxy_bench(
+    package: &str,
+    needs: &[Need],
+    arguments: &[OsString],
+) -> Result<bool> {
+    if only_prints(arguments) {
+        if !is_already_built() {
+            setup::run(needs)?;
+        }
         return become_pure(package, arguments, false);
     }
-    setup::run()?;
-    setup::rival_proxies()?;
+    setup::run(&[needs, &[Need::Envoy, Need::Proxies, Need::RivalProxies]].concat())?;
+    build_with_bench("weir-gate", package)?;
     let release = shell::beside("release")?;
-    let build = "build --release --bin weir-gate --package weir-gate --bin";
-    shell::run(shell::cargo(build).args([package, "--package", package]))?;
     let mut bench = Command::new(release.join(package));
     bench
         .env("WEIR_GATE", release.join("weir-gate"))
@@ -102,51 +148,105 @@ pub(crate) fn become_proxy_bench(package: &str, arguments: &[OsString]) -> Resul
     replace(bench.args(arguments))
 }
 
-fn replace(command: &mut Command) -> Result<bool> {
-    Err(command.exec()).with_context(|| format!("cannot run {command:?}"))
-}
-
-/// Returns whether the arguments ask for help, which needs only the programs.
-fn asks_for_help(arguments: &[OsString]) -> bool {
-    arguments
-        .iter()
-        .any(|word| word == "--help" || word == "-h")
-}
-
-/// Builds the programs of a fleet.
-pub(crate) fn build() -> Result<()> {
-    let begun = std::time::Instant::now();
-    shell::run(&mut shell::cargo(BUILD))?;
-    output::success(&format!("built ({:.1} s)", begun.elapsed().as_secs_f64()));
-    Ok(())
-}
-
-/// Builds a daemon that can break a rule, and stores it under another name beside the normal one.
-pub(crate) fn build_broken() -> Result<()> {
-    shell::run(shell::cargo(BUILD).args(["--features", "weir-node/broken-rules"]))?;
-    let daemon = shell::beside("debug")?.join("weir-node");
-    let broken = daemon.with_file_name("weir-node-broken");
-    std::fs::copy(&daemon, &broken).with_context(|| broken.display().to_string())?;
-    // Restore the normal daemon.
-    build()
+/// Builds the release of one program of the gate, and a benchmark.
+fn build_with_bench(program: &str, bench: &str) -> Result<()> {
+    let mut cargo = shell::cargo("build --release --package weir-gate --bin");
+    shell::run(cargo.args([program, "--package", bench, "--bin", bench]))
 }
 
 /// Measures request limits in a real fleet. The measurements are tests of the gate that CI leaves out; an argument
 /// selects those with this name.
 pub(crate) fn become_fleet_bench(arguments: &[OsString]) -> Result<bool> {
     const PACKAGES: &str = "--release --package weir-node --package weir-gate --package weir";
-    if asks_for_help(arguments) {
+    if only_prints(arguments) {
         println!(
             "Measures moves, failures, strict quotas and rollouts in a fleet of three hosts on loopback.\n"
         );
         println!("Example: cargo xtask bench fleet planned_moves");
         return Ok(true);
     }
-    setup::run()?;
+    setup::run(&[Need::BpfCompiler, Need::ZooKeeper])?;
     shell::run(&mut shell::cargo(&format!("build {PACKAGES}")))?;
     let name = arguments.first().map(|name| name.to_string_lossy());
     let mut tests = shell::cargo(&format!(
         "test {PACKAGES} --test gateway -- --ignored --nocapture --test-threads 1"
     ));
     replace(tests.arg(format!("fleet::figures::{}", name.unwrap_or_default())))
+}
+
+fn replace(command: &mut Command) -> Result<bool> {
+    Err(command.exec()).with_context(|| format!("cannot run {command:?}"))
+}
+
+/// Returns whether the arguments ask for a text that needs only the program. The words after `--` belong to
+/// another program.
+fn only_prints(arguments: &[OsString]) -> bool {
+    let mut own = arguments.iter().take_while(|word| *word != "--");
+    own.any(|word| word == "--help" || word == "-h" || word == "--list")
+}
+
+fn is_already_built() -> bool {
+    env::var_os(ALREADY_BUILT).is_some()
+}
+
+/// Builds these development programs, or all if the list is empty.
+pub(crate) fn build(programs: &[&str]) -> Result<()> {
+    let begun = Instant::now();
+    shell::run(&mut development(programs))?;
+    output::success(&format!("built ({:.1} s)", begun.elapsed().as_secs_f64()));
+    Ok(())
+}
+
+/// Returns the command for a development build. It selects the whole workspace, so that libraries have the same
+/// features in every chore and are compiled once. Cargo still compiles only what the programs need.
+fn development(programs: &[&str]) -> Command {
+    let mut cargo = shell::cargo("build --workspace");
+    cargo.args(programs.iter().flat_map(|program| ["--bin", program]));
+    cargo
+}
+
+/// Stores the daemon that was built last under the name of the daemon that can break a rule.
+pub(crate) fn keep_broken_daemon() -> Result<()> {
+    let daemon = shell::beside("debug")?.join("weir-node");
+    let broken = daemon.with_file_name("weir-node-broken");
+    std::fs::copy(&daemon, &broken).with_context(|| broken.display().to_string())?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_demonstration_needs_no_tools_of_tests() {
+        let needs = needs_of(&["demo", "--nodes", "5"]);
+        assert_eq!(
+            needs,
+            [
+                Need::Kernel,
+                Need::BpfCompiler,
+                Need::Namespaces,
+                Need::ZooKeeper
+            ]
+        );
+    }
+
+    #[test]
+    fn the_checks_provide_for_every_chore_that_they_run() {
+        for chore in ["chaos", "documents", "demo", "data-plane"] {
+            for need in needs_of(&[chore]) {
+                let is_provided = need == Need::Kernel || Need::CHECKS.contains(&need);
+                assert!(is_provided, "{chore} needs {need:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn options_after_two_dashes_belong_to_the_command_on_the_host() {
+        let prints =
+            |line: &str| only_prints(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+        assert!(prints("fleet exec --help"));
+        assert!(prints("chaos --list"));
+        assert!(!prints("fleet exec host1 -- weir --help"));
+    }
 }

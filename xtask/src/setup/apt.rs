@@ -1,0 +1,180 @@
+//! Installs Debian packages, or unpacks them among the tools.
+
+use std::{
+    collections::BTreeSet, env, ffi::OsString, fs, os::unix::fs::PermissionsExt as _,
+    path::PathBuf, process::Command,
+};
+
+use anyhow::{Context as _, Result};
+
+use super::{
+    need::{self, Package},
+    tools,
+};
+use crate::{output, shell};
+
+/// The programs through which Debian's packages start services and enable them for the next boot.
+const SERVICE_HELPERS: [&str; 4] = [
+    "invoke-rc.d",
+    "update-rc.d",
+    "deb-systemd-invoke",
+    "deb-systemd-helper",
+];
+/// The search path that apt gives to the scripts of packages by default.
+const SCRIPT_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Updates the list of packages.
+pub(crate) fn update() -> Result<()> {
+    shell::run(&mut apt("update"))
+}
+
+/// Returns the packages that are not installed.
+pub(super) fn missing(wanted: &[Package]) -> Result<Vec<Package>> {
+    let mut query = Command::new("dpkg-query");
+    query
+        .args(["--show", "--showformat", "${Package} ${Status}\n"])
+        .args(wanted.iter().map(|package| package.name));
+    // `dpkg-query` fails if it does not know a package, but still prints the others.
+    let output = query.output().context("cannot run dpkg-query")?;
+    Ok(not_installed(
+        wanted,
+        &String::from_utf8_lossy(&output.stdout),
+    ))
+}
+
+/// Returns the packages that the listing does not show as installed.
+fn not_installed(wanted: &[Package], listing: &str) -> Vec<Package> {
+    let installed: BTreeSet<&str> = listing
+        .lines()
+        .filter_map(|line| line.strip_suffix(" install ok installed"))
+        .collect();
+    wanted
+        .iter()
+        .copied()
+        .filter(|package| !installed.contains(package.name))
+        .collect()
+}
+
+/// Installs packages without starting or enabling their services.
+pub(super) fn install(packages: &[Package]) -> Result<()> {
+    if packages.is_empty() {
+        return Ok(());
+    }
+    output::heading(&format!("installing {} packages", packages.len()));
+    eprint!("{}", need::described(packages));
+    let mut install = apt("install --yes --no-install-recommends --option");
+    install
+        .arg(format!("DPkg::Path={}", path_without_services()?))
+        .args(packages.iter().map(|package| package.name));
+    // The list of packages may be current enough; an update takes a while.
+    if shell::run(&mut install).is_err() {
+        update()?;
+        shell::run(&mut install)?;
+    }
+    Ok(())
+}
+
+/// Returns a search path for the scripts of packages, in which the helpers for services do nothing.
+///
+/// The usual `/usr/sbin/policy-rc.d` may belong to the administrator, and would outlive a killed chore.
+fn path_without_services() -> Result<String> {
+    let directory = tools().join("no-services");
+    fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
+    for name in SERVICE_HELPERS {
+        let helper = directory.join(name);
+        fs::write(&helper, "#!/bin/sh\n")?;
+        fs::set_permissions(&helper, fs::Permissions::from_mode(0o755))?;
+    }
+    Ok(format!("{}:{SCRIPT_PATH}", directory.display()))
+}
+
+fn apt(arguments: &str) -> Command {
+    let mut command = shell::command("apt-get");
+    command
+        .env("DEBIAN_FRONTEND", "noninteractive")
+        .arg("--quiet")
+        .args(arguments.split(' '));
+    command
+}
+
+/// Returns `promtool`, unpacked from Debian's package of Prometheus. Installing the package would start a
+/// server.
+pub(crate) fn promtool() -> Result<PathBuf> {
+    unpacked("prometheus", "usr/bin/promtool")
+}
+
+/// Returns QEMU, with a search path for the libraries that the system lacks. It is not installed, since that
+/// may remove other versions of its tools.
+pub(crate) fn emulator() -> Result<(PathBuf, OsString)> {
+    const PACKAGE: &str = "qemu-system-x86";
+    const PROGRAM: &str = "qemu-system-x86_64";
+    let directory = tools().join(PACKAGE);
+    let libraries = env::join_paths(
+        ["lib", "usr/lib"]
+            .map(|parent| directory.join(format!("{parent}/{}-linux-gnu", env::consts::ARCH))),
+    )?;
+    if let Some(installed) = shell::find(PROGRAM) {
+        return Ok((installed, libraries));
+    }
+    let program = unpack(directory, &format!("usr/bin/{PROGRAM}"), || {
+        let plan = shell::output(apt("install --simulate --no-install-recommends").arg(PACKAGE))?;
+        let names = plan
+            .lines()
+            .filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
+        Ok(names.map(str::to_owned).collect())
+    })?;
+    Ok((program, libraries))
+}
+
+/// Returns a file of a Debian package, which is unpacked among the tools instead of installed.
+pub(crate) fn unpacked(package: &str, file: &str) -> Result<PathBuf> {
+    unpack(tools().join(package), file, || Ok(vec![package.to_owned()]))
+}
+
+/// Returns a file in a directory. If it is missing, packages are downloaded and unpacked there.
+fn unpack(
+    directory: PathBuf,
+    file: &str,
+    packages: impl Fn() -> Result<Vec<String>>,
+) -> Result<PathBuf> {
+    let wanted = directory.join(file);
+    if wanted.exists() {
+        return Ok(wanted);
+    }
+    fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
+    let download = || {
+        let mut command = apt("download");
+        shell::run(command.args(packages()?).current_dir(&directory))
+    };
+    if download().is_err() {
+        update()?;
+        download()?;
+    }
+    for file in fs::read_dir(&directory)? {
+        let path = file?.path();
+        if path.extension().is_some_and(|extension| extension == "deb") {
+            let mut command = Command::new("dpkg-deb");
+            shell::run(command.arg("--extract").arg(&path).arg(&directory))?;
+            fs::remove_file(&path)?;
+        }
+    }
+    anyhow::ensure!(wanted.exists(), "the Debian packages have no {file}");
+    Ok(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sees_what_is_not_installed() {
+        let listing = "a install ok installed\nb deinstall ok config-files\n";
+        let [a, b, c] = ["a", "b", "c"].map(|name| Package {
+            name,
+            content: name,
+            purpose: "for something",
+        });
+        assert_eq!(not_installed(&[a, b, c], listing), [b, c]);
+        assert!(not_installed(&[a], listing).is_empty());
+    }
+}

@@ -1,0 +1,45 @@
+//! Installs the missing tools of a chore. This is fast if none is missing.
+
+mod apt;
+mod machine;
+mod need;
+mod tools;
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, bail};
+
+use self::machine::Machine;
+pub(crate) use self::{
+    apt::{emulator, promtool, unpacked, update},
+    need::Need,
+    tools::{program, tools},
+};
+use crate::output;
+
+/// Provides everything that a chore needs. If this machine cannot, it fails before it installs or builds
+/// anything.
+pub(crate) fn run(needs: &[Need]) -> Result<()> {
+    if needs.is_empty() {
+        return Ok(());
+    }
+    let begun = Instant::now();
+    let machine = Machine::inspect(needs)?;
+    if let Some(refusal) = machine.refusal(needs) {
+        bail!(refusal);
+    }
+    apt::install(&machine.missing).context("cannot install packages")?;
+    for need in needs {
+        match need {
+            // On other systems the user chooses the linker's LLVM.
+            Need::BpfCompiler if machine.is_debian_12 => tools::bpf_linker()?,
+            Need::Envoy => tools::envoy().context("cannot install Envoy")?,
+            Need::Proxies => tools::proxies().context("cannot install nginx, Caddy and Traefik")?,
+            Need::RivalProxies => drop(unpacked("haproxy", "usr/sbin/haproxy")?),
+            Need::RivalLimiter => tools::throttlecrab().context("cannot install throttlecrab")?,
+            _ => {}
+        }
+    }
+    output::success(&format!("set up ({:.1} s)", begun.elapsed().as_secs_f64()));
+    Ok(())
+}
