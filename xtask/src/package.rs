@@ -1,25 +1,40 @@
-//! Builds the Debian package: programs, unit, examples.
+//! Builds the Debian package: programs, units, manual pages, examples.
 
-use std::fs;
+use std::{
+    fs::{self, File},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
 
-use crate::{output, setup, shell};
+use crate::{
+    output,
+    setup::{self, Need},
+    shell,
+};
 
-/// Directory for manual pages and completions.
-const PAGES: &str = "target/manual";
-/// Shells, with the file names of their completions.
-const COMPLETIONS: [(&str, &str); 3] = [
-    ("bash", "weir.bash"),
-    ("zsh", "_weir"),
-    ("fish", "weir.fish"),
-];
-/// Packaged programs.
+/// Version of the package, with Debian's revision.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-1");
+/// Packaged programs, which have the names of their crates.
 const PROGRAMS: [&str; 3] = ["weir-node", "weir-gate", "weir"];
-/// Subcommand of cargo that builds the package.
-const PACKAGER: &str = "cargo-deb";
-const PACKAGER_VERSION: &str = "3.8.0";
+/// Shells, with the places of their completions.
+const COMPLETIONS: [(&str, &str); 3] = [
+    ("bash", "usr/share/bash-completion/completions/weir"),
+    ("zsh", "usr/share/zsh/vendor-completions/_weir"),
+    ("fish", "usr/share/fish/vendor_completions.d/weir.fish"),
+];
+/// Units in `deploy/systemd`.
+const UNITS: [&str; 4] = [
+    "weir-node.service",
+    "weir-gate.service",
+    "weir-gate.socket",
+    "weir-unlock-reboot.service",
+];
+/// Scripts in `deploy/debian`.
+const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// Options of the package.
 #[derive(Debug, Default, Args)]
@@ -31,42 +46,191 @@ pub(crate) struct Options {
 
 /// Builds missing parts and the package, and prints its path.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    setup::run(&[setup::Need::BpfCompiler, setup::Need::Packager])?;
-    setup::program(PACKAGER, PACKAGER_VERSION)?;
-    let mut build = shell::cargo("build --package weir-node --package weir-gate --package weir");
-    let mut package = shell::cargo("deb --package weir-node --no-build --quiet");
-    if options.development {
-        package.args(["--profile", "dev", "--strip", "--fast"]);
+    setup::run(&[Need::BpfCompiler, Need::Packager])?;
+    let (profile, directory, compression) = if options.development {
+        ("dev", "debug", "-Znone")
     } else {
-        build.arg("--release");
-    }
-    shell::run(&mut build)?;
-    pages(options).context("cannot generate manual pages and completions")?;
-    let printed = shell::output(&mut package)?;
-    let path = printed
-        .lines()
-        .last()
-        .context("cargo deb printed no path")?;
-    output::success(&format!("packaged: {path}"));
+        ("release", "release", "-Zxz")
+    };
+    // Other packages of the workspace would switch on features that are meant for tests.
+    let mut build = shell::cargo("build --profile");
+    build.arg(profile);
+    shell::run(build.args(PROGRAMS.iter().flat_map(|name| ["--package", name])))?;
+
+    let tree = Tree::empty(shell::beside("debian")?)?;
+    tree.add_programs(&shell::beside(directory)?)?;
+    tree.add_manual()
+        .context("cannot generate manual pages and completions")?;
+    tree.add_deployment()?;
+    let path = tree.pack(compression)?;
+    output::success(&format!("packaged: {}", path.display()));
     Ok(())
 }
 
-/// Generates manual pages and completions with the programs themselves.
-fn pages(options: &Options) -> Result<()> {
-    let profile = if options.development {
-        "debug"
-    } else {
-        "release"
-    };
-    let built = shell::beside(profile)?;
-    for program in PROGRAMS {
-        let mut command = shell::command(&built.join(program).display().to_string());
-        shell::run(command.args(["manual", PAGES]))?;
+/// The files of the package, at the places where it installs them.
+struct Tree {
+    /// Directory for the package and for intermediate files.
+    directory: PathBuf,
+    root: PathBuf,
+}
+
+impl Tree {
+    fn empty(directory: PathBuf) -> Result<Self> {
+        let root = directory.join("weir");
+        if root.exists() {
+            fs::remove_dir_all(&root).with_context(|| root.display().to_string())?;
+        }
+        Ok(Self { directory, root })
     }
-    for (name, file) in COMPLETIONS {
-        let mut weir = shell::command(&built.join("weir").display().to_string());
-        let script = shell::output(weir.args(["completions", name]))?;
-        fs::write(shell::root().join(PAGES).join(file), script)?;
+
+    fn add_programs(&self, built: &Path) -> Result<()> {
+        for program in PROGRAMS {
+            let place = self.place(&format!("usr/bin/{program}"))?;
+            let mut strip = Command::new("strip");
+            strip.args(["--strip-unneeded", "-o"]).arg(place);
+            shell::run(strip.arg(built.join(program)))?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Generates manual pages and completions with the programs themselves.
+    fn add_manual(&self) -> Result<()> {
+        let program = |name: &str| Command::new(self.root.join("usr/bin").join(name));
+        let pages = self.root.join("pages");
+        for name in PROGRAMS {
+            shell::run(program(name).arg("manual").arg(&pages))?;
+        }
+        for page in files_below(&pages)? {
+            let section = page.extension().context("a manual page has no section")?;
+            let place = format!(
+                "usr/share/man/man{}/{}.gz",
+                section.display(),
+                page.display()
+            );
+            let mut gzip = Command::new("gzip");
+            gzip.args(["--best", "--no-name", "--stdout"]);
+            gzip.arg(pages.join(&page));
+            shell::output(gzip.stdout(File::create(self.place(&place)?)?))?;
+        }
+        fs::remove_dir_all(&pages)?;
+        for (name, place) in COMPLETIONS {
+            let script = shell::output(program("weir").args(["completions", name]))?;
+            fs::write(self.place(place)?, script)?;
+        }
+        Ok(())
+    }
+
+    fn add_deployment(&self) -> Result<()> {
+        for unit in UNITS {
+            let place = format!("usr/lib/systemd/system/{unit}");
+            self.copy(&format!("deploy/systemd/{unit}"), &place)?;
+        }
+        self.copy(
+            "deploy/systemd/weir.sysusers",
+            "usr/lib/sysusers.d/weir.conf",
+        )?;
+        for example in files_below(&shell::root().join("deploy/examples"))? {
+            let example = example.display();
+            let place = format!("usr/share/doc/weir/examples/{example}");
+            self.copy(&format!("deploy/examples/{example}"), &place)?;
+        }
+        self.copy("LICENSE-APACHE", "usr/share/doc/weir/copyright")?;
+        for script in SCRIPTS {
+            self.copy(
+                &format!("deploy/debian/{script}"),
+                &format!("DEBIAN/{script}"),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Writes the package, and returns its path.
+    fn pack(&self, compression: &str) -> Result<PathBuf> {
+        let architecture = shell::output(Command::new("dpkg").arg("--print-architecture"))?;
+        let architecture = architecture.trim();
+        let mut bytes = 0;
+        for file in files_below(&self.root)? {
+            bytes += self.root.join(file).metadata()?.len();
+        }
+        let control = format!(
+            "{}Version: {VERSION}\nArchitecture: {architecture}\nInstalled-Size: {}\nDepends: {}\n",
+            fs::read_to_string(shell::root().join("deploy/debian/control"))?,
+            bytes.div_ceil(1024),
+            self.libraries()?,
+        );
+        fs::write(self.place("DEBIAN/control")?, control)?;
+        self.set_modes()?;
+        let path = self
+            .directory
+            .join(format!("weir_{VERSION}_{architecture}.deb"));
+        let mut pack = Command::new("dpkg-deb");
+        pack.args(["--root-owner-group", compression, "--build"]);
+        shell::output(pack.arg(&self.root).arg(&path))?;
+        Ok(path)
+    }
+
+    /// Returns the packages with the shared libraries of the programs, as the value of `Depends`.
+    fn libraries(&self) -> Result<String> {
+        // The tool refuses to run outside a source package, though it needs nothing from one here.
+        fs::create_dir_all(self.directory.join("debian"))?;
+        fs::write(self.directory.join("debian/control"), "")?;
+        let mut find = Command::new("dpkg-shlibdeps");
+        find.arg("-O").current_dir(&self.directory);
+        find.args(PROGRAMS.map(|program| self.root.join("usr/bin").join(program)));
+        let printed = shell::output(&mut find)?;
+        let (_, packages) = printed
+            .split_once("shlibs:Depends=")
+            .with_context(|| format!("dpkg-shlibdeps named no libraries: {printed}"))?;
+        Ok(packages.trim().to_owned())
+    }
+
+    /// Sets the modes of all files and directories, which would otherwise depend on the user's umask.
+    fn set_modes(&self) -> Result<()> {
+        let set = |path: &Path, mode| {
+            fs::set_permissions(self.root.join(path), fs::Permissions::from_mode(mode))
+        };
+        for file in files_below(&self.root)? {
+            let is_script = SCRIPTS
+                .iter()
+                .any(|script| file == Path::new("DEBIAN").join(script));
+            let is_program = is_script || file.starts_with("usr/bin");
+            set(&file, if is_program { 0o755 } else { 0o644 })?;
+            for directory in file.ancestors().skip(1) {
+                set(directory, 0o755)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies a file of the workspace.
+    fn copy(&self, source: &str, place: &str) -> Result<()> {
+        fs::copy(shell::root().join(source), self.place(place)?).context(source.to_owned())?;
+        Ok(())
+    }
+
+    /// Returns the path for a file of the package, and creates its directory.
+    fn place(&self, place: &str) -> Result<PathBuf> {
+        let path = self.root.join(place);
+        fs::create_dir_all(path.parent().unwrap_or(&self.root)).context(place.to_owned())?;
+        Ok(path)
+    }
+}
+
+/// Returns all files below a directory, relative to it.
+fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
+        let entry = entry?;
+        let name = PathBuf::from(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            files.extend(
+                files_below(&entry.path())?
+                    .iter()
+                    .map(|file| name.join(file)),
+            );
+        } else {
+            files.push(name);
+        }
+    }
+    Ok(files)
 }
