@@ -87,7 +87,7 @@ fn without_comment(command: &str) -> &str {
 fn file(block: &[(usize, &str)]) -> Option<Step> {
     let (_, first) = block.first()?;
     let name = first.strip_prefix("# ")?.split([' ', ':']).next()?;
-    let is_file = name.ends_with(".toml") || name.ends_with(".cfg");
+    let is_file = name.ends_with(".toml") || name.ends_with(".cfg") || name.ends_with(".yaml");
     is_file.then(|| Step::File {
         name: name.to_owned(),
         text: block.iter().map(|(_, line)| format!("{line}\n")).collect(),

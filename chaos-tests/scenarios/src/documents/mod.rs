@@ -163,12 +163,16 @@ impl<'a> DocumentShells<'a> {
 
     /// Runs a command in each of its places and counts the runs. Returns the first bad outcome.
     fn enter(&mut self, shown: &ShownCommand, typed: &mut usize) -> Result<Option<Outcome>> {
-        for place in places_of(shown)? {
+        let places = places_of(shown)?;
+        for place in places {
             let outcome = self.enter_at(*place, &shown.text)?;
             *typed += 1;
             if outcome.status != Some(0) {
                 return Ok(Some(outcome));
             }
+        }
+        if !places.is_empty() {
+            self.written = self.files.len();
         }
         Ok(None)
     }
@@ -193,9 +197,8 @@ impl<'a> DocumentShells<'a> {
                 })
             }
         };
-        // A file is written to the shell of the next command.
+        // A file is written to each shell of the next command.
         files.extend(self.files.iter().skip(self.written).copied());
-        self.written = self.files.len();
         for (name, text) in files {
             let written = shell.file(name, text)?;
             if written.status != Some(0) {
