@@ -21,7 +21,8 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> Vec<&'a str> {
 
 #[tokio::test]
 async fn the_commands_of_the_document_print_what_it_shows() {
-    let lines = between(DOCUMENT, "```console\n", "```").concat();
+    // `cargo xtask documents` runs the later blocks.
+    let lines = between(DOCUMENT, "```console\n", "```")[0];
     let (commands, output): (Vec<&str>, Vec<&str>) =
         lines.lines().partition(|line| line.starts_with("$ "));
     in_one_window(86_400, async || {
