@@ -1,7 +1,10 @@
 //! Running a command until it exits.
 
 use std::{
+    env,
+    ffi::OsString,
     io::Write as _,
+    path::Path,
     process::{Command, Output, Stdio},
 };
 
@@ -31,6 +34,15 @@ pub fn run_with_input(command: &mut Command, input: &str) -> Result<String> {
     let output = finished(command, child.wait_with_output()?)?;
     written.with_context(|| format!("{command:?} did not read its input"))?;
     Ok(output)
+}
+
+/// Returns the search path of this process, with a directory before all others.
+pub(crate) fn path_with(first: &Path) -> Result<OsString> {
+    let others = env::var_os("PATH").unwrap_or_default();
+    let all = [first.to_owned()]
+        .into_iter()
+        .chain(env::split_paths(&others));
+    Ok(env::join_paths(all)?)
 }
 
 fn finished(command: &Command, output: Output) -> Result<String> {

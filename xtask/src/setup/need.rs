@@ -109,6 +109,7 @@ impl Need {
             Self::Documents => &[
                 ("iputils-ping", "ping", "a client in the tutorial"),
                 ("curl", "curl", "a client in the manual"),
+                ("openssl", "openssl", "makes a certificate in the manual"),
                 ("systemd", "systemd-analyze", "checks units, and passes sockets to a gate"),
             ],
             Self::Tests => &[

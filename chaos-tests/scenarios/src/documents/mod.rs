@@ -8,9 +8,9 @@
 //! | `first machine`, `second machine`, `both machines` | run on clean machines whose changes are discarded |
 //! | `by CHORE` | run in that chore |
 //!
-//! Chores (`cargo xtask …`) and commands within sentences are not run. Instead each is called with all its
-//! options and `--help`, to check that it exists. The same applies to commands of `weir` that a chore runs in
-//! a container of `deploy/compose`.
+//! Chores (`cargo xtask …`), `cargo install` and commands within sentences are not run. Instead each is called
+//! with all its options and `--help`, to check that it exists. The same applies to commands of `weir` that a
+//! chore runs in a container of `deploy/compose`.
 
 mod markdown;
 mod place;
@@ -228,7 +228,7 @@ fn places_of(shown: &ShownCommand) -> Result<&'static [Place]> {
 }
 
 fn is_chore(command: &str) -> bool {
-    command.starts_with("cargo xtask ")
+    command.starts_with("cargo xtask ") || command.starts_with("cargo install ")
 }
 
 /// Returns the command line that checks a command without running it.

@@ -1,9 +1,7 @@
 //! Places where a document's commands run.
 
 use std::{
-    env,
-    ffi::OsString,
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -67,12 +65,10 @@ pub(super) fn fleet(limits: &str) -> Result<Fleet> {
 /// Opens a shell on the fleet's first host.
 pub(super) fn on_fleet(fleet: &Fleet, directory: &Path) -> Result<Shell> {
     let mut shell = fleet.plan.hosts[0].namespace.command("timeout");
-    let socket = fleet.operator.socket(0).display().to_string();
+    fleet.operator.equip(&mut shell, 0)?;
     Shell::start(
         shell
             .args(["--kill-after", "5", TYPED_WITHIN_SECONDS, "bash", "-s"])
-            .env("PATH", path()?)
-            .env("WEIR_ADDRESS", format!("unix:{socket}"))
             .current_dir(directory),
     )
 }
@@ -167,15 +163,11 @@ fn programs() -> Result<PathBuf> {
         .to_owned())
 }
 
-/// Returns a search path that begins with the programs of this build.
-fn path() -> Result<OsString> {
-    let others = env::var_os("PATH").unwrap_or_default();
-    let all = [programs()?].into_iter().chain(env::split_paths(&others));
-    Ok(env::join_paths(all)?)
-}
-
 /// Runs a command line with the programs of this build, outside of the fleet and the machines.
 pub(super) fn here(line: &str) -> Result<String> {
     let mut bash = Command::new("bash");
-    command::run(bash.args(["-c", line]).env("PATH", path()?))
+    command::run(
+        bash.args(["-c", line])
+            .env("PATH", command::path_with(&programs()?)?),
+    )
 }

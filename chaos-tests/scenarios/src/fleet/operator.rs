@@ -114,18 +114,11 @@ impl Operator {
         })
     }
 
-    /// Returns the socket of a host's daemon.
-    pub(crate) fn socket(&self, host: usize) -> &Path {
-        &self.sockets[host]
-    }
-
     /// Lets a command call `weir` without a path or an address, and reach a host's daemon.
     pub(crate) fn equip(&self, command: &mut Command, host: usize) -> Result<()> {
-        let own = self.weir.parent().map(Path::to_owned);
-        let others = env::var_os("PATH").unwrap_or_default();
-        let path = env::join_paths(own.into_iter().chain(env::split_paths(&others)))?;
+        let programs = self.weir.parent().context("`weir` is not in a directory")?;
         command
-            .env("PATH", path)
+            .env("PATH", command::path_with(programs)?)
             .env("WEIR_ADDRESS", self.address(host));
         Ok(())
     }
