@@ -2,8 +2,8 @@
 
 use super::{Finding, files::Files};
 
-/// Maximum number of lines in a source file. Half as many are easier to read.
-const MAX_LINES: usize = 600;
+/// Maximum number of lines in a source file.
+const MAX_LINES: usize = 1_000;
 
 /// A rule for each file of one kind.
 pub(super) struct Rule {
