@@ -167,5 +167,4 @@ fn limited_sources(limit: &Limit, record: &Record) -> Vec<SourceOutcome> {
 }
 
 #[cfg(test)]
-#[path = "replay_tests.rs"]
 mod tests;

@@ -99,5 +99,4 @@ fn per_second(unit: &str) -> &'static str {
 }
 
 #[cfg(test)]
-#[path = "draw_tests.rs"]
 mod tests;

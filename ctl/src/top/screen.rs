@@ -335,5 +335,4 @@ pub(super) fn part(amount: f64, whole: f64) -> f64 {
 }
 
 #[cfg(test)]
-#[path = "screen_tests.rs"]
 pub(super) mod tests;

@@ -406,5 +406,4 @@ pub(crate) fn flatten(own: BTreeMap<Prefix, Vec<usize>>) -> BTreeMap<Prefix, Vec
 }
 
 #[cfg(test)]
-#[path = "compile_tests.rs"]
 mod tests;

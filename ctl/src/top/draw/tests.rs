@@ -31,30 +31,21 @@ fn plain() -> Screen {
 
 #[test]
 fn the_first_page_at_80_by_24() {
-    assert_eq!(
-        rows(&plain(), 80, 24),
-        include_str!("draw/snapshots/limits.txt")
-    );
+    assert_eq!(rows(&plain(), 80, 24), include_str!("snapshots/limits.txt"));
 }
 
 #[test]
 fn one_limit_at_80_by_24() {
     let mut screen = plain();
     press(&mut screen, &[KeyCode::Enter, KeyCode::Down]);
-    assert_eq!(
-        rows(&screen, 80, 24),
-        include_str!("draw/snapshots/limit.txt")
-    );
+    assert_eq!(rows(&screen, 80, 24), include_str!("snapshots/limit.txt"));
 }
 
 #[test]
 fn one_node_at_80_by_24() {
     let mut screen = plain();
     press(&mut screen, &[KeyCode::Char('n'), KeyCode::Enter]);
-    assert_eq!(
-        rows(&screen, 80, 24),
-        include_str!("draw/snapshots/node.txt")
-    );
+    assert_eq!(rows(&screen, 80, 24), include_str!("snapshots/node.txt"));
 }
 
 #[test]
