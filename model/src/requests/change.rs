@@ -1,4 +1,7 @@
 //! The differences between two documents, entry by entry.
+//!
+//! Each entry is taken apart by a pattern without `..`, so that a new field does not compile until it is
+//! named here. Otherwise `weir diff` and the checks of experiments would overlook its changes.
 
 use alloc::{
     collections::BTreeMap,
@@ -9,11 +12,11 @@ use alloc::{
 use core::time::Duration;
 
 use super::{
-    auth::{Auth, Credential},
+    auth::{Auth, Credential, Jwt},
     document::Requests,
-    limit::{Allowance, RequestLimit},
-    route::{HeaderPart, Route},
-    service::{Service, Source},
+    limit::{Allowance, AnswerCost, RequestLimit},
+    route::{Cors, HeaderPart, RequestHeaders, Route},
+    service::{Registry, Service, Source},
 };
 use crate::change::{Change, differences, list};
 
@@ -95,95 +98,145 @@ fn time(duration: Option<Duration>) -> String {
 }
 
 fn auth(auth: &Auth) -> Settings<6> {
-    let (jwt, header) = match &auth.credential {
+    let Auth {
+        name: _,
+        credential,
+    } = auth;
+    let (jwt, header) = match credential {
         Credential::Jwt(jwt) => (Some(jwt), None),
         Credential::ApiKeys { header } => (None, Some(header)),
     };
+    let [issuer, audience, jwks, customer, plan] = jwt.map(jwt_values).unwrap_or_default();
     [
-        ("jwt.issuer", text(jwt.map(|jwt| &jwt.issuer))),
-        ("jwt.audience", text(jwt.map(|jwt| &jwt.audience))),
-        ("jwt.jwks", text(jwt.and_then(|jwt| jwt.jwks.as_ref()))),
-        ("customer", text(jwt.map(|jwt| &jwt.customer_claim))),
-        ("plan", text(jwt.and_then(|jwt| jwt.plan_claim.as_ref()))),
+        ("jwt.issuer", issuer),
+        ("jwt.audience", audience),
+        ("jwt.jwks", jwks),
+        ("customer", customer),
+        ("plan", plan),
         ("api_keys.header", text(header)),
     ]
 }
 
+fn jwt_values(jwt: &Jwt) -> [String; 5] {
+    let Jwt {
+        issuer,
+        audience,
+        jwks,
+        customer_claim,
+        plan_claim,
+    } = jwt;
+    [
+        issuer.clone(),
+        audience.clone(),
+        text(jwks.as_ref()),
+        customer_claim.clone(),
+        text(plan_claim.as_ref()),
+    ]
+}
+
 fn service(service: &Service) -> Settings<7> {
-    let (endpoints, registry) = match &service.source {
+    let Service {
+        name: _,
+        source,
+        health,
+        is_throttled,
+    } = service;
+    let (endpoints, registry) = match source {
         Source::Endpoints(endpoints) => (list(endpoints), None),
         Source::Registry(registry) => (String::new(), Some(registry)),
     };
-    let throttle = if service.is_throttled {
-        "adaptive"
-    } else {
-        "off"
-    };
+    let [path, format, within, scheme] = registry.map(registry_values).unwrap_or_default();
+    let throttle = if *is_throttled { "adaptive" } else { "off" };
     [
         ("endpoints", endpoints),
-        ("registry.path", text(registry.map(|found| &found.path))),
-        (
-            "registry.format",
-            text(registry.map(|found| found.format.name())),
-        ),
-        (
-            "registry.within",
-            text(registry.map(|found| list(&found.within))),
-        ),
-        (
-            "registry.scheme",
-            text(registry.map(|found| found.scheme.name())),
-        ),
-        ("health", text(service.health.as_ref())),
+        ("registry.path", path),
+        ("registry.format", format),
+        ("registry.within", within),
+        ("registry.scheme", scheme),
+        ("health", text(health.as_ref())),
         ("throttle", throttle.to_string()),
     ]
 }
 
-fn route(route: &Route, requests: &Requests) -> Settings<18> {
-    let auth: Vec<&String> = route
-        .auth
-        .iter()
-        .map(|at| &requests.auths[*at].name)
-        .collect();
-    let max_body = route.max_body_bytes.map(|bytes| format!("{bytes} bytes"));
-    let set: Vec<String> = route.request_headers.set.iter().map(header).collect();
-    let cors = route.cors.as_ref();
-    let or_all = |names: Option<&Vec<String>>| names.map_or("*".to_string(), |names| list(names));
-    let origins = cors.map(|cors| or_all(Some(&cors.origins).filter(|all| !all.is_empty())));
+fn registry_values(registry: &Registry) -> [String; 4] {
+    let Registry {
+        path,
+        format,
+        within,
+        scheme,
+    } = registry;
     [
-        ("host", list(&route.hosts)),
-        ("path", route.path.clone()),
-        ("methods", list(&route.methods)),
-        ("service", requests.services[route.service].name.clone()),
+        path.clone(),
+        format.name().to_string(),
+        list(within),
+        scheme.name().to_string(),
+    ]
+}
+
+fn route(route: &Route, requests: &Requests) -> Settings<18> {
+    let Route {
+        name: _,
+        hosts,
+        path,
+        methods,
+        service,
+        auth,
+        scopes,
+        // These are compared as the `routes` of each limit.
+        limits: _,
+        cost,
+        timeout,
+        max_body_bytes,
+        priority,
+        strip_prefix,
+        request_headers: RequestHeaders { set, remove },
+        cors,
+    } = route;
+    let auth: Vec<&String> = auth.iter().map(|at| &requests.auths[*at].name).collect();
+    let max_body = max_body_bytes.map(|bytes| format!("{bytes} bytes"));
+    let set: Vec<String> = set.iter().map(header).collect();
+    let [origins, headers, expose_headers, credentials, max_age] =
+        cors.as_ref().map(cors_values).unwrap_or_default();
+    [
+        ("host", list(hosts)),
+        ("path", path.clone()),
+        ("methods", list(methods)),
+        ("service", requests.services[*service].name.clone()),
         ("auth", list(&auth)),
-        ("scopes", list(&route.scopes)),
-        ("cost", route.cost.to_string()),
-        ("timeout", time(Some(route.timeout))),
+        ("scopes", list(scopes)),
+        ("cost", cost.to_string()),
+        ("timeout", time(Some(*timeout))),
         (
             "max_body",
             max_body.unwrap_or_else(|| "unlimited".to_string()),
         ),
-        ("priority", route.priority.name().to_string()),
-        ("strip_prefix", text(route.strip_prefix.as_ref())),
+        ("priority", priority.name().to_string()),
+        ("strip_prefix", text(strip_prefix.as_ref())),
         ("request_headers.set", list(&set)),
-        (
-            "request_headers.remove",
-            list(&route.request_headers.remove),
-        ),
-        ("cors.origins", text(origins)),
-        (
-            "cors.headers",
-            text(cors.map(|cors| or_all(cors.headers.as_ref()))),
-        ),
-        (
-            "cors.expose_headers",
-            text(cors.map(|cors| list(&cors.expose_headers))),
-        ),
-        (
-            "cors.credentials",
-            text(cors.map(|cors| cors.allows_credentials)),
-        ),
-        ("cors.max_age", time(cors.map(|cors| cors.max_age))),
+        ("request_headers.remove", list(remove)),
+        ("cors.origins", origins),
+        ("cors.headers", headers),
+        ("cors.expose_headers", expose_headers),
+        ("cors.credentials", credentials),
+        ("cors.max_age", max_age),
+    ]
+}
+
+fn cors_values(cors: &Cors) -> [String; 5] {
+    let Cors {
+        origins,
+        headers,
+        expose_headers,
+        allows_credentials,
+        max_age,
+    } = cors;
+    let or_all = |names: Option<&Vec<String>>| names.map_or("*".to_string(), |names| list(names));
+    [
+        or_all(Some(origins).filter(|all| !all.is_empty())),
+        or_all(headers.as_ref()),
+        list(expose_headers),
+        allows_credentials.to_string(),
+        time(Some(*max_age)),
     ]
 }
 
@@ -198,18 +251,34 @@ fn header((name, parts): &(String, Vec<HeaderPart>)) -> String {
 }
 
 fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<12> {
-    let numbers =
-        |key| text((limit.allowance.key() == key).then(|| limit.describe(limit.allowance)));
+    let RequestLimit {
+        name: _,
+        // `routes` is empty for a limit on all routes.
+        is_for_all_routes: _,
+        per,
+        allowance,
+        plans,
+        cost,
+        is_strict,
+        wait,
+        drop_for,
+    } = limit;
+    let numbers = |key| text((allowance.key() == key).then(|| limit.describe(*allowance)));
     let amount = |amount: u32| format!("{amount} {}", limit.unit());
-    let burst =
-        matches!(limit.allowance, Allowance::Rate { .. }).then(|| limit.allowance.capacity());
+    let burst = matches!(allowance, Allowance::Rate { .. }).then(|| allowance.capacity());
     let plan = |(plan, allowance): (&String, &Option<Allowance>)| match allowance {
         Some(allowance) => format!("{plan} = {}", limit.describe(*allowance)),
         None => format!("{plan} = unlimited"),
     };
-    let per: Vec<&str> = limit.per.iter().map(|per| per.name()).collect();
-    let cost = limit.cost.as_ref();
-    let promise = if limit.is_strict { "strict" } else { "elastic" };
+    let per: Vec<&str> = per.iter().map(|per| per.name()).collect();
+    let (cost, reserve) = match cost {
+        Some(AnswerCost {
+            response_json,
+            reserve,
+        }) => (response_json.join("."), *reserve),
+        None => (String::new(), None),
+    };
+    let promise = if *is_strict { "strict" } else { "elastic" };
     [
         ("routes", list(routes)),
         ("per", list(&per)),
@@ -217,17 +286,14 @@ fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<12> {
         ("burst", text(burst.map(amount))),
         ("quota", numbers("quota")),
         ("concurrent", numbers("concurrent")),
-        (
-            "plans",
-            list(&limit.plans.iter().map(plan).collect::<Vec<_>>()),
-        ),
-        ("cost", text(cost.map(|cost| cost.response_json.join(".")))),
+        ("plans", list(&plans.iter().map(plan).collect::<Vec<_>>())),
+        ("cost", cost),
         (
             "reserve",
-            text(cost.and_then(|cost| Some(amount(cost.reserve?.get())))),
+            text(reserve.map(|reserve| amount(reserve.get()))),
         ),
         ("promise", promise.to_string()),
-        ("wait", time(limit.wait)),
-        ("drop_for", time(limit.drop_for)),
+        ("wait", time(*wait)),
+        ("drop_for", time(*drop_for)),
     ]
 }
