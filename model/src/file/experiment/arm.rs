@@ -32,7 +32,7 @@ const MAX_WEIGHT: u64 = 10_000;
 const MAX_LISTED_NAMES: usize = 16;
 /// The keys of which a request limit has one.
 const KINDS: [&str; 3] = ["rate", "quota", "concurrent"];
-/// The other keys of packet limits and request limits, except the name.
+/// The other keys of packet limits and request limits that an arm may change.
 const LIMIT_KEYS: &str = "burst per promise excess mode plans routes cost reserve wait drop_for to to_file \
     from from_file except proto ports source_ports tcp_flags fragments overhead quic";
 /// The periods that the rate limit service has, in seconds.
@@ -292,4 +292,43 @@ fn check_requests(
         }
     }
     Ok(limits.into_iter().cloned().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::file::Problem;
+
+    /// The keys of limits that arms must not change.
+    const FIXED_KEYS: [&str; 3] = ["name", "floor", "on_expiry"];
+
+    /// Returns the keys that a reader asked for, which it lists in its error about an unknown key.
+    fn known_keys(problems: &[Problem]) -> impl Iterator<Item = &str> {
+        let listed = problems
+            .iter()
+            .find_map(|problem| problem.suggestion.as_ref()?.strip_prefix("known here: "));
+        listed.expect("an error about the unknown key").split(", ")
+    }
+
+    #[test]
+    fn arms_accept_every_key_of_limits_except_the_fixed_ones() {
+        let text = "version = 1\n[[limit]]\nname = \"a\"\nzzzzzzzz = 1\n";
+        let of_packets = file::parse(text).unwrap_err();
+        let of_requests = requests::parse(text, requests::Scope::Fleet).unwrap_err();
+        let read: BTreeSet<&str> = known_keys(&of_packets)
+            .chain(known_keys(&of_requests))
+            .collect();
+        let changeable: BTreeSet<&str> = KINDS.into_iter().chain(LIMIT_KEYS.split(' ')).collect();
+
+        let fixed: BTreeSet<&str> = read.difference(&changeable).copied().collect();
+        assert_eq!(
+            fixed,
+            BTreeSet::from(FIXED_KEYS),
+            "each key of a limit belongs in either LIMIT_KEYS or FIXED_KEYS"
+        );
+        let unread: Vec<_> = changeable.difference(&read).collect();
+        assert!(unread.is_empty(), "no limit has the keys {unread:?}");
+    }
 }
