@@ -18,9 +18,9 @@ use weir_proto::gate::v1::Level;
 use super::{
     membership::{Membership, unreached_owners},
     metrics::{self, Metric},
+    peers::hub::{Hub, Waiting},
     settings::{Settings, StartError},
 };
-use crate::peers::hub::{Hub, Waiting};
 
 /// Maximum time that an operator's question waits for owners.
 const OPERATOR_PATIENCE: Duration = Duration::from_secs(1);

@@ -23,18 +23,16 @@ use weir_model::partition::StoreId;
 use weir_tls::{Credentials, Security, TlsFiles};
 
 use super::{
-    seed::Seed,
-    settings::{FleetSettings, Settings, StartError},
-};
-use crate::{
     disk::{orphans, store::Store, writer},
-    node::lease::LeaseClient,
+    lease::LeaseClient,
     peers::{
         addresses::Names,
         hub::{Hub, now},
         link::{Greeting, Links, gate_id},
         listed, named,
     },
+    seed::Seed,
+    settings::{FleetSettings, Settings, StartError},
 };
 
 /// The port on which gates of a fleet listen for each other by default.

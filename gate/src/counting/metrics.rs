@@ -3,7 +3,7 @@
 use weir_gate_core::Statistics;
 use weir_model::partition::Row;
 
-use crate::peers::hub::Hub;
+use super::peers::hub::Hub;
 
 /// One metric of the counters.
 #[derive(Clone, Copy, Debug)]

@@ -1,11 +1,15 @@
 //! Counters that all servers share.
 
 mod admission;
+mod disk;
 mod handle;
+mod lease;
 mod membership;
 mod metrics;
-pub(crate) mod seed;
-pub(crate) mod settings;
+mod peers;
+mod records;
+mod seed;
+mod settings;
 
 pub use weir_gate_core::{Charge, Key, Limit, Outcome, Verdict};
 pub use weir_proto::gate::v1::Level;

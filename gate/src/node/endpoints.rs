@@ -14,8 +14,10 @@ use tracing::{debug, warn};
 use weir_model::requests::{Endpoint, Scheme};
 use weir_proto::gate::v1::{self, endpoints_client::EndpointsClient};
 
-use super::link::{RECONNECT_PAUSE, connect, save};
-use crate::proxy::Gateway;
+use crate::{
+    node_socket::{RECONNECT_PAUSE, connect, save},
+    proxy::Gateway,
+};
 
 /// The name of the copy in the state directory.
 const FILE: &str = "endpoints";

@@ -23,8 +23,11 @@ use weir_proto::{
     tallies::v1::{TallyReport, tallies_client::TalliesClient},
 };
 
-use super::link::{RECONNECT_PAUSE, connect};
-use crate::{experiments::Live, parts::Parts};
+use crate::{
+    experiments::Live,
+    node_socket::{RECONNECT_PAUSE, connect},
+    parts::Parts,
+};
 
 /// Time limit for the first message on a connection.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -20,11 +20,11 @@ use tracing::{error, info, warn};
 use weir_model::file::requests::{self, Scope};
 use weir_proto::gate::v1::{FeedDocument, FeedRequest, FeedUpdate, feed_client::FeedClient};
 
-use super::{
-    keys_file,
-    link::{RECONNECT_PAUSE, connect, save},
+use super::keys_file;
+use crate::{
+    node_socket::{RECONNECT_PAUSE, connect, save},
+    proxy::Gateway,
 };
-use crate::proxy::Gateway;
 
 /// The name of the copy in the state directory.
 const FILE: &str = "requests";

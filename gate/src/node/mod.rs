@@ -4,7 +4,5 @@ pub mod endpoints;
 pub(crate) mod experiments;
 pub mod feed;
 pub mod keys_file;
-pub(crate) mod lease;
-mod link;
 pub mod offenders;
 pub(crate) mod questions;

@@ -10,8 +10,7 @@ use tracing::warn;
 use weir_model::prefix::Prefix;
 use weir_proto::gate::v1::{self, offenders_client::OffendersClient};
 
-use super::link::connect;
-use crate::{admission::Offender, proxy::Gateway};
+use crate::{admission::Offender, node_socket::connect, proxy::Gateway};
 
 /// The pause between two reports.
 const REPORT_PERIOD: Duration = Duration::from_millis(250);

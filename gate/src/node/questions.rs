@@ -12,8 +12,11 @@ use tonic::Status;
 use tracing::debug;
 use weir_proto::gate::v1::relay_client::RelayClient;
 
-use super::link::{RECONNECT_PAUSE, connect};
-use crate::{parts::Parts, questions::answer};
+use crate::{
+    node_socket::{RECONNECT_PAUSE, connect},
+    parts::Parts,
+    questions::answer,
+};
 
 /// Answers the questions of the node with this socket.
 pub(crate) async fn follow(socket: PathBuf, parts: Arc<Parts>) -> Infallible {

@@ -17,10 +17,10 @@ use tonic::{
 use weir_tls::{Expected, Security, explain};
 
 /// The pause before the next attempt to reach the node.
-pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connects to the node's socket for gates.
-pub(super) async fn connect(socket: &Path) -> Result<Channel, Status> {
+pub(crate) async fn connect(socket: &Path) -> Result<Channel, Status> {
     check_owner(socket)?;
     let failed = |error: tonic::transport::Error| Status::unavailable(explain(&error));
     let endpoint = Endpoint::from_shared(format!("unix:{}", socket.display())).map_err(failed)?;
@@ -52,7 +52,7 @@ fn check_owner(socket: &Path) -> Result<(), Status> {
 }
 
 /// Replaces a file at once. During a reload two processes do so.
-pub(super) async fn save(file: PathBuf, bytes: Vec<u8>) -> io::Result<()> {
+pub(crate) async fn save(file: PathBuf, bytes: Vec<u8>) -> io::Result<()> {
     let saved = tokio::task::spawn_blocking(move || {
         let next = file.with_extension(process::id().to_string());
         let mut options = OpenOptions::new();

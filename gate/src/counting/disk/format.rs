@@ -11,7 +11,7 @@ use weir_gate_core::{Key, Record};
 use weir_model::time::nanos_of;
 use weir_proto::gate::v1::Batch;
 
-use crate::records::{decode_records, encode_records};
+use crate::counting::records::{decode_records, encode_records};
 
 /// The start of a file, with the version of the format.
 pub(super) const HEADER: &[u8] = b"weir counters 1\n";

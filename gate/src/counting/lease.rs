@@ -23,11 +23,12 @@ use weir_proto::gate::{
     v1::{Introduction, leases_client::LeasesClient},
 };
 
-use super::link::{RECONNECT_PAUSE, connect};
-use crate::{
-    counting::{seed::Seed, settings::FleetSettings},
+use super::{
     peers::{hub::Hub, named::Named},
+    seed::Seed,
+    settings::FleetSettings,
 };
+use crate::node_socket::{RECONNECT_PAUSE, connect};
 
 /// Maximum number of reports that wait for the node. Further ones are dropped; the next one replaces them.
 const MAX_WAITING_REPORTS: usize = 2;

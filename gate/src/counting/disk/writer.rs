@@ -10,7 +10,7 @@ use tracing::{error, info};
 use weir_gate_core::Record;
 
 use super::store::Store;
-use crate::peers::hub::{Hub, now};
+use crate::counting::peers::hub::{Hub, now};
 
 /// The pause before a failed write is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

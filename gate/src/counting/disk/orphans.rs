@@ -17,7 +17,7 @@ use super::{
     format,
     store::{identities, open_locked, path_of, read_all},
 };
-use crate::peers::hub::{Hub, now};
+use crate::counting::peers::hub::{Hub, now};
 
 /// The time between two looks at the directory.
 const PERIOD: Duration = Duration::from_secs(1);

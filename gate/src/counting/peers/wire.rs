@@ -16,7 +16,9 @@ use weir_proto::{
     partitions::{decode_partition, decode_version, encode_version},
 };
 
-use crate::records::{decode_counter, decode_records, encode_counter, encode_records, required};
+use crate::counting::records::{
+    decode_counter, decode_records, encode_counter, encode_records, required,
+};
 
 pub(super) fn encode(message: Message) -> Frame {
     let kind = match message {
