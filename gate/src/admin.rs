@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use crate::{
-    parts::Parts,
+    parts::RunningGate,
     serving::{
         listen::{Closing, Listener},
         pages::{self, MAX_READERS, PROMETHEUS_TEXT, Response, TEXT, long_page, response},
@@ -16,14 +16,14 @@ const PAGES: &str =
     "/metrics: for Prometheus\n/healthz: the process runs\n/readyz: it can take requests\n";
 
 /// Serves until `closing`.
-pub(crate) async fn serve(listener: Listener, parts: Arc<Parts>, closing: Closing) {
+pub(crate) async fn serve(listener: Listener, parts: Arc<RunningGate>, closing: Closing) {
     let answer = move |request: http::Request<_>| answer(request.uri().clone(), parts.clone());
     pages::serve(listener, MAX_READERS, closing, answer).await;
 }
 
-async fn answer(uri: http::Uri, parts: Arc<Parts>) -> Response {
+async fn answer(uri: http::Uri, parts: Arc<RunningGate>) -> Response {
     let (status, text) = match (uri.path(), parts.obstacle()) {
-        ("/metrics", _) => return long_page(&parts, PROMETHEUS_TEXT, Parts::metrics).await,
+        ("/metrics", _) => return long_page(&parts, PROMETHEUS_TEXT, RunningGate::metrics).await,
         ("/healthz", _) | ("/readyz", None) => (StatusCode::OK, "ok\n".to_owned()),
         ("/readyz", Some(reason)) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         ("/", _) => (StatusCode::OK, PAGES.to_owned()),

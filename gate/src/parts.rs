@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The parts of a running gate.
-pub(crate) struct Parts {
+pub(crate) struct RunningGate {
     pub counting: Counting,
     pub gateway: Gateway,
     /// True if the gateway has a port.
@@ -29,7 +29,7 @@ pub(crate) struct Parts {
     samples: Samples,
 }
 
-impl Parts {
+impl RunningGate {
     pub(crate) fn new(counting: Counting, serves_http: bool, ratelimit: Option<Embedded>) -> Self {
         Self {
             gateway: Gateway::new(counting.clone()),

@@ -37,7 +37,7 @@ struct Item {
 /// The decision of some limits about a request. Dropping it releases the slots of `concurrent`.
 pub(super) struct Step {
     items: Vec<Item>,
-    counted: counting::Admission,
+    counted: counting::Reservation,
     /// The highest cost that was charged for the answer.
     pub(super) cost: Option<u32>,
 }

@@ -14,7 +14,7 @@ const SETTLE_PAUSE: Duration = Duration::from_millis(250);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcomes of a request's charges. Dropping it releases the request's slots; other hits stay counted.
-pub struct Admission {
+pub struct Reservation {
     counting: Counting,
     /// Each charge with the hits that are counted now.
     charges: Vec<Charge>,
@@ -24,7 +24,7 @@ pub struct Admission {
 impl Counting {
     /// Asks the owners of all charges at once, for at most `patience`. If one refuses, the others get their hits
     /// back.
-    pub async fn admit(&self, charges: &[Charge], patience: Duration) -> Admission {
+    pub async fn admit(&self, charges: &[Charge], patience: Duration) -> Reservation {
         // A key from the time before the first table has another seed.
         let outcomes = if self.is_ready() || !charges.iter().any(|charge| charge.is_strict) {
             self.charge_all(charges, patience).await
@@ -35,7 +35,7 @@ impl Counting {
             let is_within = outcome.verdict == Verdict::Within;
             charge.with_hits(if is_within { charge.hits } else { 0 })
         });
-        let mut admission = Admission {
+        let mut admission = Reservation {
             counting: self.clone(),
             charges: counted.collect(),
             outcomes,
@@ -74,7 +74,7 @@ impl Counting {
     }
 }
 
-impl Admission {
+impl Reservation {
     /// Returns true if all limits admit the request.
     #[must_use]
     pub fn is_admitted(&self) -> bool {
@@ -132,7 +132,7 @@ impl Admission {
     }
 }
 
-impl Drop for Admission {
+impl Drop for Reservation {
     fn drop(&mut self) {
         for (charge, outcome) in self.slots() {
             (self.counting.hub())

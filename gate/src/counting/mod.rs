@@ -15,7 +15,7 @@ pub use weir_gate_core::{Charge, Key, Limit, Outcome, Verdict};
 pub use weir_proto::gate::v1::Level;
 
 pub use self::{
-    admission::Admission,
+    admission::Reservation,
     handle::{Counting, Mode},
     metrics::Metric,
     settings::{

@@ -26,7 +26,7 @@ use weir_proto::{
 use crate::{
     experiments::Live,
     node_socket::{RECONNECT_PAUSE, connect},
-    parts::Parts,
+    parts::RunningGate,
 };
 
 /// Time limit for the first message on a connection.
@@ -41,14 +41,14 @@ const MAX_UNWATCHED: Duration = Duration::from_secs(30);
 /// Keeps the experiments of a gate equal to those of its node.
 pub(crate) struct Follower {
     socket: PathBuf,
-    parts: Arc<Parts>,
+    parts: Arc<RunningGate>,
     in_force: Vec<Arc<Live>>,
     connection: Option<(Channel, Streaming<LiveExperiments>)>,
 }
 
 impl Follower {
     /// Returns when the experiments are in force, so that a reload changes no arm, or if the node has none to send.
-    pub(crate) async fn start(socket: PathBuf, parts: Arc<Parts>) -> Self {
+    pub(crate) async fn start(socket: PathBuf, parts: Arc<RunningGate>) -> Self {
         let mut follower = Self {
             socket,
             parts,

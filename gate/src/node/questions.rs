@@ -14,12 +14,12 @@ use weir_proto::gate::v1::relay_client::RelayClient;
 
 use crate::{
     node_socket::{RECONNECT_PAUSE, connect},
-    parts::Parts,
+    parts::RunningGate,
     questions::answer,
 };
 
 /// Answers the questions of the node with this socket.
-pub(crate) async fn follow(socket: PathBuf, parts: Arc<Parts>) -> Infallible {
+pub(crate) async fn follow(socket: PathBuf, parts: Arc<RunningGate>) -> Infallible {
     loop {
         if let Err(status) = converse(&socket, &parts).await {
             debug!(error = status.message(), "the node relays no questions");
@@ -28,7 +28,7 @@ pub(crate) async fn follow(socket: PathBuf, parts: Arc<Parts>) -> Infallible {
     }
 }
 
-async fn converse(socket: &Path, parts: &Parts) -> Result<(), Status> {
+async fn converse(socket: &Path, parts: &RunningGate) -> Result<(), Status> {
     let mut node = RelayClient::new(connect(socket).await?);
     let (replies, sent) = mpsc::channel(1);
     let mut questions = node.answer(ReceiverStream::new(sent)).await?.into_inner();

@@ -26,7 +26,7 @@ use crate::{
     admin,
     counting::{Counting, FleetSettings},
     node::{self, endpoints, experiments, feed, keys_file, offenders},
-    parts::Parts,
+    parts::RunningGate,
     proxy, questions,
     ratelimit::Embedded,
     serving::listen::{Closing, Listener},
@@ -114,7 +114,7 @@ async fn serve(
 async fn start_parts(
     plan: &mut Plan,
     peers: Option<TcpListener>,
-) -> Result<Arc<Parts>, StartError> {
+) -> Result<Arc<RunningGate>, StartError> {
     let mut settings = plan.environment.counting.clone();
     settings.listener = peers.map(Arc::new);
     settings.fleet = plan.is_in_fleet().then(|| FleetSettings {
@@ -130,7 +130,7 @@ async fn start_parts(
         }
         None => None,
     };
-    let parts = Arc::new(Parts::new(counting, plan.serves_http(), ratelimit));
+    let parts = Arc::new(RunningGate::new(counting, plan.serves_http(), ratelimit));
     let (gateway, node_socket) = (parts.gateway.clone(), plan.config.node_socket.clone());
     if plan.is_in_fleet() {
         tokio::spawn(node::questions::follow(node_socket.clone(), parts.clone()));
@@ -162,7 +162,10 @@ async fn start_parts(
 }
 
 /// Waits until the gate is ready. It fails only if it would replace a process that is ready.
-async fn become_ready(parts: &Parts, predecessor: Option<Predecessor>) -> Result<(), StartError> {
+async fn become_ready(
+    parts: &RunningGate,
+    predecessor: Option<Predecessor>,
+) -> Result<(), StartError> {
     let must = predecessor.is_some_and(|predecessor| predecessor.was_ready);
     let ready = async {
         while parts.obstacle().is_some() {
@@ -189,7 +192,7 @@ async fn become_ready(parts: &Parts, predecessor: Option<Predecessor>) -> Result
 /// Returns true when a new process serves, and false after a signal to stop.
 async fn serve_until_replaced(
     inheritance: &Inheritance,
-    parts: &Parts,
+    parts: &RunningGate,
     signals: &mut Signals,
 ) -> bool {
     let systemd = &inheritance.systemd;
@@ -272,7 +275,7 @@ impl Servers {
     }
 
     /// Begins to accept clients.
-    fn start(&mut self, ports: Ports, plan: &Plan, parts: &Parts) -> Result<(), StartError> {
+    fn start(&mut self, ports: Ports, plan: &Plan, parts: &RunningGate) -> Result<(), StartError> {
         if plan.serves_http() {
             let stop = Closing(self.close.subscribe()).begun();
             let (settings, gateway) = (plan.config.proxy.clone(), parts.gateway.clone());

@@ -9,7 +9,7 @@ use arc_swap::ArcSwapOption;
 use weir_model::requests::{Endpoint, Requests, Source};
 
 use super::{
-    exchange::explain::{Explanation, Trial},
+    exchange::explain::{DescribedRequest, Explanation},
     policy::{Document, Policy},
     report::{figures::GateFigures, metrics, snapshot::Snapshot},
     upstream::service::Service,
@@ -162,7 +162,7 @@ impl Gateway {
     }
 
     /// Returns the path that a request would take; `None` without a policy.
-    pub(crate) async fn explain(&self, trial: Trial) -> Option<Explanation> {
+    pub(crate) async fn explain(&self, trial: DescribedRequest) -> Option<Explanation> {
         Some(Explanation::new(&*self.policy()?, &self.0.throttles, trial).await)
     }
 

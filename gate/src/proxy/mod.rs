@@ -15,7 +15,7 @@ mod upstream;
 mod watch;
 mod worker;
 
-pub(crate) use self::exchange::explain::{Explanation, Trial};
+pub(crate) use self::exchange::explain::{DescribedRequest, Explanation};
 pub use self::{
     gateway::Gateway,
     report::snapshot::{EndpointSnapshot, RouteSnapshot, ServiceSnapshot, Snapshot},

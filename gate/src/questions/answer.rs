@@ -13,8 +13,8 @@ use weir_proto::gate::v1::{
 use super::text;
 use crate::{
     admission::Identity,
-    parts::Parts,
-    proxy::{Gateway, Trial},
+    parts::RunningGate,
+    proxy::{DescribedRequest, Gateway},
 };
 
 /// Maximum number of headers in a question, as in a request.
@@ -25,7 +25,7 @@ const NO_POLICY: &str = "the gate has no requests file in force; apply one";
 type Obstacle = Box<dyn Error + Send + Sync>;
 
 /// Returns the reply to a question, or the reason why there is none.
-pub(crate) async fn answer(parts: &Parts, question: GateQuestion) -> GateReply {
+pub(crate) async fn answer(parts: &RunningGate, question: GateQuestion) -> GateReply {
     let reply = match question.kind {
         Some(Kind::Explain(question)) => explain(&parts.gateway, question).await,
         Some(Kind::Reset(question)) => reset(&parts.gateway, question).await,
@@ -60,7 +60,7 @@ async fn explain(gateway: &Gateway, question: ExplainQuestion) -> Result<GateRep
             scopes: Vec::new(),
         })
     });
-    let trial = Trial {
+    let trial = DescribedRequest {
         method: question.method,
         url: question.url.parse()?,
         headers: headers.collect::<Result<_, Obstacle>>()?,

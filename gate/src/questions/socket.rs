@@ -27,7 +27,7 @@ use weir_proto::{
 };
 
 use super::answer::answer;
-use crate::parts::Parts;
+use crate::parts::RunningGate;
 
 /// The pause between two attempts to take over the socket of another gate.
 const TAKE_OVER_PAUSE: Duration = Duration::from_millis(250);
@@ -35,7 +35,7 @@ const OWNER_ONLY: u32 = 0o600;
 
 /// Answers this process's user and root on a socket, until the future is dropped. If another gate
 /// has the socket, as during a reload, this one waits for its end.
-pub(crate) async fn listen(path: PathBuf, parts: Arc<Parts>) {
+pub(crate) async fn listen(path: PathBuf, parts: Arc<RunningGate>) {
     let socket = path.display();
     if is_in_use(&path).await {
         info!(%socket, "another gate answers `weir explain`; this one will after it");
@@ -88,7 +88,7 @@ impl Drop for SocketFile<'_> {
     }
 }
 
-struct Service(Arc<Parts>);
+struct Service(Arc<RunningGate>);
 
 #[tonic::async_trait]
 impl Questions for Service {

@@ -7,6 +7,7 @@ use super::state::Engine;
 use crate::{
     counter::Excess,
     deciding,
+    fleet::EngineState,
     limit::{Charge, Outcome, Receipt, Verdict},
     links::{MAX_HOPS, Output, Ticket},
     message::{Answer, Ask, Block, Message},
@@ -212,7 +213,11 @@ impl Engine {
                 now,
             ));
         } else if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.decide_strict(id, pending, (&mut self.counts, &mut self.links, now))
+            fleet.decide_strict(
+                id,
+                pending,
+                EngineState::new(&mut self.counts, &mut self.links, now),
+            )
         } else {
             Some(Outcome::unavailable(charge))
         };
@@ -323,7 +328,11 @@ impl Engine {
             deciding::refund(&mut self.counts.elastic, charge, block, epoch, now);
             self.note_change(charge.key);
         } else if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.refund_strict(charge, block, (&mut self.counts, &mut self.links, now));
+            fleet.refund_strict(
+                charge,
+                block,
+                EngineState::new(&mut self.counts, &mut self.links, now),
+            );
         }
     }
 

@@ -12,7 +12,7 @@ use super::ownership::Ownership;
 use crate::{
     counter::Counter,
     counts::Counts,
-    fleet::Fleet,
+    fleet::{EngineState, Fleet},
     key::Key,
     links::{Links, MAX_HOPS, Output},
     members::Members,
@@ -159,12 +159,15 @@ impl Engine {
                     from,
                     (partition, since),
                     content,
-                    (&mut self.counts, &mut self.links, now),
+                    EngineState::new(&mut self.counts, &mut self.links, now),
                 );
                 self.complete_released(now);
             }
             (Message::Recovered(message), Ownership::Fleet(fleet)) => {
-                fleet.recover(message, (&mut self.counts, &mut self.links, now));
+                fleet.recover(
+                    message,
+                    EngineState::new(&mut self.counts, &mut self.links, now),
+                );
             }
             (Message::Status { .. } | Message::Replication { .. } | Message::Recovered(_), _) => {}
         }
@@ -179,7 +182,10 @@ impl Engine {
             Ownership::Fleet(fleet) => {
                 let (phase, rows) = (Phase::Active, Vec::new());
                 self.links.send(member, Message::Status { phase, rows });
-                fleet.link(member, (&mut self.counts, &mut self.links, now));
+                fleet.link(
+                    member,
+                    EngineState::new(&mut self.counts, &mut self.links, now),
+                );
             }
         }
     }
@@ -191,9 +197,10 @@ impl Engine {
         };
         match &mut self.ownership {
             Ownership::Members(members) => members.unlink(member),
-            Ownership::Fleet(fleet) => {
-                fleet.unlink(member, (&mut self.counts, &mut self.links, now))
-            }
+            Ownership::Fleet(fleet) => fleet.unlink(
+                member,
+                EngineState::new(&mut self.counts, &mut self.links, now),
+            ),
         }
         self.settle_owners(now);
         for (id, pending) in peer.into_pending() {
@@ -262,7 +269,7 @@ impl Engine {
         self.links.announce(phase, &[]);
         self.settle_owners(now);
         if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.tick((&mut self.counts, &mut self.links, now));
+            fleet.tick(EngineState::new(&mut self.counts, &mut self.links, now));
             self.complete_released(now);
         }
         self.counts.sweep(now);
@@ -429,14 +436,17 @@ impl Engine {
             // Keys of the time before have another seed.
             Partition::all().for_each(|partition| self.counts.debts.clear(partition));
         }
-        fleet.accept_lease(lease, (&mut self.counts, &mut self.links, now));
+        fleet.accept_lease(
+            lease,
+            EngineState::new(&mut self.counts, &mut self.links, now),
+        );
         self.complete_released(now);
         self.settle_owners(now);
     }
 
     /// Returns the report for the leader. Other gates reach this one, on the host `node`, at `address`.
     pub fn report(&mut self, node: NodeId, address: SocketAddr, now: Time) -> Option<GateReport> {
-        let parts = (&mut self.counts, &mut self.links, now);
+        let parts = EngineState::new(&mut self.counts, &mut self.links, now);
         Some(
             self.ownership
                 .fleet_mut()?
@@ -447,7 +457,7 @@ impl Engine {
     /// Records that the records of [`Output::Store`] are on the disk.
     pub fn stored(&mut self, now: Time) {
         if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.finish_write((&mut self.counts, &mut self.links, now));
+            fleet.finish_write(EngineState::new(&mut self.counts, &mut self.links, now));
             self.complete_released(now);
         }
     }
@@ -456,7 +466,10 @@ impl Engine {
     /// to be repeated until it succeeds.
     pub fn set_has_disk(&mut self, has_disk: bool, now: Time) {
         if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.set_has_disk(has_disk, (&mut self.counts, &mut self.links, now));
+            fleet.set_has_disk(
+                has_disk,
+                EngineState::new(&mut self.counts, &mut self.links, now),
+            );
             self.complete_released(now);
         }
     }
@@ -473,9 +486,10 @@ impl Engine {
         for part in Recovered::parts(partition, store, records) {
             match (owner, self.ownership.fleet_mut()) {
                 (Some(owner), _) => self.links.send(owner, Message::Recovered(part)),
-                (None, Some(fleet)) => {
-                    fleet.recover(part, (&mut self.counts, &mut self.links, now))
-                }
+                (None, Some(fleet)) => fleet.recover(
+                    part,
+                    EngineState::new(&mut self.counts, &mut self.links, now),
+                ),
                 (None, None) => {}
             }
         }
@@ -484,7 +498,7 @@ impl Engine {
     /// Stops counting for good, and writes the exact counters. The engine still asks other owners.
     pub fn retire(&mut self, now: Time) {
         if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.retire((&mut self.counts, &mut self.links, now));
+            fleet.retire(EngineState::new(&mut self.counts, &mut self.links, now));
         }
     }
 

@@ -18,4 +18,4 @@ mod state;
 mod stream;
 mod strict;
 
-pub(crate) use state::Fleet;
+pub(crate) use state::{EngineState, Fleet};

@@ -30,7 +30,17 @@ use crate::{
 };
 
 /// The counters and links of the engine, and the time.
-pub(crate) type Parts<'a> = (&'a mut Counts, &'a mut Links, Time);
+pub(crate) struct EngineState<'a> {
+    counts: &'a mut Counts,
+    links: &'a mut Links,
+    now: Time,
+}
+
+impl<'a> EngineState<'a> {
+    pub(crate) const fn new(counts: &'a mut Counts, links: &'a mut Links, now: Time) -> Self {
+        Self { counts, links, now }
+    }
+}
 
 /// A gate's lease and roles. It has one role for each row of the table.
 #[derive(Debug)]
@@ -129,7 +139,11 @@ impl Fleet {
         self.table().is_none_or(|table| table.needs(self.store))
     }
 
-    pub(crate) fn accept_lease(&mut self, lease: &GateLease, (counts, links, now): Parts<'_>) {
+    pub(crate) fn accept_lease(
+        &mut self,
+        lease: &GateLease,
+        EngineState { counts, links, now }: EngineState<'_>,
+    ) {
         let is_first = self.lease.anchor.is_none();
         let changed = self.lease.accept(lease);
         let missing = self.lease.table.rows.iter().skip(self.roles.len());
@@ -137,9 +151,8 @@ impl Fleet {
             .extend(missing.map(|&(partition, _)| Role::new(partition)));
         let store = self.store;
         for partition in changed {
-            self.with_role(partition, (counts, links, now), |role, row, cx| {
-                role.adopt(row, store, cx)
-            });
+            let parts = EngineState::new(counts, links, now);
+            self.with_role(partition, parts, |role, row, cx| role.adopt(row, store, cx));
         }
         if is_first {
             links.outputs.push(Output::Report);
@@ -157,7 +170,7 @@ impl Fleet {
         &mut self,
         id: u64,
         pending: Pending,
-        parts: Parts<'_>,
+        parts: EngineState<'_>,
     ) -> Option<Outcome> {
         if self.lease.table.awaits_disks {
             return Some(Outcome::unavailable(pending.ask.charge));
@@ -168,7 +181,7 @@ impl Fleet {
         })?
     }
 
-    pub(crate) fn refund_strict(&mut self, charge: Charge, block: Block, parts: Parts<'_>) {
+    pub(crate) fn refund_strict(&mut self, charge: Charge, block: Block, parts: EngineState<'_>) {
         self.with_role(charge.key.partition(), parts, |role, _, cx| {
             role.refund_strict(charge, block, cx)
         });
@@ -191,7 +204,7 @@ impl Fleet {
         gate: GateId,
         (partition, since): (Partition, Version),
         content: Replication,
-        parts: Parts<'_>,
+        parts: EngineState<'_>,
     ) {
         let channel = Channel {
             partition,
@@ -203,13 +216,13 @@ impl Fleet {
         });
     }
 
-    pub(crate) fn recover(&mut self, message: Recovered, parts: Parts<'_>) {
+    pub(crate) fn recover(&mut self, message: Recovered, parts: EngineState<'_>) {
         self.with_role(message.partition, parts, |role, row, cx| {
             role.recover(row, message, cx)
         });
     }
 
-    pub(crate) fn link(&mut self, gate: GateId, parts: Parts<'_>) {
+    pub(crate) fn link(&mut self, gate: GateId, parts: EngineState<'_>) {
         let store = self.store;
         self.with_all(parts, |role, row, cx| {
             if row.owner.id == gate {
@@ -218,33 +231,33 @@ impl Fleet {
         });
     }
 
-    pub(crate) fn unlink(&mut self, gate: GateId, (_, links, now): Parts<'_>) {
+    pub(crate) fn unlink(&mut self, gate: GateId, EngineState { links, now, .. }: EngineState<'_>) {
         self.roles
             .iter_mut()
             .for_each(|role| role.unlink(gate, now.monotonic));
         links.outputs.push(Output::Report);
     }
 
-    pub(crate) fn finish_write(&mut self, parts: Parts<'_>) {
+    pub(crate) fn finish_write(&mut self, parts: EngineState<'_>) {
         self.common.journal.finish();
         self.with_all(parts, |role, _, cx| role.note_write(cx));
     }
 
-    pub(crate) fn set_has_disk(&mut self, has_disk: bool, parts: Parts<'_>) {
+    pub(crate) fn set_has_disk(&mut self, has_disk: bool, parts: EngineState<'_>) {
         self.common.journal.is_failing = !has_disk;
         self.with_all(parts, |role, _, cx| role.note_write(cx));
     }
 
-    pub(crate) fn tick(&mut self, parts: Parts<'_>) {
+    pub(crate) fn tick(&mut self, parts: EngineState<'_>) {
         self.common.copy_budget = COPY_BUDGET;
         let store = self.store;
         self.with_all(parts, |role, row, cx| role.tick(row, store, cx));
     }
 
     /// Stops counting for good, and writes all counters.
-    pub(crate) fn retire(&mut self, parts: Parts<'_>) {
+    pub(crate) fn retire(&mut self, parts: EngineState<'_>) {
         self.phase = GatePhase::Retired;
-        parts.1.outputs.push(Output::Report);
+        parts.links.outputs.push(Output::Report);
         self.with_all(parts, |role, _, cx| role.save(cx));
     }
 
@@ -252,9 +265,11 @@ impl Fleet {
         &mut self,
         (node, address): (NodeId, SocketAddr),
         requests: u64,
-        parts: Parts<'_>,
+        parts: EngineState<'_>,
     ) -> GateReport {
-        let (id, store, now) = (parts.1.me, self.store, parts.2);
+        let id = parts.links.me;
+        let store = self.store;
+        let now = parts.now;
         let (mut events, mut partitions) = (Vec::new(), Partition::all());
         self.with_all(parts, |role, row, cx| {
             let event = partitions.next().zip(role.event(row, cx));
@@ -286,7 +301,7 @@ impl Fleet {
     fn with_role<T>(
         &mut self,
         partition: Partition,
-        (counts, links, now): Parts<'_>,
+        EngineState { counts, links, now }: EngineState<'_>,
         step: impl FnOnce(&mut Role, &Row, &mut Context<'_>) -> T,
     ) -> Option<T> {
         let (role, row) = (
@@ -310,7 +325,7 @@ impl Fleet {
 
     fn with_all(
         &mut self,
-        (counts, links, now): Parts<'_>,
+        EngineState { counts, links, now }: EngineState<'_>,
         mut step: impl FnMut(&mut Role, &Row, &mut Context<'_>),
     ) {
         let common = &mut self.common;

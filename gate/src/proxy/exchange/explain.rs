@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A request that an operator describes.
-pub(crate) struct Trial {
+pub(crate) struct DescribedRequest {
     pub(crate) method: String,
     pub(crate) url: Uri,
     pub(crate) headers: HeaderMap,
@@ -52,10 +52,14 @@ pub(crate) struct Explanation {
 }
 
 impl Explanation {
-    pub(crate) async fn new(policy: &Policy, throttles: &Throttles, trial: Trial) -> Self {
+    pub(crate) async fn new(
+        policy: &Policy,
+        throttles: &Throttles,
+        trial: DescribedRequest,
+    ) -> Self {
         let found = find_route(policy, &trial);
         let index = found.as_ref().ok().copied();
-        let Trial {
+        let DescribedRequest {
             headers,
             client,
             assumed,
@@ -103,7 +107,10 @@ impl Explanation {
     }
 }
 
-fn find_route(policy: &Policy, Trial { method, url, .. }: &Trial) -> Result<usize, Refusal> {
+fn find_route(
+    policy: &Policy,
+    DescribedRequest { method, url, .. }: &DescribedRequest,
+) -> Result<usize, Refusal> {
     check_method(method)?;
     let path = normalize_path(url.path()).map_err(Refusal::malformed)?;
     match policy
