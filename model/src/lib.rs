@@ -13,6 +13,7 @@ pub mod amount;
 pub mod change;
 mod document;
 pub mod experiment;
+pub mod exposition;
 pub mod figures;
 pub mod hot;
 pub mod identity;

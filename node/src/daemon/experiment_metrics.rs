@@ -1,9 +1,10 @@
 //! The metrics of experiments. Only the leader has their results.
 
 use weir_experiment::{Report, report::Role};
-use weir_model::experiment::{End, Phase, Record};
-
-use super::exposition::{Exposition, Kind};
+use weir_model::{
+    experiment::{End, Phase, Record},
+    exposition::{Exposition, Kind},
+};
 
 /// Adds the state of each experiment, and the results of those with a report.
 pub(super) fn add(experiments: &[(Record, Option<Report>)], text: &mut Exposition) {

@@ -1,11 +1,9 @@
 //! The node's metrics about its work for gates: registries and `drop_for`.
 
 use weir_coord::registry::Discovered;
+use weir_model::exposition::{Exposition, Kind};
 
-use super::{
-    exposition::{Exposition, Kind},
-    offenders::OffenderCounts,
-};
+use super::offenders::OffenderCounts;
 
 /// Adds the metrics of the registries that were read.
 pub(super) fn registries(discovered: &Discovered, text: &mut Exposition) {

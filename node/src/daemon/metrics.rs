@@ -11,18 +11,14 @@ use weir_loader::{Counters, LimitCount};
 use weir_model::{
     Limit, LimitId, Nanos, Policy,
     experiment::Record,
+    exposition::{Exposition, Kind},
     policy::{Mode, OnExpiry, Promise},
 };
 use weir_proto::admin::v1;
 
 use super::{
-    coordination::LeaderView,
-    experiment_metrics,
-    exposition::{Exposition, Kind},
-    gateway_metrics,
-    offenders::OffenderCounts,
-    outages::OutageCounts,
-    view::View,
+    coordination::LeaderView, experiment_metrics, gateway_metrics, offenders::OffenderCounts,
+    outages::OutageCounts, view::View,
 };
 use crate::attachment::Attachments;
 

@@ -10,7 +10,6 @@ mod enforcement;
 mod experiment_metrics;
 mod experiments;
 mod explain;
-mod exposition;
 mod gateway_metrics;
 mod history;
 mod hot;

@@ -4,18 +4,19 @@
 //! that takes a gigabyte and ten seconds for a text of 50 megabytes. The format is simple:
 //! <https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format>.
 
-use std::fmt::{Display, Write as _};
+use alloc::{format, string::String};
+use core::fmt::{Display, Write as _};
 
 /// Units at the end of metric names. Other names have no unit.
 const UNITS: [&str; 4] = ["bytes", "packets", "ratio", "seconds"];
 
 /// A text to which one metric family after another is added.
 #[derive(Debug, Default)]
-pub(super) struct Exposition(String);
+pub struct Exposition(String);
 
 /// The type of a metric family.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub enum Kind {
     /// A value that only grows.
     Counter,
     /// A value that goes up and down.
@@ -23,14 +24,14 @@ pub(super) enum Kind {
 }
 
 /// A metric family to which samples are added.
-pub(super) struct Family<'e> {
+pub struct Family<'e> {
     text: &'e mut String,
     name: &'static str,
 }
 
 impl Exposition {
     /// Begins a family. Each name may be used once.
-    pub(super) fn family(&mut self, name: &'static str, kind: Kind, help: &str) -> Family<'_> {
+    pub fn family(&mut self, name: &'static str, kind: Kind, help: &str) -> Family<'_> {
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
@@ -45,12 +46,12 @@ impl Exposition {
     }
 
     /// Adds a gauge without labels.
-    pub(super) fn gauge(&mut self, name: &'static str, help: &str, value: impl Display) {
+    pub fn gauge(&mut self, name: &'static str, help: &str, value: impl Display) {
         self.family(name, Kind::Gauge, help).sample([], value);
     }
 
     /// Returns the text, followed by the output of another encoder.
-    pub(super) fn finish(mut self, rest: &str) -> String {
+    pub fn finish(mut self, rest: &str) -> String {
         for line in rest.split_inclusive('\n') {
             self.0 += line;
             let declared = line.strip_prefix("# TYPE ");
@@ -75,11 +76,7 @@ fn unit_line(name: &str) -> String {
 
 impl Family<'_> {
     /// Adds a sample. Label names must be plain; values may be any text.
-    pub(super) fn sample<const N: usize>(
-        &mut self,
-        labels: [(&str, &str); N],
-        value: impl Display,
-    ) {
+    pub fn sample<const N: usize>(&mut self, labels: [(&str, &str); N], value: impl Display) {
         *self.text += self.name;
         for (index, (label, content)) in labels.into_iter().enumerate() {
             let before = if index == 0 { '{' } else { ',' };
