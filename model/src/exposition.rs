@@ -4,17 +4,20 @@
 //! that takes a gigabyte and ten seconds for a text of 50 megabytes. The format is simple:
 //! <https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format>.
 
-use alloc::{format, string::String};
+use alloc::string::{String, ToString};
 use core::fmt::{Display, Write as _};
 
 /// Units at the end of metric names. Other names have no unit.
 const UNITS: [&str; 4] = ["bytes", "packets", "ratio", "seconds"];
 
-/// A text to which one metric family after another is added.
+/// A text to which one metric family after another is added. By default it has no `# UNIT` lines.
 #[derive(Debug, Default)]
-pub struct Exposition(String);
+pub struct Exposition {
+    text: String,
+    has_units: bool,
+}
 
-/// The type of a metric family.
+/// The type of a metric family with one value for each set of labels.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     /// A value that only grows.
@@ -23,62 +26,114 @@ pub enum Kind {
     Gauge,
 }
 
+impl Kind {
+    /// Returns `Counter` for a name that ends in `_total`, and `Gauge` for any other.
+    #[must_use]
+    pub fn of_name(name: &str) -> Self {
+        match name.ends_with("_total") {
+            true => Self::Counter,
+            false => Self::Gauge,
+        }
+    }
+}
+
 /// A metric family to which samples are added.
 pub struct Family<'e> {
     text: &'e mut String,
-    name: &'static str,
+    name: &'e str,
+}
+
+/// A family of histograms with the same buckets.
+pub struct HistogramFamily<'e> {
+    family: Family<'e>,
+    bounds: &'e [f64],
 }
 
 impl Exposition {
+    /// Returns an empty text in which families with a unit get the `# UNIT` line of OpenMetrics. That line is
+    /// a comment in this format.
+    #[must_use]
+    pub const fn with_units() -> Self {
+        Self {
+            text: String::new(),
+            has_units: true,
+        }
+    }
+
     /// Begins a family. Each name may be used once.
-    pub fn family(&mut self, name: &'static str, kind: Kind, help: &str) -> Family<'_> {
+    pub fn family<'e>(&'e mut self, name: &'e str, kind: Kind, help: &str) -> Family<'e> {
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
         };
-        // Writing to a string cannot fail.
-        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
-        self.0 += &unit_line(name);
-        Family {
-            text: &mut self.0,
-            name,
-        }
+        self.begin(name, kind, help)
     }
 
     /// Adds a gauge without labels.
-    pub fn gauge(&mut self, name: &'static str, help: &str, value: impl Display) {
-        self.family(name, Kind::Gauge, help).sample([], value);
+    pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
+        self.family(name, Kind::Gauge, help).sample(&[], value);
     }
 
-    /// Returns the text, followed by the output of another encoder.
-    pub fn finish(mut self, rest: &str) -> String {
-        for line in rest.split_inclusive('\n') {
-            self.0 += line;
-            let declared = line.strip_prefix("# TYPE ");
-            if let Some((name, _)) = declared.and_then(|declared| declared.split_once(' ')) {
-                self.0 += &unit_line(name);
-            }
+    /// Begins a family of histograms. `bounds` are the upper bounds of the buckets in ascending order, without
+    /// `+Inf`.
+    pub fn histogram<'e>(
+        &'e mut self,
+        name: &'e str,
+        help: &str,
+        bounds: &'e [f64],
+    ) -> HistogramFamily<'e> {
+        HistogramFamily {
+            family: self.begin(name, "histogram", help),
+            bounds,
         }
-        self.0
+    }
+
+    /// Returns the text.
+    #[must_use]
+    pub fn into_text(self) -> String {
+        self.text
+    }
+
+    fn begin<'e>(&'e mut self, name: &'e str, kind: &str, help: &str) -> Family<'e> {
+        // Writing to a string cannot fail.
+        let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        if let Some(unit) = unit(name).filter(|_| self.has_units) {
+            let _ = writeln!(self.text, "# UNIT {name} {unit}");
+        }
+        Family {
+            text: &mut self.text,
+            name,
+        }
     }
 }
 
-/// Returns the `# UNIT` line of OpenMetrics, which is a comment in this format: the last word of the name
-/// before `_total`.
-fn unit_line(name: &str) -> String {
+/// Returns the last word of the name before `_total`, if it is a unit.
+fn unit(name: &str) -> Option<&str> {
     let family = name.strip_suffix("_total").unwrap_or(name);
-    let word = family.rsplit('_').next().unwrap_or_default();
-    match UNITS.contains(&word) {
-        true => format!("# UNIT {name} {word}\n"),
-        false => String::new(),
-    }
+    family
+        .rsplit('_')
+        .next()
+        .filter(|word| UNITS.contains(word))
 }
 
 impl Family<'_> {
     /// Adds a sample. Label names must be plain; values may be any text.
-    pub fn sample<const N: usize>(&mut self, labels: [(&str, &str); N], value: impl Display) {
+    pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        self.line("", labels, None, &value);
+    }
+
+    /// Adds a line whose name ends in `suffix`. The bound of a bucket becomes the last label.
+    fn line(
+        &mut self,
+        suffix: &str,
+        labels: &[(&str, &str)],
+        bound: Option<&str>,
+        value: &dyn Display,
+    ) {
         *self.text += self.name;
-        for (index, (label, content)) in labels.into_iter().enumerate() {
+        *self.text += suffix;
+        let bound = bound.map(|bound| ("le", bound));
+        for (index, (label, content)) in labels.iter().copied().chain(bound).enumerate() {
             let before = if index == 0 { '{' } else { ',' };
             let _ = write!(self.text, "{before}{label}=\"");
             for character in content.chars() {
@@ -91,8 +146,25 @@ impl Family<'_> {
             }
             self.text.push('"');
         }
-        let end = if N > 0 { "} " } else { " " };
+        let has_labels = !labels.is_empty() || bound.is_some();
+        let end = if has_labels { "} " } else { " " };
         let _ = writeln!(self.text, "{end}{value}");
+    }
+}
+
+impl HistogramFamily<'_> {
+    /// Adds one histogram. `counts` has the observations of each bucket alone, and then those above the last
+    /// bound. `sum` is the sum of all observed values.
+    pub fn sample(&mut self, labels: &[(&str, &str)], counts: &[u64], sum: f64) {
+        debug_assert_eq!(counts.len(), self.bounds.len() + 1);
+        let bounds = self.bounds.iter().map(f64::to_string);
+        let mut total = 0;
+        for (bound, count) in bounds.chain(["+Inf".to_string()]).zip(counts) {
+            total += count;
+            self.family.line("_bucket", labels, Some(&bound), &total);
+        }
+        self.family.line("_sum", labels, None, &sum);
+        self.family.line("_count", labels, None, &total);
     }
 }
 
@@ -102,14 +174,14 @@ mod tests {
 
     #[test]
     fn families_follow_the_text_format() {
-        let mut text = Exposition::default();
+        let mut text = Exposition::with_units();
         let mut packets = text.family("packets_total", Kind::Counter, "Packets.");
-        packets.sample([("limit", "dns"), ("verdict", "passed")], 7_u64);
-        packets.sample([("limit", "a\\b\"c\nd"), ("verdict", "dropped")], u64::MAX);
+        packets.sample(&[("limit", "dns"), ("verdict", "passed")], 7_u64);
+        packets.sample(&[("limit", "a\\b\"c\nd"), ("verdict", "dropped")], u64::MAX);
         text.gauge("load_ratio", "Load.", 0.25);
         text.gauge("is_leader", "1 if it leads.", 1_u64);
         assert_eq!(
-            text.finish("# TYPE rest_seconds histogram\nrest_seconds_sum 1\n"),
+            text.into_text(),
             "# HELP packets_total Packets.\n\
              # TYPE packets_total counter\n\
              # UNIT packets_total packets\n\
@@ -121,10 +193,53 @@ mod tests {
              load_ratio 0.25\n\
              # HELP is_leader 1 if it leads.\n\
              # TYPE is_leader gauge\n\
-             is_leader 1\n\
-             # TYPE rest_seconds histogram\n\
-             # UNIT rest_seconds seconds\n\
-             rest_seconds_sum 1\n"
+             is_leader 1\n"
         );
+    }
+
+    #[test]
+    fn histograms_have_cumulative_buckets_with_the_bound_as_last_label() {
+        let mut text = Exposition::default();
+        let mut waits = text.histogram("wait_seconds", "Waits.", &[0.00025, 5.0]);
+        waits.sample(&[("route", "a")], &[2, 0, 1], 7.5);
+        waits.sample(&[("route", "b")], &[0, 0, 0], 0.0);
+        assert_eq!(
+            text.into_text(),
+            "# HELP wait_seconds Waits.\n\
+             # TYPE wait_seconds histogram\n\
+             wait_seconds_bucket{route=\"a\",le=\"0.00025\"} 2\n\
+             wait_seconds_bucket{route=\"a\",le=\"5\"} 2\n\
+             wait_seconds_bucket{route=\"a\",le=\"+Inf\"} 3\n\
+             wait_seconds_sum{route=\"a\"} 7.5\n\
+             wait_seconds_count{route=\"a\"} 3\n\
+             wait_seconds_bucket{route=\"b\",le=\"0.00025\"} 0\n\
+             wait_seconds_bucket{route=\"b\",le=\"5\"} 0\n\
+             wait_seconds_bucket{route=\"b\",le=\"+Inf\"} 0\n\
+             wait_seconds_sum{route=\"b\"} 0\n\
+             wait_seconds_count{route=\"b\"} 0\n"
+        );
+    }
+
+    #[test]
+    fn histograms_without_labels_have_braces_only_in_buckets() {
+        let mut text = Exposition::with_units();
+        let mut waits = text.histogram("wait_seconds", "Waits.", &[0.5]);
+        waits.sample(&[], &[1, 2], 3.25);
+        assert_eq!(
+            text.into_text(),
+            "# HELP wait_seconds Waits.\n\
+             # TYPE wait_seconds histogram\n\
+             # UNIT wait_seconds seconds\n\
+             wait_seconds_bucket{le=\"0.5\"} 1\n\
+             wait_seconds_bucket{le=\"+Inf\"} 3\n\
+             wait_seconds_sum 3.25\n\
+             wait_seconds_count 3\n"
+        );
+    }
+
+    #[test]
+    fn names_of_counters_end_in_total() {
+        assert!(matches!(Kind::of_name("keys_total"), Kind::Counter));
+        assert!(matches!(Kind::of_name("total_keys"), Kind::Gauge));
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn add(experiments: &[(Record, Option<Report>)], text: &mut Expositio
             ("experiment", record.experiment.name.as_str()),
             ("state", &label(state)),
         ];
-        states.sample(labels, 1);
+        states.sample(&labels, 1);
     }
     let arms = || {
         experiments.iter().flat_map(|(record, report)| {
@@ -45,7 +45,7 @@ pub(super) fn add(experiments: &[(Record, Option<Report>)], text: &mut Expositio
     );
     for ([name, experiment], arm) in arms() {
         verdicts.sample(
-            [
+            &[
                 name,
                 experiment,
                 ("verdict", &label(&arm.verdict.to_string())),
@@ -72,7 +72,7 @@ pub(super) fn add(experiments: &[(Record, Option<Report>)], text: &mut Expositio
                 ("high", effect.high),
             ] {
                 effects.sample(
-                    [name, experiment, metric, ("point", point), ("role", role)],
+                    &[name, experiment, metric, ("point", point), ("role", role)],
                     value,
                 );
             }

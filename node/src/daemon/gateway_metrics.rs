@@ -13,7 +13,7 @@ pub(super) fn registries(discovered: &Discovered, text: &mut Exposition) {
         "Usable endpoints in the registry of a service, as of the latest successful read.",
     );
     for (name, service) in discovered {
-        endpoints.sample([("service", name)], service.endpoints.len());
+        endpoints.sample(&[("service", name)], service.endpoints.len());
     }
     let mut unused = text.family(
         "weir_registry_unused_znodes",
@@ -22,7 +22,7 @@ pub(super) fn registries(discovered: &Discovered, text: &mut Exposition) {
     );
     for (name, service) in discovered {
         for (reason, (count, _)) in &service.unused {
-            unused.sample([("reason", reason.name()), ("service", name)], count);
+            unused.sample(&[("reason", reason.name()), ("service", name)], count);
         }
     }
 }
@@ -44,12 +44,12 @@ pub(super) fn offenders(counts: OffenderCounts, text: &mut Exposition) {
         ("protected", counts.protected),
         ("too_many", counts.too_many),
     ] {
-        reports.sample([("outcome", outcome)], count);
+        reports.sample(&[("outcome", outcome)], count);
     }
     let mut packets = text.family(
         "weir_offender_packets_total",
         Kind::Counter,
         "Packets dropped because of drop_for.",
     );
-    packets.sample([], counts.packets);
+    packets.sample(&[], counts.packets);
 }

@@ -2,7 +2,6 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use prometheus::{Histogram, HistogramOpts, TextEncoder, core::Collector as _};
 use weir_abi::Tally;
 use weir_coord::registry::Discovered;
 use weir_coord_core::follower::{Follower, Grant};
@@ -22,27 +21,35 @@ use super::{
 };
 use crate::attachment::Attachments;
 
-/// A histogram of how long ticks take.
-pub(super) struct TickTimes(Histogram);
+/// The upper bounds of the histogram of ticks, in seconds. They reach 200 ms, since a tick that takes longer
+/// than the period delays the next one.
+const TICK_BOUNDS: [f64; 12] = [
+    0.0001, 0.0002, 0.0004, 0.0008, 0.0016, 0.0032, 0.0064, 0.0128, 0.0256, 0.0512, 0.1024, 0.2048,
+];
 
-impl Default for TickTimes {
-    fn default() -> Self {
-        // 100 µs to 200 ms: a tick that takes longer than the period delays the next one.
-        let buckets = prometheus::exponential_buckets(100e-6, 2.0, 12)
-            .expect("a positive start, a factor above 1");
-        let options = HistogramOpts::new(
-            "weir_tick_duration_seconds",
-            "Time from a tick until its report and its proposals are handed over, in seconds.",
-        )
-        .buckets(buckets);
-        Self(Histogram::with_opts(options).expect("a valid name and help"))
-    }
+/// A histogram of how long ticks take.
+#[derive(Clone, Default)]
+pub(super) struct TickTimes {
+    /// The ticks for each of [`TICK_BOUNDS`], and the slower ones.
+    counts: [u64; TICK_BOUNDS.len() + 1],
+    total_seconds: f64,
 }
 
 impl TickTimes {
     /// Records the duration of a tick.
-    pub(super) fn observe(&self, duration: Duration) {
-        self.0.observe(duration.as_secs_f64());
+    pub(super) fn observe(&mut self, duration: Duration) {
+        let seconds = duration.as_secs_f64();
+        self.counts[TICK_BOUNDS.partition_point(|&bound| bound < seconds)] += 1;
+        self.total_seconds += seconds;
+    }
+
+    fn write(&self, text: &mut Exposition) {
+        let mut durations = text.histogram(
+            "weir_tick_duration_seconds",
+            "Time from a tick until its report and its proposals are handed over, in seconds.",
+            &TICK_BOUNDS,
+        );
+        durations.sample(&[], &self.counts, self.total_seconds);
     }
 }
 
@@ -69,7 +76,7 @@ pub(super) struct Snapshot {
     status: v1::StatusReply,
     /// Each interface's name and mode, and true if limits are enforced there.
     interfaces: Vec<(String, &'static str, bool)>,
-    ticks: Histogram,
+    ticks: TickTimes,
     tick_period: Duration,
     outages: OutageCounts,
     clock_error: f64,
@@ -111,7 +118,7 @@ impl Snapshot {
                     (interface.name.clone(), interface.mode.name(), is_attached)
                 })
                 .collect(),
-            ticks: ticks.0.clone(),
+            ticks: ticks.clone(),
             tick_period: view.tick_period(),
             outages,
             clock_error: view.clock.error(),
@@ -123,7 +130,7 @@ impl Snapshot {
 
     /// Returns all metrics in Prometheus' text format.
     pub(super) fn text(self) -> String {
-        let mut text = Exposition::default();
+        let mut text = Exposition::with_units();
         if let Some(counters) = &self.counters {
             self.packets(counters, &mut text);
         }
@@ -143,10 +150,10 @@ impl Snapshot {
         );
         for (interface, mode, is_attached) in &self.interfaces {
             let labels = [("iface", interface.as_str()), ("mode", *mode)];
-            attached.sample(labels, u8::from(*is_attached));
+            attached.sample(&labels, u8::from(*is_attached));
         }
-        let ticks = TextEncoder::new().encode_to_string(&self.ticks.collect());
-        text.finish(&ticks.expect("writing to memory cannot fail"))
+        self.ticks.write(&mut text);
+        text.into_text()
     }
 
     fn packets(&self, counters: &Counters, text: &mut Exposition) {
@@ -167,7 +174,7 @@ impl Snapshot {
             let mut family = text.family(name, Kind::Counter, help);
             let mut row = |limit, verdict, reason, tally| {
                 let labels = [("limit", limit), ("reason", reason), ("verdict", verdict)];
-                family.sample(labels, number(tally));
+                family.sample(&labels, number(tally));
             };
             for (limit, counted) in self.counted(counters) {
                 for (verdict, reason, counted) in counted.by_verdict() {
@@ -191,7 +198,7 @@ impl Snapshot {
         );
         for (limit, counted) in self.counted(counters) {
             if limit.per.is_some() {
-                pressure.sample([("limit", &limit.name)], counted.counters.table_pressure);
+                pressure.sample(&[("limit", &limit.name)], counted.counters.table_pressure);
             }
         }
         let mut lost = text.family(
@@ -199,7 +206,7 @@ impl Snapshot {
             Kind::Counter,
             "Packet samples lost because the ring buffer was full. No packets were lost.",
         );
-        lost.sample([], counters.totals.events_lost);
+        lost.sample(&[], counters.totals.events_lost);
     }
 
     fn counted<'s>(
@@ -232,7 +239,7 @@ impl Snapshot {
                 None => continue,
             };
             let now = limit.scale.tokens_per_second(now);
-            rate.sample([("limit", &limit.name)], now);
+            rate.sample(&[("limit", &limit.name)], now);
         }
         let mut lease = text.family(
             "weir_lease_remaining_seconds",
@@ -247,7 +254,7 @@ impl Snapshot {
                 Nanos::NEVER => Duration::ZERO,
                 expires => expires - self.at,
             };
-            lease.sample([("limit", &limit.name)], left.as_secs_f64());
+            lease.sample(&[("limit", &limit.name)], left.as_secs_f64());
         }
     }
 
@@ -259,7 +266,7 @@ impl Snapshot {
         );
         for limit in &self.policy.limits {
             let rate = limit.scale.tokens_per_second(limit.budget.rate);
-            budget.sample([("limit", &limit.name)], rate);
+            budget.sample(&[("limit", &limit.name)], rate);
         }
         let Some(leader) = &self.leader else { return };
         let limits = || self.policy.limits.iter().zip(&self.status.limits);
@@ -269,7 +276,7 @@ impl Snapshot {
             "Rate that the fleet admitted of a limit in the last tick, in tokens per second. Leader only.",
         );
         for (limit, status) in limits() {
-            admitted.sample([("limit", &limit.name)], status.admitted_rate);
+            admitted.sample(&[("limit", &limit.name)], status.admitted_rate);
         }
         let mut excess = text.family(
             "weir_promise_excess_ratio",
@@ -278,7 +285,7 @@ impl Snapshot {
         );
         let envelopes = envelope_rates(leader);
         for (limit, _) in limits() {
-            excess.sample([("limit", &limit.name)], excess_ratio(limit, &envelopes));
+            excess.sample(&[("limit", &limit.name)], excess_ratio(limit, &envelopes));
         }
         let mut on_floor = text.family(
             "weir_nodes_on_floor",
@@ -286,7 +293,7 @@ impl Snapshot {
             "Members on their floor of a limit. Leader only.",
         );
         for (limit, status) in limits() {
-            on_floor.sample([("limit", &limit.name)], status.nodes_on_floor);
+            on_floor.sample(&[("limit", &limit.name)], status.nodes_on_floor);
         }
     }
 
@@ -329,7 +336,7 @@ impl Snapshot {
             ),
         ];
         for (name, help, count) in counters {
-            text.family(name, Kind::Counter, help).sample([], count);
+            text.family(name, Kind::Counter, help).sample(&[], count);
         }
         if let Some(zookeeper) = &self.status.zookeeper {
             text.gauge(
@@ -366,4 +373,19 @@ fn excess_ratio(limit: &Limit, envelope_rates: &HashMap<LimitId, u64>) -> f64 {
         return 0.0;
     }
     (total as f64 / limit.budget.rate.0 as f64 - 1.0).max(0.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_count_in_the_first_bucket_whose_bound_they_do_not_exceed() {
+        let mut ticks = TickTimes::default();
+        for micros in [100, 101, 204_800, 204_801] {
+            ticks.observe(Duration::from_micros(micros));
+        }
+        assert_eq!(ticks.counts, [1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1]);
+        assert!((ticks.total_seconds - 0.409_802).abs() < 1e-9);
+    }
 }
