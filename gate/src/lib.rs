@@ -10,7 +10,6 @@ pub mod node;
 mod node_socket;
 mod parts;
 pub mod process;
-mod prometheus;
 pub mod proxy;
 mod questions;
 pub mod ratelimit;

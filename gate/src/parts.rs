@@ -6,14 +6,13 @@ use std::sync::{
 };
 
 use tokio::{task::spawn_blocking, time::sleep};
-use weir_model::figures::Figures;
+use weir_model::{exposition::Exposition, figures::Figures};
 use weir_proto::gate::v1::FiguresQuestion;
 
 use crate::{
-    counting::Counting,
+    counting::{self, Counting},
     experiments::Live,
     figures::{self, SAMPLE_INTERVAL, Samples},
-    prometheus::Page,
     proxy::Gateway,
     ratelimit::Embedded,
 };
@@ -105,27 +104,22 @@ impl RunningGate {
 
     /// Returns all metrics for Prometheus.
     pub(crate) fn metrics(&self) -> String {
-        let mut text = self.gateway.metrics();
+        let mut page = Exposition::default();
+        self.gateway.metrics(&mut page);
         match &self.ratelimit {
-            Some(service) => text += &service.metrics(),
-            None => Page(&mut text).counting(&self.counting.metrics()),
+            Some(service) => service.metrics(&mut page),
+            None => counting::write_metrics(&self.counting.metrics(), &mut page),
         }
-        let mut page = Page(&mut text);
-        for (name, help, value) in [
-            (
-                "weir_gate_ready",
-                "1 while the gate can take requests.",
-                self.obstacle().is_none().into(),
-            ),
-            (
-                "weir_requests_version",
-                "The version of the requests document in force; 0 without one.",
-                self.gateway.policy_version().unwrap_or(0),
-            ),
-        ] {
-            page.family(name, "gauge", help);
-            page.sample(name, &[], value);
-        }
-        text
+        page.gauge(
+            "weir_gate_ready",
+            "1 while the gate can take requests.",
+            u8::from(self.obstacle().is_none()),
+        );
+        page.gauge(
+            "weir_requests_version",
+            "The version of the requests document in force; 0 without one.",
+            self.gateway.policy_version().unwrap_or(0),
+        );
+        page.into_text()
     }
 }

@@ -3,8 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use serde::Serialize;
-
-use crate::prometheus::Page;
+use weir_model::exposition::{Exposition, Kind};
 
 /// An event that is counted for a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,9 +62,9 @@ pub struct LimitFigures {
     pub cost_estimated: u64,
 }
 
-pub(super) fn write_metrics(mut page: Page<'_>, limits: &[LimitFigures], waiting: usize) {
+pub(super) fn write_metrics(page: &mut Exposition, limits: &[LimitFigures], waiting: usize) {
     let name = "weir_request_limit_total";
-    page.family(name, "counter", "Decisions of request limits.");
+    let mut decisions = page.family(name, Kind::Counter, "Decisions of request limits.");
     for figures in limits {
         for (verdict, count) in [
             ("admitted", figures.admitted),
@@ -74,25 +73,20 @@ pub(super) fn write_metrics(mut page: Page<'_>, limits: &[LimitFigures], waiting
             ("too_many_keys", figures.too_many_keys),
             ("unavailable", figures.unavailable),
         ] {
-            page.sample(
-                name,
-                &[("limit", &figures.limit), ("verdict", verdict)],
-                count,
-            );
+            decisions.sample(&[("limit", &figures.limit), ("verdict", verdict)], count);
         }
     }
     let name = "weir_answer_cost_total";
-    page.family(name, "counter", "Costs of answers.");
+    let mut answer_costs = page.family(name, Kind::Counter, "Costs of answers.");
     for figures in limits {
         let costs = [
             ("read", figures.cost_read),
             ("estimated", figures.cost_estimated),
         ];
         for (source, cost) in costs.into_iter().filter(|&(_, cost)| cost > 0) {
-            page.sample(name, &[("limit", &figures.limit), ("source", source)], cost);
+            answer_costs.sample(&[("limit", &figures.limit), ("source", source)], cost);
         }
     }
     let name = "weir_requests_waiting";
-    page.family(name, "gauge", "Requests that limits hold with wait.");
-    page.sample(name, &[], waiting);
+    page.gauge(name, "Requests that limits hold with wait.", waiting);
 }

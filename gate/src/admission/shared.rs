@@ -7,7 +7,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use tokio::{runtime::Handle, sync::Semaphore, time::sleep};
-use weir_model::requests::{ApiKey, Jwt};
+use weir_model::{
+    exposition::Exposition,
+    requests::{ApiKey, Jwt},
+};
 
 use super::{
     api_keys::ApiKeys,
@@ -16,7 +19,7 @@ use super::{
     jwt::{Issuer, KeySource},
     offenders::{Offender, Offenders},
 };
-use crate::{counting::Counting, prometheus::Page};
+use crate::counting::Counting;
 
 /// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
 const MAX_WAITING: usize = 10_000;
@@ -75,9 +78,9 @@ impl Admission {
     }
 
     /// Appends the metrics in the text format of Prometheus.
-    pub fn metrics(&self, page: &mut String) {
+    pub fn metrics(&self, page: &mut Exposition) {
         let waiting = MAX_WAITING - self.0.waiting_room.available_permits();
-        figures::write_metrics(Page(page), &self.figures(), waiting);
+        figures::write_metrics(page, &self.figures(), waiting);
     }
 
     pub(super) fn counting(&self) -> &Counting {

@@ -1,7 +1,10 @@
 //! Metrics of the counters.
 
 use weir_gate_core::Statistics;
-use weir_model::partition::Row;
+use weir_model::{
+    exposition::{Exposition, Kind},
+    partition::Row,
+};
 
 use super::peers::hub::Hub;
 
@@ -16,6 +19,17 @@ pub struct Metric {
     pub label: Option<(&'static str, &'static str)>,
     /// Its value.
     pub value: u64,
+}
+
+/// Appends the metrics of the counters.
+pub(crate) fn write_metrics(metrics: &[Metric], page: &mut Exposition) {
+    for samples in metrics.chunk_by(|a, b| a.name == b.name) {
+        let Metric { name, help, .. } = samples[0];
+        let mut family = page.family(name, Kind::of_name(name), help);
+        for metric in samples {
+            family.sample(metric.label.as_slice(), metric.value);
+        }
+    }
 }
 
 const fn plain(name: &'static str, help: &'static str, value: u64) -> Metric {

@@ -14,6 +14,7 @@ mod settings;
 pub use weir_gate_core::{Charge, Key, Limit, Outcome, Verdict};
 pub use weir_proto::gate::v1::Level;
 
+pub(crate) use self::metrics::write_metrics;
 pub use self::{
     admission::Reservation,
     handle::{Counting, Mode},

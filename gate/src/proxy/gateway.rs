@@ -6,7 +6,10 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use weir_model::requests::{Endpoint, Requests, Source};
+use weir_model::{
+    exposition::Exposition,
+    requests::{Endpoint, Requests, Source},
+};
 
 use super::{
     exchange::explain::{DescribedRequest, Explanation},
@@ -145,14 +148,11 @@ impl Gateway {
         &self.0.throttles
     }
 
-    /// Returns the metrics of requests, services, limits and throttles in the text format of
-    /// Prometheus.
-    #[must_use]
-    pub fn metrics(&self) -> String {
-        let mut page = metrics::format(&self.snapshot());
-        self.0.admission.metrics(&mut page);
-        self.0.throttles.write_metrics(&mut page);
-        page
+    /// Appends the metrics of requests, services, limits and throttles.
+    pub fn metrics(&self, page: &mut Exposition) {
+        metrics::write(&self.snapshot(), page);
+        self.0.admission.metrics(page);
+        self.0.throttles.write_metrics(page);
     }
 
     /// Returns the present state of routes and services.

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
+use weir_model::exposition::Exposition;
+
 use super::{
     files::{directory::Directory, watch},
     grpc,
@@ -64,9 +66,9 @@ impl Embedded {
         self.0.announce_stop();
     }
 
-    /// Returns its metrics and those of the counters, for Prometheus.
-    pub(crate) fn metrics(&self) -> String {
-        prometheus::format(&self.0.snapshot(), false)
+    /// Appends its metrics and those of the counters, for Prometheus.
+    pub(crate) fn metrics(&self, page: &mut Exposition) {
+        prometheus::write(&self.0.snapshot(), false, page);
     }
 }
 

@@ -1,7 +1,8 @@
 //! Metrics of the throttles.
 
+use weir_model::exposition::{Exposition, Kind};
+
 use super::report::Snapshot;
-use crate::prometheus::Page;
 
 /// A metric's name, its description, and its value. Names of counters end in `_total`.
 type Family = (&'static str, &'static str, fn(&Snapshot) -> f64);
@@ -37,23 +38,18 @@ const FAMILIES: [Family; 6] = [
     ),
 ];
 
-pub(super) fn write(snapshots: &[Snapshot], mut page: Page<'_>) {
+pub(super) fn write(snapshots: &[Snapshot], page: &mut Exposition) {
     for (name, help, value) in FAMILIES {
-        let is_counter = name.ends_with("_total");
-        page.family(name, if is_counter { "counter" } else { "gauge" }, help);
+        let mut family = page.family(name, Kind::of_name(name), help);
         for one in snapshots {
-            page.sample(name, &[("service", &one.service)], value(one));
+            family.sample(&[("service", &one.service)], value(one));
         }
     }
     let name = "weir_throttle_refused_total";
-    page.family(name, "counter", "Requests that the throttle refused.");
+    let mut refused = page.family(name, Kind::Counter, "Requests that the throttle refused.");
     for one in snapshots {
         for (reason, count) in &one.refused {
-            page.sample(
-                name,
-                &[("service", &one.service), ("reason", reason)],
-                count,
-            );
+            refused.sample(&[("service", &one.service), ("reason", reason)], count);
         }
     }
 }

@@ -8,17 +8,17 @@ use weir_gate_core::{
     TICK,
     throttle::{Fleet, Level},
 };
-use weir_model::requests::{Priority, Requests};
+use weir_model::{
+    exposition::Exposition,
+    requests::{Priority, Requests},
+};
 
 use super::{
     metrics,
     report::{Explanation, Snapshot},
     service::Throttle,
 };
-use crate::{
-    counting::{self, Counting},
-    prometheus::Page,
-};
+use crate::counting::{self, Counting};
 
 /// The throttles of a gate. Clones share them.
 #[derive(Clone)]
@@ -87,8 +87,8 @@ impl Throttles {
     }
 
     /// Appends the metrics in the text format of Prometheus.
-    pub fn write_metrics(&self, page: &mut String) {
-        metrics::write(&self.snapshot(), Page(page));
+    pub fn write_metrics(&self, page: &mut Exposition) {
+        metrics::write(&self.snapshot(), page);
     }
 
     fn tick(&self) {

@@ -1,15 +1,14 @@
 //! The metrics of requests and services.
 
+use weir_model::exposition::{Exposition, Kind};
+
 use super::{
     figures::DURATION_BOUNDS,
     snapshot::{RouteSnapshot, ServiceSnapshot, Snapshot},
 };
-use crate::prometheus::Page;
 
-/// Formats a snapshot. Routes appear with their first request, since there may be thousands.
-pub(crate) fn format(snapshot: &Snapshot) -> String {
-    let mut text = String::new();
-    let page = &mut Page(&mut text);
+/// Appends the metrics of a snapshot. Routes appear with their first request, since there may be thousands.
+pub(crate) fn write(snapshot: &Snapshot, page: &mut Exposition) {
     let routes = snapshot.routes.iter().chain([&snapshot.unrouted]);
     let routes = Vec::from_iter(routes.filter(|route| route.durations.iter().any(|&n| n > 0)));
     requests(page, &routes);
@@ -27,15 +26,13 @@ pub(crate) fn format(snapshot: &Snapshot) -> String {
             snapshot.lost_log_lines,
         ),
     ] {
-        page.family(name, "counter", help);
-        page.sample(name, &[], count);
+        page.family(name, Kind::Counter, help).sample(&[], count);
     }
-    text
 }
 
-fn requests(page: &mut Page, routes: &[&RouteSnapshot]) {
+fn requests(page: &mut Exposition, routes: &[&RouteSnapshot]) {
     let name = "weir_requests_total";
-    page.family(name, "counter", "Requests, by their treatment.");
+    let mut family = page.family(name, Kind::Counter, "Requests, by their treatment.");
     for route in routes {
         let refused = route.refused.iter().map(|count| ("refused", count));
         let failed = route.failed.iter().map(|count| ("failed", count));
@@ -46,65 +43,57 @@ fn requests(page: &mut Page, routes: &[&RouteSnapshot]) {
                 ("verdict", verdict),
                 ("reason", reason),
             ];
-            page.sample(name, &labels, count);
+            family.sample(&labels, count);
         }
     }
 }
 
-fn durations(page: &mut Page, routes: &[&RouteSnapshot]) {
-    let name = "weir_request_duration_seconds";
-    page.family(
-        name,
-        "histogram",
+fn durations(page: &mut Exposition, routes: &[&RouteSnapshot]) {
+    let bounds = DURATION_BOUNDS.map(|micros| micros as f64 / 1e6);
+    let mut family = page.histogram(
+        "weir_request_duration_seconds",
         "Time from the head of a request to the head of its answer.",
+        &bounds,
     );
-    let bounds = DURATION_BOUNDS.map(|micros| (micros as f64 / 1e6).to_string());
-    let [bucket, sum, count] = ["bucket", "sum", "count"].map(|part| format!("{name}_{part}"));
     for route in routes {
-        let (label, mut total) = (("route", &*route.name), 0);
-        let bounds = bounds.iter().map(String::as_str).chain(["+Inf"]);
-        for (bound, requests) in bounds.zip(&route.durations) {
-            total += requests;
-            page.sample(&bucket, &[label, ("le", bound)], total);
-        }
-        page.sample(&sum, &[label], route.total_seconds);
-        page.sample(&count, &[label], total);
+        let labels = [("route", &*route.name)];
+        family.sample(&labels, &route.durations, route.total_seconds);
     }
 }
 
-fn services(page: &mut Page, services: &[ServiceSnapshot]) {
+fn services(page: &mut Exposition, services: &[ServiceSnapshot]) {
     let name = "weir_upstream_requests_total";
-    page.family(name, "counter", "Attempts at the endpoints of a service.");
+    let mut attempts = page.family(
+        name,
+        Kind::Counter,
+        "Attempts at the endpoints of a service.",
+    );
     for service in services {
         for (outcome, count) in &service.attempts {
-            page.sample(
-                name,
-                &[("service", &service.name), ("outcome", outcome)],
-                count,
-            );
+            attempts.sample(&[("service", &service.name), ("outcome", outcome)], count);
         }
     }
     let mut each = |name, kind, help, value: fn(&ServiceSnapshot) -> u64| {
-        page.family(name, kind, help);
+        let mut family = page.family(name, kind, help);
         for service in services {
-            page.sample(name, &[("service", &service.name)], value(service));
+            family.sample(&[("service", &service.name)], value(service));
         }
     };
     each(
         "weir_upstream_retries_total",
-        "counter",
+        Kind::Counter,
         "Second attempts.",
         |s| s.retries,
     );
     each(
         "weir_upstream_endpoints",
-        "gauge",
+        Kind::Gauge,
         "Known endpoints.",
         |s| s.endpoints.len() as u64,
     );
     each(
         "weir_upstream_healthy",
-        "gauge",
+        Kind::Gauge,
         "Endpoints that are neither ejected nor down.",
         |s| s.healthy() as u64,
     );
