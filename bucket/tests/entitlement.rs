@@ -5,15 +5,12 @@
 //! rate / 10^9` over the grants' segments, in fractions of 10^9 with 128 bits, without wrapping. It
 //! checks every window that ends at an admission.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::ptr::NonNull;
 
 use proptest::prelude::*;
-use support::limit::{Limit, Piece};
 use weir_bucket::{InstallStatus, LimitRef, LimitSlot, SharedMemory};
+
+use crate::support::limit::{Limit, Piece};
 
 const NANOS: i128 = 1_000_000_000;
 

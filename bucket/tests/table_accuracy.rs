@@ -1,9 +1,7 @@
 //! Accuracy of the table of keys, compared with an exact bucket for each key.
 //! Guarantee 1.
 
-mod support;
-
-use support::{
+use crate::support::{
     START,
     keys::{Exact, NumberedKeys, colliding},
     random::Random,

@@ -5,11 +5,9 @@
 //! a least-recently-used hash with the same memory, and with the same number of entries.
 //! Guarantee 1.
 
-mod support;
-
 use std::{cmp::Reverse, collections::BinaryHeap};
 
-use support::{
+use crate::support::{
     START,
     keys::{Exact, LeastRecentlyUsed, NumberedKeys},
     random::Random,

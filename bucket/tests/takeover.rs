@@ -1,13 +1,10 @@
 //! An exported bucket continues in another program. It never gains tokens, and loses only those
 //! that accrue in between.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use proptest::prelude::*;
-use support::limit::{Limit, Piece, REQUEST};
 use weir_bucket::{InstallRequest, InstallStatus, Operation, entitlement_at, install, level_at};
+
+use crate::support::limit::{Limit, Piece, REQUEST};
 
 const BEGIN: u64 = 1 << 40;
 

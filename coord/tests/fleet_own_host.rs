@@ -1,19 +1,18 @@
 //! A leader and its own host, which is a regular member.
 
-mod support;
-
 use std::time::Duration;
 
-use support::{
-    id,
-    leading::{BEGIN, TIMING, leading, policy, report},
-    member,
-};
 use tokio::time::timeout;
 use weir_coord::zookeeper::Event;
 use weir_coord_core::record::Roster;
 use weir_coord_core::record::TermRecord;
 use weir_model::{Term, message::ToNode};
+
+use crate::support::{
+    self, id,
+    leading::{BEGIN, TIMING, leading, policy, report},
+    member,
+};
 
 /// Longer than it takes to connect over loopback.
 const A_WHILE: Duration = Duration::from_millis(200);

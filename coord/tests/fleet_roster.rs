@@ -1,19 +1,18 @@
 //! Membership as a leader sees it, for different orders of events from ZooKeeper.
 //! Guarantee 6.
 
-mod support;
-
-use support::{
-    id,
-    leading::{BEGIN, TIMING, leading, policy, report},
-    member,
-};
 use weir_coord::{
     fleet::Fleet,
     zookeeper::{Event, Events},
 };
 use weir_coord_core::{record::Roster, trial::Trial};
 use weir_model::{Nanos, NodeId, PolicyVersion};
+
+use crate::support::{
+    id,
+    leading::{BEGIN, TIMING, leading, policy, report},
+    member,
+};
 
 /// A policy with more room than the previous one, [`PolicyVersion`] 1.
 const CHANGE: PolicyVersion = PolicyVersion(2);

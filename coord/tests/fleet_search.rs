@@ -1,12 +1,9 @@
 //! Search for the leader without ZooKeeper.
 //! Guarantee 2.
 
-mod support;
-
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use support::{DEADLINE, Node, SESSION, first_host, id, live, member, server, settings, until};
 use tokio::{net::TcpListener, time::timeout};
 use tonic::transport::Server;
 use weir_coord::{
@@ -22,6 +19,10 @@ use weir_coord_core::{
     timing::Timing,
 };
 use weir_model::{Incarnation, Nanos, PolicyVersion, Term, message::FromNode};
+
+use crate::support::{
+    DEADLINE, Node, SESSION, first_host, id, live, member, server, settings, until,
+};
 
 const TICK: Duration = Timing::DEFAULT.tick;
 

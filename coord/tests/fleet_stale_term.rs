@@ -1,20 +1,19 @@
 //! A stored `term` below one that this node knew before a restart.
 //! Guarantee 1.
 
-mod support;
-
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use support::{
-    Node, SESSION, first_host, id, live, observer, overwrite, server, settings, stored_term, until,
-};
 use weir_coord::{
     fleet::Fleet,
     zookeeper::{self, Event, Events},
 };
 use weir_coord_core::{record::TermRecord, timing::Timing};
 use weir_model::{Nanos, Term};
+
+use crate::support::{
+    Node, SESSION, first_host, id, live, observer, overwrite, server, settings, stored_term, until,
+};
 
 /// A daemon's fleet and its events.
 struct Daemon {

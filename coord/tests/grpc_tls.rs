@@ -1,7 +1,5 @@
 //! Streams between nodes over TLS: which peers are accepted, and for which identity.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{fs, net::SocketAddr, time::Duration};
 
 use futures::{StreamExt, stream};

@@ -1,14 +1,11 @@
 //! The stream to the leader, over a network that loses data.
 //! Guarantee 2.
 
-mod support;
-
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
 
-use support::{DEADLINE, id, until};
 use tokio::{
     io::{AsyncReadExt as _, copy_bidirectional},
     net::{TcpListener, TcpStream},
@@ -26,6 +23,8 @@ use weir_model::{
     Generation, Incarnation, Nanos, PolicyVersion, Term,
     message::{Commit, FromNode, ProposalId, ToNode},
 };
+
+use crate::support::{DEADLINE, id, until};
 
 /// Relays connections. On command the first one loses all data, but stays open.
 async fn relay(listener: TcpListener, server: String, mut cut: watch::Receiver<bool>, ends: Ends) {

@@ -1,10 +1,7 @@
 //! With credentials, every znode is closed to other clients.
 
-mod support;
-
 use std::fs;
 
-use support::{Node, SESSION, member, server, settings};
 use weir_coord::{
     testing::ZooKeeperServer,
     zookeeper::{Credentials, Event, LockName, Publication, Refusal},
@@ -13,6 +10,8 @@ use weir_coord_core::record::StoreOutcome;
 use weir_model::PolicyVersion;
 use weir_tls::SecretFile;
 use zookeeper_client::{Acls, Client, CreateMode, Error};
+
+use crate::support::{self, Node, SESSION, member, server, settings};
 
 fn credentials() -> Credentials {
     Credentials::new("weir", "a secret")

@@ -1,14 +1,9 @@
 //! Connections while some servers, or some addresses of one, do not answer.
 //! Guarantee 2.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
-use std::{env, fs, io, process::Command, sync::Arc, time::Duration};
+use std::{fs, io, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use support::{DEADLINE, Node, SESSION, SHORT_SESSION, server, settings};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
     net::{TcpListener, TcpSocket, TcpStream},
@@ -16,9 +11,11 @@ use tokio::{
     time::timeout,
 };
 use weir_coord::{
-    testing::{Fault, Proxy},
+    testing::{Fault, Proxy, is_own_process, rerun_in_own_process},
     zookeeper::Event,
 };
+
+use crate::support::{DEADLINE, Node, SESSION, SHORT_SESSION, server, settings};
 
 /// The client waits two fifths of this for each server, which exceeds every time limit here.
 const LONG_SESSION: Duration = Duration::from_secs(120);
@@ -61,31 +58,16 @@ async fn a_silent_server_does_not_delay_a_connection() {
     .await;
 }
 
-/// Set in the child process, which has a host name with two addresses.
-const INNER: &str = "WEIR_TEST_NAME_WITH_TWO_ADDRESSES";
-
 /// The resolver returns 127.0.0.1 first. The socket there has a full queue, so its packets are
 /// dropped.
 #[tokio::test]
 async fn a_silent_address_does_not_delay_the_others_of_its_name() {
-    if env::var_os(INNER).is_none() {
+    if !is_own_process() {
         let hosts = tempfile::NamedTempFile::new().unwrap();
         fs::write(hosts.path(), "127.0.0.1 zk.test\n127.0.0.2 zk.test\n").unwrap();
-        let status = Command::new("unshare")
-            .args([
-                "--mount",
-                "sh",
-                "-ec",
-                "mount --bind \"$1\" /etc/hosts; shift; exec \"$@\"",
-                "sh",
-            ])
-            .arg(hosts.path())
-            .arg(env::current_exe().unwrap())
-            .args(["--exact", "--nocapture"])
-            .arg("a_silent_address_does_not_delay_the_others_of_its_name")
-            .env(INNER, "1")
-            .status();
-        assert!(status.unwrap().success());
+        let script = "mount --bind \"$1\" /etc/hosts; shift; exec \"$@\"";
+        let hosts = hosts.path().to_str().unwrap();
+        rerun_in_own_process(&["unshare", "--mount", "sh", "-ec", script, "sh", hosts]);
         return;
     }
     let server = server();

@@ -1,12 +1,6 @@
 //! Two hosts with one identity: the second waits, and a host that finds another one registered
 //! gives up.
 
-mod support;
-
-use support::{
-    DEADLINE, Node, SESSION, SHORT_SESSION, address, first_host, id, live, member, observer,
-    server, settings, until,
-};
 use tokio::time::timeout;
 use weir_coord::{
     fleet::{Fleet, Notice},
@@ -19,6 +13,11 @@ use weir_coord_core::{
 };
 use weir_model::Nanos;
 use zookeeper_client::Client;
+
+use crate::support::{
+    DEADLINE, Node, SESSION, SHORT_SESSION, address, first_host, id, live, member, observer,
+    server, settings, until,
+};
 
 const NOW: Nanos = Nanos(1_000_000_000);
 

@@ -1,18 +1,18 @@
 //! Registration and candidacy against a real server.
 
-mod support;
-
 use std::collections::BTreeSet;
 
-use support::{
-    Node, SESSION, SHORT_SESSION, candidates, id, observer, server, settings, stored_term, until,
-};
 use weir_coord::{
     testing::{Fault, Options, Proxy, ZooKeeperServer, request},
     zookeeper::{Event, Refusal, TakeOverFailure},
 };
 use weir_model::Term;
 use zookeeper_client::Client;
+
+use crate::support::{
+    self, Node, SESSION, SHORT_SESSION, candidates, id, observer, server, settings, stored_term,
+    until,
+};
 
 async fn candidacies(client: &Client) -> Vec<String> {
     let mut names = client

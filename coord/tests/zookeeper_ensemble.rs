@@ -1,8 +1,5 @@
 //! An ensemble of three servers with crashes, pauses and network failures.
 
-mod support;
-
-use support::{Node, SESSION, SHORT_SESSION, member, observer_of, server, settings, stored_term};
 use weir_coord::{
     testing::{Ensemble, Fault, Options, Proxy},
     zookeeper::Event,
@@ -10,6 +7,10 @@ use weir_coord::{
 use weir_coord_core::record::{StoreOutcome, TermRecord};
 use weir_model::Incarnation;
 use zookeeper_client::Client;
+
+use crate::support::{
+    self, Node, SESSION, SHORT_SESSION, member, observer_of, server, settings, stored_term,
+};
 
 fn ensemble() -> Ensemble {
     Ensemble::start(3, &Options::default()).expect("three ZooKeeper servers")

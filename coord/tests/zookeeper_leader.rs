@@ -1,11 +1,5 @@
 //! Terms and a leader's writes, with a real server and an unreliable network.
 
-mod support;
-
-use support::{
-    DEADLINE, Node, SESSION, SHORT_SESSION, candidates, envelope, id, member, observer, server,
-    settings, stored_term, take_over, until,
-};
 use weir_coord::{
     testing::{Fault, Proxy, request},
     zookeeper::{Event, Refusal, RosterError, TakeOverFailure},
@@ -16,6 +10,11 @@ use weir_coord_core::{
 };
 use weir_model::Term;
 use zookeeper_client::Client;
+
+use crate::support::{
+    self, DEADLINE, Node, SESSION, SHORT_SESSION, candidates, envelope, id, member, observer,
+    server, settings, stored_term, take_over, until,
+};
 
 #[tokio::test]
 async fn a_new_term_is_above_the_stored_and_the_promised_one() {

@@ -1,15 +1,16 @@
 //! Distributed locks with a real server and an unreliable network.
 
-mod support;
-
 use std::time::Duration;
 
-use support::{DEADLINE, Node, SESSION, SHORT_SESSION, observer, server, settings, until};
 use weir_coord::{
     testing::{Fault, Proxy, request},
     zookeeper::{Event, LockError, LockName},
 };
 use zookeeper_client::Client;
+
+use crate::support::{
+    self, DEADLINE, Node, SESSION, SHORT_SESSION, observer, server, settings, until,
+};
 
 const NAME: LockName = LockName::Policy;
 

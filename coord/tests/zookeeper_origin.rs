@@ -1,16 +1,13 @@
 //! Origins of policy versions, with a real server.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::time::Duration;
 
-use support::{Node, SESSION, observer, server, settings};
 use weir_coord::zookeeper::{
     Author, Event, Origin, PolicyEntry, Publication, RECORD_BYTES_MAX, ZooKeeperHandle,
 };
 use weir_model::PolicyVersion;
+
+use crate::support::{self, Node, SESSION, observer, server, settings};
 
 const FIRST: PolicyVersion = PolicyVersion(1);
 const SECOND: PolicyVersion = PolicyVersion(2);

@@ -1,11 +1,7 @@
 //! Policy documents with a real server and an unreliable network.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::time::Duration;
 
-use support::{Node, SESSION, observer, open, server, settings, until};
 use weir_coord::{
     testing::{Fault, Proxy, request},
     zookeeper::{
@@ -19,6 +15,8 @@ use weir_coord_core::{
 };
 use weir_model::PolicyVersion;
 use zookeeper_client::Client;
+
+use crate::support::{self, Node, SESSION, observer, open, server, settings, until};
 
 /// Number of members that a policy has room for.
 const PLACES: u32 = 8;

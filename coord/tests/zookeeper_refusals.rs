@@ -1,22 +1,19 @@
 //! Refusals of real servers. Each is reported once, with the setting to change.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::{fs, time::Duration};
 
-use support::{
-    FLEET, Node, SESSION, SHORT_SESSION,
-    log::{Log, WARNINGS},
-    open, until,
-};
 use tokio::time::{Instant, sleep_until};
 use weir_coord::{
     testing::{Ensemble, Options, ZooKeeperServer},
     zookeeper::{Credentials, Event, Refusal, Scheme, Settings},
 };
 use zookeeper_client::{Acl, AuthId, Client, Error, Permission};
+
+use crate::support::{
+    self, FLEET, Node, SESSION, SHORT_SESSION,
+    log::{Log, WARNINGS},
+    open, until,
+};
 
 fn server(settings: &[&str]) -> ZooKeeperServer {
     let settings = settings.iter().map(|line| (*line).to_owned()).collect();

@@ -1,15 +1,12 @@
 //! The store of the `requests` document, on a real server.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::Arc;
 
-use support::{candidates, observer, server, until};
 use tokio::sync::watch;
 use weir_coord::zookeeper::{HISTORY_MAX, PolicyError, Publication, RequestsStore, StoredRequests};
 use weir_model::PolicyVersion;
+
+use crate::support::{candidates, observer, server, until};
 
 /// Starts the mirror of a host that has saved a version, and returns its copy.
 fn mirror(

@@ -1,13 +1,10 @@
 //! Logs of the ZooKeeper connection never contain a password, at any level.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::fs;
 
-use support::{Node, SESSION, log::Log, server, settings};
 use weir_coord::zookeeper::{Credentials, Event, Scheme};
+
+use crate::support::{Node, SESSION, log::Log, server, settings};
 
 const CANARY: &str = "canary-7c9e6679-f3b1";
 

@@ -1,9 +1,5 @@
 //! TLS between Weir and ZooKeeper, with a real server that requires client certificates.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::{
     fs,
     path::Path,
@@ -11,13 +7,6 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use support::{
-    Node, SESSION, SHORT_SESSION,
-    log::{Log, WARNINGS},
-    member,
-    pem::{Authority, Identity},
-    settings, until,
-};
 use tokio::net::{TcpListener, TcpSocket};
 use weir_coord::{
     grpc::{self, Security},
@@ -26,6 +15,14 @@ use weir_coord::{
 };
 use weir_coord_core::record::StoreOutcome;
 use weir_tls::{Credentials, NamedServers, TlsFiles};
+
+use crate::support::{
+    Node, SESSION, SHORT_SESSION,
+    log::{Log, WARNINGS},
+    member,
+    pem::{Authority, Identity},
+    settings, until,
+};
 
 const HERE: &[&str] = &["127.0.0.1"];
 

@@ -1,7 +1,5 @@
 //! `weir cert`: the files that it creates, and those that it keeps.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     fs,
     os::unix::fs::PermissionsExt as _,

@@ -1,12 +1,11 @@
 //! Commands that ask a fleet, with a mock daemon and without a daemon.
 
-mod support;
-
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
 use serde_json::{Value, json};
-use support::{Daemon, text, weir};
 use tonic::{Code, Status};
+
+use crate::support::{self, Daemon, text, weir};
 
 fn json_of(daemon: &Daemon, arguments: &[&str], code: i32) -> Value {
     let output = daemon

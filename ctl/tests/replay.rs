@@ -1,10 +1,9 @@
 //! `weir replay`, with a mock daemon.
 
-mod support;
-
 use serde_json::Value;
-use support::{Daemon, text};
 use weir_proto::admin::v1;
+
+use crate::support::{self, Daemon, text};
 
 /// Ten seconds at 20,000, then ten at 50,000 packets a second, on the only member.
 fn recorded() -> Daemon {

@@ -1,10 +1,9 @@
 //! The output of `weir` about sources, with a mock daemon.
 
-mod support;
-
 use serde_json::{Value, json};
-use support::{Daemon, text};
 use weir_proto::admin::v1;
+
+use crate::support::{Daemon, text};
 
 fn output_of(daemon: &Daemon, arguments: &[&str], code: i32) -> String {
     let output = daemon.weir(arguments).output().expect("weir runs");

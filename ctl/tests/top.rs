@@ -1,7 +1,5 @@
 //! `weir top` with a simulated fleet: as lines, and on a terminal created by tmux.
 
-mod support;
-
 use std::{
     env, fs,
     process::Command,
@@ -10,7 +8,8 @@ use std::{
 };
 
 use serde_json::Value;
-use support::{Daemon, feed::Feed, text};
+
+use crate::support::{Daemon, feed::Feed, text};
 
 /// Time limit for a screen to show the expected content.
 const SHOWN_WITHIN: Duration = Duration::from_secs(30);

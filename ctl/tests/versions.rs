@@ -1,11 +1,10 @@
 //! Confirmation, rollback, history, voters and membership, with a mock daemon.
 
-mod support;
-
 use serde_json::{Value, json};
-use support::{Daemon, LIMITS, text};
 use tonic::{Code, Status};
 use weir_proto::admin::v1;
+
+use crate::support::{Daemon, LIMITS, text};
 
 /// Returns standard output and standard error.
 fn said(daemon: &Daemon, arguments: &[&str], code: i32) -> (String, String) {

@@ -1,7 +1,6 @@
 //! Tests of the limits that represent hot keys.
 
 #![cfg(feature = "file")]
-#![allow(clippy::unwrap_used)]
 
 use weir_model::{Amount, HotKey, LimitId, Policy, Units, UnitsPerSecond, file, prefix::Prefix};
 

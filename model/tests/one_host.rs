@@ -1,7 +1,6 @@
 //! Tests of the defaults of a limits file on a single host.
 
 #![cfg(feature = "file")]
-#![allow(clippy::unwrap_used)]
 
 use weir_model::{Limit, file::Scope};
 

@@ -1,7 +1,6 @@
 //! Tests of the arms of packet limits.
 
 #![cfg(feature = "file")]
-#![allow(clippy::unwrap_used)]
 
 use std::{net::IpAddr, ops::Range};
 

@@ -1,7 +1,4 @@
 //! Trials on a host alone, where no other host could return to the previous policy.
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
 
 use std::{
     fs,
@@ -12,11 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use daemon_support::{Daemon, Host, ask};
 use tonic::{Code, Status};
 use weir_proto::admin::v1::{
     ApplyRequest, ConfirmRequest, RollbackRequest, StatusReply, StatusRequest,
 };
+
+use crate::daemon_support::{Daemon, Host, ask};
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// A trial's time. Long enough for a slow machine to send a request, or to start a daemon, before it ends.

@@ -1,12 +1,8 @@
 //! The console over HTTP: access, responses, and the security headers.
 
-#![allow(clippy::unwrap_used)]
-
-mod console_support;
-
 use std::{sync::atomic::Ordering, time::Duration};
 
-use console_support::{Served, ask, connected, feed::Feed, read_until, serve};
+use crate::console_support::{Served, ask, connected, feed::Feed, read_until, serve};
 
 const TOKEN: &str = "correct horse; battery=staple%20";
 const SMALL: Feed = Feed {

@@ -1,13 +1,11 @@
 //! The console in a real browser, with a hundred nodes and a thousand limits.
 
-#![allow(clippy::unwrap_used)]
-
-mod console_support;
-
 use std::{fs, time::Duration};
 
-use console_support::{Mood, Served, browser::Browser, feed::Feed, serve};
 use serde_json::json;
+use weir_coord::testing::{is_own_process, rerun_in_own_process};
+
+use crate::console_support::{Mood, Served, browser::Browser, feed::Feed, serve};
 
 const FLEET: Feed = Feed {
     nodes: 100,
@@ -411,6 +409,10 @@ async fn a_log_in_lasts() {
 
 #[tokio::test]
 async fn memory_does_not_grow_with_updates() {
+    // The daemon's memory is that of this process, to which other tests would add theirs.
+    if !is_own_process() {
+        return rerun_in_own_process(&[]);
+    }
     // Ten times as often as in the daemon, but slow enough for a slow machine to keep up.
     let served = serve(FLEET, None, OFTEN).await;
     let updates = std::env::var("WEIR_CONSOLE_UPDATES").ok();

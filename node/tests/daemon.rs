@@ -1,8 +1,5 @@
 //! Failures of the daemon. Each ends with a message that describes the problem and the remedy, and with an exit
 //! code, and nothing is left half-attached.
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
 
 use std::{
     fs,
@@ -11,8 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use daemon_support::{Daemon, Ended, Host};
 use weir_coord::testing::{Options, ZooKeeperServer};
+
+use crate::daemon_support::{Daemon, Ended, Host};
 
 const EMBEDDED: &str = "[coordinator]\nkind = \"embedded\"\n";
 /// ZooKeeper settings with an address where nothing listens.

@@ -1,11 +1,8 @@
 //! A daemon that starts with other sizes than the one before.
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
 
 use std::fs;
 
-use daemon_support::Host;
+use crate::daemon_support::Host;
 
 const THIS_NODE: &str = "7b0e2c1e-4c1f-4c3e-9d55-0f6a3f1d2a01";
 const LIMITS: &str = "version = 1\n[[limit]]\nname = \"udp\"\nproto = \"udp\"\nports = [9999]\n\

@@ -1,7 +1,4 @@
 //! Interfaces that disappear, return, are renamed, or lose their program while the daemon runs.
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
 
 use std::{
     fs,
@@ -12,8 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use daemon_support::{Daemon, Host, PATIENCE, ask};
 use weir_proto::admin::v1::{ApplyRequest, Interface, StatusRequest};
+
+use crate::daemon_support::{Daemon, Host, PATIENCE, ask};
 
 const LIMITS: &str = "version = 1\n[[limit]]\nname = \"udp\"\nproto = \"udp\"\n\
                       ports = [9999]\nrate = \"10 packets/s\"\nburst = \"20 packets\"\n";

@@ -1,8 +1,5 @@
 //! The daemon's data about sources, on a real host with real frames: the heaviest ones, and the reason for
 //! drops. Sampling must not affect the counters.
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
 
 use std::{
     fs,
@@ -11,12 +8,13 @@ use std::{
     process::Command,
 };
 
-use daemon_support::{Daemon, Host, ask};
 use weir_coord::testing::{Options, ZooKeeperServer};
 use weir_proto::admin::v1::{
     ApplyRequest, DemandRequest, ExplainReply, ExplainRequest, LimitRow, LimitsRequest,
     NodesRequest, OverviewRequest, StatusRequest, admin_client::AdminClient,
 };
+
+use crate::daemon_support::{Daemon, Host, ask};
 
 const LIMITS: &str = "version = 1\n\
     [[limit]]\nname = \"per-client\"\nper = { source_v4 = 32, source_v6 = 64 }\nproto = \"udp\"\n\

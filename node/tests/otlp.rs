@@ -1,6 +1,7 @@
 //! Traces of a real daemon, as a collector receives them.
 #![allow(clippy::unwrap_used)]
 
+#[allow(dead_code, reason = "the program `main.rs` uses the rest")]
 mod daemon_support;
 
 use std::{

@@ -1,8 +1,5 @@
 //! The daemon runs without any privileges after start-up, and can still enforce limits, apply policies, save
 //! its state, and be replaced by a new one.
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
 
 use std::{
     fs,
@@ -13,9 +10,10 @@ use std::{
     path::Path,
 };
 
-use daemon_support::{Daemon, Ended, Host, default_account};
 use tonic::transport::Endpoint;
 use weir_proto::admin::v1::{ApplyRequest, LimitsRequest, admin_client::AdminClient};
+
+use crate::daemon_support::{Daemon, Ended, Host, default_account};
 
 /// `overflowuid`: a user that owns no files.
 const OVERFLOW: u32 = 65534;

@@ -1,10 +1,6 @@
 //! A fleet with all security features: certificates from `weir cert` for hosts and operators, and a password
 //! for ZooKeeper. It elects a leader, checks permissions, survives rotation and the loss of its leader, and
 //! never reveals a secret.
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
-mod secured_support;
 
 use std::{
     collections::BTreeMap,
@@ -13,8 +9,10 @@ use std::{
     net::TcpStream,
 };
 
-use daemon_support::Ended;
-use secured_support::{DAEMONS, Secured, name};
+use crate::{
+    daemon_support::Ended,
+    secured_support::{DAEMONS, Secured, name},
+};
 
 const LIMITS: &str = "version = 1\n[[limit]]\nname = \"dns\"\nproto = \"udp\"\nports = [53]\n\
                       rate = \"10k packets/s\"\n";

@@ -1,14 +1,11 @@
 //! Members with `interfaces = []`.
 
-#![allow(clippy::unwrap_used)]
-
-mod daemon_support;
-
 use std::{fs, os::unix::fs::chown};
 
-use daemon_support::{Host, ask};
 use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 use weir_proto::admin::v1;
+
+use crate::daemon_support::{Host, ask};
 
 const LIMITS: &str = "version = 1\n[fleet]\nmax_members = 4\n[[limit]]\nname = \"udp\"\n\
                       proto = \"udp\"\nrate = \"10k packets/s\"\nfloor = \"10%\"\n";

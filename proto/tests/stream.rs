@@ -1,7 +1,5 @@
 //! A stream's decoders return exactly the input of its encoders.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{sync::Arc, time::Duration};
 
 use proptest::{collection::vec, prelude::*};

@@ -169,7 +169,7 @@ pub(crate) fn become_fleet_bench(arguments: &[OsString]) -> Result<bool> {
     shell::run(&mut shell::cargo(&format!("build {PACKAGES}")))?;
     let name = arguments.first().map(|name| name.to_string_lossy());
     let mut tests = shell::cargo(&format!(
-        "test {PACKAGES} --test gateway -- --ignored --nocapture --test-threads 1"
+        "test {PACKAGES} --test gate -- --ignored --nocapture --test-threads 1"
     ));
     replace(tests.arg(format!("fleet::figures::{}", name.unwrap_or_default())))
 }

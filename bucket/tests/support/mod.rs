@@ -1,5 +1,5 @@
 //! Buckets in memory, and reference models. Tests of other crates use them too.
-#![allow(dead_code, missing_docs, unreachable_pub, clippy::unwrap_used)]
+#![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
 
 pub mod keys;
 pub mod limit;

@@ -17,10 +17,12 @@ impl Random {
         ((u128::from(self.word()) * u128::from(bound)) >> 64) as u64
     }
 
+    #[allow(dead_code, reason = "tests of other crates use it")]
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len() as u64) as usize]
     }
 
+    #[allow(dead_code, reason = "tests of other crates use it")]
     pub fn pick_mut<'a, T>(&mut self, from: &'a mut [T]) -> &'a mut T {
         &mut from[self.below(from.len() as u64) as usize]
     }

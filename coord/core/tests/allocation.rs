@@ -1,14 +1,12 @@
 //! Tests of the allocation of limits without floors.
-#![allow(clippy::unwrap_used)]
 
-mod limits;
-
-use limits::limit;
 use weir_coord_core::{
     allocation::{AllocationInput, step, targets},
     book::{Book, Entry, Holding},
 };
 use weir_model::{Amount, Limit, Units, UnitsPerSecond, policy::OnExpiry};
+
+use crate::limits::limit;
 
 /// Creates a limit that reserves no floors but is divisible.
 fn closed(name: &str, rate: u64, burst: u64) -> Limit {

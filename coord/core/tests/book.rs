@@ -1,7 +1,5 @@
 //! Tests of the leader's ledger: upper bounds must cover everything that nodes may hold.
 
-#![allow(clippy::unwrap_used)]
-
 use weir_coord_core::{
     book::{Book, Change, Entry},
     record::{EnvelopeRecord, LimitEnvelope, NodeEnvelope},

@@ -1,18 +1,16 @@
 //! A leader whose thread is busy lengthens the period of reports and plans, but not that of its signs
 //! of life. Otherwise one lost message would look like a lost leader.
 
-#![allow(clippy::unwrap_used)]
-
-mod fleet;
-mod limits;
-mod node;
-
 use std::time::Duration;
 
-use fleet::{BEGINNING, TIMING, id, leader, member, new_node};
-use limits::limit;
 use weir_coord_core::leader::{Command, Input};
 use weir_model::message::{FromNode, ToNode};
+
+use crate::{
+    fleet::{BEGINNING, TIMING, id, leader, member, new_node},
+    limits::limit,
+    node,
+};
 
 const NODES: usize = 6;
 const VOTERS: usize = 3;

@@ -1,10 +1,10 @@
 //! Tests of leases whose limit gets other units by a new policy.
 
-mod limits;
-
 use proptest::prelude::*;
 use weir_coord_core::{carry::rescale_lease, follower::Grant, rules::Rules};
 use weir_model::{Amount, Cost, Limit, Nanos, Scale, Units, UnitsPerSecond, policy::Promise};
+
+use crate::limits;
 
 const NOW: Nanos = Nanos(5_000);
 const END: Nanos = Nanos(9_000);

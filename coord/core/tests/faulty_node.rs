@@ -4,15 +4,8 @@
 //! The node sends messages in its own name only. The transport prevents messages in the names of
 //! others.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code, reason = "other tests need the rest")]
-mod limits;
-mod node;
-
 use std::{collections::BTreeMap, time::Duration};
 
-use limits::limit;
 use proptest::prelude::*;
 use weir_coord_core::{
     follower::{Follower, FollowerConfig},
@@ -29,6 +22,8 @@ use weir_model::{
     prefix::Prefix,
     register::{EnvelopeRecord, LimitEnvelope, NodeEnvelope},
 };
+
+use crate::{limits::limit, node};
 
 const CORRECT_NODES: u128 = 3;
 const FAULTY: NodeId = NodeId::from_u128(9);

@@ -1,7 +1,5 @@
 //! Tests of the order in which a node adds and removes hot keys.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use weir_coord_core::{

@@ -1,15 +1,8 @@
 //! Tests of a leader and its nodes, connected without delay: processes that must end, and states
 //! that must not occur.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code, reason = "other tests need the rest")]
-mod limits;
-mod node;
-
 use std::{collections::BTreeMap, time::Duration};
 
-use limits::limit;
 use weir_coord_core::{
     follower::{Follower, FollowerConfig},
     leader::{Command, Input, Leader, TermStart},
@@ -27,6 +20,8 @@ use weir_model::{
     policy::{FleetSettings, Key},
     prefix::Prefix,
 };
+
+use crate::{limits::limit, node};
 
 /// Maximum number of messages in a tick; more indicate an endless exchange.
 const MOST_MESSAGES: usize = 1_000;

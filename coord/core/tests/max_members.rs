@@ -3,19 +3,11 @@
 //! policies with a smaller `max_members` like its predecessor.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code, reason = "other tests need the rest")]
-mod fleet;
-mod limits;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use fleet::{BEGINNING, TIMING, id, member, new_node};
-use limits::limit;
 use weir_coord_core::{
     follower::{self, Follower, FollowerConfig},
     leader::{Command, Input, Leader, TermStart},
@@ -26,6 +18,11 @@ use weir_model::{
     Incarnation, Limit, Nanos, Policy, PolicyVersion, Term,
     message::FromNode,
     policy::{FleetSettings, Key},
+};
+
+use crate::{
+    fleet::{BEGINNING, TIMING, id, member, new_node},
+    limits::limit,
 };
 
 const SMALL: PolicyVersion = PolicyVersion(1);

@@ -1,11 +1,7 @@
 //! Tests of a member without a fleet: its reactions to ZooKeeper.
 
-#[allow(dead_code, reason = "other tests need the rest")]
-mod fleet;
-
 use std::time::Duration;
 
-use fleet::{BEGINNING, TIMING, id, member};
 use weir_coord_core::{
     candidacy::QueuePosition,
     member::{Member, MemberConfig, Output, Request},
@@ -13,6 +9,8 @@ use weir_coord_core::{
     rules::Rules,
 };
 use weir_model::Incarnation;
+
+use crate::fleet::{BEGINNING, TIMING, id, member};
 
 fn registered(number: usize) -> Member {
     let mut node = Member::new(MemberConfig {

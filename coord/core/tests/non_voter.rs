@@ -1,23 +1,16 @@
 //! Tests of rule 6, *take-over*: only promises of voters count. A register from another node could
 //! hide grants, or contain invented ones.
 
-#![allow(clippy::unwrap_used)]
-
-mod fleet;
-mod limits;
-mod node;
-#[allow(dead_code, reason = "other tests need the rest")]
-mod successive_leaders;
-
 use std::time::Duration;
 
-use successive_leaders::{FIRST, NON_VOTER, SECOND, TIMING, World, id, the_limit};
 use weir_coord_core::{leader::Input, record::EnvelopeRecord};
 use weir_model::{
     Amount, Generation, Incarnation, PolicyVersion, Term,
     message::{FromNode, Promise, Timestamp},
     register::{LimitEnvelope, NodeEnvelope},
 };
+
+use crate::successive_leaders::{FIRST, NON_VOTER, SECOND, TIMING, World, id, the_limit};
 
 /// Starts a take-over while the first leader's grants use the whole budget. A non-voter answers
 /// first, with this register.

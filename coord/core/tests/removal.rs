@@ -4,16 +4,8 @@
 //! would give back its whole share but never leave: a fleet whose only member holds nothing.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
-
-mod fleet;
-mod limits;
-mod node;
-
 use std::{collections::BTreeMap, time::Duration};
 
-use fleet::{BEGINNING, TIMING, id, member, new_node};
-use limits::limit;
 use weir_coord_core::{
     follower::Follower,
     leader::{Command, Input, Leader},
@@ -22,6 +14,12 @@ use weir_coord_core::{
 use weir_model::{
     Limit, Nanos, NodeId,
     message::{FromNode, LimitReport},
+};
+
+use crate::{
+    fleet::{self, BEGINNING, TIMING, id, member, new_node},
+    limits::limit,
+    node,
 };
 
 const ONLY: usize = 1;

@@ -2,15 +2,7 @@
 //! it, and the voters may have promised a new leader, which counts older leases only up to those
 //! promises.
 
-#![allow(clippy::unwrap_used)]
-
-mod fleet;
-mod limits;
-mod node;
-#[allow(dead_code, reason = "other tests need the rest")]
-mod successive_leaders;
-
-use successive_leaders::{FIRST, NON_VOTER, SECOND, TIMING, World, the_limit};
+use crate::successive_leaders::{FIRST, NON_VOTER, SECOND, TIMING, World, the_limit};
 
 #[test]
 fn a_repeated_proposal_does_not_renew_leases_beyond_a_take_over() {

@@ -2,21 +2,19 @@
 //! ZooKeeper has no quorum, or because the leader has no candidacy. Without repetition, the fleet
 //! continues with a lost voter until it loses the next one.
 
-#![allow(clippy::unwrap_used)]
-
-mod fleet;
-mod limits;
-mod node;
-
 use std::time::Duration;
 
-use fleet::{BEGINNING, TIMING, id, leader, member, new_node};
-use limits::limit;
 use weir_coord_core::{
     follower::Follower,
     leader::{Command, Input},
 };
 use weir_model::message::FromNode;
+
+use crate::{
+    fleet::{BEGINNING, TIMING, id, leader, member, new_node},
+    limits::limit,
+    node,
+};
 
 #[test]
 fn a_failed_change_of_voters_is_requested_again() {

@@ -3,6 +3,7 @@
 mod ensemble;
 mod nodes;
 mod proxy;
+mod rerun;
 mod server;
 
 use std::{error::Error, thread, time::Duration};
@@ -12,6 +13,7 @@ use zookeeper_client::{Acls, Client, CreateMode};
 pub use ensemble::Ensemble;
 pub use nodes::{Node, program, wait_until};
 pub use proxy::{Fault, Proxy, request};
+pub use rerun::{is_own_process, rerun_in_own_process};
 pub use server::{Options, ZooKeeperServer, free_port};
 
 /// A session timeout that suffices for the first answer of a new server on a busy machine.

@@ -8,10 +8,8 @@ use weir_coord::{
 };
 use zookeeper_client::Client;
 
-use crate::{
-    fixture::{NAME, SOON, clock, holders, initialised, locks, places, taken},
-    support::{Node, SESSION, id, observer, open, server, settings, until},
-};
+use super::fixture::{NAME, SOON, clock, holders, initialised, locks, places, taken};
+use crate::support::{Node, SESSION, id, observer, open, server, settings, until};
 
 fn terms(keeper: u128) -> Keep {
     Keep {

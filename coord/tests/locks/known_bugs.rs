@@ -13,10 +13,8 @@ use weir_coord::{
 };
 use zookeeper_client::{Acls, Client, CreateMode};
 
-use crate::{
-    fixture::{DIRECTORY, NAME, SOON, holders, initialised, locks, places, taken},
-    support::{DEADLINE, until},
-};
+use super::fixture::{DIRECTORY, NAME, SOON, holders, initialised, locks, places, taken};
+use crate::support::{DEADLINE, until};
 
 /// Returns a server, a host behind a faulty network, and one with a direct connection.
 async fn two_hosts() -> (ZooKeeperServer, Proxy, Locks, Locks) {

@@ -8,10 +8,8 @@ use weir_coord::{
 };
 use zookeeper_client::{Acl, Acls, Client, CreateMode, Permission};
 
-use crate::{
-    fixture::{DIRECTORY, NAME, SOON, clock, holders, initialised, locks, places, taken},
-    support::{FLEET, open, until},
-};
+use super::fixture::{DIRECTORY, NAME, SOON, clock, holders, initialised, locks, places, taken};
+use crate::support::{FLEET, open, until};
 
 #[tokio::test]
 async fn one_client_holds_a_lock_until_it_lets_go() {

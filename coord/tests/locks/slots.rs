@@ -5,10 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use weir_coord::locks::LockFailure;
 
-use crate::{
-    fixture::{NAME, holders, initialised, locks, places, taken},
-    support::until,
-};
+use super::fixture::{NAME, holders, initialised, locks, places, taken};
+use crate::support::until;
 
 #[tokio::test]
 async fn the_stored_number_counts_until_nobody_holds_the_lock() {

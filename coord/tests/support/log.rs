@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Once},
 };
 
 use tracing::subscriber::DefaultGuard;
@@ -11,6 +11,17 @@ use tracing_subscriber::EnvFilter;
 /// Filter for Weir's warnings.
 pub const WARNINGS: &str = "weir_coord=warn,weir_tls=warn";
 
+/// Prints the logs that `RUST_LOG` selects, for all threads without a [`Log`].
+pub fn print_others() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        tracing_subscriber::fmt()
+            .with_env_filter(EnvFilter::from_default_env())
+            .with_test_writer()
+            .init();
+    });
+}
+
 /// The lines since the start of the log.
 #[derive(Clone, Default)]
 pub struct Log(Arc<Mutex<Vec<u8>>>);
@@ -18,6 +29,9 @@ pub struct Log(Arc<Mutex<Vec<u8>>>);
 impl Log {
     /// Captures the logs of this thread until the guard is dropped.
     pub fn begin(filter: &str) -> (Self, DefaultGuard) {
+        // While only one subscriber exists, a thread without it disables the events that it reaches first, for
+        // all threads.
+        print_others();
         let log = Self::default();
         let writer = log.clone();
         let subscriber = tracing_subscriber::fmt()

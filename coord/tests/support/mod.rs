@@ -1,12 +1,12 @@
 //! A node of a test fleet, and conditions to wait for.
 
-#![allow(dead_code, unreachable_pub, reason = "each test binary uses a part")]
+#![allow(unreachable_pub)]
 
 pub mod leading;
 pub mod log;
 pub mod pem;
 
-use std::{sync::Once, time::Duration};
+use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
 use weir_coord::{
@@ -33,13 +33,7 @@ pub const SHORT_SESSION: Duration = Duration::from_secs(2);
 pub const FLEET: &str = "test";
 
 pub fn server() -> ZooKeeperServer {
-    static LOG: Once = Once::new();
-    LOG.call_once(|| {
-        tracing_subscriber::fmt()
-            .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-            .with_test_writer()
-            .init();
-    });
+    log::print_others();
     ZooKeeperServer::start(Options::default()).expect("a ZooKeeper server")
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use nix::sys::signal::Signal;
 
-use crate::fleet::{Fleet, Holder, text, until};
+use super::fleet::{Fleet, Holder, text, until};
 
 /// Returns the number that the command printed after the lock's name.
 fn fence(said: &str) -> u64 {

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use crate::fleet::{Fleet, Holder, text};
+use super::fleet::{Fleet, Holder, text};
 
 const PAGE: &str = include_str!("../../../docs/locks.md");
 

@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::fleet::{Fleet, text};
+use super::fleet::{Fleet, text};
 
 const REBOOT: [&str; 6] = ["lock", "reboot", "--keep", "--no-wait", "--", "true"];
 const AFTER_BOOT: [&str; 3] = ["unlock", "reboot", "--after-boot"];

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, process::Child};
 
-use crate::fleet::Fleet;
+use super::fleet::Fleet;
 
 #[test]
 fn a_job_runs_until_it_has_succeeded_once() {

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use crate::fleet::{Fleet, Holder, text};
+use super::fleet::{Fleet, Holder, text};
 
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lock/clients");
 const SHARED: &str = "/app/locks/job";

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 
-use crate::support::{old_daemon, weir, weir_in, with_file};
+use super::support::{old_daemon, weir, weir_in, with_file};
 
 const LOGIN: &str = include_str!("../../../model/tests/fixtures/login.toml");
 const REQUESTS: &str = "version = 1\n\

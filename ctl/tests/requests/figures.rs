@@ -3,7 +3,7 @@
 use serde_json::Value;
 use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 
-use crate::support::{Client, Gate, document, service, weir, with_file};
+use super::support::{Client, Gate, document, service, weir, with_file};
 
 const LIMIT: &str = "[[limit]]\nname = \"few\"\nroutes = [\"closed\"]\nper = [\"address\"]\n\
                      rate = \"1 requests/day\"\nburst = \"3 requests\"";

@@ -6,7 +6,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use weir_coord::testing::wait_until;
 
-use crate::support::{EDGE, Gate, document, service, weir_in};
+use super::support::{EDGE, Gate, document, service, weir_in};
 
 fn with_edge(text: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();

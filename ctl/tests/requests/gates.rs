@@ -11,7 +11,7 @@ use std::{
 
 use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 
-use crate::support::{Client, Gate, document, service, weir, with_file};
+use super::support::{Client, Gate, document, service, weir, with_file};
 
 /// Sends requests, every second one on a new connection, until the sender of `stop` is dropped. Returns the
 /// number of each answer.

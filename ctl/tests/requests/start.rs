@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 use weir_coord::testing::program;
 
-use crate::support::{Client, document, service};
+use super::support::{Client, document, service};
 
 #[test]
 fn the_command_becomes_a_gate_that_serves_the_file() {

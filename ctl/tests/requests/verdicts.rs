@@ -7,7 +7,7 @@ use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 use weir_experiment::{Counter, GROUPS, Tally, TallyKey};
 use weir_proto::tallies::v1::{TallyReport, tallies_client::TalliesClient};
 
-use crate::support::{weir, weir_in, with_file};
+use super::support::{weir, weir_in, with_file};
 
 const FILE: &str = "version = 1\n\
     [experiment]\nname = \"same\"\nunit = \"source\"\nlength = \"1h\"\nwarm_up = \"1s\"\n\

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 
-use crate::support::{document, old_daemon, service, weir, with_file};
+use super::support::{document, old_daemon, service, weir, with_file};
 
 fn history(node: &Node) -> Value {
     weir(node, "history --document requests --json").json()["versions"].take()

@@ -1,8 +1,5 @@
 //! A mock daemon: an Admin service on its own unix socket, with configurable replies.
 
-// Not every test uses all of it.
-#![allow(dead_code)]
-
 pub(crate) mod feed;
 
 use std::{

@@ -1,21 +1,18 @@
 //! Exact accounting of every packet, for random limits and traffic.
 //! Guarantee 7.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use proptest::prelude::*;
-use support::{
-    Host, Random, any,
-    frames::{QUIC_INITIALS, options, ports, tcp_header, udp_with},
-    from4, ipv4, ipv6, keyed, tcp, udp,
-};
 use weir_abi::{
     Cost, InstallRequest, LimitCounters, OnExpiry, Operation, PortRange, Protocol, Reason, Rule,
     TokenTally, Totals,
 };
 use weir_bucket::multiplier;
+
+use crate::support::{
+    self, Host, Random, any,
+    frames::{QUIC_INITIALS, options, ports, tcp_header, udp_with},
+    from4, ipv4, ipv6, keyed, tcp, udp,
+};
 
 const MILLISECOND: u64 = 1_000_000;
 

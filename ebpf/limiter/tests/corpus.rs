@@ -1,19 +1,16 @@
 //! The corpus of frames: parsing and decision, for whole and truncated frames.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::{net::IpAddr, path::Path};
 
-use support::{
+use weir_abi::{Cost, PortRange, Protocol, Reason, Rule};
+use weir_limiter::{Address, Frame, Packet, Parsed, Transport, parse};
+
+use crate::support::{
     Host, any,
     corpus::{Expected, Fixture, LIMITS, read_all},
     frames::{Seen, address_bytes, read},
     on_port,
 };
-use weir_abi::{Cost, PortRange, Protocol, Reason, Rule};
-use weir_limiter::{Address, Frame, Packet, Parsed, Transport, parse};
 
 fn corpus() -> Vec<Fixture> {
     read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus"))

@@ -1,10 +1,9 @@
 //! Decisions about packets to which several limits, or none, apply.
 
-mod support;
-
-use support::{Host, any, frames::tcp_header, ipv4, ipv6, on_port, tcp, udp};
 use weir_abi::{Cost, Protocol, Reason, Rule, maps};
 use weir_limiter::{Frame, decide, parse};
+
+use crate::support::{Host, any, frames::tcp_header, ipv4, ipv6, on_port, tcp, udp};
 
 #[test]
 fn a_refusal_by_one_limit_charges_no_other() {

@@ -1,9 +1,8 @@
 //! Essential packets pass an exhausted limit, but cannot be used to bypass limits.
 
-mod support;
-
-use support::{Host, any, frames::from6, ipv4, ipv6};
 use weir_abi::Reason;
+
+use crate::support::{Host, any, frames::from6, ipv4, ipv6};
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -1,12 +1,9 @@
 //! Sampling and content of events.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use proptest::prelude::*;
-use support::{Host, Random, START, any, frames::ports, from4, ipv6, keyed, on_port, udp};
 use weir_abi::{Cost, Event, Reason, Rule};
+
+use crate::support::{Host, Random, START, any, frames::ports, from4, ipv6, keyed, on_port, udp};
 
 /// A host with a sampling interval.
 fn sampling(one_in: u32, rules: impl IntoIterator<Item = (Rule, u64)>) -> Host {

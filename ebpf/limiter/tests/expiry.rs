@@ -1,13 +1,10 @@
 //! The behaviour of limits after the end of their grant.
 //! Guarantee 4.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
-use support::{Host, START, any, udp};
 use weir_abi::{InstallRequest, InstallStatus, LimitCounters, OnExpiry, Operation, Reason, Rule};
 use weir_bucket::multiplier;
+
+use crate::support::{Host, START, any, udp};
 
 const SECOND: u64 = 1_000_000_000;
 

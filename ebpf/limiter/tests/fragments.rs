@@ -1,14 +1,13 @@
 //! Fragmented datagrams: a flood against one service does not affect others, and no fragment
 //! bypasses a limit.
 
-mod support;
+use weir_abi::{Cost, Reason, Rule, maps};
 
-use support::{
+use crate::support::{
     Host, any,
     frames::{SYN, from4, ports, tcp_header},
     ipv4, ipv6, on_port,
 };
-use weir_abi::{Cost, Reason, Rule, maps};
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -1,12 +1,9 @@
 //! Hot keys, which have leased buckets.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
-use support::{Host, any, frames::from6, from4, ipv6, keyed, udp};
 use weir_abi::{Cost, HotKey, Reason, Rule, TokenTally};
+
+use crate::support::{Host, any, frames::from6, from4, ipv6, keyed, udp};
 
 const MILLISECOND: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MILLISECOND;

@@ -1,10 +1,9 @@
 //! Keyed limits.
 
-#![allow(clippy::unwrap_used)]
+use weir_abi::{Cost, KeyLine, Protocol, Reason, Rule};
+use weir_bucket::SharedMemory;
 
-mod support;
-
-use support::{
+use crate::support::{
     Host, START, any,
     frames::{from6, ports},
     from4, ipv6, keyed,
@@ -12,8 +11,6 @@ use support::{
     table::Table,
     tcp, udp,
 };
-use weir_abi::{Cost, KeyLine, Protocol, Reason, Rule};
-use weir_bucket::SharedMemory;
 
 const MILLISECOND: u64 = 1_000_000;
 const HOUR: u64 = 3_600_000 * MILLISECOND;

@@ -1,15 +1,12 @@
 //! Matching of packets against limits, and their cost.
 
-#![allow(clippy::unwrap_used)]
+use weir_abi::{Cost, LimitCounters, PolicyRecord, PortRange, Protocol, Reason, Rule, Service};
 
-mod support;
-
-use support::{
+use crate::support::{
     Host, any,
     frames::{ACK, FIN, QUIC_INITIALS, RST, SYN, options, ports, tagged, tcp_header, udp_with},
     ipv4, ipv6, on_port, tcp, udp,
 };
-use weir_abi::{Cost, LimitCounters, PolicyRecord, PortRange, Protocol, Reason, Rule, Service};
 
 /// Returns true if a rule applies to a frame. Its bucket is empty, so it drops such frames.
 fn applies(rule: Rule, frame: &[u8]) -> bool {

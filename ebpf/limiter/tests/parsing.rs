@@ -1,18 +1,15 @@
 //! Parsing of frames.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use proptest::prelude::*;
-use support::{
+use weir_limiter::{Address, Parsed, Transport};
+
+use crate::support::{
     frames::{
         ACK, ETHERNET, QUIC_INITIALS, SYN, Seen, V4, V6, options, ports, read, tagged, tcp_header,
         udp_with,
     },
     ipv4, ipv6, tcp, udp,
 };
-use weir_limiter::{Address, Parsed, Transport};
 
 const PORTS: [u8; 4] = [0x0f, 0xa0, 0x00, 0x35];
 

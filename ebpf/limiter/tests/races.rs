@@ -2,18 +2,15 @@
 //! memory access.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
 };
 
-use support::{Host, Random, START, any, from4, keyed, table::Table, udp};
 use weir_abi::{Reason, Rule};
 use weir_bucket::{Memory, SharedMemory};
+
+use crate::support::{Host, Random, START, any, from4, keyed, table::Table, udp};
 
 /// Memory that can run another action before each access.
 struct Interrupted;

@@ -5,17 +5,14 @@
 //! is at most a nanosecond for each packet.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
+use weir_abi::{Cost, InstallStatus, KeyLine};
 
-mod support;
-
-use support::{
+use crate::support::{
     Host, Random,
     frames::udp,
     keyed,
     limit::{Limit, Piece},
 };
-use weir_abi::{Cost, InstallStatus, KeyLine};
 
 const SECOND: u64 = 1_000_000_000;
 const DAY: u64 = 24 * 3_600 * SECOND;

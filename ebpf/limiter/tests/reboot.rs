@@ -1,9 +1,7 @@
 //! A reboot clears the kernel's tables.
 //! Guarantee 1.
 
-mod support;
-
-use support::{Host, START, keyed, udp};
+use crate::support::{Host, START, keyed, udp};
 
 /// Time between two packets of a key that uses its share of the limit, in nanoseconds: ten an hour.
 const INTERVAL: u64 = 360_000_000_000;

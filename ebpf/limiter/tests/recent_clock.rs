@@ -1,19 +1,16 @@
 //! Decisions by the last clock reading, compared with exact buckets.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
+use weir_abi::{InstallRequest, InstallStatus, Operation, Prepayment, Reason, Rule};
+use weir_bucket::install;
+use weir_limiter::{Environment as _, PacketState};
 
-mod support;
-
-use support::{
+use crate::support::{
     Host, Random, START, any, from4, keyed,
     keys::Exact,
     limit::{Limit, Piece},
     udp,
 };
-use weir_abi::{InstallRequest, InstallStatus, Operation, Prepayment, Reason, Rule};
-use weir_bucket::install;
-use weir_limiter::{Environment as _, PacketState};
 
 const MILLISECOND: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MILLISECOND;

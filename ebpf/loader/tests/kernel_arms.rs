@@ -1,21 +1,18 @@
 //! The arms of experiments in the kernel: each source gets the limits of the arm that the model assigns, and
 //! is counted there.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::{collections::BTreeSet, net::IpAddr};
 
-use kernel_support::{
+use weir_abi::{GroupCounters, maps::GROUPS};
+use weir_loader::{Clock, Dataplane, LoadOptions, Sizes, SplitCounts};
+use weir_model::{Nanos, Policy, PolicyVersion, policy::Split};
+
+use crate::kernel_support::{
     TestHost,
     arms::{split, under_experiment},
     frames,
     upgrade::{Build, Loaded},
 };
-use weir_abi::{GroupCounters, maps::GROUPS};
-use weir_loader::{Clock, Dataplane, LoadOptions, Sizes, SplitCounts};
-use weir_model::{Nanos, Policy, PolicyVersion, policy::Split};
 
 const PORT: u16 = 443;
 /// Packets that each source sends at once: more than any burst here.

@@ -1,17 +1,16 @@
 //! Attaching programs: refusals, restarts, and cleaning up.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::{fs, path::Path};
 
-use kernel_support::{TestHost, Wire, amount, ip, limit, policy, stingy, udp, upgrade, wait_for};
 use weir_abi::maps;
 use weir_loader::{
     AttachMode, GrantRequest, InstallOutcome, LoadError, LoadOptions, ManagementEntry,
 };
 use weir_model::{LimitId, Nanos, PolicyVersion, policy::PortRange};
+
+use crate::kernel_support::{
+    TestHost, Wire, amount, ip, limit, policy, stingy, udp, upgrade, wait_for,
+};
 
 /// Returns the files below a directory, without those that the kernel adds to each BPF file system.
 fn tree(path: &Path) -> Vec<String> {

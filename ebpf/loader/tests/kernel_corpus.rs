@@ -1,22 +1,17 @@
 //! Runs the limiter's corpus of frames in the kernel, and checks verdicts, reasons and counts.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
-#[allow(dead_code, missing_docs, unreachable_pub, clippy::unwrap_used)]
-#[path = "../../limiter/tests/support/corpus.rs"]
-mod corpus;
-
 use std::path::Path;
 
-use corpus::{Fixture, LIMITS, read_all};
-use kernel_support::{TestHost, limit, policy, udp_limit};
 use weir_abi::{Reason, Totals};
 use weir_loader::Dataplane;
 use weir_model::{
     Cost, Limit, Nanos, PolicyVersion,
     policy::{Fragments, PortRange, Protocol, TcpFlags},
+};
+
+use crate::{
+    corpus::{Fixture, LIMITS, read_all},
+    kernel_support::{TestHost, limit, policy, udp_limit},
 };
 
 /// Minimum length of a frame in a test run: an Ethernet header.

@@ -1,15 +1,12 @@
 //! Measures the cost of a packet with different policies. Only prints the results, which depend on the machine.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
-use kernel_support::{TestHost, amount, frames, limit, policy, udp_limit};
 use weir_loader::{Dataplane, GrantRequest};
 use weir_model::{
     Amount, HotKey, Limit, LimitId, Nanos, PolicyVersion,
     policy::{Key, Mode, Promise},
 };
+
+use crate::kernel_support::{TestHost, amount, frames, limit, policy, udp_limit};
 
 /// Number of measurements, of which the minimum counts: other work on the machine only adds time.
 const ROUNDS: usize = 60;
@@ -95,7 +92,7 @@ fn cost_of_a_packet() {
                 .collect(),
         ),
     ];
-    TestHost::run(|host| {
+    TestHost::run_alone(|host| {
         let mut dataplane = host.load(&host.options(&[])).unwrap();
         let frame = frames::udp(
             "198.18.0.1".parse().unwrap(),

@@ -5,27 +5,20 @@
 //! of its policy; `WEIR_FUZZ_SEED=… WEIR_FUZZ_STEPS=1` repeats it.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
-#[allow(dead_code, missing_docs, unreachable_pub, clippy::unwrap_used)]
-#[path = "../../limiter/tests/support/corpus.rs"]
-mod corpus;
-#[allow(dead_code, missing_docs, unreachable_pub, clippy::unwrap_used)]
-#[path = "../../../bucket/tests/support/random.rs"]
-mod random;
-
 use std::{env, net::IpAddr, path::Path};
 
-use kernel_support::{TestHost, amount, host::HostKernel, limit, policy};
-use random::Random;
 use weir_abi::{Event, Reason, Totals};
 use weir_loader::{Clock, Dataplane, GrantRequest, LoadOptions, Sample, Sizes};
 use weir_model::{
     Amount, Cost, HotKey, Limit, LimitId, Nanos, Policy, PolicyVersion, Scale, Units,
     policy::{Fragments, Key, Mode, OnExpiry, PortRange, Promise, Protocol, TcpFlags, Unparsed},
     prefix::Prefix,
+};
+
+use crate::{
+    corpus,
+    kernel_support::{TestHost, amount, host::HostKernel, limit, policy},
+    random::Random,
 };
 
 /// Default number of frames, and number for each policy.

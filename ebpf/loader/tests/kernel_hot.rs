@@ -1,23 +1,20 @@
 //! Leased buckets of hot keys in the kernel: grants, floors, and the reuse of slots.
 //! Guarantee 1.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::net::IpAddr;
 
-use kernel_support::{
-    TestHost, Wire, amount, frames, limit, policy,
-    upgrade::{Build, Loaded},
-    wait_for,
-};
 use weir_loader::{Dataplane, GrantRequest, InstallOutcome};
 use weir_model::{
     Amount, HotKey, Limit, LimitId, Nanos, PolicyVersion, Revision, Units,
     hot::MAX_HOT_KEYS,
     policy::{Key, Promise},
     prefix::Prefix,
+};
+
+use crate::kernel_support::{
+    self, TestHost, Wire, amount, frames, limit, policy,
+    upgrade::{Build, Loaded},
+    wait_for,
 };
 
 /// Burst of every key's ordinary bucket. A new token arrives only every 1,000 s.

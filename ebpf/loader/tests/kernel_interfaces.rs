@@ -1,11 +1,8 @@
 //! Interfaces on which limits would not work, or that refuse the program, and the advice in the errors.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
-use kernel_support::{TestHost, ip};
 use weir_loader::{AttachMode, LoadError, LoadOptions};
+
+use crate::kernel_support::{TestHost, ip};
 
 const MODES: [AttachMode; 2] = [AttachMode::Native, AttachMode::Generic];
 

@@ -1,19 +1,16 @@
 //! Keyed limits, and jumbo frames, in the kernel.
 //! Guarantee 7.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::{net::IpAddr, thread};
 
-use kernel_support::{TestHost, Wire, amount, frames, ip, limit, policy, wait_for};
 use weir_abi::Reason;
 use weir_loader::Dataplane;
 use weir_model::{
     Cost, Limit, LimitId, Nanos, PolicyVersion, Scale, Units,
     policy::{Key, Promise},
 };
+
+use crate::kernel_support::{TestHost, Wire, amount, frames, ip, limit, policy, wait_for};
 
 /// Returns a local limit with this rate and burst for each source.
 fn per_source(rate: u64, burst: u64) -> Limit {
@@ -107,7 +104,7 @@ fn two_cpus_charge_a_key_exactly() {
     const RATE: u64 = 20_000;
     const BURST: u64 = 200;
     const MILLIS: u64 = 500;
-    TestHost::run(|host| {
+    TestHost::run_alone(|host| {
         host.wire("near", "far");
         let mut dataplane = host.load(&host.options(&["near"])).unwrap();
         dataplane

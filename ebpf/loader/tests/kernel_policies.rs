@@ -1,16 +1,13 @@
 //! Switches between two policies during a flood.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::{
     sync::atomic::{AtomicBool, Ordering},
     thread,
 };
 
-use kernel_support::{TestHost, Wire, frames, policy, udp_limit, wait_for};
 use weir_model::{Policy, PolicyVersion};
+
+use crate::kernel_support::{TestHost, Wire, frames, policy, udp_limit, wait_for};
 
 const SWAPS: u64 = 100;
 const SENDERS: usize = 2;

@@ -1,12 +1,7 @@
 //! The largest policy: 65,536 limits for 100,000 services.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::{collections::BTreeMap, net::Ipv4Addr, process::Command, time::Instant};
 
-use kernel_support::{TestHost, amount, frames, limit, policy};
 use weir_abi::maps;
 use weir_loader::Sizes;
 use weir_model::{
@@ -14,6 +9,8 @@ use weir_model::{
     policy::{MAX_LIMITS, Promise},
     prefix::Prefix,
 };
+
+use crate::kernel_support::{TestHost, amount, frames, limit, policy};
 
 /// Number of destinations with their own limits.
 const SERVICES: u32 = 100_000;

@@ -1,16 +1,15 @@
 //! Real packets on real interfaces. The receiver counts those that pass.
 //! Guarantee 7.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::net::IpAddr;
 
-use kernel_support::{TestHost, Wire, amount, frames, limit, policy, stingy, udp, wait_for};
 use weir_abi::Reason;
 use weir_loader::{GrantRequest, InstallOutcome, LoadError, ManagementEntry};
 use weir_model::{Amount, LimitId, Nanos, PolicyVersion, Scale, policy::PortRange};
+
+use crate::kernel_support::{
+    self, TestHost, Wire, amount, frames, limit, policy, stingy, udp, wait_for,
+};
 
 #[test]
 fn packets_are_limited_and_management_passes_first() {
@@ -59,7 +58,7 @@ fn packets_are_limited_and_management_passes_first() {
 
 #[test]
 fn the_kernel_falls_to_the_floor_without_a_daemon() {
-    TestHost::run(|host| {
+    TestHost::run_alone(|host| {
         host.wire("near", "far");
         let mut dataplane = host.load(&host.options(&["near"])).unwrap();
         dataplane
@@ -140,7 +139,7 @@ fn packets_are_enforced_through_a_restart() {
 #[test]
 fn concurrent_installs_admit_no_more_than_granted() {
     const MILLIS: u64 = 300;
-    TestHost::run(|host| {
+    TestHost::run_alone(|host| {
         host.wire("near", "far");
         let mut dataplane = host.load(&host.options(&["near"])).unwrap();
         // Each install rounds down to a unit, so the units are small.

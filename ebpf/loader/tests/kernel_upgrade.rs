@@ -2,23 +2,20 @@
 //! or lost.
 //! Guarantee 5.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::{fs, mem::offset_of, net::IpAddr, os::unix::process::ExitStatusExt as _};
 
 use aya::maps::{Array, Map, MapData};
-use kernel_support::{
-    TestHost, Wire, amount, frames, ip, policy, udp_limit,
-    upgrade::{self, Build, Counted, Loaded, VERSION},
-    wait_for,
-};
 use weir_abi::{LimitSlot, maps};
 use weir_loader::{GrantRequest, LoadError, LoadOptions, Step};
 use weir_model::{
     Amount, Limit, LimitId, Nanos, Policy, Scale,
     policy::{Key, OnExpiry, Promise},
+};
+
+use crate::kernel_support::{
+    TestHost, Wire, amount, frames, ip, policy, udp_limit,
+    upgrade::{self, Build, Counted, Loaded, VERSION},
+    wait_for,
 };
 
 const SMALL: Build = Build::current(128, 1 << 14);
@@ -284,7 +281,7 @@ fn killed_after(step: Step, from: Build, to: Build, next: Build) {
         let (far, near) = (Wire::open("far"), Wire::open("near"));
         let mut spent = begin(host, from);
         let options = to.options(host, Some(the_policy()));
-        let mut child = upgrade::start(&options, to, Some(step));
+        let mut child = upgrade::start(module_path!(), &options, to, Some(step));
         drop(child.stdin.take());
         let status = child.wait().unwrap();
         // A shared table is not copied.

@@ -2,10 +2,6 @@
 //! limits in every window, and come close to those of an undisturbed limiter.
 //! Guarantee 5.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::{
     env,
     io::Write as _,
@@ -15,15 +11,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kernel_support::{
-    TestHost, Wire, amount, frames, policy, udp_limit,
-    upgrade::{self, Build, Counted, Loaded},
-    wait_for,
-};
 use weir_loader::GrantRequest;
 use weir_model::{
     Limit, LimitId, Nanos, Policy,
     policy::{Key, Promise},
+};
+
+use crate::kernel_support::{
+    TestHost, Wire, amount, frames, policy, udp_limit,
+    upgrade::{self, Build, Counted, Loaded},
+    wait_for,
 };
 
 const KILLS: usize = 20;
@@ -207,7 +204,7 @@ fn limits_hold_while_upgrades_are_killed() {
     let seed = seed();
     println!("WEIR_SEED={seed}");
     let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-    TestHost::run(|host| {
+    TestHost::run_alone(|host| {
         host.wire("near", "far");
         let [first, ..] = BUILDS;
         let mut loaded = first.load(&first.options(host, None)).unwrap();
@@ -252,7 +249,7 @@ fn limits_hold_while_upgrades_are_killed() {
 fn upgrade_and_kill(host: &TestHost, random: &mut Random) -> usize {
     let options = |build: Build| build.options(host, Some(the_policy()));
     let begin = Instant::now();
-    let mut child = upgrade::start(&options(BUILDS[1]), BUILDS[1], None);
+    let mut child = upgrade::start(module_path!(), &options(BUILDS[1]), BUILDS[1], None);
     assert_eq!(upgrade::outcome(&mut child).unwrap(), "yes");
     let undisturbed = u64::try_from(begin.elapsed().as_micros()).unwrap();
     child.kill().unwrap();
@@ -261,7 +258,7 @@ fn upgrade_and_kill(host: &TestHost, random: &mut Random) -> usize {
     for kill in 0..KILLS {
         let build = BUILDS[(kill + 2) % BUILDS.len()];
         let begin = Instant::now();
-        let mut child = upgrade::start(&options(build), build, None);
+        let mut child = upgrade::start(module_path!(), &options(build), build, None);
         let lives = Duration::from_micros(random.below(undisturbed * 3 / 2));
         thread::sleep(lives.saturating_sub(begin.elapsed()));
         child.kill().unwrap();

@@ -1,21 +1,18 @@
 //! Runs the same packets through the kernel and through the host's code, and compares the results.
 
-#![allow(clippy::unwrap_used)]
-
-mod kernel_support;
-
 use std::net::IpAddr;
 
-use kernel_support::{
-    TestHost, amount, frames,
-    host::{HostKernel, check_totals},
-    limit, policy, udp_limit,
-};
 use weir_abi::Reason;
 use weir_loader::{Dataplane, GrantRequest, InstallOutcome};
 use weir_model::{
     Amount, Cost, LimitId, Nanos, Policy, PolicyVersion, Scale,
     policy::{Mode, Promise, Protocol},
+};
+
+use crate::kernel_support::{
+    TestHost, amount, frames,
+    host::{HostKernel, check_totals},
+    limit, policy, udp_limit,
 };
 
 /// SplitMix64: a seed is enough to repeat a failure.

@@ -6,7 +6,7 @@ use weir_gate::config::{self, Port, SocketAddress};
 use weir_model::NodeId;
 use weir_tls::issue::{Authority, Subject};
 
-use crate::support::{Gate, PROGRAM};
+use super::support::{Gate, PROGRAM};
 
 const EXAMPLE: &str = include_str!("../../../deploy/examples/gate.toml");
 const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");

@@ -9,7 +9,7 @@ use weir_gate::ratelimit::wire::ratelimit::{
     Code, rate_limit_service_client::RateLimitServiceClient,
 };
 
-use crate::support::{
+use super::support::{
     Backend, Client, Gate, Load, PROGRAM, Process, answer, free_address, get,
     ratelimit::{limits, request},
     until,
@@ -230,7 +230,7 @@ async fn sockets_come_from_systemd_which_learns_the_process_of_a_reload() {
     let systemd = tokio::net::UnixDatagram::try_from(systemd).unwrap();
     let message = async || {
         let mut bytes = Vec::with_capacity(100);
-        let received = tokio::time::timeout(crate::support::DEADLINE, systemd.recv_buf(&mut bytes));
+        let received = tokio::time::timeout(super::support::DEADLINE, systemd.recv_buf(&mut bytes));
         received.await.unwrap().unwrap();
         String::from_utf8(bytes).unwrap()
     };

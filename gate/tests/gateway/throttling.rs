@@ -8,7 +8,7 @@ use std::{
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::support::{Backend, Client, Gate, Raw, answer, get, request, until};
+use super::support::{Backend, Client, Gate, Raw, answer, get, request, until};
 
 const WORKERS: usize = 8;
 const WORK: Duration = Duration::from_millis(40);

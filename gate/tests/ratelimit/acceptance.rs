@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::support::{
+use super::support::{
     Envoy, EnvoyConfig, Reply, Server, free_address, header_action, http, in_one_window, route,
 };
 

@@ -9,7 +9,7 @@ use weir_gate::ratelimit::wire::ratelimit::{
     rate_limit_service_client::RateLimitServiceClient,
 };
 
-use crate::support::{EnvoyConfig, Server, http, in_one_window, limits, request};
+use super::support::{EnvoyConfig, Server, http, in_one_window, limits, request};
 
 const YEAR: i32 = 6;
 const MINUTE: i32 = 2;

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::symlink, process::Command};
 use saphyr_parser::Parser;
 use weir_gate::ratelimit::{Source, files::Loaded, from_environment};
 
-use crate::support::{PROGRAM, Server, free_address, http, in_one_window, limits, request};
+use super::support::{PROGRAM, Server, free_address, http, in_one_window, limits, request};
 
 const DOCUMENT: &str = include_str!("../../../docs/ratelimit.md");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes/ratelimit.yaml");

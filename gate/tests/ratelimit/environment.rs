@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use serde_json::Value;
 use weir_gate::ratelimit::{Environment, Sink, Source, VariableError, from_environment};
 
-use crate::support::Server;
+use super::support::Server;
 
 /// Reads variables of the form `A=1 B=2`. This opens no socket.
 fn read(variables: &str) -> Result<Environment, VariableError> {

@@ -14,7 +14,7 @@ use weir_gate::ratelimit::{
     files::{Directory, Loaded},
 };
 
-use crate::support::PROGRAM;
+use super::support::PROGRAM;
 
 fn load(text: impl AsRef<[u8]>) -> Result<Loaded, LoadError> {
     Loaded::default().add("f", text.as_ref(), false)

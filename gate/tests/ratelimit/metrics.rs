@@ -9,7 +9,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::{DEADLINE, Server, free_address, http, limits, request, until};
+use super::support::{DEADLINE, Server, free_address, http, limits, request, until};
 
 const PREFIX: &str = "ratelimit.service.rate_limit";
 

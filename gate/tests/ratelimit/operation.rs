@@ -19,7 +19,7 @@ use weir_gate::ratelimit::wire::health::{
     HealthCheckRequest, ServingStatus, health_client::HealthClient,
 };
 
-use crate::support::{DEADLINE, EnvoyConfig, Server, http, limits, request, until};
+use super::support::{DEADLINE, EnvoyConfig, Server, http, limits, request, until};
 
 const LOADED: &str = "ratelimit.service.config_load_success";
 const REFUSED: &str = "ratelimit.service.config_load_error";

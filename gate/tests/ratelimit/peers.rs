@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use weir_gate::ratelimit::wire::ratelimit::{Code, RateLimitResponse};
 
-use crate::support::{Server, free_address, in_one_window, request, until};
+use super::support::{Server, free_address, in_one_window, request, until};
 
 const DAY_S: u64 = 86_400;
 /// Owners count every request of these limits, since each is below ten times the number of servers.

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Authority, Envoy, EnvoyConfig, Server, limits, until};
+use super::support::{Authority, Envoy, EnvoyConfig, Server, limits, until};
 
 const TENANT: [(&str, &str); 1] = [("x-tenant", "acme")];
 

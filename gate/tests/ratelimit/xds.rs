@@ -22,7 +22,7 @@ use weir_gate::ratelimit::wire::discovery::{
 };
 use weir_tls::{NamedClientFiles, NamedClients};
 
-use crate::support::{
+use super::support::{
     Authority, DEADLINE, EnvoyConfig, Server, free_address, http, request, until,
 };
 

@@ -2,7 +2,7 @@
 
 use weir_model::experiment::{Assigned, Assignment, GROUPS, SLOTS, Seeds, arm_ranges, text_slot};
 
-use crate::fleet::sources;
+use super::fleet::sources;
 
 fn halves(name: &str, seed: u64) -> Assignment {
     let seeds = Seeds {

@@ -12,7 +12,7 @@ use weir_model::{
     requests::changes,
 };
 
-use crate::fleet::{LIMITS, LOGIN, REQUESTS, documents, login, start};
+use super::fleet::{LIMITS, LOGIN, REQUESTS, documents, login, start};
 
 const PACKET_LIMIT: &str = "login-per-client = { rate = \"20 packets/min\" }";
 const ROUTE: &str = "route  = { login = { to = \"login-v2\", timeout = \"800ms\" } }";

@@ -2,7 +2,7 @@
 
 use weir_model::experiment::{End, MAX_FINISHED, MAX_LIVE, Phase, Record};
 
-use crate::fleet::{login, sources, start};
+use super::fleet::{login, sources, start};
 
 fn add(records: &mut Vec<Record>, name: &str, share: &str, layer: &str) -> Result<Record, String> {
     let layer = format!("layer = \"{layer}\"");

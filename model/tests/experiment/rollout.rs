@@ -12,7 +12,7 @@ use weir_model::{
     requests::changes,
 };
 
-use crate::fleet::{LIMITS, REQUESTS, documents, sources, start};
+use super::fleet::{LIMITS, REQUESTS, documents, sources, start};
 
 fn to(slots: u16, text: &str) -> Result<Experiment, String> {
     rollout(text, &documents(), slots, Duration::from_secs(86_400))

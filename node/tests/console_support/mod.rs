@@ -1,7 +1,5 @@
 //! A simulated daemon, with a real HTTP server for the console.
 
-#![allow(dead_code, reason = "each test uses its part")]
-
 pub(crate) mod browser;
 mod experiments;
 #[path = "../../../ctl/tests/support/feed.rs"]

@@ -1,16 +1,20 @@
 //! A daemon on its own host: a network namespace with one end of a veth pair, a bpffs mount and a directory.
 //! Everything is removed when it is dropped.
 
-#![allow(dead_code, unreachable_pub, clippy::unwrap_used)]
+#![allow(unreachable_pub)]
 
 use std::{
+    collections::BTreeSet,
     fs,
     io::Read,
     net::{Shutdown, TcpListener, TcpStream, UdpSocket},
     os::{fd::AsRawFd as _, unix::fs::PermissionsExt as _},
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        Mutex,
+        atomic::{AtomicU32, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -32,6 +36,19 @@ pub fn default_account() -> (u32, u32) {
     number("-u").zip(number("-g")).unwrap_or((65_534, 65_534))
 }
 
+/// The subnets of the hosts that exist in this process.
+static NETS: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
+
+/// Reserves the subnet for the host with this number, or the next one that is free. Each process begins with
+/// another one.
+fn reserve_net(number: u32) -> u32 {
+    const COUNT: u32 = 100;
+    let first = std::process::id() * 7 + number;
+    let mut nets = (first..first + COUNT).map(|net| 100 + net % COUNT);
+    let free = nets.find(|net| NETS.lock().unwrap().insert(*net));
+    free.expect("a free subnet")
+}
+
 /// A host.
 pub struct Host {
     pub directory: tempfile::TempDir,
@@ -50,7 +67,7 @@ impl Host {
             directory: tempfile::tempdir().unwrap(),
             namespace: format!("weird-{tag}"),
             outside: format!("wd{tag}"),
-            net: 100 + (std::process::id() * 7 + number) % 100,
+            net: reserve_net(number),
         };
         // After start-up the daemon runs as another user, who needs access to its state.
         let open = fs::Permissions::from_mode(0o755);
@@ -345,9 +362,15 @@ impl Drop for Host {
             .arg(bpffs)
             .stderr(Stdio::null())
             .status();
+        // A socket of a backend keeps the namespace alive, and with it the route to its subnet.
+        let _ = Command::new("ip")
+            .args(["link", "del", &self.outside])
+            .stderr(Stdio::null())
+            .status();
         let _ = Command::new("ip")
             .args(["netns", "del", &self.namespace])
             .status();
+        NETS.lock().unwrap().remove(&self.net);
     }
 }
 

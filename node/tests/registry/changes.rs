@@ -17,10 +17,8 @@ use prost::Message as _;
 use weir_coord::testing::{Ensemble, Node, Options, free_port, program, wait_until};
 use weir_proto::gate::v1::EndpointChanges;
 
-use crate::{
-    daemon_support::{Host, PATIENCE},
-    support::{Connection, Process, apply, get, orders, serve, start_gate},
-};
+use super::support::{Connection, Process, apply, get, orders, serve, start_gate};
+use crate::daemon_support::{Host, PATIENCE};
 
 const ENDPOINTS: u16 = 4;
 const FIRST_PORT: u16 = 10_000;

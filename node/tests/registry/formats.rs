@@ -5,7 +5,7 @@ use std::{sync::mpsc, thread, time::Duration};
 use weir_coord::testing::{Fault, Node, Options, Proxy, ZooKeeperServer, make_path, wait_until};
 use weir_proto::gate::v1::{FollowEndpointsRequest, endpoints_client::EndpointsClient};
 
-use crate::support::{Process, apply, orders};
+use super::support::{Process, apply, orders};
 
 const REGISTRY: &str =
     r#"registry = { path = "/services/orders", format = "curator", within = ["192.0.2.0/24"] }"#;

@@ -8,10 +8,8 @@ use weir_proto::{
     gate::v1::{OffenderReport, ReportedOffender, offenders_client::OffendersClient},
 };
 
-use crate::{
-    daemon_support::{Daemon, Ended, Host, ask},
-    support::{Connection, apply, orders, serve, start_gate, weir},
-};
+use super::support::{Connection, apply, orders, serve, start_gate, weir};
+use crate::daemon_support::{Daemon, Ended, Host, ask};
 
 const LIMITS: &str = r#"
 [[limit]]

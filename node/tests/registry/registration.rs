@@ -8,10 +8,8 @@ use nix::{
 };
 use weir_coord::testing::{Node, Options, ZooKeeperServer, free_port, wait_until};
 
-use crate::{
-    daemon_support::Ended,
-    support::{Process, apply, orders},
-};
+use super::support::{Process, apply, orders};
+use crate::daemon_support::Ended;
 
 /// Listens on the port in its argument after a line of input. On SIGTERM it exits with 7.
 const SERVER: &str = "import signal, socket, sys\n\

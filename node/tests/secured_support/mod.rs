@@ -1,7 +1,7 @@
 //! Three daemons with certificates, a ZooKeeper ensemble with a password, and operators who use the real
 //! `weir`. They share a network namespace, and each daemon has an interface.
 
-#![allow(dead_code, unreachable_pub, clippy::unwrap_used)]
+#![allow(unreachable_pub)]
 
 use std::{
     fs,

@@ -1,12 +1,7 @@
 //! Frames, an environment in memory, and reference models.
-#![allow(
-    dead_code,
-    missing_docs,
-    unreachable_pub,
-    unused_imports,
-    clippy::unwrap_used
-)]
+#![allow(missing_docs, unreachable_pub)]
 
+#[allow(dead_code, reason = "the tests of `weir-bucket` use the rest")]
 #[path = "../../../../bucket/tests/support/mod.rs"]
 mod bucket;
 pub mod corpus;

@@ -2,11 +2,12 @@
 //!
 //! Each test runs in a thread with a new network namespace, so names of interfaces never collide, and
 //! everything in it disappears with the thread.
-#![allow(dead_code, missing_docs, unreachable_pub, clippy::unwrap_used)]
+#![allow(missing_docs, unreachable_pub)]
 
 pub mod arms;
 pub mod frames;
 pub mod host;
+#[allow(dead_code, reason = "the tests of `weir-bucket` use the rest")]
 #[path = "../../../../bucket/tests/support/table.rs"]
 mod table;
 pub mod upgrade;
@@ -16,6 +17,7 @@ use std::{
     os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd},
     path::PathBuf,
     process::Command,
+    sync::{PoisonError, RwLock},
     thread,
     time::{Duration, Instant},
 };
@@ -27,6 +29,9 @@ use weir_model::{
     policy::{Match, Mode, OnExpiry, PortRange, Promise, Protocol},
 };
 
+/// The processors, which tests share unless they call [`TestHost::run_alone`].
+static PROCESSORS: RwLock<()> = RwLock::new(());
+
 /// The host of one test. Dropping it detaches the programs and unmounts the file system.
 pub struct TestHost {
     directory: tempfile::TempDir,
@@ -36,6 +41,17 @@ pub struct TestHost {
 impl TestHost {
     /// Runs `test` on a new host.
     pub fn run<T: Send>(test: impl FnOnce(&TestHost) -> T + Send) -> T {
+        let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
+        Self::run_in_namespace(test)
+    }
+
+    /// Runs `test` on a new host while no other host exists. This is for tests that must reach a rate in real time.
+    pub fn run_alone<T: Send>(test: impl FnOnce(&TestHost) -> T + Send) -> T {
+        let _alone = PROCESSORS.write().unwrap_or_else(PoisonError::into_inner);
+        Self::run_in_namespace(test)
+    }
+
+    fn run_in_namespace<T: Send>(test: impl FnOnce(&TestHost) -> T + Send) -> T {
         thread::scope(|scope| {
             let on_host = scope.spawn(|| {
                 // SAFETY: the call takes no pointers, and only this thread changes its namespace.

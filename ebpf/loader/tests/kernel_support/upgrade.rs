@@ -156,7 +156,9 @@ const ARGUMENTS: &str = "WEIR_TEST_LOADER";
 const LOADED: &str = "loaded: ";
 
 /// Starts a process that loads a data plane and then waits to be killed. With a step, it kills itself there.
-pub fn start(options: &LoadOptions, build: Build, step: Option<Step>) -> Child {
+/// The process runs the test `another_process` of `module`, which is the caller's `module_path!()`.
+pub fn start(module: &str, options: &LoadOptions, build: Build, step: Option<Step>) -> Child {
+    let (_program, module) = module.split_once("::").unwrap();
     let arguments = [
         options.bpffs.display().to_string(),
         options.interfaces.join("+"),
@@ -165,13 +167,21 @@ pub fn start(options: &LoadOptions, build: Build, step: Option<Step>) -> Child {
         build.key_slots.to_string(),
         step.map_or(0, |step| step as u32).to_string(),
     ];
-    Command::new(env::current_exe().unwrap())
-        .args(["--exact", "another_process", "--ignored", "--nocapture"])
+    let mut child = Command::new(env::current_exe().unwrap())
+        .args(["--exact", "--ignored", "--nocapture"])
+        .arg(format!("{module}::another_process"))
         .env(ARGUMENTS, arguments.join(" "))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .unwrap()
+        .unwrap();
+    // A name that matches no test is no error for the harness. Single bytes leave the rest for `outcome`.
+    let lines = BufReader::with_capacity(1, child.stdout.as_mut().unwrap()).lines();
+    let count = lines
+        .map_while(Result::ok)
+        .find(|line| line.starts_with("running "));
+    assert_eq!(count.as_deref(), Some("running 1 test"), "in {module}");
+    child
 }
 
 /// Returns the result of the process's loading; `None` if it was killed first.

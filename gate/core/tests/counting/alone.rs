@@ -7,7 +7,7 @@ use weir_gate_core::{
     Verdict::{self, Over, TooManyKeys, Within},
 };
 
-use crate::{DAY_S, START, at_ms, bucket, decide, hit, key, single, window};
+use super::{DAY_S, START, at_ms, bucket, decide, hit, key, single, window};
 
 /// Time in ms, limit and hits; then verdict, count before, count after and reset in ms.
 type Step = (u64, Limit, i64, Verdict, u64, u64, u128);

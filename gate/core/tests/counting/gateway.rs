@@ -4,7 +4,7 @@ use std::{num::NonZeroU64, time::Duration};
 
 use weir_gate_core::{Charge, Limit, Verdict};
 
-use crate::{DAY_S, at_ms, bucket, decide, hit, single};
+use super::{DAY_S, at_ms, bucket, decide, hit, single};
 
 const fn quota(quota: u32, seconds: NonZeroU64) -> Limit {
     Limit::Quota { seconds, quota }

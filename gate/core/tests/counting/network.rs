@@ -11,7 +11,7 @@ use weir_gate_core::{
     Ticket, Time, Verdict,
 };
 
-use crate::at_ms;
+use super::at_ms;
 
 /// The times of a real server.
 const TICK_MS: u64 = 100;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::{collection::vec, prelude::*};
 use weir_gate_core::{Ask, Block, Charge, Engine, GateId, Message, Output, Time, Verdict};
 
-use crate::{START, at_ms, bucket, decide, hit, key, single, window};
+use super::{START, at_ms, bucket, decide, hit, key, single, window};
 
 const PEER: GateId = GateId(2);
 

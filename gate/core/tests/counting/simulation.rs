@@ -2,7 +2,7 @@
 
 use weir_gate_core::{Charge, GateId, Phase, Verdict};
 
-use crate::{DAY_S, at_ms, bucket, hit, network::Network, window};
+use super::{DAY_S, at_ms, bucket, hit, network::Network, window};
 
 fn networks(seeds: u64, servers: usize) -> impl Iterator<Item = (u64, Network)> {
     (0..seeds).map(move |seed| {

@@ -18,7 +18,7 @@ use weir_model::{
     partition::{Gate, GateLease, Row, StoreId, Table, Version},
 };
 
-use crate::{at_ms, bucket};
+use super::{at_ms, bucket};
 
 const GATE: GateId = GateId(1);
 const STORE: StoreId = StoreId(2);

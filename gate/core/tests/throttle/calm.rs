@@ -1,6 +1,6 @@
 //! Traffic without overload, of which nothing may be refused.
 
-use crate::{
+use super::{
     records::{End, check},
     scenario::{Load, Pace, Random, Reply, Scenario},
 };

@@ -1,6 +1,6 @@
 //! Services that misbehave. The throttle neither closes for good nor opens without bound.
 
-use crate::{
+use super::{
     records::{End, Records, check},
     scenario::{CAPACITY, Load, Pace, Random, Reply, Scenario},
 };

@@ -2,7 +2,7 @@
 
 use weir_model::requests::Priority;
 
-use crate::{
+use super::{
     records::{End, check},
     scenario::{CAPACITY, Load, Pace, Reply, Scenario},
 };

@@ -11,7 +11,7 @@ use weir_gate_core::{
     throttle::{Arrival, Fleet, Level, MAX_QUEUED, Outcome, Request, Status, Throttle, Ticket},
 };
 
-use crate::{
+use super::{
     records::{End, Record, Records},
     scenario::{Load, Pace, Random, Reply, Scenario},
 };

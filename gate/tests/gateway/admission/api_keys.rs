@@ -4,7 +4,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
 use super::issuer::{Issuer, changed};
-use crate::support::{Backend, Gate, until};
+use crate::gateway::support::{Backend, Gate, until};
 
 /// Returns a line of the file with keys.
 fn stored(key: &str, owner: Value) -> String {

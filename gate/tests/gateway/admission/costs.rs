@@ -3,7 +3,7 @@
 use http_body_util::BodyExt as _;
 
 use super::streams::{Streams, open};
-use crate::support::{Backend, Gate, answer, in_one_window, request};
+use crate::gateway::support::{Backend, Gate, answer, in_one_window, request};
 
 const DAY: u64 = 86_400;
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 
 use super::{issuer::Issuer, limits::bucket};
-use crate::support::{Backend, Client, Gate, Process, free_address, get, until};
+use crate::gateway::support::{Backend, Client, Gate, Process, free_address, get, until};
 
 /// The place where `cargo xtask setup` installs the proxies.
 const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tools");

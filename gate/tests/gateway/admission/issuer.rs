@@ -17,7 +17,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, EncodingKey, crypto, jwk::Jwk};
 use serde_json::{Value, json};
 
-use crate::support::{Backend, answer};
+use crate::gateway::support::{Backend, answer};
 
 /// The bytes of PKCS #8 before an RSA key of 2,048 bits.
 const PKCS8_HEAD_BYTES: usize = 26;

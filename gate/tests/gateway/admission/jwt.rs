@@ -17,7 +17,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use super::issuer::{Issuer, Key, changed, now};
-use crate::support::{Authority, Backend, Gate, Reply, free_address, until};
+use crate::gateway::support::{Authority, Backend, Gate, Reply, free_address, until};
 
 /// Starts a gate whose route accepts the issuer's tokens. `more` follows the route's keys.
 async fn start(issuer: &Issuer, more: &str) -> (Gate, Backend) {

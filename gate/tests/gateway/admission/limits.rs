@@ -15,7 +15,7 @@ use super::{
     issuer::Issuer,
     streams::{Streams, open},
 };
-use crate::support::{
+use crate::gateway::support::{
     Backend, Client, Gate, Raw, Reply, body, free_address, get, in_one_window, until,
 };
 

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use tokio::time::interval;
 
 use super::streams::{Streams, open};
-use crate::support::{Backend, Client, Gate, get, until};
+use crate::gateway::support::{Backend, Client, Gate, get, until};
 
 const RATE: f64 = 20.0;
 const BURST: f64 = 40.0;

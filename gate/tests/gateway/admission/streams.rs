@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use crate::support::{Backend, Client, Gate, get};
+use crate::gateway::support::{Backend, Client, Gate, get};
 
 type Frames = mpsc::UnboundedSender<Result<Frame<Bytes>, Infallible>>;
 

@@ -13,7 +13,7 @@ use weir_gate::ratelimit::wire::ratelimit::rate_limit_service_client::RateLimitS
 use weir_model::experiment::{SLOTS, text_slot};
 
 use super::hosts::Fleet;
-use crate::support::{
+use crate::gateway::support::{
     Backend, Body, Client, Received, answer, get, in_one_window,
     ratelimit::{limits, request},
     until,

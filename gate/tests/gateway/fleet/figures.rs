@@ -11,7 +11,7 @@ use super::{
     strict::{spend_with_kills, strict_quota},
     traffic::{Answers, Traffic},
 };
-use crate::support::until;
+use crate::gateway::support::until;
 
 const ELASTIC: &str = "[[limit]]\nname = \"all\"\nquota = \"100M requests/month\"";
 /// Clients and their period for 1,000 requests/s.

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use weir_coord::testing::{Node, Options, ZooKeeperServer};
 
-use crate::support::{Backend, Gate, free_address, until};
+use crate::gateway::support::{Backend, Gate, free_address, until};
 
 const PARTITIONS: f64 = 256.0;
 

@@ -10,7 +10,7 @@ use super::{
     hosts::{Fleet, gate_beside},
     traffic::Traffic,
 };
-use crate::support::{
+use crate::gateway::support::{
     Gate, free_address,
     ratelimit::{Envoy, EnvoyConfig, limits},
     until,

@@ -14,7 +14,7 @@ use tokio::{task::JoinSet, time::interval};
 use weir_coord::testing::Node;
 
 use super::hosts::Fleet;
-use crate::support::{Backend, Client, answer, free_address, get, until};
+use crate::gateway::support::{Backend, Client, answer, free_address, get, until};
 
 /// The number of users. Their addresses appear only in `X-Forwarded-For`.
 const USERS: u32 = 2_000;

@@ -8,7 +8,7 @@ use super::{
     hosts::{Fleet, gate_beside, ready},
     traffic::{Answers, Traffic},
 };
-use crate::support::{Gate, until};
+use crate::gateway::support::{Gate, until};
 
 pub(super) fn strict_quota(requests: usize) -> String {
     format!(

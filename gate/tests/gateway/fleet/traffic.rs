@@ -10,7 +10,7 @@ use std::{
 use http::Version;
 use tokio::{net::TcpStream, task::JoinSet, time::sleep};
 
-use crate::support::{Client, get, until};
+use crate::gateway::support::{Client, get, until};
 
 /// The status of a request that got no answer.
 pub(super) const FAILED: u16 = 0;

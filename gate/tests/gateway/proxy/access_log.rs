@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Backend, Gate, answer, request, until};
+use crate::gateway::support::{Backend, Gate, answer, request, until};
 
 fn lines(path: &Path) -> Vec<Value> {
     let text = fs::read_to_string(path).unwrap_or_default();

@@ -11,7 +11,9 @@ use tokio::{
 };
 
 use super::setup::{GRPC, route, service};
-use crate::support::{Backend, Client, Gate, Load, Raw, answer, free_address, get, request, until};
+use crate::gateway::support::{
+    Backend, Client, Gate, Load, Raw, answer, free_address, get, request, until,
+};
 
 const HEALTHY: &str = "weir_upstream_healthy";
 const RETRIES: &str = "weir_upstream_retries_total";

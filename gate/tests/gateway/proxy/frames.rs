@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use tokio::{io::AsyncReadExt as _, time::timeout};
 
-use crate::support::{DEADLINE, Raw};
+use crate::gateway::support::{DEADLINE, Raw};
 
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;

@@ -1,7 +1,7 @@
 //! Requests in HTTP/1 whose end or target two servers could see differently.
 
 use super::setup::{echo_gate, route};
-use crate::support::Raw;
+use crate::gateway::support::Raw;
 
 const NEXT: &str = "GET /next HTTP/1.1\r\nHost: a\r\n\r\n";
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::setup::{echo_gate, route};
-use crate::support::{Backend, Client, Gate, Raw, answer, get, request};
+use crate::gateway::support::{Backend, Client, Gate, Raw, answer, get, request};
 
 const TRUSTED: &str = "127.0.0.9";
 

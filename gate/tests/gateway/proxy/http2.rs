@@ -12,7 +12,7 @@ use http_body_util::BodyExt as _;
 use nix::sys::signal::Signal;
 
 use super::{frames::*, setup::echo_gate};
-use crate::support::{Backend, Client, Gate, answer, free_address, get, until};
+use crate::gateway::support::{Backend, Client, Gate, answer, free_address, get, until};
 
 const CANCEL: [u8; 4] = [0, 0, 0, 8];
 

@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 use weir_coord::testing::free_port;
 
 use super::setup::{GRPC, service};
-use crate::support::{Authority, Backend, Client, Gate, free_address, get, until};
+use crate::gateway::support::{Authority, Backend, Client, Gate, free_address, get, until};
 
 /// A gate with TLS in front of an echo.
 struct Site {

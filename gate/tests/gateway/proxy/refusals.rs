@@ -5,7 +5,7 @@ use std::future::pending;
 use serde_json::json;
 
 use super::setup::{GRPC, channel, data, route};
-use crate::support::{Backend, Client, Gate, free_address, request};
+use crate::gateway::support::{Backend, Client, Gate, free_address, request};
 
 async fn start() -> (Backend, Gate) {
     let backend = Backend::with(async |_| pending().await).await;

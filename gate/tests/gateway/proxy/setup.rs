@@ -7,7 +7,7 @@ use http_body_util::StreamBody;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::support::{Backend, Body, Gate};
+use crate::gateway::support::{Backend, Body, Gate};
 
 pub(super) const GRPC: (&str, &str) = ("content-type", "application/grpc");
 

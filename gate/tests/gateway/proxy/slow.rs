@@ -13,7 +13,9 @@ use super::{
     frames::{END_HEADERS, Frames, PING, WHOLE, frame, head},
     setup::channel,
 };
-use crate::support::{Backend, Client, DEADLINE, Gate, Raw, answer, free_address, get, until};
+use crate::gateway::support::{
+    Backend, Client, DEADLINE, Gate, Raw, answer, free_address, get, until,
+};
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const PUT: &str = "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n";

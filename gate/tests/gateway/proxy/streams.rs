@@ -10,7 +10,9 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::setup::{GRPC, channel, data, echo_gate, service};
-use crate::support::{Backend, Client, Gate, Raw, answer, free_address, get, request, until};
+use crate::gateway::support::{
+    Backend, Client, Gate, Raw, answer, free_address, get, request, until,
+};
 
 async fn next(body: &mut Incoming) -> Frame<bytes::Bytes> {
     body.frame().await.unwrap().unwrap()

@@ -4,9 +4,6 @@ mod backend;
 mod client;
 mod gate;
 mod load;
-#[path = "../../ratelimit/support/mod.rs"]
-#[allow(dead_code, unused_imports, reason = "another binary uses all of it")]
-pub(crate) mod ratelimit;
 mod raw;
 
 pub(crate) use self::{
@@ -14,6 +11,8 @@ pub(crate) use self::{
     client::{Body, Client, Reply, body, get, request},
     gate::{Gate, PROGRAM},
     load::Load,
-    ratelimit::{Authority, DEADLINE, Process, free_address, in_one_window, until},
     raw::Raw,
+};
+pub(crate) use crate::ratelimit::support::{
+    self as ratelimit, Authority, DEADLINE, Process, free_address, in_one_window, until,
 };

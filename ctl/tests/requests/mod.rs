@@ -1,7 +1,5 @@
 //! Requests files and API keys: with the command alone, and with ZooKeeper, nodes and gates.
 
-#![allow(clippy::unwrap_used)]
-
 mod experiments;
 mod figures;
 mod files;

@@ -1,7 +1,5 @@
 //! Experiments: the assignment of units, the file, `weir apply --to`, and layers.
 
-#![allow(clippy::unwrap_used)]
-
 mod assignment;
 mod file;
 mod fleet;

@@ -5,5 +5,3 @@ mod kept;
 mod known_bugs;
 mod mutex;
 mod slots;
-#[path = "../support/mod.rs"]
-mod support;

@@ -1,0 +1,5 @@
+//! Tests of the model checker.
+
+mod mutations;
+mod reminder;
+mod scopes;

@@ -1,0 +1,8 @@
+//! Tests of simulated fleets.
+
+mod busy_leader;
+mod calm;
+mod gates;
+mod keys;
+mod rough;
+mod traps;

@@ -1,0 +1,21 @@
+//! Tests of the protocol's core.
+
+#![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
+
+mod allocation;
+mod book;
+mod busy_leader;
+mod carry;
+mod faulty_node;
+mod fleet;
+mod hot_follower;
+mod leader;
+mod limits;
+mod max_members;
+mod member;
+mod node;
+mod non_voter;
+mod removal;
+mod repeated_proposal;
+mod successive_leaders;
+mod voter_change;

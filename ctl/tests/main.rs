@@ -1,0 +1,14 @@
+//! Tests of the command `weir`.
+
+#![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
+
+mod cert;
+mod check;
+mod fleet;
+mod lock;
+mod replay;
+mod requests;
+mod sources;
+mod support;
+mod top;
+mod versions;

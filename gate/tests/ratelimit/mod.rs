@@ -1,0 +1,13 @@
+//! Tests of the program `ratelimit`.
+
+mod acceptance;
+mod decisions;
+mod deploy;
+mod environment;
+mod files;
+mod metrics;
+mod operation;
+mod peers;
+pub(crate) mod support;
+mod tls;
+mod xds;

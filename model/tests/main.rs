@@ -1,0 +1,16 @@
+//! Tests of limits files, requests files and experiments.
+
+#![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
+
+mod drafts;
+mod experiment;
+mod hot_keys;
+mod limits_file;
+mod limits_file_data_plane;
+mod limits_file_keys;
+mod limits_file_problems;
+mod limits_file_size;
+mod limits_file_sources;
+mod one_host;
+mod requests_file;
+mod splits;

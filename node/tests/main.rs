@@ -1,0 +1,18 @@
+//! Tests of the daemon `weir-node`.
+
+#![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
+
+mod alone;
+mod console;
+mod console_browser;
+mod console_support;
+mod daemon;
+mod daemon_support;
+mod daemon_upgrade;
+mod interfaces;
+mod observe;
+mod privileges;
+mod registry;
+mod secured;
+mod secured_support;
+mod without_interfaces;

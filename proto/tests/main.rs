@@ -1,0 +1,6 @@
+//! Tests of the conversions between messages and the model.
+
+#![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
+
+mod coordination;
+mod stream;
