@@ -5,6 +5,7 @@
 mod architecture;
 mod documents;
 mod files;
+mod test_programs;
 mod text;
 
 use anyhow::{Context as _, Result};
@@ -35,6 +36,10 @@ pub(crate) fn tally() -> Result<Tally> {
         (
             "pure crates build without std",
             architecture::check_builds_without_std(),
+        ),
+        (
+            "test files belong to a test program",
+            test_programs::check_listed(&metadata, &files),
         ),
         ("attacks have tests", documents::check_attacks(&files)),
         (
