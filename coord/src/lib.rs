@@ -6,7 +6,5 @@ pub mod fleet;
 pub mod grpc;
 pub mod locks;
 pub mod registry;
-#[cfg(feature = "test-support")]
-pub mod testing;
 pub mod traces;
 pub mod zookeeper;

@@ -8,7 +8,6 @@ use tokio::{net::TcpListener, time::timeout};
 use tonic::transport::Server;
 use weir_coord::{
     grpc::{self, AttachService, Inbound, Security, Streams},
-    testing::{Fault, Proxy},
     zookeeper::{self, Event},
 };
 use weir_coord_core::{
@@ -19,6 +18,7 @@ use weir_coord_core::{
     timing::Timing,
 };
 use weir_model::{Incarnation, Nanos, PolicyVersion, Term, message::FromNode};
+use weir_testkit::{Fault, Proxy};
 
 use crate::support::{
     DEADLINE, Node, SESSION, first_host, id, live, member, server, settings, until,

@@ -2,12 +2,10 @@
 
 use std::fs;
 
-use weir_coord::{
-    testing::ZooKeeperServer,
-    zookeeper::{Credentials, Event, LockName, Publication, Refusal},
-};
+use weir_coord::zookeeper::{Credentials, Event, LockName, Publication, Refusal};
 use weir_coord_core::record::StoreOutcome;
 use weir_model::PolicyVersion;
+use weir_testkit::ZooKeeperServer;
 use weir_tls::SecretFile;
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 

@@ -10,10 +10,8 @@ use tokio::{
     sync::Notify,
     time::timeout,
 };
-use weir_coord::{
-    testing::{Fault, Proxy, is_own_process, rerun_in_own_process},
-    zookeeper::Event,
-};
+use weir_coord::zookeeper::Event;
+use weir_testkit::{Fault, Proxy, is_own_process, rerun_in_own_process};
 
 use crate::support::{DEADLINE, Node, SESSION, SHORT_SESSION, server, settings};
 

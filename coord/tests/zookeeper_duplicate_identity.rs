@@ -4,7 +4,6 @@
 use tokio::time::timeout;
 use weir_coord::{
     fleet::{Fleet, Notice},
-    testing::{Fault, Proxy},
     zookeeper::{self, Event, Events, Refusal},
 };
 use weir_coord_core::{
@@ -12,6 +11,7 @@ use weir_coord_core::{
     record::{LiveRecord, StoreOutcome},
 };
 use weir_model::Nanos;
+use weir_testkit::{Fault, Proxy};
 use zookeeper_client::Client;
 
 use crate::support::{

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use weir_coord::{
-    testing::{Fault, Options, Proxy, ZooKeeperServer, request},
-    zookeeper::{Event, Refusal, TakeOverFailure},
-};
+use weir_coord::zookeeper::{Event, Refusal, TakeOverFailure};
 use weir_model::Term;
+use weir_testkit::{Fault, Options, Proxy, ZooKeeperServer, request};
 use zookeeper_client::Client;
 
 use crate::support::{

@@ -1,11 +1,9 @@
 //! An ensemble of three servers with crashes, pauses and network failures.
 
-use weir_coord::{
-    testing::{Ensemble, Fault, Options, Proxy},
-    zookeeper::Event,
-};
+use weir_coord::zookeeper::Event;
 use weir_coord_core::record::{StoreOutcome, TermRecord};
 use weir_model::Incarnation;
+use weir_testkit::{Ensemble, Fault, Options, Proxy};
 use zookeeper_client::Client;
 
 use crate::support::{

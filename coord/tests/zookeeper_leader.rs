@@ -1,14 +1,12 @@
 //! Terms and a leader's writes, with a real server and an unreliable network.
 
-use weir_coord::{
-    testing::{Fault, Proxy, request},
-    zookeeper::{Event, Refusal, RosterError, TakeOverFailure},
-};
+use weir_coord::zookeeper::{Event, Refusal, RosterError, TakeOverFailure};
 use weir_coord_core::{
     member::TakeOver,
     record::{MemberRecord, StoreOutcome},
 };
 use weir_model::Term;
+use weir_testkit::{Fault, Proxy, request};
 use zookeeper_client::Client;
 
 use crate::support::{

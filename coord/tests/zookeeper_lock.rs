@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use weir_coord::{
-    testing::{Fault, Proxy, request},
-    zookeeper::{Event, LockError, LockName},
-};
+use weir_coord::zookeeper::{Event, LockError, LockName};
+use weir_testkit::{Fault, Proxy, request};
 use zookeeper_client::Client;
 
 use crate::support::{

@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use weir_coord::{
-    testing::{Fault, Proxy, request},
-    zookeeper::{
-        ActivePolicy, Author, Event, NO_LIMITS, PolicyError, Publication, RECORD_BYTES_MAX,
-        ZooKeeperHandle,
-    },
+use weir_coord::zookeeper::{
+    ActivePolicy, Author, Event, NO_LIMITS, PolicyError, Publication, RECORD_BYTES_MAX,
+    ZooKeeperHandle,
 };
 use weir_coord_core::{
     record::{PolicyRecord, StoreOutcome},
     trial::Trial,
 };
 use weir_model::PolicyVersion;
+use weir_testkit::{Fault, Proxy, request};
 use zookeeper_client::Client;
 
 use crate::support::{self, Node, SESSION, observer, open, server, settings, until};

@@ -3,10 +3,8 @@
 use std::{fs, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
-use weir_coord::{
-    testing::{Ensemble, Options, ZooKeeperServer},
-    zookeeper::{Credentials, Event, Refusal, Scheme, Settings},
-};
+use weir_coord::zookeeper::{Credentials, Event, Refusal, Scheme, Settings};
+use weir_testkit::{Ensemble, Options, ZooKeeperServer};
 use zookeeper_client::{Acl, AuthId, Client, Error, Permission};
 
 use crate::support::{

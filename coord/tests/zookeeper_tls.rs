@@ -10,10 +10,10 @@ use futures::StreamExt as _;
 use tokio::net::{TcpListener, TcpSocket};
 use weir_coord::{
     grpc::{self, Security},
-    testing::{Options, ZooKeeperServer},
     zookeeper::Event,
 };
 use weir_coord_core::record::StoreOutcome;
+use weir_testkit::{Options, ZooKeeperServer};
 use weir_tls::{Credentials, NamedServers, TlsFiles};
 
 use crate::support::{

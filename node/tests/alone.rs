@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 use weir_proto::admin::v1::{
     ApplyRequest, ConfirmRequest, RollbackRequest, StatusReply, StatusRequest,
 };
+use weir_testkit::wait_until;
 
 use crate::daemon_support::{Daemon, Host, ask};
 
@@ -119,9 +120,7 @@ fn an_unconfirmed_change_is_rolled_back() {
     assert!(trial.version == 2 && trial.confirm_within_ms.is_some());
     let another = alone.apply(300, None).unwrap_err();
     assert_eq!(another.code(), Code::FailedPrecondition);
-    alone
-        .host
-        .wait_until("it goes back", || alone.rate() == 100);
+    wait_until("it goes back", || alone.rate() == 100);
     let status = alone.status();
     assert!(status.trial.is_none());
     assert_eq!(status.policy_version, 3);
@@ -159,9 +158,7 @@ fn a_trial_continues_after_a_crash() {
     alone.apply(200, Some(SECONDS)).unwrap();
     alone.restart();
     assert_eq!(alone.status().trial.map(|trial| trial.version), Some(2));
-    alone
-        .host
-        .wait_until("it goes back", || alone.rate() == 100);
+    wait_until("it goes back", || alone.rate() == 100);
     alone.restart();
     assert!(alone.status().trial.is_none());
 }

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use serde_json::json;
-use weir_coord::testing::{is_own_process, rerun_in_own_process};
+use weir_testkit::{is_own_process, rerun_in_own_process};
 
 use crate::console_support::{Mood, Served, browser::Browser, feed::Feed, serve};
 

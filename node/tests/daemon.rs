@@ -3,14 +3,12 @@
 
 use std::{
     fs,
-    io::{Read as _, Write as _},
-    net::TcpStream,
     time::{Duration, Instant},
 };
 
-use weir_coord::testing::{Options, ZooKeeperServer};
+use weir_testkit::{Options, Ran, ZooKeeperServer, http::get, wait_until};
 
-use crate::daemon_support::{Daemon, Ended, Host};
+use crate::daemon_support::{Daemon, Host};
 
 const EMBEDDED: &str = "[coordinator]\nkind = \"embedded\"\n";
 /// ZooKeeper settings with an address where nothing listens.
@@ -67,7 +65,7 @@ fn maps_must_fit_into_the_control_group() {
     fs::write(group.join("memory.max"), "max\n").unwrap();
     fs::write(host.path("pod/memory.max"), "20971520\n").unwrap();
     let mut command = host.command(&["--config", config.to_str().unwrap()]);
-    let ended = Ended::of(command.env("WEIR_CGROUP", group));
+    let ended = Ran::of(command.env("WEIR_CGROUP", group));
     ended.expect(1, &["the BPF maps take", "allows 20 MiB"]);
     assert!(!host.is_attached());
 }
@@ -174,7 +172,7 @@ impl Leading {
         remember_limits(&host, THIS_NODE, true, &limits);
         let daemon = host.start(&config);
         daemon.wait_for_log("leading");
-        host.wait_until("the budget is in use", || host.flood(500) > 200);
+        wait_until("the budget is in use", || host.flood(500) > 200);
         Self {
             host,
             zookeeper,
@@ -200,11 +198,11 @@ fn losing_zookeeper_does_not_affect_traffic() {
     // Three leases and three sessions: earlier grants have expired, and a floor is only one packet.
     let lost = Instant::now();
     while lost.elapsed() < Duration::from_secs(3) {
-        host.wait_until("the budget is in use", || host.flood(500) > 200);
+        wait_until("the budget is in use", || host.flood(500) > 200);
     }
     leading.zookeeper.restart().unwrap();
     leading.daemon.wait_for_log("connected to ZooKeeper");
-    host.wait_until("the budget is still in use", || host.flood(500) > 200);
+    wait_until("the budget is still in use", || host.flood(500) > 200);
     leading.stop();
 }
 
@@ -345,23 +343,15 @@ fn metrics_need_the_token_and_readiness_a_policy() {
         token.display()
     );
     let status = |path: &str, header: &str| {
-        let Ok(mut stream) = TcpStream::connect((host.address(), 9_100)) else {
-            return String::new();
-        };
-        let request = format!("GET {path} HTTP/1.0\r\n{header}\r\n");
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        let _ = stream.read_to_string(&mut answer);
-        answer
-            .split_whitespace()
-            .nth(1)
+        let response = get(host.socket_address(9_100), path, header);
+        response
+            .map(|response| response.status.to_string())
             .unwrap_or_default()
-            .to_owned()
     };
     let known = "Authorization: Bearer canary-0123456789abcdef\r\n";
     let config = host.node_file(&format!("{EMBEDDED}{http}"));
     let daemon = host.start(&config);
-    host.wait_until("it serves", || status("/healthz", "") == "200");
+    wait_until("it serves", || status("/healthz", "") == "200");
     assert_eq!(status("/readyz", ""), "503", "there is no policy");
     assert_eq!(status("/metrics", ""), "401");
     assert_eq!(status("/metrics", "Authorization: Bearer guess\r\n"), "401");
@@ -370,5 +360,5 @@ fn metrics_need_the_token_and_readiness_a_policy() {
     drop(daemon);
     remember(&host, THIS_NODE, true);
     let _daemon = host.start(&config);
-    host.wait_until("it is ready", || status("/readyz", "") == "200");
+    wait_until("it is ready", || status("/readyz", "") == "200");
 }

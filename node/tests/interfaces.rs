@@ -2,16 +2,15 @@
 
 use std::{
     fs,
-    io::{Read as _, Write as _},
-    net::TcpStream,
     path::PathBuf,
     process::Command,
     time::{Duration, Instant},
 };
 
 use weir_proto::admin::v1::{ApplyRequest, Interface, StatusRequest};
+use weir_testkit::{http, wait_until};
 
-use crate::daemon_support::{Daemon, Host, PATIENCE, ask};
+use crate::daemon_support::{Daemon, Host, ask};
 
 const LIMITS: &str = "version = 1\n[[limit]]\nname = \"udp\"\nproto = \"udp\"\n\
                       ports = [9999]\nrate = \"10 packets/s\"\nburst = \"20 packets\"\n";
@@ -89,12 +88,10 @@ impl Alone {
 
     /// Returns the status line and body of an HTTP response; empty while the server does not answer.
     fn get(&self, path: &str) -> String {
-        let mut answer = String::new();
-        if let Ok(mut stream) = TcpStream::connect((self.host.address(), 9_100)) {
-            let _ = write!(stream, "GET {path} HTTP/1.0\r\n\r\n");
-            let _ = stream.read_to_string(&mut answer);
-        }
-        answer
+        let response = http::get(self.host.socket_address(9_100), path, "");
+        response
+            .map(|response| response.to_string())
+            .unwrap_or_default()
     }
 
     fn metric(&self, interface: &str) -> Option<String> {
@@ -115,7 +112,7 @@ impl Alone {
     /// Checks that some datagrams arrive, but not all.
     #[track_caller]
     fn assert_limited(&self) {
-        self.host.wait_until("some pass", || {
+        wait_until("some pass", || {
             let passed = self.host.flood(500);
             assert!(passed < MANY, "{passed} of 500 passed");
             passed > 0
@@ -190,11 +187,9 @@ fn a_removed_program_is_attached_again() {
     let delete_pins = |alone: &Alone| fs::remove_dir_all(alone.host.path("bpf/weir")).unwrap();
     for take_off in [&detach as &dyn Fn(&Alone), &delete_pins] {
         assert_eq!(alone.metric("eth0").as_deref(), Some("1"));
-        alone
-            .host
-            .wait_until("the host is ready", || alone.get("/readyz").contains("200"));
+        wait_until("the host is ready", || alone.get("/readyz").contains("200"));
         take_off(&alone);
-        alone.host.wait_until("the metric is 0", || {
+        wait_until("the metric is 0", || {
             alone.metric("eth0").as_deref() == Some("0")
         });
         assert!(!alone.get("/readyz").contains("200"));
@@ -208,6 +203,7 @@ fn a_removed_program_is_attached_again() {
 #[test]
 fn limits_of_a_host_alone_outlive_its_daemon() {
     const PAST_LEASES: Duration = Duration::from_millis(2_500);
+    const AT_MOST: Duration = Duration::from_secs(20);
     let mut alone = Alone::on("\"eth0\"", |_| {});
     let most_pass = |alone: &Alone| alone.host.flood(100) > 50;
     for (floor, packets, is_whole) in [("", 20_000, true), ("floor = \"0.1%\"\n", 20, false)] {
@@ -222,7 +218,7 @@ fn limits_of_a_host_alone_outlive_its_daemon() {
             client.apply(request).await.map(drop)
         })
         .unwrap();
-        alone.host.wait_until("the rate is in use", || {
+        wait_until("the rate is in use", || {
             alone.remembered_floor() == Some(packets) && most_pass(&alone)
         });
         alone.daemon().signal(libc::SIGKILL);
@@ -230,7 +226,7 @@ fn limits_of_a_host_alone_outlive_its_daemon() {
         let ended = Instant::now();
         let mut passes = true;
         while ended.elapsed() < PAST_LEASES || passes != is_whole {
-            assert!(ended.elapsed() < PATIENCE, "{floor:?}");
+            assert!(ended.elapsed() < AT_MOST, "{floor:?}");
             passes = most_pass(&alone);
         }
         alone.start();

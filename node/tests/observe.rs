@@ -1,18 +1,13 @@
 //! The daemon's data about sources, on a real host with real frames: the heaviest ones, and the reason for
 //! drops. Sampling must not affect the counters.
 
-use std::{
-    fs,
-    io::{Read as _, Write as _},
-    net::{TcpStream, UdpSocket},
-    process::Command,
-};
+use std::{fs, net::UdpSocket, process::Command};
 
-use weir_coord::testing::{Options, ZooKeeperServer};
 use weir_proto::admin::v1::{
     ApplyRequest, DemandRequest, ExplainReply, ExplainRequest, LimitRow, LimitsRequest,
     NodesRequest, OverviewRequest, StatusRequest, admin_client::AdminClient,
 };
+use weir_testkit::{Options, ZooKeeperServer, http::get, wait_until};
 
 use crate::daemon_support::{Daemon, Host, ask};
 
@@ -54,7 +49,7 @@ impl Stage {
             };
             client.apply(request).await.unwrap();
         });
-        stage.wait_until("every packet is sampled", || {
+        wait_until("every packet is sampled", || {
             stage.explain("198.18.0.1").sampled_one_in == 1
         });
         stage
@@ -62,11 +57,6 @@ impl Stage {
 
     fn ask<T>(&self, question: impl AsyncFnOnce(AdminClient<tonic::transport::Channel>) -> T) -> T {
         ask(&self.host, question)
-    }
-
-    #[track_caller]
-    fn wait_until(&self, what: &str, holds: impl FnMut() -> bool) {
-        self.host.wait_until(what, holds);
     }
 
     /// Returns the address of a host on the same wire.
@@ -114,11 +104,8 @@ impl Stage {
     }
 
     fn metrics(&self) -> Metrics {
-        let mut stream = TcpStream::connect((self.host.address(), 9_100)).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-        let mut text = String::new();
-        stream.read_to_string(&mut text).unwrap();
-        Metrics(text)
+        let response = get(self.host.socket_address(9_100), "/metrics", "");
+        Metrics(response.unwrap().body)
     }
 }
 
@@ -168,7 +155,7 @@ fn heaviest_sources_come_first_and_can_be_explained() {
     let counted =
         |row: &LimitRow| row.top.iter().map(|one| one.offered).sum::<f64>() * row.top_seconds;
     let mut row = LimitRow::default();
-    stage.wait_until("all packets were counted", || {
+    wait_until("all packets were counted", || {
         row = stage.heaviest();
         counted(&row) >= 0.95 * 4_500.0
     });
@@ -235,7 +222,7 @@ fn the_last_minutes_are_available() {
     let stage = Stage::new();
     let source = stage.source(31);
     // Packets before the first reading are not part of the history.
-    stage.wait_until("the history has begun", || {
+    wait_until("the history has begun", || {
         let said = stage.explain(&source);
         said.limits
             .first()
@@ -250,7 +237,7 @@ fn the_last_minutes_are_available() {
         let over = minutes.filter(|dropped| dropped.reason == "over_limit");
         over.map(|dropped| dropped.packets).sum()
     };
-    stage.wait_until("the history has drops", || {
+    wait_until("the history has drops", || {
         dropped(&stage.explain(&source)) >= u64::from(SENT - BURST - REFILLED)
     });
     let said = stage.explain(&source);
@@ -329,7 +316,7 @@ fn a_full_ring_buffer_only_loses_samples() {
 
     let per_client = "weir_packets_total{limit=\"per-client\"";
     let mut metrics = stage.metrics();
-    stage.wait_until("all packets are counted", || {
+    wait_until("all packets are counted", || {
         metrics = stage.metrics();
         metrics.sum(per_client) >= f64::from(SENT)
     });
@@ -346,13 +333,13 @@ fn a_full_ring_buffer_only_loses_samples() {
     assert!(metrics.sum("weir_table_load_ratio") <= 1.0);
 
     // Samples are processed again, and sampling becomes less frequent for a while.
-    stage.wait_until("the sender was sampled", || {
+    wait_until("the sender was sampled", || {
         let row = stage.heaviest();
         row.top
             .first()
             .is_some_and(|one| one.offered * row.top_seconds > 5_000.0)
     });
-    stage.wait_until("every packet is sampled again", || {
+    wait_until("every packet is sampled again", || {
         stage.explain("198.18.0.1").sampled_one_in == 1
     });
 }
@@ -390,23 +377,23 @@ fn a_limit_that_fails_open_breaks_its_guarantee() {
             nodes.first()?.limits.first()?.lease_left_ms
         })
     };
-    host.wait_until("there is a lease", || {
+    wait_until("there is a lease", || {
         lease_left_ms().is_some_and(|left| left > 0)
     });
-    host.wait_until("the promise is kept", || status().promise_kept);
+    wait_until("the promise is kept", || status().promise_kept);
     zookeeper.kill();
     daemon.signal(libc::SIGTERM);
     daemon.ended().expect(0, &["stopped"]);
     // Without ZooKeeper nobody leads after this start, so the lease ends.
     let daemon = host.start(&config);
     daemon.wait_for_log("enforcing");
-    host.wait_until("it fails open, and says so", || {
+    wait_until("it fails open, and says so", || {
         let limit = status();
         !limit.promise_kept && limit.nodes_failing_open == 1
     });
     assert!(host.flood(5_000) > 4_000, "packets must pass");
     zookeeper.restart().unwrap();
-    host.wait_until("the promise is kept again", || status().promise_kept);
+    wait_until("the promise is kept again", || status().promise_kept);
     daemon.signal(libc::SIGTERM);
     daemon.ended().expect(0, &["stopped"]);
 }
@@ -429,7 +416,7 @@ fn a_source_above_its_share_becomes_hot_and_is_demoted_again() {
         let own = top.into_iter().find(|one| one.source.starts_with(&source));
         own.and_then(|own| own.leased)
     };
-    stage.wait_until("a lease of its own", || {
+    wait_until("a lease of its own", || {
         for _ in 0..200 {
             let _ = sender.send(&[0; 32]);
         }
@@ -455,7 +442,7 @@ fn a_source_above_its_share_becomes_hot_and_is_demoted_again() {
     let passed = metrics.sum("weir_packets_total{limit=\"merged\",reason=\"admitted\"");
     let allowed = 400.0 * begin.elapsed().as_secs_f64() + 80.0;
     assert!(passed <= allowed, "{passed} of {allowed}");
-    stage.wait_until("the key is no longer hot", || leased().is_none());
-    stage.wait_until("there are no hot keys", || status().hot_keys == 0);
+    wait_until("the key is no longer hot", || leased().is_none());
+    wait_until("there are no hot keys", || status().hot_keys == 0);
     assert!(!stage.explain(&source).limits.swap_remove(0).hot);
 }

@@ -20,8 +20,8 @@ use opentelemetry_proto::tonic::{
     trace::v1::status::StatusCode,
 };
 use tonic::{Request, Response, Status};
-use weir_coord::testing::{Options, ZooKeeperServer};
 use weir_proto::admin::v1::{ApplyRequest, admin_client::AdminClient};
+use weir_testkit::{Options, ZooKeeperServer, wait_until};
 
 const LIMITS: &str = "version = 1\n[[limit]]\nname = \"udp\"\nproto = \"udp\"\n\
                       ports = [9999]\nrate = \"1k packets/s\"\nburst = \"64 packets\"\n";
@@ -164,7 +164,7 @@ fn take_overs_and_policy_changes_are_traced() {
     let collected = Collected::at(listener);
     let daemon = start(&host, &zookeeper, &host.forward(&address));
     apply(&host, LIMITS);
-    let found = |name| host.wait_until(name, || collected.find(name, "").is_some());
+    let found = |name| wait_until(name, || collected.find(name, "").is_some());
     found("leader.take_over");
     found("policy.apply");
     found("policy.change");
@@ -231,7 +231,7 @@ fn an_unreachable_collector_does_not_affect_the_daemon() {
     daemon.signal(libc::SIGTERM);
     let ended = daemon.ended();
     ended.expect(0, &["stopped"]);
-    assert_eq!(ended.output.matches("traces are lost").count(), 1);
+    assert_eq!(ended.printed().matches("traces are lost").count(), 1);
     drop(host);
 
     let host = Host::new();

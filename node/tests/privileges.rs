@@ -12,8 +12,9 @@ use std::{
 
 use tonic::transport::Endpoint;
 use weir_proto::admin::v1::{ApplyRequest, LimitsRequest, admin_client::AdminClient};
+use weir_testkit::{Ran, wait_until};
 
-use crate::daemon_support::{Daemon, Ended, Host, default_account};
+use crate::daemon_support::{Daemon, Host, default_account};
 
 /// `overflowuid`: a user that owns no files.
 const OVERFLOW: u32 = 65534;
@@ -188,9 +189,11 @@ fn the_user_weir_is_the_default() {
     let ended = daemon.ended();
     ended.expect(0, &["stopped"]);
     assert!(
-        !ended.output.contains("could not remove the local socket"),
+        !ended
+            .printed()
+            .contains("could not remove the local socket"),
         "{}",
-        ended.output
+        ended.printed()
     );
 }
 
@@ -213,13 +216,13 @@ fn an_unprivileged_daemon_works() {
     assert_eq!(apply(&host, &limit("10k", "500")), 1);
     // During one lease of half a second, 5,500 packets pass. More than that needs renewed grants.
     let mut passed = 0;
-    host.wait_until("leases are renewed", || {
+    wait_until("leases are renewed", || {
         passed += host.flood(500);
         passed > 12_000
     });
     assert_eq!(apply(&host, &limit("1", "64")), 2);
-    host.wait_until("the new policy is enforced", || host.flood(500) <= 64);
-    host.wait_until("drops are counted", || {
+    wait_until("the new policy is enforced", || host.flood(500) <= 64);
+    wait_until("drops are counted", || {
         host.flood(500);
         dropped(&host) > 0.0
     });
@@ -252,10 +255,10 @@ fn the_units_capabilities_are_enough() {
         apply(&host, &limit("1", "64"));
         daemon.signal(libc::SIGTERM);
         let log = daemon.ended();
-        assert_eq!(log.code, Some(0), "{life}: {}", log.output);
+        assert_eq!(log.code, Some(0), "{life}: {}", log.printed());
         assert!(host.is_attached(), "{life}");
     }
-    let detach = Ended::of(&mut host.command_as(&privileges, &["--config", &config, "--detach"]));
+    let detach = Ran::of(&mut host.command_as(&privileges, &["--config", &config, "--detach"]));
     detach.expect(0, &["no limits apply"]);
     assert!(!host.is_attached());
 }
@@ -278,7 +281,7 @@ fn ambient_capabilities_are_dropped() {
     assert_no_capability(daemon.process());
     assert_threads(daemon.process(), "Uid:", "65534 65534 65534 65534");
     apply(&host, &limit("1", "64"));
-    host.wait_until("the policy is enforced", || host.flood(500) <= 10);
+    wait_until("the policy is enforced", || host.flood(500) <= 10);
     daemon.signal(libc::SIGTERM);
     daemon.ended().expect(0, &["stopped"]);
     assert!(!host.path("node.sock").exists(), "it can remove its socket");
@@ -401,7 +404,7 @@ fn the_next_run_cleans_up_after_a_killed_parent() {
     assert_eq!(parent.ended().code, None);
     let socket = alone.host.path("node.sock");
     let host = &alone.host;
-    host.wait_until("the daemon has ended", || {
+    wait_until("the daemon has ended", || {
         UnixStream::connect(&socket).is_err()
     });
     assert!(host.is_attached(), "the program is left");

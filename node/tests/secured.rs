@@ -2,17 +2,11 @@
 //! for ZooKeeper. It elects a leader, checks permissions, survives rotation and the loss of its leader, and
 //! never reveals a secret.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    io::{Read as _, Write as _},
-    net::TcpStream,
-};
+use std::{collections::BTreeMap, fs};
 
-use crate::{
-    daemon_support::Ended,
-    secured_support::{DAEMONS, Secured, name},
-};
+use weir_testkit::{Ran, http, wait_until};
+
+use crate::secured_support::{DAEMONS, Secured, name};
 
 const LIMITS: &str = "version = 1\n[[limit]]\nname = \"dns\"\nproto = \"udp\"\nports = [53]\n\
                       rate = \"10k packets/s\"\n";
@@ -26,7 +20,7 @@ const READER: (&str, &str) = ("ca", "reader");
 #[track_caller]
 fn wait_until_in_force(fleet: &Secured, version: u64) {
     let line = format!("policy in force version={version} ");
-    fleet.host.wait_until(&line, || {
+    wait_until(&line, || {
         (0..DAEMONS).all(|daemon| fleet.log(daemon).contains(&line))
     });
 }
@@ -46,11 +40,15 @@ fn a_secured_fleet_works_and_survives_rotation() {
     fs::write(&limits, LIMITS.replace("10k", "20k")).unwrap();
     for daemon in 0..DAEMONS {
         let refused = fleet.operator(daemon, READER, &apply);
-        assert_ne!(refused.code, Some(0), "{}", refused.output);
-        assert!(refused.output.contains("operate"), "{}", refused.output);
+        assert_ne!(refused.code, Some(0), "{}", refused.printed());
+        assert!(
+            refused.printed().contains("operate"),
+            "{}",
+            refused.printed()
+        );
         fleet.operator(daemon, READER, &["status"]).expect(0, &[]);
-        let stranger = Ended::of(&mut fleet.stranger(daemon, &["status"]));
-        assert_ne!(stranger.code, Some(0), "{}", stranger.output);
+        let stranger = Ran::of(&mut fleet.stranger(daemon, &["status"]));
+        assert_ne!(stranger.code, Some(0), "{}", stranger.printed());
     }
 
     // Rotation to another authority: first it is trusted beside the old one, then every certificate is
@@ -64,7 +62,7 @@ fn a_secured_fleet_works_and_survives_rotation() {
         fleet.certify(daemon, "ca-2");
     }
     let rotated = "files were rotated";
-    fleet.host.wait_until(rotated, || {
+    wait_until(rotated, || {
         // Files are read again when a client connects.
         let asked = |daemon| fleet.operator(daemon, READER, &["status"]).code == Some(0);
         (0..DAEMONS).all(|daemon| asked(daemon) && fleet.log(daemon).contains(rotated))
@@ -90,9 +88,7 @@ fn a_secured_fleet_works_and_survives_rotation() {
         get(&fleet.http(0), "/metrics", &header).starts_with("HTTP/1.0 200")
     };
     assert!(has_access(TOKEN) || has_access(other));
-    fleet
-        .host
-        .wait_until("the new token is valid", || has_access(other));
+    wait_until("the new token is valid", || has_access(other));
     assert!(!has_access(TOKEN), "the former token is still valid");
 }
 
@@ -115,12 +111,8 @@ fn secrets(fleet: &Secured) -> Vec<(String, String)> {
 
 /// Returns the response to a `GET` request with this header.
 fn get(address: &str, path: &str, header: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    let request = format!("GET {path} HTTP/1.0\r\n{header}\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    let _ = stream.read_to_string(&mut answer);
-    answer
+    let response = http::get(address.parse().unwrap(), path, header);
+    response.unwrap().to_string()
 }
 
 /// Returns all output of `weir` for an operator, from successful and failed commands.
@@ -151,11 +143,11 @@ fn said_to_operators(fleet: &Secured) -> String {
         for json in [&[][..], &["--json"]] {
             let words = [words, json].concat();
             for who in [OPERATOR, READER] {
-                said += &fleet.operator(0, who, &words).output;
+                said += &fleet.operator(0, who, &words).printed();
             }
             let with = |options: &[&str]| {
                 let files = [&words[..], options].concat();
-                Ended::of(&mut fleet.stranger(0, &files)).output
+                Ran::of(&mut fleet.stranger(0, &files)).printed()
             };
             said += &with(&["--ca", "ca/ca.key"]);
             let swapped = ["--certificate", "ca/ada.key", "--key", "ca/ada.pem"];
@@ -199,17 +191,17 @@ fn no_output_contains_a_secret() {
     let key = fs::read(fleet.path("edge-3.key")).unwrap();
     fs::write(fleet.path("edge-3.pem"), key).unwrap();
     let complaint = "the new files cannot be used";
-    fleet.host.wait_until(complaint, || {
+    wait_until(complaint, || {
         let _ = fleet.operator(2, READER, &["status"]);
         fleet.log(2).contains(complaint)
     });
     fleet.daemons[2] = None;
     let config = fleet.path("edge-3.toml");
     let ended = fleet.host.run(&["--config", config.to_str().unwrap()]);
-    assert_eq!(ended.code, Some(1), "{}", ended.output);
+    assert_eq!(ended.code, Some(1), "{}", ended.printed());
     said.insert(
         "a daemon with a key for a certificate".to_owned(),
-        ended.output,
+        ended.printed(),
     );
 
     for daemon in 0..DAEMONS {

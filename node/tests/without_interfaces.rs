@@ -2,8 +2,8 @@
 
 use std::{fs, os::unix::fs::chown};
 
-use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 use weir_proto::admin::v1;
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use crate::daemon_support::{Host, ask};
 

@@ -5,11 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weir_coord::{
-    locks::{Held, Locks, Place},
-    testing::{ZooKeeperServer, make_path},
-};
+use weir_coord::locks::{Held, Locks, Place};
 use weir_model::Nanos;
+use weir_testkit::{ZooKeeperServer, make_path};
 
 use crate::support::{DEADLINE, FLEET, SESSION, server, settings};
 

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use weir_coord::{
-    locks::{Keep, LockFailure, Locks, Lost, expire_kept_locks},
-    testing::ZooKeeperServer,
-};
+use weir_coord::locks::{Keep, LockFailure, Locks, Lost, expire_kept_locks};
+use weir_testkit::ZooKeeperServer;
 use zookeeper_client::Client;
 
 use super::fixture::{NAME, SOON, clock, holders, initialised, locks, places, taken};

@@ -7,10 +7,8 @@ use std::{
 
 use futures::future::join_all;
 use tokio::time::sleep;
-use weir_coord::{
-    locks::{LockFailure, Locks},
-    testing::{Fault, Proxy, ZooKeeperServer, make_path, request},
-};
+use weir_coord::locks::{LockFailure, Locks};
+use weir_testkit::{Fault, Proxy, ZooKeeperServer, make_path, request};
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use super::fixture::{DIRECTORY, NAME, SOON, holders, initialised, locks, places, taken};

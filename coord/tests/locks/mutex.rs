@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use weir_coord::{
-    locks::{LockFailure, Lost},
-    testing::{Ensemble, Fault, Options, Proxy, ZooKeeperServer},
-};
+use weir_coord::locks::{LockFailure, Lost};
+use weir_testkit::{Ensemble, Fault, Options, Proxy, ZooKeeperServer};
 use zookeeper_client::{Acl, Acls, Client, CreateMode, Permission};
 
 use super::fixture::{DIRECTORY, NAME, SOON, clock, holders, initialised, locks, places, taken};

@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use weir_coord::{
     fleet::{Fleet, Host},
     grpc::{Security, Streams},
-    testing::{Options, ZooKeeperServer},
     zookeeper::{self, Event, Events, Guard, Settings, ZooKeeperHandle},
 };
 use weir_coord_core::{
@@ -21,6 +20,7 @@ use weir_coord_core::{
     timing::Timing,
 };
 use weir_model::{Generation, Incarnation, NodeId, PolicyVersion, Term};
+use weir_testkit::{Options, ZooKeeperServer, until_within};
 use zookeeper_client::{Client, CreateMode};
 
 /// Time limit for each condition, also on a busy machine.
@@ -150,16 +150,9 @@ pub async fn stored_term(client: &Client) -> TermRecord {
     serde_json::from_slice(&data).expect("JSON")
 }
 
-/// Polls until the condition holds.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let by = Instant::now() + DEADLINE;
-    while !holds().await {
-        assert!(
-            Instant::now() < by,
-            "waited {DEADLINE:?} in vain until {what}"
-        );
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+/// Polls until the condition holds. Some tests have sessions of twice the [`DEADLINE`], whose end must not count.
+pub async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    until_within(DEADLINE, what, holds).await;
 }
 
 /// One node: its handle and its events.

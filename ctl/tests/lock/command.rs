@@ -6,8 +6,9 @@ use std::{
 };
 
 use nix::sys::signal::Signal;
+use weir_testkit::wait_until;
 
-use super::fleet::{Fleet, Holder, text, until};
+use super::fleet::{Fleet, Holder, text};
 
 /// Returns the number that the command printed after the lock's name.
 fn fence(said: &str) -> u64 {
@@ -34,7 +35,7 @@ fn the_command_runs_on_one_host_at_a_time() {
     );
     let mut holder = fleet.weir("one", &["lock", "backup", "--", "sh", "-c", &script]);
     let mut holder = holder.spawn().expect("the command runs");
-    until("the daemon runs", || begun.exists());
+    wait_until("the daemon runs", || begun.exists());
     let busy = fleet.ran("two", &["lock", "backup", "--no-wait", "--", "true"]);
     assert_eq!(busy.status.code(), Some(75), "{}", text(&busy.stderr));
     let limits = ["--wait", "5s", "--if-busy", "0", "--", "false"];
@@ -67,7 +68,7 @@ fn a_lost_lock_stops_the_command() {
     let start = || {
         let _ = (fs::remove_file(&begun), fs::remove_file(&told));
         let holder = fleet.weir("one", &run).spawn().expect("the command runs");
-        until("it runs", || begun.exists());
+        wait_until("it runs", || begun.exists());
         holder
     };
     let mut holder = start();
@@ -93,7 +94,7 @@ fn the_command_ends_before_the_lock_of_a_stopped_daemon_is_free() {
     let script = format!("touch {}; sleep 60", begun.display());
     let run = ["lock", "job", "--", "sh", "-c", &script];
     let mut holder = fleet.weir("one", &run).spawn().expect("the command runs");
-    until("it runs", || begun.exists());
+    wait_until("it runs", || begun.exists());
     fleet.stop("one");
     let next = fleet.ran("two", &["lock", "job", "--", "true"]);
     assert_eq!(next.status.code(), Some(0), "{}", text(&next.stderr));
@@ -182,7 +183,7 @@ fn commands_do_not_notice_a_restart_of_the_daemon() {
         .weir("one", &waiting)
         .spawn()
         .expect("the command runs");
-    until("the second command waits", || {
+    wait_until("the second command waits", || {
         fleet.places("job").len() == 2
     });
     let before = fleet.places("job").remove(0);
@@ -191,7 +192,7 @@ fn commands_do_not_notice_a_restart_of_the_daemon() {
     fleet.stop("one");
     witness.kill();
     fleet.boot("one");
-    until("the old session has ended", || {
+    wait_until("the old session has ended", || {
         fleet.places("witness").is_empty()
     });
     let after = fleet.places("job").remove(0);

@@ -13,7 +13,6 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
 };
 
 use nix::{
@@ -28,10 +27,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
-use weir_coord::{
-    testing::{Options, ZooKeeperServer, make_path},
-    zookeeper::Settings,
-};
+use weir_coord::zookeeper::Settings;
 use weir_node::{
     config::id_of_machine,
     serve::{
@@ -39,9 +35,8 @@ use weir_node::{
         locks::{LockHost, LocksService},
     },
 };
+use weir_testkit::{Options, ZooKeeperServer, make_path, wait_until};
 use weir_tls::Security;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The hosts `one` and `two` of a fleet, without their limits.
 pub(crate) struct Fleet {
@@ -211,7 +206,7 @@ impl Holder {
     /// Ends its input, and returns its exit code.
     pub(crate) fn finish(&mut self) -> Option<i32> {
         self.end_input();
-        until("the process ends", || {
+        wait_until("the process ends", || {
             self.0.try_wait().is_ok_and(|status| status.is_some())
         });
         self.0.wait().expect("it has ended").code()
@@ -231,14 +226,6 @@ impl Holder {
     pub(crate) fn kill(&mut self) {
         self.0.kill().expect("it runs");
         assert_eq!(self.finish(), None);
-    }
-}
-
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < DEADLINE, "waited in vain until {what}");
-        thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The commands for experiments, in a fleet without traffic.
 
 use serde_json::{Value, json};
-use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use super::support::{old_daemon, weir, weir_in, with_file};
 

@@ -1,7 +1,7 @@
 //! Gates and request limits in `weir status`, `weir nodes` and `weir limits`.
 
 use serde_json::Value;
-use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use super::support::{Client, Gate, document, service, weir, with_file};
 

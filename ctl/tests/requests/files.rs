@@ -4,7 +4,7 @@ use std::{fs, thread};
 
 use serde_json::json;
 use tempfile::TempDir;
-use weir_coord::testing::wait_until;
+use weir_testkit::wait_until;
 
 use super::support::{EDGE, Gate, document, service, weir_in};
 

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use super::support::{Client, Gate, document, service, weir, with_file};
 

@@ -3,9 +3,9 @@
 use std::{path::Path, process::Command};
 
 use serde_json::json;
-use weir_coord::testing::{Node, Options, ZooKeeperServer, program, wait_until};
+use weir_testkit::{Node, Options, Ran, ZooKeeperServer, program, wait_until};
 
-use super::support::{Client, Gate, Ran, document, service, weir, weir_in, with_file};
+use super::support::{Client, Gate, document, service, weir, weir_in, with_file};
 
 /// Limits with buckets that gain no token during a test.
 const LIMITS: &str = r#"

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::Value;
-use weir_coord::testing::program;
+use weir_testkit::program;
 
 use super::support::{Client, document, service};
 

@@ -5,63 +5,20 @@ use std::{
     io::{self, BufRead as _, BufReader, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     path::Path,
-    process::{Child, Command, Stdio},
+    process::Command,
     thread,
     time::Duration,
 };
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
-use weir_coord::{
-    testing::{Node, ZooKeeperServer, free_port, program, wait_until},
-    zookeeper::{self, Event, Settings},
+use weir_coord::zookeeper::{self, Event, Settings};
+use weir_testkit::{
+    GateLauncher, Node, Process, Ran, ZooKeeperServer, free_port, http::Connection, program,
+    wait_until,
 };
 
 pub(crate) const EDGE: &str = include_str!("../../../model/tests/fixtures/edge.toml");
-
-/// The result of a command.
-pub(crate) struct Ran {
-    pub(crate) code: Option<i32>,
-    pub(crate) output: String,
-    pub(crate) errors: String,
-}
-
-impl Ran {
-    /// Runs a command with this standard input.
-    pub(crate) fn with_input(mut command: Command, input: &str) -> Self {
-        let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = piped.stderr(Stdio::piped()).spawn().unwrap();
-        // A command may end before it has read all.
-        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-        let ended = child.wait_with_output().unwrap();
-        Self {
-            code: ended.status.code(),
-            output: String::from_utf8(ended.stdout).unwrap(),
-            errors: String::from_utf8(ended.stderr).unwrap(),
-        }
-    }
-
-    #[track_caller]
-    pub(crate) fn text(self) -> String {
-        assert_eq!(self.code, Some(0), "{}{}", self.output, self.errors);
-        self.output
-    }
-
-    #[track_caller]
-    pub(crate) fn json(self) -> Value {
-        serde_json::from_str(&self.text()).unwrap()
-    }
-
-    #[track_caller]
-    pub(crate) fn fails_with(self, expected: &str) {
-        let printed = self.output + &self.errors;
-        assert!(
-            self.code == Some(1) && printed.contains(expected),
-            "{:?}: {printed}",
-            self.code
-        );
-    }
-}
 
 /// Runs `weir` in a directory, without a fleet.
 pub(crate) fn weir_in(directory: &Path, words: &str) -> Ran {
@@ -146,94 +103,75 @@ pub(crate) fn document(service: SocketAddr, mark: &str) -> String {
     )
 }
 
-/// A connection to a gate. It can be used again after an answer without a body.
-pub(crate) struct Client(BufReader<TcpStream>);
+/// A connection to a gate.
+pub(crate) struct Client(Connection);
 
 impl Client {
     pub(crate) fn connect(gate: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect(gate)?;
-        stream.set_read_timeout(Some(Duration::from_secs(30)))?;
-        Ok(Self(BufReader::new(stream)))
+        Connection::open(gate, Duration::from_secs(30)).map(Self)
     }
 
     /// Returns the status and the mark, such as `200 first`.
     pub(crate) fn get(&mut self, path: &str, key: &str) -> io::Result<String> {
-        let request = format!("GET {path} HTTP/1.1\r\nhost: a\r\nx-api-key: {key}\r\n\r\n");
-        self.0.get_mut().write_all(request.as_bytes())?;
-        let lines = head(&mut self.0)?;
-        let status = lines.first().and_then(|line| line.split(' ').nth(1));
-        let mark = lines.iter().find_map(|line| line.strip_prefix("x-mark: "));
-        Ok(status.into_iter().chain(mark).collect::<Vec<_>>().join(" "))
+        let response = self.0.get(path, &format!("x-api-key: {key}\r\n"))?;
+        Ok(match response.header("x-mark") {
+            Some(mark) => format!("{} {mark}", response.status),
+            None => response.status.to_string(),
+        })
     }
 }
 
 /// The program `weir-gate`. A failed test prints its log.
 pub(crate) struct Gate {
     pub(crate) http: SocketAddr,
+    launcher: GateLauncher,
+    process: Process,
     pub(crate) directory: TempDir,
-    process: Option<Child>,
 }
 
 impl Gate {
     pub(crate) fn beside(node: &Node) -> Self {
-        let (socket, peers) = (node.path("gate.sock"), free_address());
-        let keys = format!(
-            "node.socket = {socket:?}\npeers.listen = \"{peers}\"\npeers.advertise = \"{peers}\""
-        );
-        Self::start(tempfile::tempdir().unwrap(), &keys)
+        Self::start(|launcher, _| {
+            let peers = free_address().to_string();
+            launcher.set_path("node.socket", &node.path("gate.sock"));
+            launcher.set_text("peers.listen", &peers);
+            launcher.set_text("peers.advertise", &peers);
+        })
     }
 
     /// Starts a gate without a node. Its files are `edge.toml` and `access.log`.
     pub(crate) fn alone(document: &str) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let [file, log] = ["edge.toml", "access.log"].map(|name| directory.path().join(name));
-        fs::write(&file, document).unwrap();
-        Self::start(
-            directory,
-            &format!("requests = {file:?}\nlog.access = {log:?}"),
-        )
+        Self::start(|launcher, here| {
+            fs::write(here.join("edge.toml"), document).unwrap();
+            launcher.set_path("requests", &here.join("edge.toml"));
+            launcher.set_path("log.access", &here.join("access.log"));
+        })
     }
 
-    fn start(directory: TempDir, keys: &str) -> Self {
-        let (http, admin, here) = (free_address(), free_address(), directory.path());
-        let text = format!(
-            "state_dir = {here:?}\nworkers = 1\nhttp.listen = \"{http}\"\nadmin.listen = \"{admin}\"\n{keys}"
-        );
-        fs::write(here.join("gate.toml"), text).unwrap();
-        let mut gate = Self {
+    /// Starts a gate after `prepare` has added to its settings and its directory.
+    fn start(prepare: impl FnOnce(&mut GateLauncher, &Path)) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let http = free_address();
+        let mut launcher = GateLauncher::new(directory.path(), http, free_address());
+        launcher.set_path("state_dir", directory.path());
+        launcher.set("workers", "1");
+        prepare(&mut launcher, directory.path());
+        let process = launcher.start(&[]);
+        Self {
             http,
+            launcher,
+            process,
             directory,
-            process: None,
-        };
-        gate.restart();
-        gate
+        }
     }
 
     pub(crate) fn restart(&mut self) {
         self.kill();
-        let here = self.directory.path();
-        let log = fs::File::options()
-            .create(true)
-            .append(true)
-            .open(here.join("log"));
-        let mut command = Command::new(program("weir-gate"));
-        command
-            .env_clear()
-            .env("XDG_RUNTIME_DIR", here)
-            .arg("--config")
-            .arg(here.join("gate.toml"));
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log.unwrap());
-        self.process = Some(command.spawn().unwrap());
+        self.process = self.launcher.start(&[]);
     }
 
     pub(crate) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process.kill();
     }
 
     /// Waits until a request gets this status and mark.
@@ -243,15 +181,5 @@ impl Gate {
             let answer = Client::connect(self.http).and_then(|mut client| client.get(path, key));
             answer.is_ok_and(|answer| answer == expected)
         });
-    }
-}
-
-impl Drop for Gate {
-    fn drop(&mut self) {
-        self.kill();
-        if thread::panicking() {
-            let log = fs::read_to_string(self.directory.path().join("log"));
-            eprintln!("the log of a gate:\n{}", log.unwrap_or_default());
-        }
     }
 }

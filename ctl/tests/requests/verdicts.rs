@@ -3,9 +3,9 @@
 use std::{fmt::Write as _, fs};
 
 use serde_json::{Value, json};
-use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
 use weir_experiment::{Counter, GROUPS, Tally, TallyKey};
 use weir_proto::tallies::v1::{TallyReport, tallies_client::TalliesClient};
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use super::support::{weir, weir_in, with_file};
 

@@ -1,7 +1,7 @@
 //! Versions, trials and history in a fleet.
 
 use serde_json::{Value, json};
-use weir_coord::testing::{Node, Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use super::support::{document, old_daemon, service, weir, with_file};
 

@@ -6,24 +6,18 @@
 use std::{
     collections::BTreeSet,
     fs,
-    io::Read,
-    net::{Shutdown, TcpListener, TcpStream, UdpSocket},
+    net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket},
     os::{fd::AsRawFd as _, unix::fs::PermissionsExt as _},
     path::{Path, PathBuf},
-    process::{Child, Command, Output, Stdio},
+    process::{Command, Stdio},
     sync::{
         Mutex,
         atomic::{AtomicU32, Ordering},
     },
-    time::{Duration, Instant},
 };
 
 use weir_proto::admin::v1::admin_client::AdminClient;
-
-/// Timeout for every condition.
-pub const PATIENCE: Duration = Duration::from_secs(20);
-/// Pause between two checks of a condition.
-const POLL: Duration = Duration::from_millis(20);
+use weir_testkit::{Process, Ran, wait_until};
 
 /// Returns the user and group ids of a daemon without a user in its node file: those of `weir` if the package
 /// has created them, otherwise those of nobody.
@@ -204,11 +198,18 @@ impl Host {
 
     /// Returns a command that runs its arguments in the host's network namespace.
     pub fn enter(&self) -> Command {
-        let mut command = Command::new("nsenter");
+        let [program, namespace] = self.wrapper();
+        let mut command = Command::new(program);
+        command.arg(namespace).stdin(Stdio::null());
         command
-            .arg(format!("--net=/run/netns/{}", self.namespace))
-            .stdin(Stdio::null());
-        command
+    }
+
+    /// Returns the words of [`Self::enter`].
+    pub fn wrapper(&self) -> [String; 2] {
+        [
+            "/usr/bin/nsenter".to_owned(),
+            format!("--net=/run/netns/{}", self.namespace),
+        ]
     }
 
     /// Mounts bpffs, owned by `user`, for daemons that cannot mount it.
@@ -224,18 +225,18 @@ impl Host {
     }
 
     /// Runs the daemon, which must exit by itself.
-    pub fn run(&self, arguments: &[&str]) -> Ended {
-        Ended::of(&mut self.command(arguments))
+    pub fn run(&self, arguments: &[&str]) -> Ran {
+        Ran::of(&mut self.command(arguments))
     }
 
     /// As [`Self::run`], without any capability.
-    pub fn run_unprivileged(&self, arguments: &[&str]) -> Ended {
+    pub fn run_unprivileged(&self, arguments: &[&str]) -> Ran {
         let mut command = Command::new("setpriv");
         command
             .args(["--bounding-set=-all", "--inh-caps=-all"])
             .arg(env!("CARGO_BIN_EXE_weir-node"))
             .args(arguments);
-        Ended::of(&mut command)
+        Ran::of(&mut command)
     }
 
     pub fn start(&self, config: &Path) -> Daemon {
@@ -253,18 +254,7 @@ impl Host {
 
     /// As [`Self::start_command`], for one of several daemons: each appends to its own log.
     pub fn start_logged(&self, mut command: Command, log: &str) -> Daemon {
-        let log = self.path(log);
-        let file = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&log)
-            .unwrap();
-        let child = command
-            .stdout(file.try_clone().unwrap())
-            .stderr(file)
-            .spawn()
-            .unwrap();
-        Daemon { child, log }
+        Daemon(Process::spawn_appending(&mut command, &self.path(log)))
     }
 
     /// Returns true if the interface has an XDP program.
@@ -279,6 +269,11 @@ impl Host {
     /// Returns the host's address.
     pub fn address(&self) -> String {
         format!("198.18.{}.1", self.net)
+    }
+
+    /// Returns the host's address with a port.
+    pub fn socket_address(&self, port: u16) -> SocketAddr {
+        format!("{}:{port}", self.address()).parse().unwrap()
     }
 
     /// Forwards connections from the host to `server`, which listens on this process's loopback interface.
@@ -307,7 +302,7 @@ impl Host {
     /// Listens for TCP connections on the host's address, behind the limiter.
     pub fn listen(&self, port: u16) -> TcpListener {
         let namespace = fs::File::open(format!("/run/netns/{}", self.namespace)).unwrap();
-        let address = format!("{}:{port}", self.address());
+        let address = self.socket_address(port);
         // The socket stays in the namespace in which it was created, although the thread ends.
         let listening = std::thread::spawn(move || {
             // SAFETY: the call takes two numbers, and the descriptor is open.
@@ -316,15 +311,6 @@ impl Host {
             TcpListener::bind(address).unwrap()
         });
         listening.join().unwrap()
-    }
-
-    #[track_caller]
-    pub fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !holds() {
-            assert!(Instant::now() < deadline, "timed out waiting until {what}");
-            std::thread::sleep(POLL);
-        }
     }
 
     /// Sends this many datagrams. Returns the number of those that passed the limiter.
@@ -379,94 +365,39 @@ fn ip(arguments: &[&str]) {
     assert!(status.success(), "ip {}", arguments.join(" "));
 }
 
-/// The result of a run.
-pub struct Ended {
-    pub code: Option<i32>,
-    pub output: String,
-}
-
-impl Ended {
-    pub fn of(command: &mut Command) -> Self {
-        let Output {
-            status,
-            stdout,
-            stderr,
-        } = command.output().unwrap();
-        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        Self {
-            code: status.code(),
-            output: text(stdout) + &text(stderr),
-        }
-    }
-
-    #[track_caller]
-    pub fn expect(&self, code: i32, texts: &[&str]) {
-        assert_eq!(self.code, Some(code), "{}", self.output);
-        for text in texts {
-            assert!(
-                self.output.contains(text),
-                "no {text:?} in:\n{}",
-                self.output
-            );
-        }
-    }
-}
-
 /// A running daemon, which is killed when it is dropped.
-pub struct Daemon {
-    child: Child,
-    log: PathBuf,
-}
+pub struct Daemon(Process);
 
 impl Daemon {
     pub fn log(&self) -> String {
-        let mut text = String::new();
-        fs::File::open(&self.log)
-            .unwrap()
-            .read_to_string(&mut text)
-            .unwrap();
-        text
+        self.0.log()
     }
 
     #[track_caller]
     pub fn wait_for_log(&self, text: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.log().contains(text) {
-            assert!(Instant::now() < deadline, "no {text:?} in:\n{}", self.log());
-            std::thread::sleep(POLL);
-        }
+        wait_until(&format!("the log has {text:?}"), || {
+            self.log().contains(text)
+        });
     }
 
     pub fn process(&self) -> u32 {
-        self.child.id()
+        self.0.id()
     }
 
     pub fn signal(&self, signal: i32) {
         // SAFETY: the signal goes to a child that has not been waited for.
-        unsafe { libc::kill(self.child.id().cast_signed(), signal) };
+        unsafe { libc::kill(self.process().cast_signed(), signal) };
     }
 
-    /// Waits until the daemon exits by itself.
+    /// Waits until the daemon exits by itself. The output of the result is the whole log.
     #[track_caller]
-    pub fn ended(mut self) -> Ended {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return Ended {
-                    code: status.code(),
-                    output: self.log(),
-                };
-            }
-            assert!(Instant::now() < deadline, "still running:\n{}", self.log());
-            std::thread::sleep(POLL);
+    pub fn ended(mut self) -> Ran {
+        let code = self.0.wait().code();
+        Ran {
+            code,
+            output: self.log(),
+            errors: String::new(),
         }
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

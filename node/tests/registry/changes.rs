@@ -4,7 +4,6 @@ use std::{
     collections::BTreeSet,
     fs,
     net::{Ipv4Addr, SocketAddr},
-    process::Command,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -14,11 +13,11 @@ use std::{
 };
 
 use prost::Message as _;
-use weir_coord::testing::{Ensemble, Node, Options, free_port, program, wait_until};
 use weir_proto::gate::v1::EndpointChanges;
+use weir_testkit::{Ensemble, Node, Options, Process, free_port, http::Connection, wait_until};
 
-use super::support::{Connection, Process, apply, get, orders, serve, start_gate};
-use crate::daemon_support::{Host, PATIENCE};
+use super::support::{apply, curator, get, get_on, orders, serve, start_gate};
+use crate::daemon_support::Host;
 
 const ENDPOINTS: u16 = 4;
 const FIRST_PORT: u16 = 10_000;
@@ -26,6 +25,8 @@ const FIRST_PORT: u16 = 10_000;
 const STEP: Duration = Duration::from_millis(200);
 /// Number of clients. Every other one opens a connection for each request.
 const CLIENTS: u32 = 8;
+/// Time limit for each response of the gate.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node with a gate, and backends on another host that Curator registers.
 struct Testbed {
@@ -48,7 +49,7 @@ impl Testbed {
             gate: None,
             listen: (Ipv4Addr::LOCALHOST, free_port().unwrap()).into(),
             node,
-            curator: Process::curator(&ensemble.connect_string()),
+            curator: curator(&ensemble.connect_string()),
             ensemble,
             servers,
             backends: Host::new(),
@@ -63,8 +64,7 @@ impl Testbed {
 
     fn restart_gate(&mut self) {
         self.gate = None;
-        let command = &mut Command::new(program("weir-gate"));
-        self.gate = Some(start_gate(command, &self.node.path(""), self.listen));
+        self.gate = Some(start_gate(&[], &self.node.path(""), self.listen));
     }
 
     /// Starts and registers a backend. Returns the time of its first request.
@@ -84,7 +84,7 @@ impl Testbed {
             .collect();
         wait_until("the registered endpoints answer", || {
             (0..100)
-                .map(|_| get(self.listen).ok())
+                .map(|_| get(self.listen, TIMEOUT).ok())
                 .collect::<BTreeSet<_>>()
                 == expected
         });
@@ -105,13 +105,13 @@ impl Testbed {
     fn under_load(&mut self, rate: u32, change: impl FnOnce(&mut Self)) {
         let (listen, is_over, start) = (self.listen, &AtomicBool::new(false), Instant::now());
         let client = move |number: u32| {
-            let mut kept = Connection::open(listen, PATIENCE).unwrap();
+            let mut kept = Connection::open(listen, TIMEOUT).unwrap();
             let mut sent = 0;
             while !is_over.load(Ordering::Relaxed) {
                 let answer = if number.is_multiple_of(2) {
-                    kept.get()
+                    get_on(&mut kept)
                 } else {
-                    get(listen)
+                    get(listen, TIMEOUT)
                 };
                 assert!(
                     matches!(answer, Ok((200, _))),

@@ -2,10 +2,10 @@
 
 use std::{sync::mpsc, thread, time::Duration};
 
-use weir_coord::testing::{Fault, Node, Options, Proxy, ZooKeeperServer, make_path, wait_until};
 use weir_proto::gate::v1::{FollowEndpointsRequest, endpoints_client::EndpointsClient};
+use weir_testkit::{Fault, Node, Options, Proxy, ZooKeeperServer, make_path, wait_until};
 
-use super::support::{Process, apply, orders};
+use super::support::{apply, curator, kazoo, orders};
 
 const REGISTRY: &str =
     r#"registry = { path = "/services/orders", format = "curator", within = ["192.0.2.0/24"] }"#;
@@ -64,7 +64,7 @@ fn all_formats_are_read_and_unusable_znodes_are_counted() {
         .block_on(make_path(&servers, "/teams/edge"))
         .unwrap();
     let [node] = Node::fleet(&format!("{servers}/teams/edge"));
-    let (mut curator, mut kazoo) = (Process::curator(&servers), Process::kazoo(&servers));
+    let (mut curator, mut kazoo) = (curator(&servers), kazoo(&servers));
     kazoo.ask("put /services/orders/broken {");
     // Only a listing finds this one: ZooKeeper sends no events for znodes that a client may not read.
     kazoo.ask("hide /services/orders/hidden");
@@ -136,7 +136,7 @@ fn all_formats_are_read_and_unusable_znodes_are_counted() {
 fn changes_during_a_lost_connection_are_found() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let servers = zookeeper.connect_string();
-    let mut kazoo = Process::kazoo(&servers);
+    let mut kazoo = kazoo(&servers);
     let mut put = |number| {
         kazoo.ask(&format!(
             r#"put /services/orders/{number} {{"address":"192.0.2.{number}","port":80}}"#

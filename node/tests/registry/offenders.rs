@@ -1,15 +1,15 @@
 //! `drop_for`, with a real gate and the real kernel.
 
-use std::{fs, net::SocketAddr, time::Duration};
+use std::{fs, time::Duration};
 
-use weir_coord::testing::{Options, ZooKeeperServer, program, wait_until};
 use weir_proto::{
     admin::v1::ExplainRequest,
     gate::v1::{OffenderReport, ReportedOffender, offenders_client::OffendersClient},
 };
+use weir_testkit::{Options, Ran, ZooKeeperServer, wait_until};
 
-use super::support::{Connection, apply, orders, serve, start_gate, weir};
-use crate::daemon_support::{Daemon, Ended, Host, ask};
+use super::support::{apply, get, orders, serve, start_gate, weir};
+use crate::daemon_support::{Daemon, Host, ask};
 
 const LIMITS: &str = r#"
 [[limit]]
@@ -102,12 +102,12 @@ impl Testbed {
 
     fn metric(&self, name: &str) -> u64 {
         let url = "http://127.0.0.1:9600/metrics";
-        let page = Ended::of(
+        let page = Ran::of(
             self.host
                 .enter()
                 .args(["curl", "-s", "--noproxy", "*", url]),
         )
-        .output;
+        .printed();
         page.lines()
             .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
             .unwrap()
@@ -118,21 +118,17 @@ impl Testbed {
 fn a_persistent_offender_is_dropped_until_the_daemon_ends() {
     let testbed = Testbed::start();
     let host = &testbed.host;
-    let listen: SocketAddr = format!("{}:8080", host.address()).parse().unwrap();
-    let _gate = start_gate(
-        host.enter().arg(program("weir-gate")),
-        &host.path(""),
-        listen,
-    );
-    let status =
-        || Connection::open(listen, Duration::from_millis(500)).and_then(|mut client| client.get());
+    let listen = host.socket_address(8080);
+    let [enter, namespace] = host.wrapper();
+    let _gate = start_gate(&[&enter, &namespace], &host.path(""), listen);
+    let status = || get(listen, Duration::from_millis(500));
     wait_until("the gate refuses", || matches!(status(), Ok((429, _))));
     assert!(!testbed.is_dropped());
 
     wait_until("the client is dropped", || {
         status().is_err() && testbed.is_dropped()
     });
-    let explained = Ended::of(weir(&host.path("")).args(["explain", &testbed.client]));
+    let explained = Ran::of(weir(&host.path("")).args(["explain", &testbed.client]));
     explained.expect(
         0,
         &[

@@ -1,15 +1,11 @@
 //! `weir register`.
 
-use std::{fs, io::Write as _, process::Stdio};
+use std::fs;
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
-use weir_coord::testing::{Node, Options, ZooKeeperServer, free_port, wait_until};
+use nix::sys::signal::Signal;
+use weir_testkit::{Node, Options, Process, Ran, ZooKeeperServer, free_port, wait_until};
 
-use super::support::{Process, apply, orders};
-use crate::daemon_support::Ended;
+use super::support::{apply, curator, kazoo, orders};
 
 /// Listens on the port in its argument after a line of input. On SIGTERM it exits with 7.
 const SERVER: &str = "import signal, socket, sys\n\
@@ -26,25 +22,25 @@ fn register(node: &Node, arguments: &str) -> std::process::Command {
 }
 
 /// Runs `weir register` until ZooKeeper has answered in time. A repetition changes nothing else.
-fn answered(node: &Node, arguments: &str) -> Ended {
+fn answered(node: &Node, arguments: &str) -> Ran {
     let mut last = None;
     wait_until("ZooKeeper answers", || {
-        let ended = last.insert(Ended::of(&mut register(node, arguments)));
-        !ended.output.contains("ZooKeeper does not answer")
+        let ended = last.insert(Ran::of(&mut register(node, arguments)));
+        !ended.printed().contains("ZooKeeper does not answer")
     });
     last.unwrap()
 }
 
 fn terminate(mut process: Process) -> Option<i32> {
-    kill(Pid::from_raw(process.0.id().cast_signed()), Signal::SIGTERM).unwrap();
-    process.0.wait().unwrap().code()
+    process.signal(Signal::SIGTERM);
+    process.wait().code()
 }
 
 #[test]
 fn curator_finds_registered_services() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [node] = Node::fleet(&zookeeper.connect_string());
-    let mut curator = Process::curator(&zookeeper.connect_string());
+    let mut curator = curator(&zookeeper.connect_string());
     let once = |arguments| answered(&node, arguments);
 
     once("orders --host 192.0.2.7 --port 80 --once --lifetime 1h --json")
@@ -76,16 +72,15 @@ fn curator_finds_registered_services() {
         &node,
         &format!("orders --host 192.0.2.8 --port {port} -- /usr/bin/python3 -c"),
     );
-    let mut server = Process::start(
+    let mut server = Process::spawn_piped(
         weir.args([SERVER, &port.to_string()])
-            .arg(node.path("started"))
-            .stdin(Stdio::piped()),
+            .arg(node.path("started")),
     );
     wait_until("the command runs", || {
         fs::exists(node.path("started")).unwrap()
     });
     assert_eq!(curator.ask("list shop"), "", "it does not listen yet");
-    writeln!(server.0.stdin.as_mut().unwrap()).unwrap();
+    server.send("");
     wait_until("it is registered", || is_read(1));
     assert_eq!(curator.ask("list shop"), format!("http://192.0.2.8:{port}"));
     assert_eq!(terminate(server), Some(7));
@@ -96,7 +91,7 @@ fn curator_finds_registered_services() {
 fn registrations_return_after_a_lost_session_and_a_restart() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [mut node] = Node::fleet(&zookeeper.connect_string());
-    let mut kazoo = Process::kazoo(&zookeeper.connect_string());
+    let mut kazoo = kazoo(&zookeeper.connect_string());
     let mut next_owner = |port, former: &str| {
         let mut owner = String::new();
         wait_until("another session owns the znode", || {
@@ -120,7 +115,7 @@ fn registrations_return_after_a_lost_session_and_a_restart() {
     zookeeper.resume().unwrap();
     next_owner(80, &first);
 
-    let renewing = Process::start(&mut register(&node, "orders --host 192.0.2.7 --port 81"));
+    let renewing = Process::spawn_piped(&mut register(&node, "orders --host 192.0.2.7 --port 81"));
     let first = next_owner(81, "");
     node.restart();
     next_owner(81, &first);

@@ -2,87 +2,52 @@
 
 use std::{
     fs,
-    io::{self, BufRead as _, BufReader, Read as _, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
+    io::{self, BufRead as _, BufReader, Write as _},
+    net::{Ipv4Addr, SocketAddr, TcpListener},
     path::Path,
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::{Arc, OnceLock},
     thread,
     time::{Duration, Instant},
 };
 
-use weir_coord::testing::{free_port, program, wait_until};
-
-use crate::daemon_support::PATIENCE;
+use weir_testkit::{GateLauncher, Process, free_port, http::Connection, program, wait_until};
 
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/registry/clients");
 const JARS: &str = "/usr/share/java/curator-x-discovery.jar:/usr/share/java/curator-recipes.jar:\
                     /usr/share/java/jackson-databind.jar";
 
-/// A process that is killed when it is dropped.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    pub(crate) fn start(command: &mut Command) -> Self {
-        Self(command.spawn().unwrap())
-    }
-
-    pub(crate) fn curator(servers: &str) -> Self {
-        static COMPILED: OnceLock<String> = OnceLock::new();
-        let classes = COMPILED.get_or_init(|| {
-            let classes = concat!(env!("CARGO_TARGET_TMPDIR"), "/discovery");
-            let sources = [
-                "Discovery.java",
-                "spring/ZookeeperInstance.java",
-                "dubbo/ZookeeperInstance.java",
-            ];
-            let mut javac = Command::new("javac");
-            javac.current_dir(CLIENTS).args([
-                "-J-XX:TieredStopAtLevel=1",
-                "-cp",
-                JARS,
-                "-d",
-                classes,
-            ]);
-            assert!(javac.args(sources).status().unwrap().success());
-            format!("{classes}:{JARS}")
-        });
-        Self::client(Command::new("java").args([
-            "-XX:TieredStopAtLevel=1",
-            "-cp",
-            classes,
-            "Discovery",
-            servers,
-        ]))
-    }
-
-    pub(crate) fn kazoo(servers: &str) -> Self {
-        Self::client(
-            Command::new("/usr/bin/python3").args([&format!("{CLIENTS}/znodes.py"), servers]),
-        )
-    }
-
-    fn client(command: &mut Command) -> Self {
-        Self::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))
-    }
-
-    /// Sends a line to a client, and returns its answer.
-    pub(crate) fn ask(&mut self, line: &str) -> String {
-        writeln!(self.0.stdin.as_mut().unwrap(), "{line}").unwrap();
-        let mut answer = String::new();
-        BufReader::new(self.0.stdout.as_mut().unwrap())
-            .read_line(&mut answer)
-            .unwrap();
-        assert!(!answer.is_empty(), "the client has ended at {line:?}");
-        answer.trim().to_owned()
-    }
+/// Starts a client that uses Curator.
+pub(crate) fn curator(servers: &str) -> Process {
+    static COMPILED: OnceLock<String> = OnceLock::new();
+    let classes = COMPILED.get_or_init(|| {
+        let classes = concat!(env!("CARGO_TARGET_TMPDIR"), "/discovery");
+        let sources = [
+            "Discovery.java",
+            "spring/ZookeeperInstance.java",
+            "dubbo/ZookeeperInstance.java",
+        ];
+        let mut javac = Command::new("javac");
+        javac
+            .current_dir(CLIENTS)
+            .args(["-J-XX:TieredStopAtLevel=1", "-cp", JARS, "-d", classes]);
+        assert!(javac.args(sources).status().unwrap().success());
+        format!("{classes}:{JARS}")
+    });
+    Process::spawn_piped(Command::new("java").args([
+        "-XX:TieredStopAtLevel=1",
+        "-cp",
+        classes,
+        "Discovery",
+        servers,
+    ]))
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts a client that uses Kazoo.
+pub(crate) fn kazoo(servers: &str) -> Process {
+    Process::spawn_piped(
+        Command::new("/usr/bin/python3").args([&format!("{CLIENTS}/znodes.py"), servers]),
+    )
 }
 
 /// Returns a requests file with the service `orders`, followed by `more`.
@@ -115,19 +80,17 @@ pub(crate) fn apply(directory: &Path, text: &str) {
     });
 }
 
-/// Starts the gate of the node in this directory. `command` ends with the gate's program.
-pub(crate) fn start_gate(command: &mut Command, directory: &Path, listen: SocketAddr) -> Process {
-    let here = directory.display();
-    let text = format!(
-        "state_dir = \"{here}/gate\"\n[node]\nsocket = \"{here}/gate.sock\"\n[http]\nlisten = \"{listen}\"\n\
-         [peers]\nlisten = \"127.0.0.1:{}\"\n[admin]\nlisten = \"127.0.0.1:{}\"\n",
-        free_port().unwrap(),
-        free_port().unwrap(),
-    );
-    fs::create_dir_all(directory.join("gate")).unwrap();
-    let file = directory.join("gate.toml");
-    fs::write(&file, text).unwrap();
-    Process::start(command.arg("--config").arg(file).env("RUST_LOG", "warn"))
+/// Starts the gate of the node in this directory. The words of `wrapper` are a command that starts it.
+pub(crate) fn start_gate(wrapper: &[&str], directory: &Path, listen: SocketAddr) -> Process {
+    let free_address = || SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().unwrap()));
+    let own = directory.join("gate");
+    fs::create_dir_all(&own).unwrap();
+    let mut launcher = GateLauncher::new(&own, listen, free_address());
+    launcher.set_path("state_dir", &own);
+    launcher.set_path("node.socket", &directory.join("gate.sock"));
+    launcher.set_text("peers.listen", &free_address().to_string());
+    launcher.set_variable("RUST_LOG", "warn");
+    launcher.start(wrapper)
 }
 
 /// Answers each request with the listener's port. Returns the time of the first request, once there is one.
@@ -151,40 +114,13 @@ pub(crate) fn serve(listener: TcpListener) -> Arc<OnceLock<Instant>> {
     first
 }
 
-/// An HTTP connection.
-pub(crate) struct Connection(BufReader<TcpStream>);
-
-impl Connection {
-    pub(crate) fn open(server: SocketAddr, patience: Duration) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&server, patience)?;
-        stream.set_read_timeout(Some(patience))?;
-        Ok(Self(BufReader::new(stream)))
-    }
-
-    /// Sends a request, and returns the status and the body of the answer.
-    pub(crate) fn get(&mut self) -> io::Result<(u16, String)> {
-        self.0
-            .get_ref()
-            .write_all(b"GET / HTTP/1.1\r\nhost: test\r\n\r\n")?;
-        let lines = self.0.by_ref().lines().map_while(Result::ok);
-        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let status = head
-            .first()
-            .and_then(|line| line.split(' ').nth(1)?.parse().ok());
-        let length = head.iter().find_map(|line| {
-            line.to_lowercase()
-                .strip_prefix("content-length: ")?
-                .parse()
-                .ok()
-        });
-        let (status, length) = status.zip(length).ok_or(io::ErrorKind::InvalidData)?;
-        let mut body = String::new();
-        self.0.by_ref().take(length).read_to_string(&mut body)?;
-        Ok((status, body))
-    }
+/// Sends a request, and returns the status and the body of the response.
+pub(crate) fn get_on(connection: &mut Connection) -> io::Result<(u16, String)> {
+    let response = connection.get("/", "")?;
+    Ok((response.status, response.body))
 }
 
 /// Sends one request on a connection of its own.
-pub(crate) fn get(server: SocketAddr) -> io::Result<(u16, String)> {
-    Connection::open(server, PATIENCE)?.get()
+pub(crate) fn get(server: SocketAddr, timeout: Duration) -> io::Result<(u16, String)> {
+    get_on(&mut Connection::open(server, timeout)?)
 }

@@ -11,9 +11,9 @@ use std::{
     sync::OnceLock,
 };
 
-use weir_coord::testing::{Ensemble, Options};
+use weir_testkit::{Ensemble, Options, Ran, wait_until};
 
-use crate::daemon_support::{Daemon, Ended, Host, default_account};
+use crate::daemon_support::{Daemon, Host, default_account};
 
 pub const DAEMONS: usize = 3;
 const SERVERS: usize = 3;
@@ -89,14 +89,14 @@ impl Secured {
     }
 
     fn cert(&mut self, arguments: &[&str]) {
-        let made = Ended::of(
+        let made = Ran::of(
             Command::new(weir())
                 .arg("cert")
                 .args(arguments)
                 .current_dir(self.host.directory.path()),
         );
         made.expect(0, &["certificate", "key"]);
-        self.printed += &made.output;
+        self.printed += &made.printed();
         for directory in ["ca", "ca-2", "fresh-ca", "fresh-ca-2"] {
             let path = self.path(directory);
             if path.exists() {
@@ -163,7 +163,7 @@ impl Secured {
     }
 
     /// Runs `weir` with these arguments, as an operator with a certificate of that authority.
-    pub fn operator(&self, daemon: usize, (authority, who): (&str, &str), words: &[&str]) -> Ended {
+    pub fn operator(&self, daemon: usize, (authority, who): (&str, &str), words: &[&str]) -> Ran {
         let file = |name: &str| self.path(authority).join(name);
         let mut command = self.stranger(daemon, words);
         command
@@ -173,7 +173,7 @@ impl Secured {
             .arg(file(&format!("{who}.pem")))
             .arg("--key")
             .arg(file(&format!("{who}.key")));
-        Ended::of(&mut command)
+        Ran::of(&mut command)
     }
 
     /// Returns the command `weir` without a certificate.
@@ -192,7 +192,8 @@ impl Secured {
     /// Asks a daemon for the leader; `None` until there is one and this many members are alive.
     pub fn leader(&self, asked: usize, authority: &str, alive: usize) -> Option<usize> {
         let status = self.operator(asked, (authority, "reader"), &["status", "--json"]);
-        let line = status.output.lines().find(|line| line.starts_with('{'))?;
+        let printed = status.printed();
+        let line = printed.lines().find(|line| line.starts_with('{'))?;
         let status: serde_json::Value = serde_json::from_str(line).ok()?;
         let members = status["members"].as_array()?.iter();
         let living: Vec<_> = members.filter(|member| member["live"] == true).collect();
@@ -209,7 +210,7 @@ impl Secured {
     #[track_caller]
     pub fn wait_for_leader(&self, asked: usize, authority: &str, alive: usize) -> usize {
         let mut leader = None;
-        self.host.wait_until("a leader of all that live", || {
+        wait_until("a leader of all that live", || {
             leader = self.leader(asked, authority, alive);
             leader.is_some()
         });

@@ -36,6 +36,7 @@ weir-gateway-bench: weir-bench-servers
 weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim
+weir-testkit:
 xtask:
 weir-xdp: weir-abi weir-bucket weir-limiter
 weir-other-bucket:

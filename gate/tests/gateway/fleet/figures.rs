@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use weir_coord::testing::Node;
+use weir_testkit::Node;
 
 use super::{
     hosts::Fleet,

@@ -4,7 +4,7 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use weir_coord::testing::{Node, Options, ZooKeeperServer};
+use weir_testkit::{Node, Options, ZooKeeperServer};
 
 use crate::gateway::support::{Backend, Gate, free_address, until};
 

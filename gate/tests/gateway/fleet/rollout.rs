@@ -11,7 +11,7 @@ use std::{
 };
 
 use tokio::{task::JoinSet, time::interval};
-use weir_coord::testing::Node;
+use weir_testkit::Node;
 
 use super::hosts::Fleet;
 use crate::gateway::support::{Backend, Client, answer, free_address, get, until};

@@ -10,7 +10,7 @@ use rustls::{
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use weir_coord::testing::free_port;
+use weir_testkit::free_port;
 
 use super::setup::{GRPC, service};
 use crate::gateway::support::{Authority, Backend, Client, Gate, free_address, get, until};

@@ -1,7 +1,6 @@
 //! The program `weir-gate` with files and ports of its own.
 
 use std::{
-    collections::BTreeMap,
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -15,7 +14,7 @@ use nix::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
-use weir_coord::testing::wait_until;
+use weir_testkit::{GateLauncher, wait_until};
 
 use super::{
     client::{Body, Client, Reply, get},
@@ -28,10 +27,7 @@ pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_weir-gate");
 pub(crate) struct Gate {
     pub http: SocketAddr,
     pub admin: SocketAddr,
-    /// The keys of its host file, such as `http.listen`, with their values as TOML.
-    settings: BTreeMap<String, String>,
-    /// Its whole environment.
-    variables: BTreeMap<String, String>,
+    launcher: GateLauncher,
     process: Option<Process>,
     directory: TempDir,
 }
@@ -39,20 +35,18 @@ pub(crate) struct Gate {
 impl Gate {
     /// Prepares a gate with a requests file, which is `edge.toml` in its directory.
     pub(crate) fn new(requests: &str) -> Self {
+        let http = free_address();
+        let admin = free_address();
+        let directory = tempfile::tempdir().unwrap();
         let gate = Self {
-            http: free_address(),
-            admin: free_address(),
-            settings: BTreeMap::new(),
-            variables: BTreeMap::new(),
+            http,
+            admin,
+            launcher: GateLauncher::new(directory.path(), http, admin),
             process: None,
-            directory: tempfile::tempdir().unwrap(),
+            directory,
         };
-        gate.write("edge.toml", requests);
-        let (http, admin, directory) = (gate.http, gate.admin, gate.directory().to_owned());
-        gate.set_text("http.listen", http)
-            .set_text("admin.listen", admin)
-            .set_text("requests", directory.join("edge.toml").display())
-            .with("XDG_RUNTIME_DIR", directory.display())
+        let file = gate.write("edge.toml", requests);
+        gate.set_text("requests", file.display())
             // A busy machine must not look like a lost owner.
             .with("WEIR_PEERS_TIMEOUT", "10s")
     }
@@ -82,31 +76,25 @@ impl Gate {
 
     /// Sets a key of the host file to a TOML value: `set("http.redirect", true)`.
     pub(crate) fn set(mut self, key: &str, value: impl ToString) -> Self {
-        self.settings.insert(key.to_owned(), value.to_string());
-        self.with_host_file()
+        self.launcher.set(key, &value.to_string());
+        self
     }
 
     /// Removes a key of the host file.
     pub(crate) fn without(mut self, key: &str) -> Self {
-        self.settings.remove(key);
-        self.with_host_file()
-    }
-
-    fn with_host_file(self) -> Self {
-        let lines = self.settings.iter();
-        let lines = lines.map(|(key, value)| format!("{key} = {value}\n"));
-        self.write("gate.toml", &lines.collect::<String>());
+        self.launcher.remove(key);
         self
     }
 
     /// Sets a key of the host file to a string.
-    pub(crate) fn set_text(self, key: &str, text: impl ToString) -> Self {
-        self.set(key, format!("{:?}", text.to_string()))
+    pub(crate) fn set_text(mut self, key: &str, text: impl ToString) -> Self {
+        self.launcher.set_text(key, &text.to_string());
+        self
     }
 
     /// Sets a variable.
     pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Self {
-        self.variables.insert(name.to_owned(), value.to_string());
+        self.launcher.set_variable(name, &value.to_string());
         self
     }
 
@@ -134,12 +122,7 @@ impl Gate {
 
     /// Returns its command, after a program that starts it, if there is one.
     pub(crate) fn command(&self, wrapper: &[&str]) -> Command {
-        let words = [wrapper, &[PROGRAM, "--json", "--config"]].concat();
-        let mut command = Command::new(words[0]);
-        let host_file = self.directory().join("gate.toml");
-        command.args(&words[1..]).arg(host_file);
-        command.env_clear().envs(&self.variables);
-        command
+        self.launcher.command(wrapper)
     }
 
     /// Starts the process, and does not wait.

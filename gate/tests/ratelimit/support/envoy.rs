@@ -5,7 +5,7 @@ use std::{fs, net::SocketAddr, path::Path, process::Command};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Reply, free_address, http, http::statistic, process::Process, until};
+use super::{Process, Reply, free_address, http, http::statistic, until};
 
 /// The place where `cargo xtask setup` installs Envoy.
 const PROGRAM: &str = concat!(

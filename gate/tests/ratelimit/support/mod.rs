@@ -3,29 +3,25 @@
 mod authority;
 mod envoy;
 mod http;
-mod process;
 mod server;
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
     panic::{AssertUnwindSafe, resume_unwind},
     sync::atomic::{AtomicU32, Ordering},
-    time::{Duration, Instant, SystemTime},
+    time::SystemTime,
 };
 
 use futures::FutureExt as _;
-use tokio::{net::TcpSocket, time::sleep};
+use tokio::net::TcpSocket;
+pub(crate) use weir_testkit::{DEADLINE, Process, until};
 
 pub(crate) use self::{
     authority::Authority,
     envoy::{Envoy, EnvoyConfig, header_action, route},
     http::{Reply, http},
-    process::Process,
     server::{PROGRAM, Server, limits, request},
 };
-
-/// Time after which a condition counts as failed.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
 
 /// Returns a free port on a loopback address that nothing else uses, so that it stays free.
 pub(crate) fn free_address() -> SocketAddr {
@@ -38,15 +34,6 @@ pub(crate) fn free_address() -> SocketAddr {
     let address = Ipv4Addr::new(127, process, high, low);
     socket.bind((address, 0).into()).unwrap();
     socket.local_addr().unwrap()
-}
-
-/// Waits until `condition` holds.
-pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let begun = Instant::now();
-    while !condition().await {
-        assert!(begun.elapsed() < DEADLINE, "waited in vain until {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
 }
 
 /// Runs a case that starts its own servers. If it fails across the end of a window of this length, it

@@ -1,20 +1,32 @@
-//! Test support: real ZooKeeper servers, an unreliable network in front of them, and nodes that use them.
+//! Test support: real ZooKeeper servers, an unreliable network in front of them, nodes and gates that use them,
+//! and the processes, requests and waits of tests.
+//!
+//! Functions that return no error panic instead, which fails the test.
 
+mod command;
 mod ensemble;
+mod gate;
+pub mod http;
 mod nodes;
+mod process;
 mod proxy;
 mod rerun;
 mod server;
+mod wait;
 
 use std::{error::Error, thread, time::Duration};
 
 use zookeeper_client::{Acls, Client, CreateMode};
 
+pub use command::{Ran, program};
 pub use ensemble::Ensemble;
-pub use nodes::{Node, program, wait_until};
+pub use gate::GateLauncher;
+pub use nodes::Node;
+pub use process::Process;
 pub use proxy::{Fault, Proxy, request};
 pub use rerun::{is_own_process, rerun_in_own_process};
 pub use server::{Options, ZooKeeperServer, free_port};
+pub use wait::{DEADLINE, until, until_within, wait_until};
 
 /// A session timeout that suffices for the first answer of a new server on a busy machine.
 const SLOW_MACHINE: Duration = Duration::from_secs(60);

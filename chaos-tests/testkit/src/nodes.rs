@@ -1,55 +1,25 @@
 //! A `weir-node` without interfaces, on loopback, for one test. It ends when it is dropped.
 
-#![allow(clippy::missing_panics_doc, reason = "a panic fails the test")]
-
 use std::{
-    env, fs,
-    io::{Read as _, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpStream},
+    fs,
+    net::{Ipv4Addr, SocketAddr},
     os::unix::fs::PermissionsExt as _,
     path::PathBuf,
-    process::{Child, Command, Stdio},
-    thread,
-    time::{Duration, Instant},
+    process::{Command, Stdio},
 };
 
+use serde_json::Value;
 use tempfile::TempDir;
 use uuid::Uuid;
-use weir_coord_core::record::TermRecord;
 
-use super::{read, server::free_port};
-
-/// Time limit for every condition.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The pause between two checks of a condition.
-const POLL: Duration = Duration::from_millis(20);
-
-/// Returns the path of a program of the workspace, which was built with the running test.
-#[must_use]
-pub fn program(name: &str) -> PathBuf {
-    let test = env::current_exe().expect("the path of this test");
-    let built = test.ancestors().nth(2).expect("a test lies in `deps`");
-    let path = built.join(name);
-    assert!(path.exists(), "run `cargo build --bin {name}` first");
-    path
-}
-
-/// Waits until a condition holds.
-#[track_caller]
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        thread::sleep(POLL);
-    }
-}
+use crate::{Process, free_port, http, program, read, wait_until};
 
 /// A member of the fleet `test`. A failed test prints its log.
 #[derive(Debug)]
 pub struct Node {
+    process: Option<Process>,
     directory: TempDir,
     http: SocketAddr,
-    process: Option<Child>,
 }
 
 impl Node {
@@ -65,8 +35,11 @@ impl Node {
         if COUNT >= 3 {
             wait_until("a term with several voters has committed", || {
                 let stored = read(zookeeper, "/weir/test/term").ok();
-                let term = stored.and_then(|json| serde_json::from_slice::<TermRecord>(&json).ok());
-                term.is_some_and(|term| term.voters.len() >= 3 && term.former.is_empty())
+                let term = stored.and_then(|json| serde_json::from_slice::<Value>(&json).ok());
+                let count = |list: &Value| list.as_array().map(Vec::len);
+                term.is_some_and(|term| {
+                    count(&term["voters"]) >= Some(3) && count(&term["former"]) == Some(0)
+                })
             });
         }
         nodes
@@ -101,24 +74,15 @@ impl Node {
     /// Kills the daemon if it runs, and starts it again with its state.
     pub fn restart(&mut self) {
         self.kill();
-        let log = fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.path("log"));
-        let process = Command::new(program("weir-node"))
-            .arg("--config")
-            .arg(self.path("node.toml"))
-            .stdin(Stdio::null())
-            .stderr(log.expect("a log"))
-            .spawn();
-        self.process = Some(process.expect("weir-node runs"));
+        let mut command = Command::new(program("weir-node"));
+        command.arg("--config").arg(self.path("node.toml"));
+        self.process = Some(Process::spawn_appending(&mut command, &self.path("log")));
     }
 
     /// Kills the daemon at once.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
+        if let Some(process) = &mut self.process {
+            process.kill();
         }
     }
 
@@ -152,28 +116,22 @@ impl Node {
     /// Returns the body of a page such as `/metrics`; `None` unless its status is 200.
     #[must_use]
     pub fn page(&self, path: &str) -> Option<String> {
-        let mut stream = TcpStream::connect(self.http).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
-        let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.http);
-        stream.write_all(request.as_bytes()).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
-        (head.split(' ').nth(1) == Some("200")).then(|| body.to_owned())
+        let response = http::get(
+            self.http,
+            path,
+            &format!(
+                "Host: {}
+",
+                self.http
+            ),
+        )
+        .ok()?;
+        (response.status == 200).then_some(response.body)
     }
 
     /// Returns the log of all runs.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap_or_default()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-        if thread::panicking() {
-            eprintln!("the log of a node:\n{}", self.log());
-        }
     }
 }

@@ -1,7 +1,5 @@
 //! Runs a test again in a process of its own.
 
-#![allow(clippy::missing_panics_doc, reason = "a panic fails the test")]
-
 use std::{env, process::Command, thread};
 
 /// The variable that is set in the process of one test.

@@ -1,0 +1,92 @@
+//! The host file and the command of a `weir-gate`.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use crate::{Process, program};
+
+/// The settings of a gate. Its directory always has them as the host file `gate.toml`.
+#[derive(Debug)]
+pub struct GateLauncher {
+    directory: PathBuf,
+    /// The keys of the host file, such as `http.listen`, with their values as TOML.
+    settings: BTreeMap<String, String>,
+    /// The gate's whole environment.
+    variables: BTreeMap<String, String>,
+}
+
+impl GateLauncher {
+    /// Prepares a gate with these listeners, whose files are in an existing directory.
+    pub fn new(directory: &Path, http: SocketAddr, admin: SocketAddr) -> Self {
+        let mut launcher = Self {
+            directory: directory.to_owned(),
+            settings: BTreeMap::new(),
+            variables: BTreeMap::new(),
+        };
+        launcher.set_text("http.listen", &http.to_string());
+        launcher.set_text("admin.listen", &admin.to_string());
+        launcher.set_variable("XDG_RUNTIME_DIR", &directory.to_string_lossy());
+        launcher
+    }
+
+    /// Sets a key of the host file to a TOML value: `set("http.redirect", "true")`.
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.settings.insert(key.to_owned(), value.to_owned());
+        self.write_host_file();
+    }
+
+    /// Sets a key of the host file to a string.
+    pub fn set_text(&mut self, key: &str, text: &str) {
+        self.set(key, &format!("{text:?}"));
+    }
+
+    /// Sets a key of the host file to a path.
+    pub fn set_path(&mut self, key: &str, path: &Path) {
+        self.set_text(key, &path.to_string_lossy());
+    }
+
+    /// Removes a key of the host file.
+    pub fn remove(&mut self, key: &str) {
+        self.settings.remove(key);
+        self.write_host_file();
+    }
+
+    /// Sets a variable of the environment.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.variables.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// Returns the gate's command. The words of `wrapper`, if there are any, are a command that starts it.
+    pub fn command(&self, wrapper: &[&str]) -> Command {
+        let gate = program("weir-gate");
+        let gate = gate.to_str().expect("a path in UTF-8");
+        let words = [wrapper, &[gate, "--json", "--config"]].concat();
+        let mut command = Command::new(words[0]);
+        command.args(&words[1..]).arg(self.host_file());
+        command.env_clear().envs(&self.variables);
+        command
+    }
+
+    /// Starts [`GateLauncher::command`], and does not wait. All runs append to `gate.log`.
+    pub fn start(&self, wrapper: &[&str]) -> Process {
+        Process::spawn_appending(&mut self.command(wrapper), &self.directory.join("gate.log"))
+    }
+
+    fn host_file(&self) -> PathBuf {
+        self.directory.join("gate.toml")
+    }
+
+    /// Replaces the host file in one step.
+    fn write_host_file(&self) {
+        let lines = self.settings.iter();
+        let lines = lines.map(|(key, value)| format!("{key} = {value}\n"));
+        let next = self.directory.join("gate.toml.next");
+        fs::write(&next, lines.collect::<String>()).expect("a host file");
+        fs::rename(next, self.host_file()).expect("a host file");
+    }
+}

@@ -1,0 +1,43 @@
+//! Waits for conditions.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+/// Time after which a condition counts as failed, also on a busy machine.
+pub const DEADLINE: Duration = Duration::from_secs(90);
+/// The pause between two checks of a condition.
+const POLL: Duration = Duration::from_millis(20);
+
+/// Blocks until a condition holds. Panics after [`DEADLINE`].
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert_in_time(what, begun, DEADLINE);
+        thread::sleep(POLL);
+    }
+}
+
+/// Waits in a runtime until a condition holds. Panics after [`DEADLINE`].
+pub async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    until_within(DEADLINE, what, holds).await;
+}
+
+/// Waits as [`until`] does, for a condition that a timeout would make true before [`DEADLINE`].
+pub async fn until_within(limit: Duration, what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let begun = Instant::now();
+    while !holds().await {
+        assert_in_time(what, begun, limit);
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+#[track_caller]
+fn assert_in_time(what: &str, begun: Instant, limit: Duration) {
+    assert!(
+        begun.elapsed() < limit,
+        "waited {limit:?} in vain until {what}"
+    );
+}
