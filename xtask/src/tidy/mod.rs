@@ -41,6 +41,10 @@ pub(crate) fn tally() -> Result<Tally> {
             "test files belong to a test program",
             test_programs::check_listed(&metadata, &files),
         ),
+        (
+            "targets without a harness have no tests",
+            test_programs::check_disabled(&metadata, &files),
+        ),
         ("attacks have tests", documents::check_attacks(&files)),
         (
             "alerts have tests and a section in the runbook",

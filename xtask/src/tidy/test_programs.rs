@@ -1,4 +1,4 @@
-//! Test files that no test program compiles.
+//! Tests that Cargo would leave out without a message.
 
 use serde_json::Value;
 
@@ -7,18 +7,14 @@ use super::{Finding, files::Files};
 /// Checks that every Rust file below the folder `tests` of a package is the root of a test program, or a module
 /// that its parent lists. Cargo ignores any other file without a message, so its tests would never run.
 pub(super) fn check_listed(metadata: &Value, files: &Files) -> Finding {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let workspace = metadata["workspace_root"].as_str().unwrap_or_default();
-    let relative = |path: &Value| {
-        let path = path.as_str()?.strip_prefix(workspace)?;
-        Some(path.trim_start_matches('/').to_owned())
-    };
+    let relative = |path: &Value| relative(metadata, path);
     let (mut checked, mut problems) = (0, Vec::new());
     for package in list(&metadata["packages"]) {
         let manifest = relative(&package["manifest_path"]).unwrap_or_default();
         let folder = format!("{}tests/", manifest.trim_end_matches("Cargo.toml"));
-        let targets = list(&package["targets"]);
-        let roots = targets.iter().map(|target| relative(&target["src_path"]));
+        let roots = list(&package["targets"])
+            .iter()
+            .map(|target| relative(&target["src_path"]));
         let roots: Vec<String> = roots.flatten().collect();
         let is_test = |path: &&String| path.starts_with(&folder) && path.ends_with(".rs");
         for path in files.0.keys().filter(is_test) {
@@ -39,17 +35,82 @@ fn is_listed(path: &str, roots: &[String], files: &Files) -> bool {
     let Some((folder, name)) = module.rsplit_once('/') else {
         return false;
     };
-    let declaration = format!("mod {name};");
-    let declares = |parent: &str| {
-        files.text(parent).lines().any(|line| {
-            let visibility = line.strip_suffix(&declaration);
-            visibility.is_some_and(|words| words.is_empty() || words.starts_with("pub"))
-        })
-    };
+    let declares = |parent: &str| modules(files.text(parent)).any(|module| module == name);
     let main = format!("{folder}/main.rs");
     (roots.contains(&main) && declares(&main))
         || declares(&format!("{folder}/mod.rs"))
         || declares(&format!("{folder}.rs"))
+}
+
+/// Checks that targets with `test = false` have no tests, and libraries with `doctest = false` no examples. Targets
+/// that borrow the sources of another package through `..` match no file, since that package runs their tests.
+pub(super) fn check_disabled(metadata: &Value, files: &Files) -> Finding {
+    let (mut checked, mut problems) = (0, Vec::new());
+    let packages = list(&metadata["packages"]).iter();
+    for target in packages.flat_map(|package| list(&package["targets"])) {
+        let keys: &[&str] = match target["kind"][0].as_str() {
+            Some("lib") => &["test", "doctest"],
+            Some("bin") => &["test"],
+            _ => &[],
+        };
+        let root = relative(metadata, &target["src_path"]).unwrap_or_default();
+        for key in keys.iter().filter(|key| target[**key] == false) {
+            checked += 1;
+            let begins_one = if *key == "test" {
+                begins_test
+            } else {
+                begins_example
+            };
+            for (path, text) in &files.0 {
+                if is_source(path, &root, files) && text.lines().map(str::trim).any(begins_one) {
+                    problems.push(format!(
+                        "{path} has a test that never runs; remove `{key} = false` from its package"
+                    ));
+                }
+            }
+        }
+    }
+    (checked, problems)
+}
+
+fn begins_test(line: &str) -> bool {
+    ["#[test]", "#[tokio::test", "#[cfg(test)]"]
+        .iter()
+        .any(|start| line.starts_with(start))
+}
+
+fn begins_example(line: &str) -> bool {
+    let comment = line.strip_prefix("///").or(line.strip_prefix("//!"));
+    comment.is_some_and(|comment| comment.trim_start().starts_with("```"))
+}
+
+/// Returns whether a file is the root of a target, or belongs to a module that the root declares.
+fn is_source(path: &str, root: &str, files: &Files) -> bool {
+    let folder = root.trim_end_matches(|letter| letter != '/');
+    let module = path
+        .strip_prefix(folder)
+        .and_then(|rest| rest.split(['/', '.']).next());
+    path == root || module.is_some_and(|module| modules(files.text(root)).any(|one| one == module))
+}
+
+/// Returns the names of the modules that a source declares in other files.
+fn modules(source: &str) -> impl Iterator<Item = &str> {
+    source.lines().filter_map(|line| {
+        let (visibility, name) = line.strip_suffix(';')?.split_once("mod ")?;
+        (visibility.is_empty() || visibility.starts_with("pub")).then_some(name)
+    })
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns a path of `cargo metadata` relative to the workspace.
+fn relative(metadata: &Value, path: &Value) -> Option<String> {
+    let path = path
+        .as_str()?
+        .strip_prefix(metadata["workspace_root"].as_str()?)?;
+    Some(path.trim_start_matches('/').to_owned())
 }
 
 #[cfg(test)]
@@ -104,5 +165,29 @@ mod tests {
             ]);
             assert_eq!(unlisted(&files), [forgotten]);
         }
+    }
+
+    #[test]
+    fn targets_without_a_harness_may_have_no_tests() {
+        let metadata = json!({ "workspace_root": "/weir", "packages": [{ "targets": [
+            { "kind": ["lib"], "src_path": "/weir/a/src/lib.rs", "test": true, "doctest": false },
+            { "kind": ["bin"], "src_path": "/weir/a/src/main.rs", "test": false, "doctest": false },
+        ]}]});
+        let problems = |path, text| {
+            let files = Files::from([
+                ("a/src/lib.rs", "pub mod shared;\n"),
+                ("a/src/main.rs", "mod own;\n"),
+                (path, text),
+            ]);
+            let (checked, problems) = check_disabled(&metadata, &files);
+            assert_eq!(checked, 2);
+            problems.len()
+        };
+        assert_eq!(problems("a/src/shared.rs", "#[test]"), 0);
+        assert_eq!(problems("a/src/main.rs", "    #[test]"), 1);
+        assert_eq!(problems("a/src/own/part.rs", "#[tokio::test]"), 1);
+        assert_eq!(problems("a/src/shared.rs", "/// ```"), 1);
+        assert_eq!(problems("a/src/shared/part.rs", "//! ```no_run"), 1);
+        assert_eq!(problems("a/src/own.rs", "/// ```"), 0);
     }
 }
