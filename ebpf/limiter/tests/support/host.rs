@@ -7,10 +7,10 @@ use std::{
 };
 
 use weir_abi::{
-    Event, GroupCounters, HotKey, InstallRequest, InstallStatus, KeyLine, LimitCounters, LimitSlot,
+    Event, GroupCounters, HotKey, InstallRequest, InstallStatus, LimitCounters, LimitSlot,
     Operation, PolicyRecord, PortRange, Protocol, Reason, Rule, Service, Split, Totals, maps,
 };
-use weir_bucket::{KeyTable, LimitRef, Memory, SharedMemory, install, multiplier, sweep};
+use weir_bucket::{LimitRef, Memory, SharedMemory, install, multiplier};
 use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Packet, PacketState, SPARED_KINDS, decide,
     parse,
