@@ -18,6 +18,8 @@ use crate::{
 
 /// Version of the package, with Debian's revision.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-1");
+const HOMEPAGE: &str = env!("CARGO_PKG_REPOSITORY");
+const LICENCES: &str = env!("CARGO_PKG_LICENSE");
 /// Packaged programs, which have the names of their crates.
 const PROGRAMS: [&str; 3] = ["weir-node", "weir-gate", "weir"];
 /// Shells, with the places of their completions.
@@ -134,7 +136,9 @@ impl Tree {
             let place = format!("usr/share/doc/weir/examples/{example}");
             self.copy(&format!("deploy/examples/{example}"), &place)?;
         }
-        self.copy("LICENSE-APACHE", "usr/share/doc/weir/copyright")?;
+        let licence = fs::read_to_string(shell::root().join("LICENSE-APACHE"))?;
+        let copyright = format!("Source: {HOMEPAGE}\nLicense: {LICENCES}\n\n{licence}");
+        fs::write(self.place("usr/share/doc/weir/copyright")?, copyright)?;
         for script in SCRIPTS {
             self.copy(
                 &format!("deploy/debian/{script}"),
@@ -153,7 +157,8 @@ impl Tree {
             bytes += self.root.join(file).metadata()?.len();
         }
         let control = format!(
-            "{}Version: {VERSION}\nArchitecture: {architecture}\nInstalled-Size: {}\nDepends: {}\n",
+            "{}Version: {VERSION}\nArchitecture: {architecture}\nHomepage: {HOMEPAGE}\n\
+             Installed-Size: {}\nDepends: {}\n",
             fs::read_to_string(shell::root().join("deploy/debian/control"))?,
             bytes.div_ceil(1024),
             self.libraries()?,
