@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use weir_coord::{
     fleet::{Fleet, Host},
     grpc::{Security, Streams},
-    zookeeper::{self, Event, Events, Guard, Settings, ZooKeeperHandle},
+    zookeeper::{self, Event, Events, Settings, ZooKeeperHandle},
 };
 use weir_coord_core::{
     member::{Inherited, TakeOver},
@@ -333,8 +333,4 @@ pub async fn overwrite(client: &Client, path: &str, data: &[u8]) {
 
 pub fn open() -> zookeeper_client::CreateOptions<'static> {
     CreateMode::Persistent.with_acls(zookeeper_client::Acls::anyone_all())
-}
-
-pub fn fencing(guard: &Guard) -> u64 {
-    guard.fencing()
 }
