@@ -34,6 +34,9 @@ const BROKEN_RULE: &str = "CommitByMinority";
 /// figures exist. Their values depend on other work on the machine.
 const BENCH_WINDOW_MS: &str = "20";
 
+/// Minimum number of tests that run at a time. Most of the slow ones wait for leases and timeouts.
+const MIN_TEST_THREADS: usize = 4;
+
 type Step = (&'static str, fn() -> Result<Tally>);
 
 /// Number of random steps in the explorer's short form. Small scopes are always explored completely.
@@ -58,7 +61,8 @@ const QUICK: [Step; 9] = [
     }),
     // All tests of all packages, including those that need root, kernel features or ZooKeeper.
     ("tests", || {
-        counted(&mut shell::cargo("test --workspace --no-fail-fast"))
+        let mut cargo = shell::cargo("test --workspace --no-fail-fast -- --test-threads");
+        counted(cargo.arg(test_threads().to_string()))
     }),
     ("explorer of the protocol, short", || {
         lab("weir-model-check", &["--steps", MODEL_STEPS])
@@ -130,6 +134,12 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     }
     println!("{} passed, {} failed", sum.passed, sum.failed);
     Ok(sum.failed == 0)
+}
+
+/// Returns the number of tests that run at a time: one for each CPU, and at least [`MIN_TEST_THREADS`].
+fn test_threads() -> usize {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    cpus.max(MIN_TEST_THREADS)
 }
 
 fn command(command: &mut Command) -> Result<Tally> {
