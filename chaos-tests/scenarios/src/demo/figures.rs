@@ -18,12 +18,17 @@ const UTILISATION: f64 = 97.0;
 const MEDIAN_TICKS: f64 = 3.0;
 /// Maximum number of ticks until shares follow the traffic.
 const WORST_TICKS: f64 = 5.0;
+/// Minimum sent part of the requested traffic in every second, for time-dependent figures to be judged. One
+/// stall can spoil a move or a split. Senders catch up 20 ms, so a lower pace means that one stalled for longer.
+const MIN_PACE_OF_A_SECOND: f64 = 0.98;
 
 /// Results of the demonstration.
 #[derive(Clone, Debug)]
 pub(crate) struct Figures {
     /// Evaluation of the receivers' counts.
     pub judgement: Judgement,
+    /// Lowest pace of any second.
+    pub lowest_pace: f64,
     pub timing: Timing,
     pub plot: PathBuf,
     /// Duration of the run in seconds, without the build.
@@ -82,7 +87,7 @@ impl Figures {
 
     /// Returns whether time-dependent figures can be judged.
     pub(super) fn kept_pace(&self) -> bool {
-        self.judgement.pace >= MIN_PACE
+        self.judgement.pace >= MIN_PACE && self.lowest_pace >= MIN_PACE_OF_A_SECOND
     }
 
     /// Returns the lowest utilisation of any split, or `None` if one could not be judged.
@@ -162,6 +167,7 @@ impl Figures {
             "wall_seconds": self.wall_seconds,
             "plot": self.plot,
             "pace": judged.pace,
+            "pace_lowest": self.lowest_pace,
             "judged": self.kept_pace(),
             "passed": self.passed(),
         })
@@ -203,6 +209,7 @@ mod tests {
         change(&mut judgement);
         Figures {
             judgement,
+            lowest_pace: 1.0,
             timing: Timing::default(),
             plot: PathBuf::new(),
             wall_seconds: 40.0,
@@ -245,6 +252,16 @@ mod tests {
             judged.over_admission = 0.006;
         });
         assert!(!broken.passed());
+    }
+
+    #[test]
+    fn one_stall_excuses_times_but_no_excess() {
+        let stalled = |change: fn(&mut Judgement)| Figures {
+            lowest_pace: 0.9,
+            ..figures(change)
+        };
+        assert!(stalled(|judged| judged.shifts[0].ticks = Some(9.0)).passed());
+        assert!(!stalled(|judged| judged.over_admission = 0.006).passed());
     }
 
     #[test]

@@ -57,6 +57,8 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
         options.nodes, options.zookeeper
     );
     let mut fleet = setup.build()?;
+    // A new fleet changes its voters, and shares do not follow the traffic meanwhile.
+    progress::step("settling", || fleet.settle())?;
     let packets = Packets {
         port: LIMITED_PORT,
         sources: SOURCES.parse()?,
@@ -94,6 +96,7 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
     plot::draw(&plot, &picture)?;
     Ok(Figures {
         judgement,
+        lowest_pace: recording.lowest_pace(),
         timing,
         plot: picture,
         wall_seconds: begun.elapsed().as_secs_f64(),

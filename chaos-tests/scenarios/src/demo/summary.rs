@@ -16,9 +16,10 @@ pub(crate) fn write(figures: &Figures) -> String {
     text.extend(figures.findings().iter().map(Finding::line));
     if !figures.kept_pace() {
         text += &format!(
-            "\n  ~ This machine was too busy: {:.1} % of what was to be sent went out, and what \
-             depends on\n    time is shown, not judged. Run it again when nothing else runs.\n",
-            judged.pace * 100.0
+            "\n  ~ This machine was too busy: in the worst second, the clients sent only {:.1} % of their \
+             packets.\n    Figures that depend on time cannot fail in this run. Run it again when \
+             nothing else runs.\n",
+            figures.lowest_pace * 100.0
         );
     }
     text += &format!(

@@ -139,6 +139,24 @@ impl Recording {
     /// machine rather than Weir. Traffic to hosts whose link was down is ignored, since no receiver counts
     /// it.
     pub(crate) fn pace(&self) -> f64 {
+        self.pace_within(&(0..self.end))
+    }
+
+    /// Returns the lowest pace of any second. A short stall of the machine hardly lowers the pace of a whole
+    /// run.
+    pub(crate) fn lowest_pace(&self) -> f64 {
+        const SECOND: Bin = BINS_PER_SECOND as Bin;
+        // Windows overlap, so that one of them contains the whole of a short stall.
+        const STEP: usize = SECOND as usize / 4;
+        let begin = self.events.first().map_or(self.end, |event| event.bin);
+        let starts = (begin..self.end.saturating_sub(SECOND)).step_by(STEP);
+        starts
+            .chain([self.end.saturating_sub(SECOND)])
+            .map(|start| self.pace_within(&(start..start + SECOND)))
+            .fold(1.0, f64::min)
+    }
+
+    fn pace_within(&self, window: &Range<Bin>) -> f64 {
         let shapes = self.events.iter().filter_map(|event| match &event.what {
             TimelineEvent::Shaped { rates, .. } => Some((event.bin, rates.as_slice())),
             _ => None,
@@ -154,7 +172,8 @@ impl Recording {
         let (mut asked, mut sent) = (0.0, 0.0);
         for ((begin, rates), end) in shapes.iter().zip(ends) {
             for (host, (rate, record)) in rates.iter().zip(&self.hosts).enumerate() {
-                for bin in (*begin..end).filter(|bin| !is_unreached(host, *bin)) {
+                let bins = window.start.max(*begin)..window.end.min(end);
+                for bin in bins.filter(|bin| !is_unreached(host, *bin)) {
                     asked += rate / BINS_PER_SECOND;
                     sent += f64::from(record.offered.at(bin));
                 }
@@ -368,6 +387,30 @@ mod tests {
             "{}",
             recording.pace()
         );
+    }
+
+    #[test]
+    fn a_short_stall_lowers_the_pace_of_its_second() {
+        let mut offered = vec![2; 30_000];
+        offered[10_950..11_050].fill(0);
+        let shaped = TimelineEvent::Shaped {
+            label: String::new(),
+            rates: vec![2_000.0],
+        };
+        let recording = Recording {
+            hosts: vec![HostRecord {
+                offered: Series::new(0, offered),
+                ..HostRecord::default()
+            }],
+            events: vec![Event {
+                bin: 0,
+                what: shaped,
+            }],
+            end: 30_000,
+            ..Recording::default()
+        };
+        assert!(recording.pace() > MIN_PACE);
+        assert!((recording.lowest_pace() - 0.9).abs() < 1e-9);
     }
 
     #[test]
