@@ -16,7 +16,7 @@ use prost::Message as _;
 use weir_proto::gate::v1::EndpointChanges;
 use weir_testkit::{Ensemble, Node, Options, Process, free_port, http::Connection, wait_until};
 
-use super::support::{apply, curator, get, get_on, orders, serve, start_gate};
+use super::support::{apply, curator, get, orders, request_on, serve, start_gate};
 use crate::daemon_support::Host;
 
 const ENDPOINTS: u16 = 4;
@@ -109,7 +109,7 @@ impl Testbed {
             let mut sent = 0;
             while !is_over.load(Ordering::Relaxed) {
                 let answer = if number.is_multiple_of(2) {
-                    get_on(&mut kept)
+                    request_on(&mut kept)
                 } else {
                     get(listen, TIMEOUT)
                 };

@@ -115,12 +115,12 @@ pub(crate) fn serve(listener: TcpListener) -> Arc<OnceLock<Instant>> {
 }
 
 /// Sends a request, and returns the status and the body of the response.
-pub(crate) fn get_on(connection: &mut Connection) -> io::Result<(u16, String)> {
+pub(crate) fn request_on(connection: &mut Connection) -> io::Result<(u16, String)> {
     let response = connection.get("/", "")?;
     Ok((response.status, response.body))
 }
 
 /// Sends one request on a connection of its own.
 pub(crate) fn get(server: SocketAddr, timeout: Duration) -> io::Result<(u16, String)> {
-    get_on(&mut Connection::open(server, timeout)?)
+    request_on(&mut Connection::open(server, timeout)?)
 }
