@@ -33,6 +33,10 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
         .collect();
     let words: Vec<&str> = words.iter().map(|word| &**word).collect();
     setup::run(&needs_of(&words))?;
+    // This comes first, since it fails at once if the commit does not exist.
+    let former_daemon = against::commit(&arguments)
+        .map(against::daemon)
+        .transpose()?;
     match words[..] {
         ["documents", ..] => {
             build(&[])?;
@@ -60,8 +64,8 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             build(&[program, "weir-node", "weir"])?;
         }
     }
-    if let Some(commit) = against::commit(&arguments) {
-        arguments.extend(["--against-node".into(), against::daemon(commit)?.into()]);
+    if let Some(daemon) = former_daemon {
+        arguments.extend(["--against-node".into(), daemon.into()]);
     }
     // Output files belong in `target` of the workspace, wherever this was called from.
     replace(command.args(arguments).current_dir(shell::root()))
