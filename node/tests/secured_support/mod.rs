@@ -189,12 +189,20 @@ impl Secured {
         command
     }
 
-    /// Asks a daemon for the leader; `None` until there is one and this many members are alive.
+    /// Asks a daemon for the leader; `None` until there is one, all daemons are voters, and this many members are
+    /// alive.
     pub fn leader(&self, asked: usize, authority: &str, alive: usize) -> Option<usize> {
-        let status = self.operator(asked, (authority, "reader"), &["status", "--json"]);
-        let printed = status.printed();
-        let line = printed.lines().find(|line| line.starts_with('{'))?;
-        let status: serde_json::Value = serde_json::from_str(line).ok()?;
+        let ask = |command| {
+            let ran = self.operator(asked, (authority, "reader"), &[command, "--json"]);
+            let printed = ran.printed();
+            let line = printed.lines().find(|line| line.starts_with('{'))?;
+            serde_json::from_str::<serde_json::Value>(line).ok()
+        };
+        // A new fleet has one voter. Its leader begins another term for the others, and refuses changes meanwhile.
+        if ask("voters")?["voters"].as_array()?.len() != DAEMONS {
+            return None;
+        }
+        let status = ask("status")?;
         let members = status["members"].as_array()?.iter();
         let living: Vec<_> = members.filter(|member| member["live"] == true).collect();
         let leader = status["leader"]["name"].as_str()?;
