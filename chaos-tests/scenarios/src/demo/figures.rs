@@ -29,6 +29,8 @@ pub(crate) struct Figures {
     pub judgement: Judgement,
     /// Lowest pace of any second.
     pub lowest_pace: f64,
+    /// Pace of the last second.
+    pub final_pace: f64,
     pub timing: Timing,
     pub plot: PathBuf,
     /// Duration of the run in seconds, without the build.
@@ -53,6 +55,16 @@ impl Figures {
         let percent = self.worst_utilisation().map(|part| part * 100.0);
         let recovery = self.judgement.recovery_ms.flatten().map(|ms| ms as f64);
         let bound = self.timing.recovery().as_millis() as f64;
+        let mut recovered = timed(
+            "outlives its leader: budget fully in use again",
+            recovery,
+            (0.0, bound),
+            "ms",
+        );
+        // A short stall can delay the recovery, but only a stall at the very end can hide it.
+        recovered.judged |= recovery.is_none()
+            && self.judgement.pace >= MIN_PACE
+            && self.final_pace >= MIN_PACE_OF_A_SECOND;
         vec![
             Finding::excess(
                 "never above budget: largest excess of any window",
@@ -76,12 +88,7 @@ impl Figures {
                 (0.0, WORST_TICKS),
                 "ticks",
             ),
-            timed(
-                "outlives its leader: budget fully in use again",
-                recovery,
-                (0.0, bound),
-                "ms",
-            ),
+            recovered,
         ]
     }
 
@@ -210,6 +217,7 @@ mod tests {
         Figures {
             judgement,
             lowest_pace: 1.0,
+            final_pace: 1.0,
             timing: Timing::default(),
             plot: PathBuf::new(),
             wall_seconds: 40.0,
@@ -262,6 +270,17 @@ mod tests {
         };
         assert!(stalled(|judged| judged.shifts[0].ticks = Some(9.0)).passed());
         assert!(!stalled(|judged| judged.over_admission = 0.006).passed());
+    }
+
+    #[test]
+    fn only_a_stall_at_the_end_excuses_a_missing_recovery() {
+        let stalled = |final_pace| Figures {
+            lowest_pace: 0.9,
+            final_pace,
+            ..figures(|judged| judged.recovery_ms = Some(None))
+        };
+        assert!(!stalled(1.0).passed());
+        assert!(stalled(0.9).passed());
     }
 
     #[test]

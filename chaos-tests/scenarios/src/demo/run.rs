@@ -97,6 +97,7 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
     Ok(Figures {
         judgement,
         lowest_pace: recording.lowest_pace(),
+        final_pace: recording.final_pace(),
         timing,
         plot: picture,
         wall_seconds: begun.elapsed().as_secs_f64(),

@@ -11,6 +11,8 @@ use crate::{
 /// Minimum sent part of the requested traffic. Below it no time-dependent figure is judged.
 pub(crate) const MIN_PACE: f64 = 0.99;
 
+const SECOND: Bin = BINS_PER_SECOND as Bin;
+
 /// Maximum time without samples at either end of a run. Beyond it a daemon's counters are incomplete.
 const UNHEARD_BINS: u64 = 2_000;
 
@@ -145,15 +147,18 @@ impl Recording {
     /// Returns the lowest pace of any second. A short stall of the machine hardly lowers the pace of a whole
     /// run.
     pub(crate) fn lowest_pace(&self) -> f64 {
-        const SECOND: Bin = BINS_PER_SECOND as Bin;
         // Windows overlap, so that one of them contains the whole of a short stall.
         const STEP: usize = SECOND as usize / 4;
         let begin = self.events.first().map_or(self.end, |event| event.bin);
         let starts = (begin..self.end.saturating_sub(SECOND)).step_by(STEP);
         starts
-            .chain([self.end.saturating_sub(SECOND)])
             .map(|start| self.pace_within(&(start..start + SECOND)))
-            .fold(1.0, f64::min)
+            .fold(self.final_pace().min(1.0), f64::min)
+    }
+
+    /// Returns the pace of the last second.
+    pub(crate) fn final_pace(&self) -> f64 {
+        self.pace_within(&(self.end.saturating_sub(SECOND)..self.end))
     }
 
     fn pace_within(&self, window: &Range<Bin>) -> f64 {
