@@ -13,13 +13,15 @@ use tonic::{Code, Status};
 use weir_proto::admin::v1::{
     ApplyRequest, ConfirmRequest, RollbackRequest, StatusReply, StatusRequest,
 };
-use weir_testkit::wait_until;
+use weir_testkit::wait_within;
 
 use crate::daemon_support::{Daemon, Host, ask};
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// A trial's time. Long enough for a slow machine to send a request, or to start a daemon, before it ends.
 const SECONDS: Duration = Duration::from_secs(8);
+/// The time by which such a trial must have been rolled back.
+const ROLLBACK_DEADLINE: Duration = Duration::from_secs(20);
 
 /// A host alone with one limit.
 struct Alone {
@@ -120,7 +122,7 @@ fn an_unconfirmed_change_is_rolled_back() {
     assert!(trial.version == 2 && trial.confirm_within_ms.is_some());
     let another = alone.apply(300, None).unwrap_err();
     assert_eq!(another.code(), Code::FailedPrecondition);
-    wait_until("it goes back", || alone.rate() == 100);
+    wait_within(ROLLBACK_DEADLINE, "it goes back", || alone.rate() == 100);
     let status = alone.status();
     assert!(status.trial.is_none());
     assert_eq!(status.policy_version, 3);
@@ -158,7 +160,7 @@ fn a_trial_continues_after_a_crash() {
     alone.apply(200, Some(SECONDS)).unwrap();
     alone.restart();
     assert_eq!(alone.status().trial.map(|trial| trial.version), Some(2));
-    wait_until("it goes back", || alone.rate() == 100);
+    wait_within(ROLLBACK_DEADLINE, "it goes back", || alone.rate() == 100);
     alone.restart();
     assert!(alone.status().trial.is_none());
 }

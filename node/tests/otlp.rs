@@ -8,6 +8,7 @@ use std::{
     collections::BTreeMap,
     net::TcpListener,
     sync::{Arc, Mutex},
+    time::{Duration, Instant},
 };
 
 use daemon_support::{Daemon, Host};
@@ -222,14 +223,24 @@ fn endpoints_must_use_plain_text() {
 /// and stops. It logs once that traces are lost.
 #[test]
 fn an_unreachable_collector_does_not_affect_the_daemon() {
+    let stop = |daemon: Daemon| {
+        let begun = Instant::now();
+        daemon.signal(libc::SIGTERM);
+        let ended = daemon.ended();
+        let waited = begun.elapsed();
+        assert!(
+            waited < Duration::from_secs(20),
+            "it stopped after {waited:?}"
+        );
+        ended
+    };
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let host = Host::new();
     let daemon = start(&host, &zookeeper, "127.0.0.1:9");
     apply(&host, LIMITS);
     daemon.wait_for_log("traces are lost");
     apply(&host, &LIMITS.replace("1k", "2k"));
-    daemon.signal(libc::SIGTERM);
-    let ended = daemon.ended();
+    let ended = stop(daemon);
     ended.expect(0, &["stopped"]);
     assert_eq!(ended.printed().matches("traces are lost").count(), 1);
     drop(host);
@@ -242,6 +253,5 @@ fn an_unreachable_collector_does_not_affect_the_daemon() {
     apply(&host, LIMITS);
     let _held = silent.accept().unwrap();
     apply(&host, &LIMITS.replace("1k", "2k"));
-    daemon.signal(libc::SIGTERM);
-    daemon.ended().expect(0, &["stopped"]);
+    stop(daemon).expect(0, &["stopped"]);
 }

@@ -26,7 +26,7 @@ pub use process::Process;
 pub use proxy::{Fault, Proxy, request};
 pub use rerun::{is_own_process, rerun_in_own_process};
 pub use server::{Options, ZooKeeperServer, free_port};
-pub use wait::{DEADLINE, until, until_within, wait_until};
+pub use wait::{DEADLINE, until, until_within, wait_until, wait_within};
 
 /// A session timeout that suffices for the first answer of a new server on a busy machine.
 const SLOW_MACHINE: Duration = Duration::from_secs(60);

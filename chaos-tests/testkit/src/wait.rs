@@ -12,10 +12,16 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// Blocks until a condition holds. Panics after [`DEADLINE`].
 #[track_caller]
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    wait_within(DEADLINE, what, holds);
+}
+
+/// Blocks as [`wait_until`] does, for a condition whose delay is the subject of the test.
+#[track_caller]
+pub fn wait_within(limit: Duration, what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert_in_time(what, begun, DEADLINE);
+        assert_in_time(what, begun, limit);
         thread::sleep(POLL);
     }
 }
