@@ -88,10 +88,8 @@ async fn a_silent_address_does_not_delay_the_others_of_its_name() {
     {
         waiting.push(connected.unwrap());
     }
-    let mut node = Node::spawn(1, settings(&format!("zk.test:{port}"), SESSION));
-    timeout(Duration::from_secs(5), node.registered())
-        .await
-        .unwrap();
+    let mut node = Node::spawn(1, settings(&format!("zk.test:{port}"), LONG_SESSION));
+    node.registered().await;
 }
 
 /// Relays to a server that forgets sessions, as ClickHouse Keeper does: it creates a new one

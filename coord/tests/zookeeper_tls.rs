@@ -13,7 +13,7 @@ use weir_coord::{
     zookeeper::Event,
 };
 use weir_coord_core::record::StoreOutcome;
-use weir_testkit::{Options, ZooKeeperServer};
+use weir_testkit::{Options, ZooKeeperServer, free_port};
 use weir_tls::{Credentials, NamedServers, TlsFiles};
 
 use crate::support::{
@@ -34,8 +34,7 @@ fn secure_server(authority: &Authority, directory: &Path) -> (ZooKeeperServer, S
     fs::write(&keys, own.key + &own.certificate).unwrap();
     let trusted = directory.join("trusted.pem");
     fs::write(&trusted, authority.pem()).unwrap();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = port.local_addr().unwrap().port();
+    let port = free_port().unwrap();
     let settings = [
         format!("secureClientPort={port}"),
         "secureClientPortAddress=127.0.0.1".to_owned(),
@@ -61,16 +60,22 @@ async fn a_replaced_certificate_may_expire_without_effect() {
     let directory = tempfile::tempdir().unwrap();
     let authority = Authority::new("ours");
     let (mut server, address) = secure_server(&authority, directory.path());
+    // The first handshake of a new server can take seconds, which must not count against the certificate.
+    let lasting = authority.client(Some(&authority.sign(&[])));
+    let first = Node::spawn(2, settings(&address, SESSION).with_tls(lasting));
+    first.close_when_registered().await;
+
     let end = SystemTime::now() + Duration::from_secs(6);
     let short = authority.sign_until(&[], end);
     let files = authority.write(directory.path(), Some(&short));
     let secured = settings(&address, SHORT_SESSION).with_tls(NamedServers::load(files).unwrap());
     let mut node = Node::spawn(1, secured);
+    node.registered().await;
+    authority.write(directory.path(), Some(&authority.sign(&[])));
     node.until_event(Event::Standing).await;
     node.take_over(0).await;
     assert_eq!(node.admit(member(1)).await, StoreOutcome::Committed);
 
-    authority.write(directory.path(), Some(&authority.sign(&[])));
     until("the first certificate has ended", async || {
         SystemTime::now() > end + Duration::from_secs(1)
     })
