@@ -116,16 +116,7 @@ impl Node {
     /// Returns the body of a page such as `/metrics`; `None` unless its status is 200.
     #[must_use]
     pub fn page(&self, path: &str) -> Option<String> {
-        let response = http::get(
-            self.http,
-            path,
-            &format!(
-                "Host: {}
-",
-                self.http
-            ),
-        )
-        .ok()?;
+        let response = http::get(self.http, path, &format!("Host: {}\r\n", self.http)).ok()?;
         (response.status == 200).then_some(response.body)
     }
 
