@@ -43,13 +43,15 @@ const DRAIN_MARGIN: Duration = Duration::from_millis(500);
 
 /// Runs a gate until it is stopped or replaced. It calls `announce` when it begins to serve.
 ///
+/// This function is not generic, since the caller's crate would then compile the whole gate again.
+///
 /// # Errors
 ///
 /// If it cannot start.
 pub fn run(
     plan: Plan,
     inheritance: Inheritance,
-    announce: impl FnOnce(&Addresses),
+    announce: &dyn Fn(&Addresses),
 ) -> Result<(), StartError> {
     if let Some(offset) = system::boot_clock_offset() {
         return Err(StartError::TimeNamespace(offset));
@@ -65,7 +67,7 @@ pub fn run(
 async fn serve(
     mut plan: Plan,
     mut inheritance: Inheritance,
-    announce: impl FnOnce(&Addresses),
+    announce: &dyn Fn(&Addresses),
 ) -> Result<(), StartError> {
     let mut signals = Signals::new()?;
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;

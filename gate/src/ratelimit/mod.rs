@@ -1,6 +1,6 @@
 //! Envoy's rate limit service, as a replacement for the reference server `envoyproxy/ratelimit`.
 //!
-//! [`Service`] decides about requests and knows no socket and no variable. [`serve`] runs it with the
+//! [`Service`] decides about requests and knows no socket and no variable. [`run`] runs it with the
 //! ports, limits and metrics of [`Settings`], which [`from_environment`] reads.
 
 mod arms;
@@ -26,7 +26,7 @@ pub(crate) use embedded::Embedded;
 pub(crate) use environment::LISTEN_WITHOUT_PEERS;
 pub use environment::{Environment, GateEnvironment, from_environment, gate_from_environment};
 pub use load_error::LoadError;
-pub use server::{ServeError, serve};
+pub use server::{ServeError, run};
 pub use service::{HeaderNames, Options, Service};
 pub use settings::{Address, Backoff, Grpc, Settings, Sink, Source, Statsd, Xds};
 pub use variables::VariableError;

@@ -4,6 +4,7 @@ use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use thiserror::Error;
 use tokio::{
+    signal::unix::{SignalKind, signal},
     sync::{oneshot, watch},
     task::JoinSet,
     time::{sleep, timeout},
@@ -20,6 +21,7 @@ use super::{
 };
 use crate::{
     counting::{Counting, StartError},
+    process::system,
     serving::listen::{Closing, Listener},
 };
 
@@ -29,6 +31,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The reason why a server cannot start.
 #[derive(Debug, Error)]
 pub enum ServeError {
+    /// The system refuses threads or signal handlers.
+    #[error("cannot start: {0}")]
+    System(io::Error),
     /// The counters cannot start.
     #[error(transparent)]
     Counting(#[from] StartError),
@@ -44,13 +49,40 @@ pub enum ServeError {
     },
 }
 
-/// Runs a server until `stop`. It then fails health checks, answers the last calls, and hands its
+/// Runs a server until a signal. It then fails health checks, answers the last calls, and hands its
 /// counters to the other servers.
+///
+/// This function is neither generic nor async, since the caller's crate would then compile the whole server again.
 ///
 /// # Errors
 ///
 /// If it cannot start.
-pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
+pub fn run(settings: Settings) -> Result<(), ServeError> {
+    let runtime = system::runtime().map_err(ServeError::System)?;
+    let served = runtime.block_on(async {
+        let stop = stop_signal().map_err(ServeError::System)?;
+        serve(settings, stop).await
+    });
+    // A name lookup that hangs must not delay the exit.
+    runtime.shutdown_background();
+    served
+}
+
+/// Installs the signal handlers, and returns a future that ends with the first signal.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            _ = hangup.recv() => {}
+        }
+    })
+}
+
+async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
     let counting = Counting::start(settings.counting.clone()).await?;
     let service = Arc::new(Service::new(settings.options.clone(), counting.clone()));
     let mut source = JoinSet::new();

@@ -3,14 +3,13 @@
 
 mod check;
 
-use std::{env, fmt::Display, io, path::Path, process::ExitCode};
+use std::{env, fmt::Display, path::Path, process::ExitCode};
 
-use tokio::signal::unix::{SignalKind, signal};
 use tracing::warn;
 use weir_gate::{
     counting::StartError,
     process::system,
-    ratelimit::{self, ServeError, Settings},
+    ratelimit::{self, ServeError},
 };
 
 /// HTTP/2 allocates often for each call, and this allocator is faster than the C library's.
@@ -41,38 +40,16 @@ fn main() -> ExitCode {
         warn!("{warning}");
     }
     system::allow_all_files();
-    match serve(environment.settings) {
-        Ok(Ok(())) => ExitCode::SUCCESS,
-        Ok(Err(ServeError::Counting(error @ StartError::Peer(_)))) => {
+    match ratelimit::run(environment.settings) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(ServeError::Counting(error @ StartError::Peer(_))) => {
             fail(WRONG_USAGE, format!("WEIR_PEERS: {error}"))
         }
-        Ok(Err(ServeError::Counting(StartError::Tls(error)))) => {
+        Err(ServeError::Counting(StartError::Tls(error))) => {
             fail(WRONG_USAGE, format!("WEIR_PEERS_TLS_*: {error}"))
         }
-        Ok(Err(error)) => fail(FAILED, error),
-        Err(error) => fail(FAILED, format!("cannot start: {error}")),
+        Err(error) => fail(FAILED, error),
     }
-}
-
-/// Serves until a signal. The outer error is one of threads or signals.
-fn serve(settings: Settings) -> io::Result<Result<(), ServeError>> {
-    let runtime = system::runtime()?;
-    let served = runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut hangup = signal(SignalKind::hangup())?;
-        let stop = async {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-                _ = hangup.recv() => {}
-            }
-        };
-        Ok(ratelimit::serve(settings, stop).await)
-    });
-    // A name lookup that hangs must not delay the exit.
-    runtime.shutdown_background();
-    served
 }
 
 fn fail(status: u8, message: impl Display) -> ExitCode {
