@@ -293,6 +293,7 @@ fn the_check_has_the_options_of_the_reference_tool() {
         &with_limit("{unlimited: true}"),
     );
     write(root.path(), "limits/b.yaml", "domain: d");
+    fs::create_dir(root.path().join("empty")).unwrap();
     let check = |arguments: &str| {
         let mut command = Command::new(PROGRAM);
         command.arg0("/bin/ratelimit_config_check").env_clear();
@@ -315,6 +316,11 @@ fn the_check_has_the_options_of_the_reference_tool() {
             "-config_dir limits -merge_domain_configs",
             0,
             "all rate limit configs ok",
+        ),
+        (
+            "-config_dir empty",
+            0,
+            "empty: warning: there is no limits file",
         ),
         (
             "-merge_domain_configs=true --config_dir=limits",

@@ -18,7 +18,7 @@ pub(crate) const NAME: &str = "ratelimit_config_check";
     version,
     after_help = "Examples:
   RUNTIME_ROOT=/data RUNTIME_SUBDIRECTORY=ratelimit USE_STATSD=false ratelimit
-  ratelimit_config_check -config_dir /data/ratelimit/config"
+  ratelimit -config_dir /data/ratelimit/config"
 )]
 struct Arguments {
     /// The directory with the limits files
@@ -66,6 +66,10 @@ pub(crate) fn run() -> ExitCode {
     } else {
         for warning in &loaded.warnings {
             println!("{}: warning: {}", warning.place(), warning.message);
+        }
+        if domains == 0 {
+            let place = directory.path.display();
+            println!("{place}: warning: there is no limits file, so every call would be admitted");
         }
         println!("domains: {domains}, limits: {}", limits.len());
         println!("all rate limit configs ok");

@@ -116,7 +116,9 @@ fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
     let Some(plan) = plan else {
         return Ok(ExitCode::from(WRONG_USAGE));
     };
-    run(plan, inheritance, &|addresses| announce(addresses, cli.json))?;
+    run(plan, inheritance, &|addresses| {
+        announce(addresses, cli.json)
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 
