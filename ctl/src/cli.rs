@@ -188,7 +188,7 @@ pub(crate) enum Command {
                       apply.")]
     Explain(Explain),
     /// Create a development authority, and certificates for nodes, gates and operators.
-    #[command(subcommand)]
+    #[command(subcommand, after_help = "Example: weir cert ca --out weir-ca")]
     Cert(Cert),
     /// Show the traffic that a limits file would have limited, from the hosts' recorded demand.
     #[command(after_help = "Examples:\n  weir replay limits.toml\n  \
