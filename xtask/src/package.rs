@@ -57,7 +57,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     // Other packages of the workspace would switch on features that are meant for tests.
     let mut build = shell::cargo("build --profile");
     build.arg(profile);
-    shell::run(build.args(PROGRAMS.iter().flat_map(|name| ["--package", name])))?;
+    for name in PROGRAMS {
+        build.args(["--package", name, "--bin", name]);
+    }
+    shell::run(&mut build)?;
 
     let tree = Tree::empty(shell::beside("debian")?)?;
     tree.add_programs(&shell::beside(directory)?)?;
