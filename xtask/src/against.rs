@@ -74,7 +74,9 @@ pub(crate) fn daemon(commit: impl AsRef<OsStr>) -> Result<PathBuf> {
     Ok(daemon)
 }
 
-fn full_id(commit: &OsStr) -> Result<String> {
+/// Returns the full id of a commit. Fails if it does not exist.
+pub(crate) fn full_id(commit: impl AsRef<OsStr>) -> Result<String> {
+    let commit = commit.as_ref();
     let mut revision = commit.to_owned();
     revision.push("^{commit}");
     let mut git = shell::command("git");

@@ -17,7 +17,7 @@ mod shell;
 mod tally;
 mod tidy;
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{env, ffi::OsString, process::ExitCode};
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
@@ -46,31 +46,8 @@ enum Chore {
     ///
     /// Example: cargo xtask old-kernel
     OldKernel(old_kernel::Options),
-    /// Watch a fleet share one budget and lose its leader
-    ///
-    /// Example: cargo xtask demo --nodes 3 --seconds 30
-    #[command(disable_help_flag = true)]
-    Demo(ForwardedArguments),
-    /// Create a fleet for manual tests: up, exec, traffic, status, down
-    ///
-    /// Example: cargo xtask fleet up --nodes 3
-    #[command(disable_help_flag = true)]
-    Fleet(ForwardedArguments),
-    /// Inject faults into a fleet, and check the traffic that the receivers count
-    ///
-    /// Example: cargo xtask chaos --scenario leader-killed --json
-    #[command(disable_help_flag = true)]
-    Chaos(ForwardedArguments),
-    /// Test the cluster of `deploy/compose` in containers, under a flood and with killed daemons
-    ///
-    /// Example: cargo xtask compose test
-    #[command(disable_help_flag = true)]
-    Compose(ForwardedArguments),
-    /// Run every command that a document shows
-    ///
-    /// Example: cargo xtask documents docs/tutorial.md
-    #[command(disable_help_flag = true)]
-    Documents(ForwardedArguments),
+    #[command(flatten)]
+    Lab(weir_chaos_arguments::Command),
     /// Simulate whole fleets with every fault on one virtual clock
     ///
     /// Example: cargo xtask sim --faults all --nodes 50 --seeds 100 --ticks 600
@@ -84,22 +61,8 @@ enum Chore {
     /// Measure the data plane, the control plane, idle daemons, the gateway or the rate limit service
     ///
     /// Example: cargo xtask bench data-plane --quick
-    ///
-    /// Example: cargo xtask bench data-plane --against HEAD
-    ///
-    /// Example: cargo xtask bench control --nodes 10,100
-    ///
-    /// Example: cargo xtask bench fleet
-    ///
-    /// Example: cargo xtask bench gateway --rivals nginx,envoy
-    ///
-    /// Example: cargo xtask bench idle
-    ///
-    /// Example: cargo xtask bench ratelimit --parts speed
-    ///
-    /// Example: cargo xtask bench throttle --scenarios step,flood
-    #[command(disable_help_flag = true)]
-    Bench(ForwardedArguments),
+    #[command(subcommand, version)]
+    Bench(Bench),
     /// Build the Debian package: programs, unit, examples
     ///
     /// Example: cargo xtask package
@@ -116,6 +79,47 @@ enum Chore {
     ///
     /// Example: cargo xtask tidy
     Tidy,
+}
+
+#[derive(Debug, Subcommand)]
+enum Bench {
+    /// Compare the CPU time for each packet with an empty program and with other limiters
+    ///
+    /// Example: cargo xtask bench data-plane --quick
+    ///
+    /// Example: cargo xtask bench data-plane --against HEAD
+    #[command(disable_help_flag = true)]
+    DataPlane(ForwardedArguments),
+    /// Measure the leader with many nodes and limits; this needs no root
+    ///
+    /// Example: cargo xtask bench control --nodes 10,100
+    #[command(disable_help_flag = true)]
+    Control(ForwardedArguments),
+    /// Measure request limits in a fleet of three hosts
+    ///
+    /// Example: cargo xtask bench fleet
+    #[command(disable_help_flag = true)]
+    Fleet(ForwardedArguments),
+    /// Measure the gateway beside other proxies
+    ///
+    /// Example: cargo xtask bench gateway --rivals nginx,envoy
+    #[command(disable_help_flag = true)]
+    Gateway(ForwardedArguments),
+    /// Measure memory and CPU time of daemons without packets
+    ///
+    /// Example: cargo xtask bench idle
+    #[command(disable_help_flag = true)]
+    Idle(ForwardedArguments),
+    /// Measure the rate limit service beside its rivals
+    ///
+    /// Example: cargo xtask bench ratelimit --parts speed
+    #[command(disable_help_flag = true)]
+    Ratelimit(ForwardedArguments),
+    /// Measure the throttle before an overloaded service
+    ///
+    /// Example: cargo xtask bench throttle --scenarios step,flood
+    #[command(disable_help_flag = true)]
+    Throttle(ForwardedArguments),
 }
 
 /// Arguments that another program parses.
@@ -138,44 +142,89 @@ fn main() -> ExitCode {
 
 /// Runs a chore. Returns false if a check failed.
 fn run(chore: Chore) -> Result<bool> {
-    let lab = |chore: &str, forwarded: ForwardedArguments| {
-        programs::become_lab(
-            "weir-chaos",
-            [&[chore.into()], &forwarded.arguments[..]].concat(),
-        )
-    };
     match chore {
         Chore::Setup => setup::run(Need::CHECKS).map(|()| true),
         Chore::Ebpf => ebpf::run().map(|()| true),
         Chore::OldKernel(options) => old_kernel::run(&options),
-        Chore::Demo(forwarded) => lab("demo", forwarded),
-        Chore::Fleet(forwarded) => lab("fleet", forwarded),
-        Chore::Chaos(forwarded) => lab("chaos", forwarded),
-        Chore::Documents(forwarded) => lab("documents", forwarded),
-        Chore::Compose(forwarded) => lab("compose", forwarded),
+        Chore::Lab(command) => {
+            command.check()?;
+            programs::become_lab("weir-chaos", env::args_os().skip(1).collect())
+        }
         Chore::Package(options) => package::run(&options).map(|()| true),
         Chore::Sim(forwarded) => programs::become_pure("weir-sim", &forwarded.arguments, false),
         Chore::Model(forwarded) => {
             programs::become_pure("weir-model-check", &forwarded.arguments, false)
         }
-        Chore::Bench(forwarded) => match forwarded.arguments.split_first() {
-            // This benchmark needs neither privileges nor a fleet.
-            Some((what, rest)) if what == "control" => {
-                programs::become_pure("weir-control-bench", rest, true)
-            }
-            Some((what, rest)) if what == "fleet" => programs::become_fleet_bench(rest),
-            Some((what, rest)) if what == "gateway" => {
-                programs::become_proxy_bench("weir-gateway-bench", &[], rest)
-            }
-            Some((what, rest)) if what == "throttle" => {
-                // Its plots come from the package that has the receiver's kernel program.
-                programs::become_proxy_bench("weir-throttle-bench", &[Need::BpfCompiler], rest)
-            }
-            Some((what, rest)) if what == "ratelimit" => programs::become_ratelimit_bench(rest),
-            _ => programs::become_lab("weir-bench", forwarded.arguments),
-        },
+        Chore::Bench(bench) => measure(bench),
         Chore::Test(options) => check::run(&options),
         Chore::Dependencies(options) => dependencies::run(&options),
         Chore::Tidy => tidy::run(),
+    }
+}
+
+/// Runs a benchmark. Returns false if a figure misses its bar.
+fn measure(bench: Bench) -> Result<bool> {
+    match bench {
+        Bench::DataPlane(_) | Bench::Idle(_) => {
+            programs::become_lab("weir-bench", env::args_os().skip(2).collect())
+        }
+        Bench::Control(rest) => programs::become_pure("weir-control-bench", &rest.arguments, true),
+        Bench::Fleet(rest) => programs::become_fleet_bench(&rest.arguments),
+        Bench::Gateway(rest) => {
+            programs::become_proxy_bench("weir-gateway-bench", &[], &rest.arguments)
+        }
+        // Its plots come from the package that has the receiver's kernel program.
+        Bench::Throttle(rest) => programs::become_proxy_bench(
+            "weir-throttle-bench",
+            &[Need::BpfCompiler],
+            &rest.arguments,
+        ),
+        Bench::Ratelimit(rest) => programs::become_ratelimit_bench(&rest.arguments),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::error::ErrorKind;
+
+    use super::*;
+
+    fn parse(line: &str) -> Result<Chore, clap::Error> {
+        let words = ["xtask"].into_iter().chain(line.split(' '));
+        Arguments::try_parse_from(words).map(|arguments| arguments.chore)
+    }
+
+    #[test]
+    fn help_and_wrong_usage_need_no_build() {
+        for (line, kind) in [
+            ("demo --help", ErrorKind::DisplayHelp),
+            ("demo --version", ErrorKind::DisplayVersion),
+            ("fleet up --help", ErrorKind::DisplayHelp),
+            ("bench --help", ErrorKind::DisplayHelp),
+            ("demo --nodse 3", ErrorKind::UnknownArgument),
+            ("chaos --scenario leader-kiled", ErrorKind::InvalidValue),
+            ("bench gatway", ErrorKind::InvalidSubcommand),
+        ] {
+            assert_eq!(parse(line).unwrap_err().kind(), kind, "{line}");
+        }
+    }
+
+    #[test]
+    fn impossible_values_are_refused_before_the_build() {
+        for (line, reason) in [
+            ("demo --nodes 0", "0 hosts: expected 1 to 50"),
+            ("demo --nodes 1", "at least 2"),
+            ("demo --seconds 5", "at least 16 s"),
+            ("fleet up --zookeeper 2", "2 ZooKeeper servers"),
+            ("fleet up --name Lab", "the name 'Lab'"),
+            ("fleet up --limits /nonexistent", "cannot read /nonexistent"),
+            ("fleet status --name absent", "fleet up --name absent"),
+        ] {
+            let Chore::Lab(command) = parse(line).unwrap() else {
+                panic!("{line} is not a chore with real hosts");
+            };
+            let message = command.check().unwrap_err().to_string();
+            assert!(message.contains(reason), "{line}: {message}");
+        }
     }
 }

@@ -1,7 +1,11 @@
 //! Builds programs of the workspace, and replaces this process with them.
 
 use std::{
-    env, ffi::OsString, os::unix::process::CommandExt as _, process::Command, time::Instant,
+    env,
+    ffi::OsString,
+    os::unix::process::CommandExt as _,
+    process::{self, Command, Stdio},
+    time::Instant,
 };
 
 use anyhow::{Context as _, Result};
@@ -32,11 +36,16 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
         .map(|word| word.to_string_lossy())
         .collect();
     let words: Vec<&str> = words.iter().map(|word| &**word).collect();
-    setup::run(&needs_of(&words))?;
-    // This comes first, since it fails at once if the commit does not exist.
-    let former_daemon = against::commit(&arguments)
-        .map(against::daemon)
+    let needs = needs_of(&words);
+    setup::check(&needs)?;
+    let former_commit = against::commit(&arguments)
+        .map(against::full_id)
         .transpose()?;
+    setup::run(&needs)?;
+    if program == "weir-bench" {
+        exit_on_wrong_usage(program, &arguments)?;
+    }
+    let former_daemon = former_commit.map(against::daemon).transpose()?;
     match words[..] {
         ["documents", ..] => {
             build(&[])?;
@@ -49,8 +58,8 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
                 "build --release --package weir-node --package weir",
             ))?;
             command.env("WEIR_PROGRAMS", shell::beside("release")?);
-            build(&[program])?;
         }
+        ["fleet", "status" | "down", ..] => build(&[program])?,
         ["fleet", ..] | ["compose", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
         _ => {
             let breaks_rule =
@@ -64,11 +73,15 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             build(&[program, "weir-node", "weir"])?;
         }
     }
+    // Output files belong in `target` of the workspace, wherever this was called from. `fleet` writes none, and
+    // its paths are the caller's.
+    if words.first() != Some(&"fleet") {
+        command.current_dir(shell::root());
+    }
     if let Some(daemon) = former_daemon {
         arguments.extend(["--against-node".into(), daemon.into()]);
     }
-    // Output files belong in `target` of the workspace, wherever this was called from.
-    replace(command.args(arguments).current_dir(shell::root()))
+    replace(command.args(arguments))
 }
 
 /// Returns the needs of the chore that these arguments of `weir-chaos` or `weir-bench` select.
@@ -115,7 +128,10 @@ pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
     if only_prints(arguments) {
         return become_pure(BENCH, arguments, false);
     }
-    setup::run(&[Need::Envoy, Need::RivalLimiter])?;
+    let needs = [Need::Envoy, Need::RivalLimiter];
+    setup::check(&needs)?;
+    exit_on_wrong_usage(BENCH, arguments)?;
+    setup::run(&needs)?;
     let release = shell::beside("release")?;
     let tools = setup::tools();
     let mut bench = Command::new(release.join(BENCH));
@@ -130,7 +146,7 @@ pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
 }
 
 /// Installs other proxies and `h2load`, builds the gate and its benchmark, and replaces this process with the
-/// benchmark. `needs` are the benchmark's further needs. Returns only on failure.
+/// benchmark. `needs` are those of the benchmark's build. Returns only on failure.
 pub(crate) fn become_proxy_bench(
     package: &str,
     needs: &[Need],
@@ -142,7 +158,11 @@ pub(crate) fn become_proxy_bench(
         }
         return become_pure(package, arguments, false);
     }
-    setup::run(&[needs, &[Need::Envoy, Need::Proxies, Need::RivalProxies]].concat())?;
+    let all_needs = [needs, &[Need::Envoy, Need::Proxies, Need::RivalProxies]].concat();
+    setup::check(&all_needs)?;
+    setup::run(needs)?;
+    exit_on_wrong_usage(package, arguments)?;
+    setup::run(&all_needs)?;
     build_with_bench("weir-gate", package)?;
     let release = shell::beside("release")?;
     let mut bench = Command::new(release.join(package));
@@ -150,6 +170,21 @@ pub(crate) fn become_proxy_bench(
         .env("WEIR_GATE", release.join("weir-gate"))
         .env("WEIR_TOOLS", setup::tools());
     replace(bench.args(arguments))
+}
+
+/// Lets the development build of a benchmark parse its arguments, and exits if it refuses them. The builds that
+/// follow take much longer.
+fn exit_on_wrong_usage(bench: &str, arguments: &[OsString]) -> Result<()> {
+    build(&[bench])?;
+    let mut parser = Command::new(shell::beside("debug")?.join(bench));
+    parser.args(arguments).arg("--help").stdout(Stdio::null());
+    let status = parser
+        .status()
+        .with_context(|| format!("cannot run {bench}"))?;
+    if !status.success() {
+        process::exit(status.code().unwrap_or(1));
+    }
+    Ok(())
 }
 
 /// Builds the release of one program of the gate, and a benchmark.

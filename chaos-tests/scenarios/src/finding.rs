@@ -94,11 +94,11 @@ impl Finding {
             "ms" => 0,
             _ => 4,
         };
-        let measured = match self.measured {
-            Some(measured) => format!("{measured:.digits$}"),
-            None => "not measured".to_owned(),
+        let (measured, unit) = match self.measured {
+            Some(measured) => (format!("{measured:.digits$}"), self.unit),
+            None => ("not measured".to_owned(), ""),
         };
-        let (mark, what, unit, bar) = (self.mark(), &self.what, self.unit, self.bar());
+        let (mark, what, bar) = (self.mark(), &self.what, self.bar());
         format!("  {mark} {what:<52}{measured:>12} {unit:<12} {bar}\n")
     }
 }

@@ -24,10 +24,7 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
         return Ok(());
     }
     let begun = Instant::now();
-    let machine = Machine::inspect(needs)?;
-    if let Some(refusal) = machine.refusal(needs) {
-        bail!(refusal);
-    }
+    let machine = suitable_machine(needs)?;
     apt::install(&machine.missing).context("cannot install packages")?;
     for need in needs {
         match need {
@@ -42,4 +39,17 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
     }
     output::success(&format!("set up ({:.1} s)", begun.elapsed().as_secs_f64()));
     Ok(())
+}
+
+/// Fails if [`run`] would refuse this machine, and installs nothing.
+pub(crate) fn check(needs: &[Need]) -> Result<()> {
+    suitable_machine(needs).map(drop)
+}
+
+fn suitable_machine(needs: &[Need]) -> Result<Machine> {
+    let machine = Machine::inspect(needs)?;
+    if let Some(refusal) = machine.refusal(needs) {
+        bail!(refusal);
+    }
+    Ok(machine)
 }

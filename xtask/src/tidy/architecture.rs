@@ -27,7 +27,8 @@ weir-gate: weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-node: weir-abi weir-coord weir-coord-core weir-experiment weir-loader weir-model weir-proto weir-tls
 weir: weir-bucket weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-reference:
-weir-chaos: weir-bpf-builder weir-model weir-proto weir-reference
+weir-chaos-arguments:
+weir-chaos: weir-bpf-builder weir-chaos-arguments weir-model weir-proto weir-reference
 weir-bench: weir-chaos weir-loader weir-model
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
@@ -37,7 +38,7 @@ weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim
 weir-testkit:
-xtask:
+xtask: weir-chaos-arguments
 weir-xdp: weir-abi weir-bucket weir-limiter
 weir-other-bucket:
 weir-other-abi: weir-other-bucket

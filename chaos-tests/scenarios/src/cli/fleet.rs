@@ -1,10 +1,10 @@
 //! `fleet`: creates a fleet for manual tests.
 
-use std::{fs, os::unix::process::CommandExt as _, path::PathBuf};
+use std::{os::unix::process::CommandExt as _, path::PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use weir_chaos_arguments::fleet::{Exec, Fleet, Up, Which};
 
 use super::traffic;
 use crate::{
@@ -18,194 +18,122 @@ use crate::{
 /// Process name of a daemon.
 const DAEMON: &str = "weir-node";
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    /// Create a fleet; it runs until `fleet down`
-    ///
-    /// Example: fleet up --nodes 3 --limits limits.toml
-    Up(Up),
-    /// Run a command on a host
-    ///
-    /// `weir` is on the path, and talks to the daemon of that host. Elsewhere it talks to the first host.
-    ///
-    /// Example: fleet exec host1 -- weir status
-    Exec(Exec),
-    /// Send UDP packets to a host, and count them before and behind its limiter
-    ///
-    /// Example: fleet traffic --to host1 --rate 90k --seconds 5
-    Traffic(traffic::Traffic),
-    /// Show the fleet: hosts, clients, leader, members
-    Status(Which),
-    /// Remove the fleet with all its processes
-    Down(Which),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Which {
-    /// Name of the fleet; several can run at a time
-    #[arg(long, default_value = "lab")]
-    name: String,
-    /// Print one JSON object on standard output
-    #[arg(long)]
-    pub json: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Up {
-    /// Number of hosts
-    #[arg(long, default_value_t = 3)]
-    nodes: usize,
-    /// Number of clients
-    #[arg(long, default_value_t = 1)]
-    clients: usize,
-    /// Number of ZooKeeper servers
-    #[arg(long, default_value_t = 1)]
-    zookeeper: usize,
-    /// Limits file to apply
-    #[arg(long)]
-    limits: Option<PathBuf>,
-    #[command(flatten)]
-    which: Which,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Exec {
-    /// A host, a client, a ZooKeeper server, or `router`
-    node: String,
-    /// The command and its arguments
-    #[arg(last = true, required = true)]
-    command: Vec<String>,
-    /// Name of the fleet
-    #[arg(long, default_value = "lab")]
-    name: String,
-}
-
-impl Command {
-    pub(crate) fn run(self) -> Result<bool> {
-        match self {
-            Self::Up(up) => up.run(),
-            Self::Exec(exec) => exec.run(),
-            Self::Traffic(traffic) => traffic.run(),
-            Self::Status(which) => which.status(),
-            Self::Down(which) => which.down(),
-        }
+pub(super) fn run(command: Fleet) -> Result<bool> {
+    match command {
+        Fleet::Up(arguments) => up(&arguments),
+        Fleet::Exec(arguments) => exec(&arguments),
+        Fleet::Traffic(arguments) => traffic::run(arguments),
+        Fleet::Status(which) => show(&which, &Footprint::existing(&which.name)?),
+        Fleet::Down(which) => down(&which),
     }
 }
 
-impl Up {
-    fn run(self) -> Result<bool> {
-        let plan = Plan::new(&self.which.name, self.nodes, self.clients, self.zookeeper)?;
-        let read = |path: &PathBuf| {
-            fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
-        };
-        let setup = Setup {
-            limits: self.limits.as_ref().map(read).transpose()?,
-            ..Setup::new(plan)
-        };
-        let footprint = setup.build()?.stay()?;
-        self.which.show(&footprint)
+fn up(up: &Up) -> Result<bool> {
+    let plan = Plan::new(&up.which.name, up.nodes, up.clients, up.zookeeper)?;
+    if let Some(path) = &up.limits {
+        Operator::check(path)?;
     }
+    let setup = Setup {
+        limits: up.read_limits()?,
+        ..Setup::new(plan)
+    };
+    let footprint = setup.build()?.stay()?;
+    show(&up.which, &footprint)
 }
 
-impl Exec {
-    /// Replaces this process with the command.
-    fn run(self) -> Result<bool> {
-        let footprint = Footprint::existing(&self.name)?;
-        let plan = footprint.plan()?;
-        let namespace = if self.node == "router" {
-            plan.router.clone()
-        } else {
-            site(&plan, &self.node)?.namespace.clone()
-        };
-        let (program, arguments) = self
-            .command
-            .split_first()
-            .context("a command is required")?;
-        let mut command = namespace.command(program);
-        let sockets = plan.hosts.iter().map(|site| socket(&footprint, site));
-        // Without an address, `weir` would reach a real daemon of this machine.
-        let host = plan.hosts.iter().position(|site| site.name == self.node);
-        Operator::new(sockets.collect())?.equip(&mut command, host.unwrap_or(0))?;
-        Err(command.args(arguments).exec().into())
-    }
+/// Replaces this process with the command.
+fn exec(exec: &Exec) -> Result<bool> {
+    let footprint = Footprint::existing(&exec.name)?;
+    let plan = footprint.plan()?;
+    let namespace = if exec.node == "router" {
+        plan.router.clone()
+    } else {
+        site(&plan, &exec.node)?.namespace.clone()
+    };
+    let (program, arguments) = exec
+        .command
+        .split_first()
+        .context("a command is required")?;
+    let mut command = namespace.command(program);
+    let sockets = plan.hosts.iter().map(|site| socket(&footprint, site));
+    // Without an address, `weir` would reach a real daemon of this machine.
+    let host = plan.hosts.iter().position(|site| site.name == exec.node);
+    Operator::new(sockets.collect())?.equip(&mut command, host.unwrap_or(0))?;
+    Err(command.args(arguments).exec().into())
 }
 
-impl Which {
-    fn status(&self) -> Result<bool> {
-        self.show(&Footprint::existing(&self.name)?)
+fn down(which: &Which) -> Result<bool> {
+    let found = Footprint::find(&which.name)?;
+    if let Some(footprint) = &found {
+        footprint.remove()?;
     }
-
-    fn down(&self) -> Result<bool> {
-        let found = Footprint::find(&self.name)?;
-        if let Some(footprint) = &found {
-            footprint.remove()?;
-        }
-        if self.json {
-            println!(
-                "{}",
-                json!({ "name": self.name, "removed": found.is_some() })
-            );
-        } else if found.is_some() {
-            println!("removed the fleet '{}'", self.name);
-        } else {
-            println!("no fleet '{}': nothing to remove", self.name);
-        }
-        Ok(true)
-    }
-
-    fn show(&self, footprint: &Footprint) -> Result<bool> {
-        let plan = footprint.plan()?;
-        let host = |site: &Site| -> Result<Value> {
-            Ok(json!({
-                "name": site.name,
-                "netns": site.namespace.name(),
-                "address_v4": site.v4(),
-                "address_v6": site.v6(),
-                "iface": INTERFACE,
-                "pid": daemon_pid(site)?,
-                "socket": socket(footprint, site),
-            }))
-        };
-        let client = |site: &Site| {
-            json!({
-                "netns": site.namespace.name(),
-                "iface": INTERFACE,
-                "address_v4": site.v4(),
-            })
-        };
-        let nodes = plan.hosts.iter().map(host).collect::<Result<Vec<_>>>()?;
-        let clients: Vec<Value> = plan.clients.iter().map(client).collect();
-        if self.json {
-            println!(
-                "{}",
-                json!({ "name": self.name, "nodes": nodes, "clients": clients })
-            );
-            return Ok(true);
-        }
+    if which.json {
         println!(
-            "fleet '{}', files in {}",
-            self.name,
-            footprint.directory().display()
+            "{}",
+            json!({ "name": which.name, "removed": found.is_some() })
         );
-        for node in &nodes {
-            println!(
-                "  {:<8} {:<14} {:<18} pid {:<8} weir --address unix:{}",
-                text(&node["name"]),
-                text(&node["address_v4"]),
-                text(&node["address_v6"]),
-                node["pid"],
-                text(&node["socket"]),
-            );
-        }
-        for client in &clients {
-            println!(
-                "  client   {:<14} {}",
-                text(&client["address_v4"]),
-                text(&client["netns"])
-            );
-        }
-        Ok(true)
+    } else if found.is_some() {
+        println!("removed the fleet '{}'", which.name);
+    } else {
+        println!("no fleet '{}': nothing to remove", which.name);
     }
+    Ok(true)
+}
+
+fn show(which: &Which, footprint: &Footprint) -> Result<bool> {
+    let plan = footprint.plan()?;
+    let host = |site: &Site| -> Result<Value> {
+        Ok(json!({
+            "name": site.name,
+            "netns": site.namespace.name(),
+            "address_v4": site.v4(),
+            "address_v6": site.v6(),
+            "iface": INTERFACE,
+            "pid": daemon_pid(site)?,
+            "socket": socket(footprint, site),
+        }))
+    };
+    let client = |site: &Site| {
+        json!({
+            "name": site.name,
+            "netns": site.namespace.name(),
+            "iface": INTERFACE,
+            "address_v4": site.v4(),
+        })
+    };
+    let nodes = plan.hosts.iter().map(host).collect::<Result<Vec<_>>>()?;
+    let clients: Vec<Value> = plan.clients.iter().map(client).collect();
+    if which.json {
+        println!(
+            "{}",
+            json!({ "name": which.name, "nodes": nodes, "clients": clients })
+        );
+        return Ok(true);
+    }
+    println!(
+        "fleet '{}', files in {}",
+        which.name,
+        footprint.directory().display()
+    );
+    for node in &nodes {
+        println!(
+            "  {:<8} {:<14} {:<18} pid {:<8} weir --address unix:{}",
+            text(&node["name"]),
+            text(&node["address_v4"]),
+            text(&node["address_v6"]),
+            node["pid"],
+            text(&node["socket"]),
+        );
+    }
+    for client in &clients {
+        println!(
+            "  {:<8} {:<14} {}",
+            text(&client["name"]),
+            text(&client["address_v4"]),
+            text(&client["netns"])
+        );
+    }
+    Ok(true)
 }
 
 fn socket(footprint: &Footprint, host: &Site) -> PathBuf {
@@ -223,7 +151,7 @@ fn site<'a>(plan: &'a Plan, name: &str) -> Result<&'a Site> {
     }
     let names: Vec<&str> = plan.sites().map(|site| site.name.as_str()).collect();
     bail!(
-        "no '{name}' in the fleet '{}'; choose one of {}",
+        "no '{name}' in the fleet '{}'; choose one of {}, router",
         plan.name,
         names.join(", ")
     )

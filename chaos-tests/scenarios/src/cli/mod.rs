@@ -11,55 +11,33 @@ mod traffic;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{Parser, Subcommand};
+use clap::Parser;
+use weir_chaos_arguments::{Command, Compose};
 
 use crate::interrupt;
 
 /// Fleets of real hosts on one machine: network namespaces, XDP, ZooKeeper, traffic and faults
 #[derive(Debug, Parser)]
-#[command(name = "weir-chaos", version, propagate_version = true)]
+#[command(name = "weir-chaos", version)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
 
-#[derive(Debug, Subcommand)]
-enum Command {
-    /// Create a fleet, send traffic to it, run commands in it, remove it
-    #[command(subcommand)]
-    Fleet(fleet::Command),
-    /// Watch a fleet share one budget and lose its leader
-    ///
-    /// Example: demo --nodes 3 --seconds 30
-    Demo(demo::Demo),
-    /// Inject faults into a fleet, and check the traffic that the receivers count
-    ///
-    /// Example: chaos --scenario leader-killed --json
-    Chaos(chaos::Chaos),
-    /// Test the cluster of `deploy/compose` in containers
-    #[command(subcommand)]
-    Compose(compose::Command),
-    /// Run every command that a document shows
-    ///
-    /// Example: documents docs/tutorial.md
-    Documents(documents::Documents),
-}
-
 /// Runs the command that the arguments name.
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    interrupt::run(|| arguments.command.run())
+    interrupt::run(|| run(arguments.command))
 }
 
-impl Command {
-    /// Returns false if a check failed.
-    fn run(self) -> Result<bool> {
-        match self {
-            Self::Fleet(command) => command.run(),
-            Self::Demo(demo) => demo.run(),
-            Self::Chaos(chaos) => chaos.run(),
-            Self::Compose(command) => command.run(),
-            Self::Documents(documents) => documents.run(),
-        }
+/// Returns false if a check failed.
+fn run(command: Command) -> Result<bool> {
+    command.check()?;
+    match command {
+        Command::Fleet(command) => fleet::run(command),
+        Command::Demo(arguments) => demo::run(arguments),
+        Command::Chaos(arguments) => chaos::run(&arguments),
+        Command::Compose(Compose::Test(arguments)) => compose::run(&arguments),
+        Command::Documents(arguments) => documents::run(&arguments),
     }
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use weir_chaos_arguments::demo::CLIENTS;
 
 use super::{
     figures::Figures,
@@ -27,7 +28,6 @@ use crate::{
 const OVERLOAD: f64 = 3.0;
 /// Size of the flood's frames in bytes.
 const FRAME_BYTES: usize = 60;
-const CLIENTS: usize = 2;
 
 /// Options of the demonstration.
 #[derive(Clone, Debug)]

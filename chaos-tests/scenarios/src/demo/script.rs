@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use weir_chaos_arguments::demo::SHORTEST;
 
 use crate::{
     fleet::Timing,
     stage::{Fault, Script, TargetHost},
 };
-
-/// Minimum duration with all parts.
-const SHORTEST: Duration = Duration::from_secs(16);
 
 /// Minimum duration of each of the first three splits, long enough to see.
 const OPENING: Duration = Duration::from_secs(2);

@@ -11,12 +11,11 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
+use weir_chaos_arguments::fleet::{DIRECTORY, missing};
 
 use super::plan::Plan;
 use crate::{namespace::Namespace, process::Process, resources};
 
-/// Directory with the files of all fleets on this machine. A reboot removes it, like the namespaces.
-const DIRECTORY: &str = "/run/weir-fleets";
 const STATE: &str = "fleet.json";
 
 /// A fleet on this machine: complete, half created or left over.
@@ -63,7 +62,7 @@ impl Footprint {
     /// Returns the fleet with this name, which must exist.
     pub(crate) fn existing(name: &str) -> Result<Self> {
         let found = Self::find(name)?;
-        found.with_context(|| format!("no fleet '{name}': create one with `cargo xtask fleet up`"))
+        found.with_context(|| missing(name))
     }
 
     /// Returns all fleets of this machine.
@@ -93,12 +92,7 @@ impl Footprint {
 
     /// Returns the plan of the fleet.
     pub(crate) fn plan(&self) -> Result<Plan> {
-        Ok(Plan::new(
-            &self.name,
-            self.hosts,
-            self.clients,
-            self.zookeeper,
-        )?)
+        Plan::new(&self.name, self.hosts, self.clients, self.zookeeper)
     }
 
     /// Returns the directory of its files.

@@ -114,6 +114,18 @@ impl Operator {
         })
     }
 
+    /// Fails if `weir check` finds errors in a file. The error includes its output.
+    pub(crate) fn check(file: &Path) -> Result<()> {
+        let mut weir = Command::new(Self::new(Vec::new())?.weir);
+        let checked = weir.arg("check").arg(file).output()?;
+        if checked.status.success() {
+            return Ok(());
+        }
+        let printed = [checked.stdout, checked.stderr].concat();
+        let printed = String::from_utf8_lossy(&printed);
+        bail!("{} has errors:\n{}", file.display(), printed.trim_end())
+    }
+
     /// Lets a command call `weir` without a path or an address, and reach a host's daemon.
     pub(crate) fn equip(&self, command: &mut Command, host: usize) -> Result<()> {
         let programs = self.weir.parent().context("`weir` is not in a directory")?;

@@ -6,31 +6,20 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use thiserror::Error;
+use anyhow::Result;
+pub use weir_chaos_arguments::fleet::{LIMITED_PORT, SOURCES};
+use weir_chaos_arguments::size::{self, MAX_HOSTS};
 
 use crate::namespace::Namespace;
-
-/// Maximum number of hosts.
-pub const MAX_HOSTS: usize = 50;
-/// Maximum number of clients.
-pub const MAX_CLIENTS: usize = 9;
-/// Possible numbers of ZooKeeper servers.
-pub const ENSEMBLES: [usize; 4] = [1, 3, 5, 7];
-/// Maximum length of a fleet's name, which is part of namespaces and socket paths.
-pub const MAX_NAME_BYTES: usize = 32;
 
 /// Interface of every host and client.
 pub const INTERFACE: &str = "eth0";
 /// Prefix of management traffic: control plane and hosts, but no clients.
 pub const MANAGEMENT: &str = "198.18.0.0/18";
-/// Prefix of the sources of test traffic.
-pub const SOURCES: &str = "198.19.0.0/16";
 /// Client port of ZooKeeper.
 pub const ZOOKEEPER_PORT: u16 = 2181;
 /// gRPC port of the nodes.
 pub const GRPC_PORT: u16 = 7946;
-/// UDP port of the flood and of the demonstration's limit.
-pub const LIMITED_PORT: u16 = 53;
 /// TCP port of the flows with congestion control.
 pub const FLOW_PORT: u16 = 8080;
 
@@ -38,24 +27,6 @@ const FIRST_HOST_SUBNET: u8 = 1;
 const FIRST_SERVER_SUBNET: u8 = FIRST_HOST_SUBNET + MAX_HOSTS as u8;
 const FIRST_CLIENT_SUBNET: u8 = 64;
 const ROUTER: u8 = 254;
-
-/// An invalid plan.
-#[derive(Debug, Error, PartialEq, Eq)]
-pub enum PlanError {
-    /// A number is out of range.
-    #[error("{found} {what}: expected {expected}")]
-    Count {
-        /// Counted item.
-        what: &'static str,
-        /// Requested number.
-        found: usize,
-        /// Possible numbers.
-        expected: String,
-    },
-    /// The fleet's name cannot be part of a namespace's name.
-    #[error("the name '{0}' is not of the form [a-z0-9-]{{1,{MAX_NAME_BYTES}}}")]
-    Name(String),
-}
 
 /// A namespace with a link to the router.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,25 +106,9 @@ pub struct Plan {
 
 impl Plan {
     /// Returns the layout of a fleet.
-    pub fn new(
-        name: &str,
-        hosts: usize,
-        clients: usize,
-        zookeeper: usize,
-    ) -> Result<Self, PlanError> {
-        let legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-        if name.is_empty() || name.len() > MAX_NAME_BYTES || !name.chars().all(legal) {
-            return Err(PlanError::Name(name.to_owned()));
-        }
-        at_most("hosts", hosts, MAX_HOSTS)?;
-        at_most("clients", clients, MAX_CLIENTS)?;
-        if !ENSEMBLES.contains(&zookeeper) {
-            return Err(PlanError::Count {
-                what: "ZooKeeper servers",
-                found: zookeeper,
-                expected: format!("one of {ENSEMBLES:?}"),
-            });
-        }
+    pub fn new(name: &str, hosts: usize, clients: usize, zookeeper: usize) -> Result<Self> {
+        size::check_name(name)?;
+        size::check(hosts, clients, zookeeper)?;
         let sites = |kind: &str, count: usize, first: u8| {
             (1..)
                 .zip(first..)
@@ -176,7 +131,7 @@ impl Plan {
         hosts: usize,
         clients: usize,
         zookeeper: usize,
-    ) -> Result<Self, PlanError> {
+    ) -> Result<Self> {
         let name = format!("{kind}-{}", std::process::id());
         Self::new(&name, hosts, clients, zookeeper)
     }
@@ -197,21 +152,11 @@ impl Plan {
     }
 }
 
-fn at_most(what: &'static str, found: usize, most: usize) -> Result<(), PlanError> {
-    if (1..=most).contains(&found) {
-        return Ok(());
-    }
-    let expected = format!("1 to {most}");
-    Err(PlanError::Count {
-        what,
-        found,
-        expected,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+
+    use weir_chaos_arguments::size::MAX_CLIENTS;
 
     use super::*;
 

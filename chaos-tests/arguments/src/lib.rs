@@ -1,0 +1,88 @@
+//! The command line of `weir-chaos`.
+//!
+//! That program takes minutes to build on a new machine. `cargo xtask` parses the same arguments first, so that
+//! help and errors come at once.
+
+pub mod chaos;
+pub mod demo;
+pub mod fleet;
+pub mod size;
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+
+use self::{chaos::Chaos, demo::Demo, fleet::Fleet};
+
+/// The chores with real hosts.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Watch a fleet share one budget and lose its leader
+    ///
+    /// Example: cargo xtask demo --nodes 3 --seconds 30
+    #[command(version)]
+    Demo(Demo),
+    /// Create a fleet for manual tests: up, exec, traffic, status, down
+    ///
+    /// Example: cargo xtask fleet up --nodes 3
+    #[command(subcommand, version, propagate_version = true)]
+    Fleet(Fleet),
+    /// Inject faults into a fleet, and check the traffic that the receivers count
+    ///
+    /// Example: cargo xtask chaos --scenario leader-killed --json
+    #[command(version)]
+    Chaos(Chaos),
+    /// Test the cluster of `deploy/compose` in containers, under a flood and with killed daemons
+    ///
+    /// Example: cargo xtask compose test
+    #[command(subcommand, version, propagate_version = true)]
+    Compose(Compose),
+    /// Run every command that a document shows
+    ///
+    /// Example: cargo xtask documents docs/tutorial.md
+    #[command(version)]
+    Documents(Documents),
+}
+
+impl Command {
+    /// Fails if the arguments are well formed, but the command cannot succeed with them.
+    pub fn check(&self) -> Result<()> {
+        match self {
+            Self::Demo(demo) => demo.check(),
+            Self::Fleet(fleet) => fleet.check(),
+            Self::Chaos(_) | Self::Compose(_) | Self::Documents(_) => Ok(()),
+        }
+    }
+}
+
+/// The commands of `compose`.
+#[derive(Debug, Subcommand)]
+pub enum Compose {
+    /// Build the images, start the cluster, kill daemons under a flood, check the result, and remove
+    /// everything
+    ///
+    /// Example: cargo xtask compose test --json
+    Test(ComposeTest),
+}
+
+/// The options of `compose test`.
+#[derive(Debug, Args)]
+pub struct ComposeTest {
+    /// Directory for the files of a Docker daemon that this command starts if none answers
+    #[arg(long, default_value = "target/compose")]
+    pub files: PathBuf,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// The options of `documents`.
+#[derive(Debug, Args)]
+pub struct Documents {
+    /// Only these documents, such as `docs/tutorial.md`
+    pub documents: Vec<String>,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    pub json: bool,
+}
