@@ -121,7 +121,11 @@ impl Fleet {
             Self::Up(up) => {
                 size::check_name(&up.which.name)?;
                 size::check(up.nodes, up.clients, up.zookeeper)?;
-                up.read_limits()?;
+                if let Some(path) = &up.limits {
+                    // The file may be a pipe, which can be read only once.
+                    fs::metadata(path)
+                        .with_context(|| format!("cannot read {}", path.display()))?;
+                }
             }
             Self::Exec(Exec { name, .. })
             | Self::Traffic(Traffic { name, .. })
@@ -134,16 +138,6 @@ impl Fleet {
             Self::Down(_) => {}
         }
         Ok(())
-    }
-}
-
-impl Up {
-    /// Returns the content of the limits file, if there is one.
-    pub fn read_limits(&self) -> Result<Option<String>> {
-        let read = |path: &PathBuf| {
-            fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
-        };
-        self.limits.as_ref().map(read).transpose()
     }
 }
 

@@ -1,6 +1,6 @@
 //! `fleet`: creates a fleet for manual tests.
 
-use std::{os::unix::process::CommandExt as _, path::PathBuf};
+use std::{fs, os::unix::process::CommandExt as _, path::PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
@@ -30,11 +30,14 @@ pub(super) fn run(command: Fleet) -> Result<bool> {
 
 fn up(up: &Up) -> Result<bool> {
     let plan = Plan::new(&up.which.name, up.nodes, up.clients, up.zookeeper)?;
-    if let Some(path) = &up.limits {
-        Operator::check(path)?;
-    }
+    let read = |path: &PathBuf| {
+        let name = path.display();
+        let text = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+        Operator::check(&text).with_context(|| format!("{name} has errors"))?;
+        anyhow::Ok(text)
+    };
     let setup = Setup {
-        limits: up.read_limits()?,
+        limits: up.limits.as_ref().map(read).transpose()?,
         ..Setup::new(plan)
     };
     let footprint = setup.build()?.stay()?;

@@ -1,13 +1,14 @@
 //! The operator's commands: the real `weir`, connected to a daemon's socket.
 
 use std::{
-    env,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
+use tempfile::NamedTempFile;
 
 use crate::command;
 
@@ -114,16 +115,17 @@ impl Operator {
         })
     }
 
-    /// Fails if `weir check` finds errors in a file. The error includes its output.
-    pub(crate) fn check(file: &Path) -> Result<()> {
+    /// Fails if `weir check` finds errors in the text of a file. The error is its output.
+    pub(crate) fn check(text: &str) -> Result<()> {
+        let file = NamedTempFile::new()?;
+        fs::write(&file, text)?;
         let mut weir = Command::new(Self::new(Vec::new())?.weir);
-        let checked = weir.arg("check").arg(file).output()?;
+        let checked = weir.args(["check", "-"]).stdin(file.reopen()?).output()?;
         if checked.status.success() {
             return Ok(());
         }
         let printed = [checked.stdout, checked.stderr].concat();
-        let printed = String::from_utf8_lossy(&printed);
-        bail!("{} has errors:\n{}", file.display(), printed.trim_end())
+        bail!("{}", String::from_utf8_lossy(&printed).trim_end())
     }
 
     /// Lets a command call `weir` without a path or an address, and reach a host's daemon.
