@@ -27,6 +27,9 @@ const GRPC_HEADERS: [(&str, &str); 4] = [
     ("x-envoy-internal", "true"),
     ("x-forwarded-for", "127.0.0.1"),
 ];
+/// The window of a connection. `h2` takes unread small frames for an attack once their number exceeds a 512th of
+/// the window, and the default allows only 128 responses after a stall.
+const WINDOW_BYTES: u32 = 256 << 20;
 /// Time limit for the last answers of a load.
 pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(30);
 
@@ -48,7 +51,10 @@ impl Connection {
     pub(crate) async fn open(port: u16, path: &str) -> Result<Self> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
         stream.set_nodelay(true)?;
-        let (requests, connection) = h2::client::handshake(stream).await?;
+        let (requests, connection) = h2::client::Builder::new()
+            .initial_connection_window_size(WINDOW_BYTES)
+            .handshake(stream)
+            .await?;
         tokio::spawn(connection);
         let header = |(name, value)| {
             (
