@@ -150,15 +150,19 @@ fn heaviest_sources_come_first_and_can_be_explained() {
         (stage.sender(32), 14),
         (stage.sender(33), 1),
     ];
-    send(&senders, 100);
-
     let counted =
         |row: &LimitRow| row.top.iter().map(|one| one.offered).sum::<f64>() * row.top_seconds;
     let mut row = LimitRow::default();
-    wait_until("all packets were counted", || {
-        row = stage.heaviest();
-        counted(&row) >= 0.95 * 4_500.0
-    });
+    // After a tick with more than 1,000 packets the daemon samples only some, and the count of the light source
+    // would be a rough estimate. So each batch of 900 waits for its tick.
+    for batches in 1..=5 {
+        send(&senders, 20);
+        wait_until("all packets were counted", || {
+            row = stage.heaviest();
+            counted(&row).round() >= f64::from(batches * 900)
+        });
+        assert_eq!(stage.explain(&light).sampled_one_in, 1);
+    }
     let order: Vec<_> = row.top.iter().map(|one| one.source.as_str()).collect();
     assert_eq!(
         order,
