@@ -1,6 +1,6 @@
 //! The command line of `weir-chaos`.
 //!
-//! That program takes minutes to build on a new machine. `cargo xtask` parses the same arguments first, so that
+//! Building it takes minutes on a new machine. `cargo xtask` parses the same arguments first, so that
 //! help and errors come at once.
 
 pub mod chaos;
