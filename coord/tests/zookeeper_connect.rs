@@ -88,8 +88,13 @@ async fn a_silent_address_does_not_delay_the_others_of_its_name() {
     {
         waiting.push(connected.unwrap());
     }
-    let mut node = Node::spawn(1, settings(&format!("zk.test:{port}"), LONG_SESSION));
-    node.registered().await;
+    // The first session of a new server can take seconds, which must not count against the connection.
+    let first = Node::spawn(2, settings(&server.connect_string(), SESSION));
+    first.close_when_registered().await;
+    let mut node = Node::spawn(1, settings(&format!("zk.test:{port}"), SESSION));
+    timeout(Duration::from_secs(5), node.registered())
+        .await
+        .unwrap();
 }
 
 /// Relays to a server that forgets sessions, as ClickHouse Keeper does: it creates a new one
