@@ -49,7 +49,7 @@ async fn a_restarted_leader_does_not_attach_to_itself() {
     let listener = listener.expect("a port");
     let own = listener.local_addr().expect("its address").to_string();
     let deposed = |leader| TermRecord {
-        term: Term(2),
+        term: Term(1 + leader as u64),
         leader: Some(id(leader)),
         address: own.clone(),
         ..TermRecord::NO_LEADER

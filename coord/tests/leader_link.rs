@@ -91,7 +91,10 @@ async fn a_silent_stream_stays_open_until_its_replacement_is_connected() {
         term: Term(1),
         generation: Generation(1),
     };
-    let commit = ToNode::Commit(Commit { position });
+    let commit = ToNode::Commit(Commit {
+        position,
+        may_stop: false,
+    });
     for is_cut in [false, true] {
         cut.send_replace(is_cut);
         while inbound.try_recv().is_ok() {}

@@ -20,6 +20,7 @@ mod zookeeper_lock;
 mod zookeeper_origin;
 mod zookeeper_policy;
 mod zookeeper_refusals;
+mod zookeeper_repair;
 mod zookeeper_requests;
 mod zookeeper_secrets;
 mod zookeeper_tls;

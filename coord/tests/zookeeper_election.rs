@@ -283,7 +283,7 @@ async fn a_missing_term_is_not_created_again() {
 }
 
 #[tokio::test]
-async fn a_deleted_fleet_is_not_initialised_again_by_its_nodes() {
+async fn a_deleted_fleet_is_initialised_again_by_its_nodes() {
     let server = server();
     let proxy = Proxy::start(server.connect_string()).await.unwrap();
     let mut node = Node::spawn(1, settings(&proxy.connect_string(), SHORT_SESSION));
@@ -316,11 +316,8 @@ async fn a_deleted_fleet_is_not_initialised_again_by_its_nodes() {
     top.delete("/weir/test", None).await.unwrap();
 
     proxy.set(Fault::None);
-    let missing = Refusal::TermMissing {
-        root: "/weir/test".to_owned(),
-    };
-    node.until_event(Event::Refused(missing)).await;
-    assert_eq!(top.check_stat("/weir/test").await.unwrap(), None);
+    node.until_event(Event::Standing).await;
+    assert_eq!(support::stored_term(&observer).await.term, Term(0));
 }
 
 #[tokio::test]

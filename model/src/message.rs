@@ -59,6 +59,8 @@ pub struct Report {
     pub prepared: PolicyVersion,
     /// True if the node started too recently to vote.
     pub abstains: bool,
+    /// True if its daemon is stopping, and waits for [`Commit::may_stop`] or for other voters.
+    pub is_stopping: bool,
     /// The time between two reports, if the leader has lengthened it.
     pub period: Option<Duration>,
     /// Counters and grants of each limit and each hot key.
@@ -134,6 +136,8 @@ pub struct Propose {
 pub struct Commit {
     /// The position of the proposal.
     pub position: ProposalId,
+    /// True if the receiver, a voter whose daemon is stopping, need not hand its vote over.
+    pub may_stop: bool,
 }
 
 /// A node's acknowledgement of a proposal.

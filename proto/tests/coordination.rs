@@ -112,6 +112,7 @@ fn report() -> impl Strategy<Value = Report> {
                 policy: PolicyVersion(policy),
                 prepared: PolicyVersion(policy ^ 1),
                 abstains: promised % 2 == 0,
+                is_stopping: promised % 3 == 0,
                 period: (policy % 2 == 0).then(|| Duration::from_nanos(promised)),
                 limits: numbered(rows, |row| &mut row.limit),
                 heavy,
@@ -248,7 +249,8 @@ fn from_node() -> impl Strategy<Value = FromNode> {
 fn to_node() -> impl Strategy<Value = ToNode> {
     prop_oneof![
         propose().prop_map(ToNode::Propose),
-        position().prop_map(|position| ToNode::Commit(Commit { position })),
+        (position(), any::<bool>())
+            .prop_map(|(position, may_stop)| ToNode::Commit(Commit { position, may_stop })),
         (any::<u64>(), node()).prop_map(|(term, leader)| {
             ToNode::CampaignRequest(CampaignRequest {
                 term: Term(term),
@@ -475,7 +477,7 @@ fn a_malformed_answer_is_refused_by_field() {
         })
     );
     assert_eq!(
-        Commit::try_from(v1::Commit { position: None }),
+        Commit::try_from(v1::Commit::default()),
         Err(WireError::Missing {
             field: "commit.position"
         })
@@ -573,6 +575,7 @@ fn the_largest_messages_fit_the_size_limit() {
         policy: PolicyVersion(u64::MAX),
         prepared: PolicyVersion(u64::MAX),
         abstains: true,
+        is_stopping: true,
         period: Some(Duration::MAX),
         limits: vec![counted; MAX_ROWS],
         heavy: (0..MAX_HEAVY_KEYS as u64).map(widest_heavy).collect(),

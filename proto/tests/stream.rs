@@ -96,7 +96,11 @@ fn turn_report(report: &mut Report, all: &mut Vec<LimitReport>, which: u8, numbe
         2 => report.seen.term = Term(number),
         3 => report.policy = PolicyVersion(number),
         4 => report.prepared = PolicyVersion(number),
-        5 => report.abstains = !report.abstains,
+        5 if report.abstains => {
+            report.abstains = false;
+        }
+        5 if report.timestamp.at.0.is_multiple_of(2) => report.abstains = true,
+        5 => report.is_stopping = !report.is_stopping,
         6 => report.period = Some(Duration::from_nanos(number)),
         7 => all.iter_mut().for_each(|row| row.offered = 0),
         8 => all.push(LimitReport {
@@ -265,6 +269,7 @@ fn report_of(limits: u64) -> Report {
         policy: PolicyVersion(1),
         prepared: PolicyVersion(1),
         abstains: false,
+        is_stopping: false,
         period: None,
         heavy: Vec::new(),
         lists: Vec::new(),
@@ -312,6 +317,7 @@ fn messages_without_state_are_sent_unchanged() {
     assert_eq!(ReportDecoder::default().decode(wire), Ok(ack));
     for message in [
         ToNode::Commit(Commit {
+            may_stop: false,
             position: ProposalId::default(),
         }),
         ToNode::CampaignRequest(CampaignRequest {

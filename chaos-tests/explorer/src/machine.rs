@@ -96,6 +96,8 @@ impl Host for Running<'_> {
         term
     }
 
+    fn reset_term(&mut self, _: Term) {}
+
     fn save_membership(&mut self, _: bool) {}
 
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {

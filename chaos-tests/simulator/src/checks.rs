@@ -74,7 +74,7 @@ impl World {
             .hosts
             .iter()
             .filter_map(Host::leader)
-            .filter(|leader| !leader.is_campaigning());
+            .filter(|leader| !leader.is_campaigning() && leader.policy_version().0 > 0);
         let Some(leader) = leaders.find(|leader| Some(leader.term()) == newest) else {
             return;
         };

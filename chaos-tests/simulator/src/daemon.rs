@@ -10,7 +10,7 @@ use weir_coord_core::{
     record::{LiveNode, LiveRecord, StoreOutcome, TermRecord},
     report_filter::ReportFilter,
 };
-use weir_model::{Incarnation, Nanos, Term, message::FromNode};
+use weir_model::{Nanos, PolicyVersion, Term, message::FromNode};
 
 use crate::{
     host::Daemon,
@@ -91,15 +91,22 @@ impl World {
             continues_as_member: machine.start_daemon(),
         };
         let (saved, term) = machine.saved();
-        let saved = saved.clone();
+        let saved = saved.cloned();
         member.remember_term(term);
-        member.set_policy(saved.version, saved.policy.clone(), local);
+        if let Some(saved) = &saved {
+            member.remember_policy(saved.version, saved.policy.clone());
+        }
+        if let Some(memory) = machine.memory() {
+            member.remember(memory.clone());
+        }
         host_state.daemon = Some(Daemon {
             session: None,
             pace: (Pace::default(), local),
-            limits: HostLimits::new(config, Some(saved), machine, local),
+            limits: HostLimits::new(config, saved, machine, local),
             member,
             reported: Default::default(),
+            recorded: PolicyVersion(0),
+            reported_term: None,
             followed: None,
             pending_take_over: None,
             stalled: VecDeque::new(),
@@ -109,6 +116,7 @@ impl World {
         });
         let epoch = host_state.epoch;
         self.note(|| format!("{host}: daemon starts"));
+        self.allow_gates(host);
         let first = self.rng.up_to_ms(100);
         self.schedule(first, Event::Tick { host, epoch });
         self.send_request(host, Request::Register);
@@ -187,6 +195,9 @@ impl World {
         let (answer, has_changed) =
             self.zookeeper
                 .apply(host, node, session, (*request).clone(), self.now);
+        if let Answer::Written(true, record) = &answer {
+            self.oracle.record_leader(record.term, host, epoch);
+        }
         if has_changed {
             self.notify_watchers();
         }
@@ -197,8 +208,10 @@ impl World {
         let (after, answer) = if is_lost {
             (REQUEST_TIMEOUT, None)
         } else {
-            let after = Duration::from_micros(300) + self.rng.up_to_ms(3);
-            (after, Some(Box::new(answer)))
+            let is_late = self.settings.faults && self.rng.one_in(25);
+            let most_ms = if is_late { 3_000 } else { 3 };
+            let after = Duration::from_micros(300) + self.rng.up_to_ms(most_ms);
+            (after + self.zookeeper.latency, Some(Box::new(answer)))
         };
         self.schedule(after, answer_to(answer));
     }
@@ -257,19 +270,26 @@ impl World {
 
     /// Returns the registered daemons.
     fn live(&self) -> Vec<LiveNode> {
-        let sessions = self.zookeeper.sessions.iter();
-        let nodes = sessions.map(|(session, Session { host, .. })| LiveNode {
-            record: LiveRecord {
-                node: self.hosts[*host].id,
-                name: String::new(),
-                address: String::new(),
-                version: String::new(),
-                weight: self.hosts[*host].weight,
-                boot_id: String::new(),
-                reads: 0,
+        let sessions = self.zookeeper.sessions.values();
+        let nodes = sessions.map(
+            |Session {
+                 host,
+                 node,
+                 incarnation,
+                 ..
+             }| LiveNode {
+                record: LiveRecord {
+                    node: *node,
+                    name: String::new(),
+                    address: String::new(),
+                    version: String::new(),
+                    weight: self.hosts[*host].weight,
+                    boot_id: String::new(),
+                    reads: 0,
+                },
+                incarnation: *incarnation,
             },
-            incarnation: Incarnation(*session),
-        });
+        );
         nodes.collect()
     }
 
@@ -277,11 +297,18 @@ impl World {
     pub(super) fn read_policies(&mut self, host: usize) {
         let (in_force, newest) = (self.zookeeper.in_force, self.zookeeper.document);
         let active = in_force.version;
-        let Some(daemon) = self.daemon(host) else {
+        let Some(daemon) = self
+            .daemon(host)
+            .filter(|daemon| daemon.member.term().is_some())
+        else {
             return;
         };
-        let before = std::mem::replace(&mut daemon.reported, (active, newest));
-        if active != before.0 {
+        // Versions only grow, so a daemon ignores older ones than it has read.
+        let before = daemon.reported;
+        daemon.reported = (active.max(before.0), newest.max(before.1));
+        // A policy that ZooKeeper has lost is stored under a new number. Here it keeps its number.
+        let recorded = std::mem::replace(&mut daemon.recorded, active);
+        if active >= before.0 && active != recorded && active.0 > 0 {
             let reported = self.policies.document(active).clone();
             let policy = reported.policy.clone();
             self.drive_limits(host, |limits, machine, now| {
@@ -291,7 +318,7 @@ impl World {
                 daemon.member.set_policy(active, policy, now);
             });
         }
-        if newest != before.1 && newest > active {
+        if newest > before.1 && newest > active.max(before.0) {
             let next = self.policies.document(newest).clone();
             let policy = next.policy.clone();
             self.drive_limits(host, |limits, machine, _| {
@@ -306,7 +333,7 @@ impl World {
         });
     }
 
-    pub(super) fn handle_term(&mut self, host: usize, record: TermRecord) {
+    fn handle_term(&mut self, host: usize, record: TermRecord) {
         let Some(daemon) = self.hosts[host].daemon.as_ref() else {
             return;
         };
@@ -314,16 +341,24 @@ impl World {
             // A term counts for an incarnation only if it was read after the registration.
             return;
         }
-        let known = daemon.member.term().map(|known| known.term);
-        if known > Some(record.term) {
+        if daemon.reported_term.as_ref() == Some(&record) {
             return;
         }
         let leads = daemon.member.leader().map(Leader::term);
         let is_deposed = leads.is_some_and(|own| own < record.term);
         if is_deposed && self.ignores_new_term() {
+            let epoch = self.hosts[host].epoch;
+            self.schedule(TIMING.lease, Event::Watch { host, epoch });
             return self.update_host(host, HostUpdate::Promise(record.term));
         }
-        let update = self.drive(host, |daemon, now| daemon.member.set_term(record, now));
+        self.report_term(host, record);
+    }
+
+    fn report_term(&mut self, host: usize, record: TermRecord) {
+        let update = self.drive(host, |daemon, now| {
+            daemon.reported_term = Some(record.clone());
+            daemon.member.set_term(record, now)
+        });
         if let Some(update) = update {
             self.update_host(host, update);
         }
@@ -348,6 +383,9 @@ impl World {
                 limits.retry_preparation(machine);
             }
         });
+        if tick.is_multiple_of(10) {
+            self.save_memory(host);
+        }
         let local = self.local(host);
         let is_due = self.drive_limits(host, |limits, _, now| limits.begin_report(now));
         let report = self.hosts[host].report(&self.policies, local);
@@ -362,8 +400,7 @@ impl World {
                 daemon.report_filter = (term, ReportFilter::default());
             }
             let report = daemon.report_filter.1.drop_predicted_rows(report);
-            let message = FromNode::Report(report);
-            if daemon.member.may_send(&message) {
+            if let Some(message) = daemon.member.prepare_message(FromNode::Report(report)) {
                 self.send_to_leader(host, message);
             }
         }
@@ -401,19 +438,23 @@ impl World {
             (_, Some(Answer::Registered(session, incarnation))) => {
                 self.drive(host, |daemon, _| {
                     daemon.session = Some(session);
+                    daemon.reported_term = None;
                     // The term that this incarnation promises is read now.
                     let _ = daemon.member.registered(incarnation);
                 });
                 self.send_request(host, Request::ReadTermForLife);
             }
             (_, Some(Answer::TermForLife(record))) => {
-                let update = self.drive(host, |daemon, now| daemon.member.set_term(record, now));
-                if let Some(update) = update {
-                    self.update_host(host, update);
-                    self.handle_watch(host);
+                // The answers of a session keep their order.
+                let daemon = self.daemon(host).expect("the daemon runs");
+                if daemon.reported_term.is_none() {
+                    self.report_term(host, record);
                 }
+                self.handle_watch(host);
             }
-            (_, Some(Answer::Term(record, version))) => self.write_term(host, &record, version),
+            (_, Some(Answer::Term(record, version, roster))) => {
+                self.write_term(host, &record, version, &roster);
+            }
             (_, Some(Answer::Written(true, record))) => {
                 self.send_request(host, Request::Inherit { record })
             }
@@ -442,13 +483,13 @@ impl World {
             (Request::Register | Request::ReadTermForLife, None) => {
                 self.send_request(host, Request::Register)
             }
-            (Request::WriteTerm { record, .. }, None) => {
+            (Request::WriteTerm { writes, .. }, None) => {
                 // The outcome is unknown: read the record again, and accept only the one that was written.
                 if let Some(pending_take_over) = self
                     .daemon(host)
                     .and_then(|daemon| daemon.pending_take_over.as_mut())
                 {
-                    pending_take_over.written = Some(record);
+                    pending_take_over.written = Some(writes.record);
                     self.send_request(host, Request::ReadTerm);
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weir_coord_core::host::SavedFloor;
+use weir_coord_core::{host::SavedFloor, member::Memory};
 use weir_model::{LimitId, Nanos, PolicyDocument, Term};
 
 /// The state that a host saves.
@@ -11,8 +11,9 @@ pub(crate) struct SavedState {
     pub(crate) is_member: bool,
     pub(crate) has_given_up: bool,
     pub(crate) floors: BTreeMap<LimitId, SavedFloor>,
-    pub(crate) policy: PolicyDocument,
+    pub(crate) policy: Option<PolicyDocument>,
     pub(crate) term: Term,
+    pub(crate) memory: Option<Memory>,
 }
 
 /// A disk, and the daemon's copy of its content.
@@ -29,7 +30,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub(crate) const fn new(policy: PolicyDocument) -> Self {
+    pub(crate) const fn new(policy: Option<PolicyDocument>) -> Self {
         Self {
             state: SavedState {
                 is_member: false,
@@ -37,11 +38,17 @@ impl Disk {
                 floors: BTreeMap::new(),
                 policy,
                 term: Term(0),
+                memory: None,
             },
             outdated: None,
             full_until: Nanos::ZERO,
             writes_left: 0,
         }
+    }
+
+    /// Loses the file. A daemon treats one that is cut short like a missing one.
+    pub fn lose(&mut self) {
+        *self = Self::new(None);
     }
 
     /// Makes writes fail until a time on the host's clock, except for the next `writes_left`.

@@ -1,5 +1,7 @@
 //! The counts and the schedule of random faults.
 
+use crate::settings::{SESSION_TIMEOUT, TIMING};
+
 /// Counts of injected faults, and their schedule.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
@@ -21,17 +23,28 @@ pub struct Faults {
     pub policies: u64,
     /// Requested removals of members.
     pub removals: u64,
+    /// Hosts that were replaced by new ones.
+    pub replacements: u64,
+    /// Restarts of all hosts together.
+    pub full_restarts: u64,
+    /// Times that ZooKeeper was restored from a copy, or came back empty.
+    pub data_losses: u64,
+    /// State files of daemons that were cut short or missing.
+    pub lost_files: u64,
+    /// Ticks for which the fleet has been complete and undisturbed.
+    pub steady_ticks: u64,
     /// Factor for the mean time between faults; 1 is the most frequent.
     pub rarity: u64,
     /// First tick without new faults; from then on the fleet has to recover.
     pub calm_from_tick: Option<u64>,
 }
 
-/// Fault-free ticks at the end of some runs.
-pub const CALM_TICKS: u64 = 250;
-/// Fault-free ticks after which a fleet has to work again: a killed daemon restarts within 8 s, its session
-/// ends after 5 s, and voters abstain for W.
-pub const RECOVERY_TICKS: u64 = 200;
+/// Fault-free ticks after which a fleet has to work again: three leases and a session of ZooKeeper.
+pub const RECOVERY_TICKS: u64 =
+    ((3 * TIMING.lease.as_millis() + SESSION_TIMEOUT.as_millis()) / TIMING.tick.as_millis()) as u64;
+
+/// Fault-free ticks that follow every run with faults.
+pub const CALM_TICKS: u64 = RECOVERY_TICKS + 10;
 
 /// Values of `rarity`; the seed of a run chooses one.
 pub const RARITIES: [u64; 5] = [1, 4, 12, 40, 120];

@@ -25,9 +25,22 @@ impl World {
 
     /// Applies a change that the member returned for its host.
     pub(super) fn update_host(&mut self, host: usize, update: HostUpdate) {
+        if matches!(update, HostUpdate::ForgetTerm(_)) {
+            self.hosts[host].seen = Default::default();
+        }
+        if !matches!(update, HostUpdate::Member(_)) {
+            self.save_memory(host);
+        }
         self.drive_limits(host, |limits, machine, now| {
             limits.update(update, machine, now);
         });
+    }
+
+    /// Saves the records that a daemon has read from ZooKeeper.
+    pub(super) fn save_memory(&mut self, host: usize) {
+        if let Some(memory) = self.daemon(host).and_then(|daemon| daemon.member.memory()) {
+            self.drive_limits(host, |_, machine, _| machine.save_memory(memory));
+        }
     }
 
     pub(super) fn follow(&mut self, from: usize, to: usize, message: ToNode) {
@@ -35,6 +48,11 @@ impl World {
         let Some(daemon) = self.hosts[to].daemon.as_mut() else {
             return;
         };
+        // Once terms may be used twice, safety depends on it that nodes open streams only to their own leader.
+        let is_own_leader = from == to || daemon.followed == Some(from);
+        if self.faults.data_losses > 0 && !is_own_leader {
+            return;
+        }
         match message {
             ToNode::Lease(lease) => return self.pass_lease(to, lease),
             ToNode::Propose(ref propose) => {

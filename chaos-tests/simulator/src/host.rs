@@ -19,7 +19,7 @@ use weir_model::{
     message::{LimitReport, ProposalId, Report},
 };
 
-use crate::{host_keys::Counters, kernel::Clock, limits::Policies, machine::Machine};
+use crate::{churn::Stop, host_keys::Counters, kernel::Clock, limits::Policies, machine::Machine};
 
 /// A host.
 #[derive(Debug)]
@@ -34,6 +34,8 @@ pub struct Host {
     pub machine: Machine,
     /// The operator has confirmed that the host stays off until it has left the roster.
     pub stays_powered_off: bool,
+    /// The orderly stop in progress.
+    pub stop: Option<Stop>,
     /// Offered and admitted tokens since the host was created, by limit.
     pub counters: Vec<Counters>,
     /// The running daemon, if any.
@@ -74,6 +76,10 @@ pub struct Daemon {
     pub member: Member,
     /// The active and the newest policy that ZooKeeper has reported.
     pub reported: (PolicyVersion, PolicyVersion),
+    /// The active policy in the latest reading, which may be an older one.
+    pub recorded: PolicyVersion,
+    /// The content of `term` that ZooKeeper has reported in this session.
+    pub reported_term: Option<TermRecord>,
     /// The leader that receives its reports.
     pub followed: Option<usize>,
     /// The take-over in progress.
@@ -107,6 +113,7 @@ impl Host {
             clock,
             machine: Machine::new(policy),
             stays_powered_off: false,
+            stop: None,
             counters: vec![Counters::default(); limits],
             daemon: None,
             is_powered: true,

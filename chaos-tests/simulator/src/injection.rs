@@ -6,8 +6,9 @@ use weir_coord_core::{member::Member, record::PolicyRecord};
 use weir_model::{Nanos, PolicyVersion};
 
 use crate::{
+    host::Host,
     kernel::Clock,
-    settings::TIMING,
+    settings::SESSION_TIMEOUT,
     world::{Event, World},
 };
 
@@ -42,6 +43,8 @@ impl World {
             self.faults.outages += 1;
             self.zookeeper.down_until = self.now + self.rng.up_to_ms(6_000);
         }
+        self.inject_churn();
+        self.inject_data_loss();
         if self.settings.policies {
             self.operate(rarity.min(4));
         }
@@ -74,7 +77,11 @@ impl World {
 
     /// Performs random operator actions: policies, drains and removals.
     fn operate(&mut self, rarity: u64) {
-        if self.rng.one_in(60 * rarity) && self.zookeeper.document < self.policies.last() {
+        // A host that activated an unrecorded version keeps its number from being used again.
+        let is_newest = |host: &Host| host.policy() <= self.zookeeper.document;
+        let is_next =
+            self.zookeeper.document < self.policies.last() && self.hosts.iter().all(is_newest);
+        if self.rng.one_in(60 * rarity) && is_next {
             self.write_policy();
         }
         if self.rng.one_in(120 * rarity) {
@@ -82,9 +89,12 @@ impl World {
             let is_drained = self.rng.one_in(2);
             self.drain(host, is_drained);
         }
-        if self.rng.one_in(200 * rarity) && self.removals.is_empty() {
+        if self.rng.one_in(200 * rarity)
+            && self.removals.is_empty()
+            && self.hosts.iter().all(|host| host.stop.is_none())
+        {
             let host = self.random_host();
-            let is_powered_off = self.rng.one_in(2);
+            let is_powered_off = self.rng.one_in(2) && !self.is_data_lost();
             if is_powered_off {
                 self.power_off_until_removed(host);
             }
@@ -161,20 +171,8 @@ impl World {
         self.hosts[host].stays_powered_off = true;
     }
 
-    /// Stops injecting faults. Existing ones heal by themselves.
-    pub(crate) fn stop_faults(&mut self) {
-        let now = self.now;
-        self.note(|| "faults cease".to_owned());
-        self.settings.faults = false;
-        for host in &mut self.hosts {
-            host.machine.end_shortage();
-        }
-        self.network.deliver_everything(now);
-        self.zookeeper.down_until = self.zookeeper.down_until.min(now);
-    }
-
     /// Returns a random host; leaders and voters are more likely than others.
-    fn random_host(&mut self) -> usize {
+    pub(super) fn random_host(&mut self) -> usize {
         let leading: Vec<usize> = (0..self.hosts.len())
             .filter(|host| self.leads(*host))
             .collect();
@@ -271,7 +269,6 @@ impl World {
         if self.zookeeper.down_until > self.now {
             return;
         }
-        let timeout = TIMING.lease * 2 + Duration::from_secs(1);
         let mut ended = Vec::new();
         let sessions: Vec<(u64, usize)> = self
             .zookeeper
@@ -290,7 +287,7 @@ impl World {
             // A server that regains its quorum restarts every session timeout.
             if is_kept || owner.heard < self.zookeeper.down_until {
                 owner.heard = self.now;
-            } else if self.now - owner.heard > timeout {
+            } else if self.now - owner.heard > SESSION_TIMEOUT {
                 ended.push(session);
             }
         }

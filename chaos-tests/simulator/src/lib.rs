@@ -4,7 +4,7 @@
 //! - [`world`] is the event loop; [`daemon`], `follower` and `member` perform the core's commands in it;
 //! - [`kernel`], [`disk`], [`network`], [`zookeeper`] and [`load`] simulate the core's environment, with the
 //!   worst behaviour that it has to tolerate;
-//! - [`injection`] injects faults;
+//! - [`injection`], [`churn`] and `data_loss` inject faults, and `recovery` repairs them and checks guarantee 8;
 //! - [`oracle`] and [`checks`] are independent of the protocol. They check guarantee 1 at the receiver and the
 //!   invariants in every step; [`figures`] measures guarantees 2 and 3;
 //! - [`gates`] adds gates with request limits, their faults and their oracle;
@@ -17,7 +17,9 @@
 //! Settings and seed determine a run: a second run has the same events.
 
 pub mod checks;
+pub mod churn;
 pub mod daemon;
+mod data_loss;
 pub mod digest;
 pub mod directed;
 pub mod disk;
@@ -42,6 +44,7 @@ pub mod mutation;
 pub mod mutations;
 pub mod network;
 pub mod oracle;
+mod recovery;
 pub mod run;
 pub mod scenario;
 pub mod settings;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use weir_coord_core::{
     follower::Grant,
     host::{self, Preparation, SavedFloor},
+    member::Memory,
 };
 use weir_model::{Amount, HotKey, Limit, LimitId, Nanos, PolicyDocument, Term};
 
@@ -34,7 +35,7 @@ pub struct Machine {
     /// Saved state.
     pub disk: Disk,
     /// Saved policy before the latest change.
-    former: PolicyDocument,
+    former: Option<PolicyDocument>,
 }
 
 impl Machine {
@@ -49,8 +50,8 @@ impl Machine {
             has_unleased_share: false,
             has_rebooted: true,
             out_of_memory_until: Nanos::ZERO,
-            disk: Disk::new(policy.clone()),
-            former: policy,
+            disk: Disk::new(Some(policy)),
+            former: None,
         }
     }
 
@@ -62,9 +63,25 @@ impl Machine {
 
     /// Returns the saved policy and the newest term that the host has read.
     #[must_use]
-    pub const fn saved(&self) -> (&PolicyDocument, Term) {
+    pub const fn saved(&self) -> (Option<&PolicyDocument>, Term) {
         let state = self.disk.state();
-        (&state.policy, state.term)
+        (state.policy.as_ref(), state.term)
+    }
+
+    /// Returns the saved records of ZooKeeper.
+    #[must_use]
+    pub const fn memory(&self) -> Option<&Memory> {
+        self.disk.state().memory.as_ref()
+    }
+
+    /// Saves the newest records of ZooKeeper.
+    pub fn save_memory(&mut self, memory: Memory) {
+        if self.memory() != Some(&memory) {
+            self.disk.save(self.now, |state| {
+                state.term = state.term.max(memory.term.term);
+                state.memory = Some(memory);
+            });
+        }
     }
 
     /// Returns whether the kernel continues with the limits of a member, and records that a daemon runs.
@@ -112,6 +129,12 @@ impl Machine {
             self.kernel.grant(grant.limit).is_some() && self.kernel.install(*grant, self.now)
         });
         installed
+    }
+
+    /// Returns true if neither memory nor disk space is short.
+    #[must_use]
+    pub fn has_resources(&self) -> bool {
+        !self.is_out_of_memory() && !self.disk.is_full(self.now)
     }
 
     fn is_out_of_memory(&self) -> bool {
@@ -193,7 +216,7 @@ impl host::Host for Machine {
 
     fn save_policy(&mut self, policy: &PolicyDocument) -> bool {
         self.disk.try_save(self.now, |state| {
-            self.former = std::mem::replace(&mut state.policy, policy.clone());
+            self.former = state.policy.replace(policy.clone());
         })
     }
 
@@ -207,6 +230,10 @@ impl host::Host for Machine {
             self.disk.save(self.now, |state| state.term = term);
         }
         self.disk.state().term
+    }
+
+    fn reset_term(&mut self, term: Term) {
+        self.disk.save(self.now, |state| state.term = term);
     }
 
     fn save_membership(&mut self, is_member: bool) {

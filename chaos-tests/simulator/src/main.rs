@@ -260,7 +260,8 @@ fn show(summary: &Summary, outcomes: &[Outcome], begun: Instant) {
     let total = |figure: fn(&Outcome) -> u64| outcomes.iter().map(figure).sum::<u64>();
     eprintln!(
         "{} runs, {} violations; {} crashes, {} reboots, {} pauses, {} partitions, {} outages, \
-         {} expired sessions, {} policies, {} cuts promised, {} removals; {} grants in {} events; {:.1} s",
+         {} expired sessions, {} policies, {} cuts promised, {} removals, {} replacements, {} full restarts, \
+         {} losses of data, {} lost state files; {} grants in {} events; {:.1} s",
         summary.runs,
         summary.violations,
         total(|outcome| outcome.faults.crashes),
@@ -272,6 +273,10 @@ fn show(summary: &Summary, outcomes: &[Outcome], begun: Instant) {
         total(|outcome| outcome.faults.policies),
         total(|outcome| outcome.cuts),
         total(|outcome| outcome.faults.removals),
+        total(|outcome| outcome.faults.replacements),
+        total(|outcome| outcome.faults.full_restarts),
+        total(|outcome| outcome.faults.data_losses),
+        total(|outcome| outcome.faults.lost_files),
         total(|outcome| outcome.installs),
         total(|outcome| outcome.events),
         begun.elapsed().as_secs_f64(),

@@ -2,18 +2,12 @@
 
 use crate::{
     fairness::max_min,
-    faults::RECOVERY_TICKS,
     figures::FORMATION_MS,
-    host::Daemon,
-    limit::FINEST,
     load::Pattern,
     settings::{STEP, TIMING},
     world::World,
 };
 
-/// Maximum number of ticks with a quarter of the budget idle after a recovery. Budget that moves between
-/// hosts is unused for an instant.
-const MAX_IDLE_TICKS: u64 = 5;
 /// Ticks after a shift of demand that do not count for utilisation.
 const SETTLE_TICKS: u64 = 4;
 /// Value that is recorded if shares do not converge after a shift.
@@ -39,67 +33,6 @@ impl World {
             self.record_tick(tick);
         }
         self.oracle.figures.tick.fill((0, 0));
-    }
-
-    /// Checks that the fleet works again some time after the last fault: a leader commits, and the budget is
-    /// used.
-    fn check_recovery(&mut self, tick: u64) {
-        let Some(ceased) = self
-            .faults
-            .calm_from_tick
-            .filter(|ceased| tick > ceased + RECOVERY_TICKS)
-        else {
-            return;
-        };
-        // A removed host takes no part before its daemon restarts.
-        let takes_part = |daemon: &Daemon| !daemon.member.is_removed();
-        let mut daemons = self.hosts.iter().filter_map(|host| host.daemon.as_ref());
-        if !daemons.any(takes_part) {
-            return;
-        }
-        let gap = self.now - self.oracle.figures.last_commit;
-        if gap > TIMING.step_down_timeout() {
-            let details = format!(
-                "no commit for {gap:?}, {} ticks after the last fault",
-                tick - ceased
-            );
-            self.oracle.report_violation("recovery", details);
-        }
-        let budget = self
-            .policies
-            .budget(self.zookeeper.in_force.version, 0)
-            .rate
-            .0;
-        let held: u64 = self
-            .hosts
-            .iter()
-            .filter_map(|host| {
-                let limit = &self.policies.of(host.policy()).limits[0];
-                let effective = host
-                    .machine
-                    .kernel
-                    .grant(limit.id)?
-                    .effective(host.clock.at(self.now));
-                Some(effective.rescaled_up(limit.scale, FINEST).rate.0)
-            })
-            .sum();
-        // The operator may have drained every host.
-        let has_takers = self
-            .zookeeper
-            .roster
-            .members
-            .iter()
-            .any(|member| !member.is_drained);
-        let figures = &mut self.oracle.figures;
-        figures.poor_ticks = if has_takers && held < budget / 4 * 3 {
-            figures.poor_ticks + 1
-        } else {
-            0
-        };
-        if figures.poor_ticks > MAX_IDLE_TICKS {
-            let details = format!("{held} of {budget} in use");
-            self.oracle.report_violation("recovery", details);
-        }
     }
 
     fn record_tick(&mut self, tick: u64) {

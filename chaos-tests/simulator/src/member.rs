@@ -5,9 +5,8 @@ use std::time::Duration;
 use weir_coord_core::{
     leader::{Input, Leader},
     member::{Inherited, Output, Request as MemberRequest, VoterAnswer},
-    record::{Candidate, StoreOutcome, TermRecord},
+    record::{Roster, StoreOutcome, TermRecord},
     rules::Mutation,
-    voters::voters_after_take_over,
 };
 use weir_model::{
     Nanos, Term,
@@ -43,10 +42,14 @@ impl World {
 
     /// Tells the oracle what the leader on a host has begun and committed.
     fn observe_leader(&mut self, host: usize) {
-        let leader = self.hosts[host].leader().map(|leader| {
-            let (term, committed) = (leader.term(), leader.committed());
-            (term, committed, leader.is_campaigning())
-        });
+        // A leader without a policy grants nothing.
+        let leader = self.hosts[host].leader();
+        let leader = leader
+            .filter(|leader| leader.policy_version().0 > 0)
+            .map(|leader| {
+                let (term, committed) = (leader.term(), leader.committed());
+                (term, committed, leader.is_campaigning())
+            });
         if let Some((term, committed, is_campaigning)) = leader {
             if !is_campaigning {
                 self.oracle.record_term_start(term, self.now);
@@ -61,20 +64,23 @@ impl World {
                 if let ToNode::Propose(propose) = &message {
                     self.oracle.record_policy(&self.policies, propose.policy);
                 }
-                let to = self.index_of_node[&to];
-                self.send(host, to, &Message::Down(Box::new(message)));
+                if let Some(to) = self.host_of(to) {
+                    self.send(host, to, &Message::Down(Box::new(message)));
+                }
             }
             Output::Follow(leader) => {
-                let leader = leader.map(|(leader, _)| self.index_of_node[&leader]);
+                let leader = leader.and_then(|(leader, _)| self.host_of(leader));
                 self.daemon(host).expect("it has outputs").followed = leader;
             }
             Output::Ask { voter, term, .. } => {
-                let voter = self.index_of_node[&voter];
-                self.send(host, voter, &Message::Ask(term));
+                if let Some(voter) = self.host_of(voter) {
+                    self.send(host, voter, &Message::Ask(term));
+                }
             }
             // Messages to a host that does not lead have no effect.
             Output::AcceptNodes(_) => {}
             Output::ZooKeeper(request) => self.request(host, request),
+            Output::UpdateHost(update) => self.update_host(host, update),
             Output::Log(event) => self.note(|| format!("{host}: {event:?}")),
         }
     }
@@ -85,7 +91,10 @@ impl World {
         let request = match request {
             MemberRequest::TakeOver(how) => {
                 let daemon = self.daemon(host).expect("it has outputs");
-                daemon.pending_take_over = Some(PendingTakeOver { how, written: None });
+                daemon.pending_take_over = Some(PendingTakeOver {
+                    how: *how,
+                    written: None,
+                });
                 Request::ReadTerm
             }
             MemberRequest::DropFormer(term) => Request::DropFormer(term),
@@ -107,7 +116,13 @@ impl World {
     }
 
     /// Continues a take-over with the current content of `term`.
-    pub(super) fn write_term(&mut self, host: usize, stored: &TermRecord, version: u64) {
+    pub(super) fn write_term(
+        &mut self,
+        host: usize,
+        stored: &TermRecord,
+        version: u64,
+        roster: &Roster,
+    ) {
         let node = self.hosts[host].id;
         let reuses = Defect::breaks(self.settings.broken, Mutation::TermReused);
         let Some(daemon) = self.daemon(host) else {
@@ -124,24 +139,17 @@ impl World {
             }
             return;
         }
-        let members = daemon.member.members();
-        let voters = how
-            .voters
-            .unwrap_or_else(|| voters_after_take_over(stored, members, node));
-        let candidate = Candidate {
-            node,
-            address: how.address,
-            lease: how.lease,
+        let Some(mut writes) = how.writes(node, stored, roster) else {
+            return self.take_over_failed(host);
         };
-        let mut record = stored.successor(candidate, how.at_least, voters, how.roster_version);
         if reuses && stored.term > Term(0) {
-            record.term = stored.term;
+            writes.record.term = stored.term;
         }
         let instead_of = how.instead_of;
         self.send_request(
             host,
             Request::WriteTerm {
-                record,
+                writes,
                 version,
                 instead_of,
             },
@@ -156,8 +164,6 @@ impl World {
     }
 
     pub(super) fn begin_term(&mut self, host: usize, record: TermRecord, inherited: Inherited) {
-        let epoch = self.hosts[host].epoch;
-        self.oracle.record_leader(record.term, host, epoch);
         if let Some(table) = &inherited.partitions {
             self.gates
                 .oracle
@@ -166,9 +172,8 @@ impl World {
         }
         self.drive(host, |daemon, now| {
             daemon.pending_take_over = None;
-            daemon.member.begin_term(record.clone(), inherited, now);
+            daemon.member.begin_term(record, inherited, now);
         });
-        self.handle_term(host, record);
         self.drive(host, |daemon, now| daemon.member.tick(Duration::ZERO, now));
     }
 
@@ -228,6 +233,7 @@ impl World {
                 term,
                 suspects: member.suspected_term(steady) == Some(term),
                 newest: member.newest_leader(),
+                leadership: member.leadership(steady),
             };
             self.send(host, asking, &Message::Answer(Box::new(answer)));
         }

@@ -83,6 +83,12 @@ impl Network {
         (*until > now).then(|| *until - now)
     }
 
+    /// Returns true if no host is cut off or delayed.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        self.partitions.is_empty() && self.held.is_empty()
+    }
+
     /// Removes faults that have ended.
     pub fn heal(&mut self, now: Nanos) {
         self.held.retain(|_, until| *until > now);

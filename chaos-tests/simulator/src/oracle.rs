@@ -160,6 +160,11 @@ impl Oracle {
         }
     }
 
+    /// Lets terms be used again, since ZooKeeper has lost them.
+    pub(super) fn forget_leaders(&mut self) {
+        self.leaders.clear();
+    }
+
     /// Records that a majority has promised a term.
     pub fn record_term_start(&mut self, term: Term, now: Nanos) {
         self.begun.entry(term).or_insert(now);

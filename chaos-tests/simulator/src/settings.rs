@@ -10,6 +10,9 @@ use crate::{load::Pattern, mutation::Defect};
 /// Timing of the protocol.
 pub const TIMING: Timing = Timing::DEFAULT;
 
+/// Time without contact after which ZooKeeper ends a session.
+pub const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Interval between two arrivals of traffic and checks of the oracle.
 pub const STEP: Duration = Duration::from_millis(10);
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use weir_coord_core::member::VoterAnswer;
+use weir_coord_core::{member::VoterAnswer, record::TermRecord};
 use weir_gate_core::GateId;
 use weir_model::{
     Nanos, NodeId, Policy, PolicyVersion, Term,
@@ -155,10 +155,14 @@ pub struct World {
     pub rng: Rng,
     /// Hosts.
     pub hosts: Vec<Host>,
-    /// Index of each host by identity.
+    /// Index of each host by identity, also of those that were replaced.
     pub index_of_node: BTreeMap<NodeId, usize>,
     /// ZooKeeper servers.
     pub zookeeper: ZooKeeper,
+    /// The latest copy of their data.
+    pub(super) backup: Option<ZooKeeper>,
+    /// The `term` that they have lost, with the policy of that time, until it is repaired.
+    pub(super) lost_term: Option<TermRecord>,
     /// Network.
     pub network: Network,
     /// Faults and their counts.
@@ -230,10 +234,8 @@ impl World {
             })
             .collect();
         let network = Network::new(settings.faults);
-        let has_peace = rng.one_in(4) && settings.faults && settings.ticks >= 2 * CALM_TICKS;
         let faults = Faults {
             rarity: RARITIES[rng.index(RARITIES.len())],
-            calm_from_tick: has_peace.then(|| settings.ticks - CALM_TICKS),
             ..Faults::default()
         };
         let activates_at_once = rng.one_in(3);
@@ -243,6 +245,8 @@ impl World {
             rng,
             index_of_node,
             zookeeper: ZooKeeper::new(),
+            backup: None,
+            lost_term: None,
             network,
             faults,
             gates: Gates::new(&settings),
@@ -271,10 +275,29 @@ impl World {
         world
     }
 
-    /// Runs to the end or to the first violation.
+    /// Runs to the end or to the first violation. Faults are then repaired, and the fleet has to recover.
     pub fn run(&mut self) {
-        let end = self.now + TIMING.tick * u32::try_from(self.settings.ticks).unwrap_or(u32::MAX);
-        self.run_until(end);
+        self.run_for_ticks(self.settings.ticks);
+        if self.settings.faults {
+            self.recover();
+        }
+    }
+
+    /// Repairs all faults, and runs until the fleet must have recovered.
+    pub fn recover(&mut self) {
+        if self.oracle.violation.is_none() {
+            self.repair_faults();
+            self.run_for_ticks(CALM_TICKS);
+        }
+    }
+
+    fn run_for_ticks(&mut self, ticks: u64) {
+        self.run_until(self.now + TIMING.tick * u32::try_from(ticks).unwrap_or(u32::MAX));
+    }
+
+    /// Returns the number of ticks since the start.
+    pub(super) fn tick_number(&self) -> u64 {
+        ((self.now - START_TIME).as_nanos() / TIMING.tick.as_nanos()) as u64
     }
 
     /// Runs until `end` or until the first violation.
@@ -465,9 +488,6 @@ impl World {
             }
             self.network.heal(self.now);
             self.keep_sessions();
-            if self.faults.calm_from_tick == Some(tick) && self.settings.faults {
-                self.stop_faults();
-            }
             if tick.is_multiple_of(5) {
                 self.repeat_removals();
             }
@@ -475,6 +495,7 @@ impl World {
                 self.inject_faults();
             }
         }
+        self.advance_stops();
         self.offer();
         self.offer_keys(step / steps_per_tick);
         self.step_gates(step.is_multiple_of(steps_per_tick));

@@ -2,11 +2,11 @@
 //! answers are lost, abandoned requests are applied later, sessions expire early or outlive their owners, and
 //! watches fire late.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use weir_coord_core::{
     candidacy::QueuePosition,
-    member::Inherited,
+    member::{Inherited, TakeOverWrites},
     record::{MemberRecord, PolicyRecord, Roster, TermRecord},
 };
 use weir_model::{
@@ -21,12 +21,12 @@ pub enum Request {
     Register,
     /// Reads `term` for a new incarnation.
     ReadTermForLife,
-    /// Reads `term` for a take-over.
+    /// Reads `term` and the roster for a take-over.
     ReadTerm,
     /// `multi{check own candidacy, set term at version, delete the suspect's candidacy}`.
     WriteTerm {
-        /// New content of `term`.
-        record: TermRecord,
+        /// New content of `term`, and the changes of a repair.
+        writes: TakeOverWrites,
         /// Required version of `term`.
         version: u64,
         /// Suspect whose candidacy is deleted.
@@ -62,7 +62,7 @@ pub enum Answer {
     /// Answers [`Request::ReadTermForLife`].
     TermForLife(TermRecord),
     /// Answers [`Request::ReadTerm`].
-    Term(TermRecord, u64),
+    Term(TermRecord, u64, Roster),
     /// Answers [`Request::WriteTerm`]: whether the record was written.
     Written(bool, TermRecord),
     /// Answers [`Request::Inherit`].
@@ -80,6 +80,10 @@ pub enum Answer {
 pub struct Session {
     /// Host.
     pub host: usize,
+    /// Identity of its node.
+    pub node: NodeId,
+    /// Incarnation of its node.
+    pub incarnation: Incarnation,
     /// Time of the latest contact.
     pub heard: Nanos,
 }
@@ -97,7 +101,12 @@ pub struct ZooKeeper {
     queue: Vec<(u64, NodeId, u64)>,
     /// Open sessions.
     pub sessions: BTreeMap<u64, Session>,
+    /// Number of the latest session. A loss of data does not reset it.
+    last_session: u64,
+    /// Number of the latest transaction, which goes back with a loss of data.
     transaction: u64,
+    /// Number of such losses.
+    losses: u64,
     /// Active policy.
     pub in_force: PolicyRecord,
     /// Newest written policy.
@@ -106,6 +115,8 @@ pub struct ZooKeeper {
     partitions: Option<Shared<Table>>,
     /// End of the current outage without a quorum.
     pub down_until: Nanos,
+    /// Further delay of every answer.
+    pub latency: Duration,
 }
 
 impl ZooKeeper {
@@ -119,12 +130,33 @@ impl ZooKeeper {
             member_versions: BTreeMap::new(),
             queue: Vec::new(),
             sessions: BTreeMap::new(),
+            last_session: 0,
             transaction: 1,
+            losses: 0,
             in_force: PolicyRecord::settled(PolicyVersion(1)),
             document: PolicyVersion(1),
             partitions: None,
             down_until: Nanos::ZERO,
+            latency: Duration::ZERO,
         }
+    }
+
+    /// Replaces all data by a copy, or by nothing. The servers answer again from `back_at`.
+    pub fn restore(&mut self, copy: Option<Self>, back_at: Nanos) {
+        let empty = || Self {
+            in_force: PolicyRecord {
+                version: PolicyVersion(0),
+                places: None,
+            },
+            document: PolicyVersion(0),
+            ..Self::new()
+        };
+        *self = Self {
+            last_session: self.last_session,
+            losses: self.losses + 1,
+            down_until: self.down_until.max(back_at),
+            ..copy.unwrap_or_else(empty)
+        };
     }
 
     /// Returns the version of a member's znode, or 0 if there is none.
@@ -187,20 +219,39 @@ impl ZooKeeper {
         self.transaction += 1;
         match request {
             Request::Register => {
-                let session = self.transaction;
-                self.sessions.insert(session, Session { host, heard: now });
+                self.last_session += 1;
+                let session = self.last_session;
+                // After a loss the numbers go back, but a node does not get one of its own again.
+                let incarnation = Incarnation(self.transaction << 16 | self.losses);
+                let heard = now;
+                self.sessions.insert(
+                    session,
+                    Session {
+                        host,
+                        node,
+                        incarnation,
+                        heard,
+                    },
+                );
                 self.queue.retain(|(_, owner, _)| *owner != node);
                 self.queue.push((self.transaction, node, session));
-                let incarnation = Incarnation(self.transaction);
                 (Answer::Registered(session, incarnation), true)
             }
             Request::ReadTermForLife => (Answer::TermForLife(self.term.clone()), false),
-            Request::ReadTerm => (Answer::Term(self.term.clone(), self.version), false),
+            Request::ReadTerm => (
+                Answer::Term(self.term.clone(), self.version, self.roster.clone()),
+                false,
+            ),
             Request::WriteTerm {
-                record,
+                writes,
                 version,
                 instead_of,
             } => {
+                let TakeOverWrites {
+                    deleted,
+                    created,
+                    record,
+                } = writes;
                 let own = self.queue.iter().position(|(_, owner, from)| {
                     *owner == node && (*from == session || !self.sessions.contains_key(&session))
                 });
@@ -210,6 +261,15 @@ impl ZooKeeper {
                 let own = self.queue[own].0;
                 self.version += 1;
                 self.term = record.clone();
+                self.roster.version += (deleted.len() + created.len()) as i32;
+                for node in deleted
+                    .into_iter()
+                    .chain(created.iter().map(|one| one.node))
+                {
+                    self.roster.members.retain(|member| member.node != node);
+                    self.member_versions.insert(node, self.transaction);
+                }
+                self.roster.members.extend(created);
                 if let Some(suspect) = instead_of {
                     self.queue
                         .retain(|(sequence, owner, _)| *owner != suspect || *sequence > own);
@@ -279,6 +339,7 @@ impl ZooKeeper {
                 if applies {
                     let places = Some(places);
                     self.in_force = PolicyRecord { version, places };
+                    self.document = self.document.max(version);
                 }
                 (Answer::Done, applies)
             }

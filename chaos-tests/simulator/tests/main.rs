@@ -4,5 +4,6 @@ mod busy_leader;
 mod calm;
 mod gates;
 mod keys;
+mod recovery;
 mod rough;
 mod traps;

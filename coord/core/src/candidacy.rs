@@ -15,6 +15,8 @@ use alloc::{
     vec::Vec,
 };
 
+use core::time::Duration;
+
 use weir_model::{Nanos, NodeId, Term};
 
 use crate::{record::TermRecord, timing::Timing, voters::has_majority_in_each};
@@ -22,6 +24,9 @@ use crate::{record::TermRecord, timing::Timing, voters::has_majority_in_each};
 /// The number of ticks for which a voter's answer counts: one to ask the other voters, and one
 /// spare.
 const ANSWER_LIFETIME_TICKS: u32 = 3;
+
+/// Maximum number of times that the wait for the first message of a term is doubled.
+const MAX_DOUBLINGS: u32 = 3;
 
 /// The position of a node's candidacy in the queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,6 +62,10 @@ pub struct Candidacy {
     /// The current term; `last_message` is the time of its start or of its leader's latest message.
     term: Term,
     last_message: Nanos,
+    /// True if that leader has sent a message.
+    has_message: bool,
+    /// The number of terms that have begun since the latest commit.
+    terms_without_commit: u32,
     suspicions: BTreeMap<NodeId, Nanos>,
 }
 
@@ -70,6 +79,8 @@ impl Candidacy {
             queue_position: QueuePosition::Queued,
             term: Term(0),
             last_message: Nanos::ZERO,
+            has_message: false,
+            terms_without_commit: 0,
             suspicions: BTreeMap::new(),
         }
     }
@@ -89,25 +100,52 @@ impl Candidacy {
     pub fn set_term(&mut self, term: Term, now: Nanos) {
         if term > self.term {
             self.term = term;
+            self.has_message = false;
+            self.terms_without_commit = self.terms_without_commit.saturating_add(1);
             self.last_message = now;
             self.suspicions.clear();
         }
+    }
+
+    /// Lets the next term be a lower one.
+    pub const fn forget_term(&mut self) {
+        self.term = Term(0);
     }
 
     /// Records a message of the leader of `term`.
     pub fn record_message(&mut self, term: Term, now: Nanos) {
         self.set_term(term, now);
         if term == self.term {
+            self.has_message = true;
             self.last_message = now;
             self.suspicions.clear();
         }
+    }
+
+    /// Records that a leader commits.
+    pub const fn record_commit(&mut self) {
+        self.terms_without_commit = 0;
+    }
+
+    /// Returns the time without a message after which the leader is suspected.
+    ///
+    /// A new leader reads from ZooKeeper before it sends anything. If that takes longer than the timeout, each
+    /// leader would be replaced before it begins. So every further term without a commit gets twice the time.
+    fn timeout(&self) -> Duration {
+        let failed = self.terms_without_commit.saturating_sub(1);
+        let doublings = if self.has_message {
+            0
+        } else {
+            failed.min(MAX_DOUBLINGS)
+        };
+        self.timing.leader_timeout() * (1 << doublings)
     }
 
     /// Returns true if this node has had no message from the leader of `term` for longer than the
     /// timeout. The answer is a hint: the next message may arrive at any time.
     #[must_use]
     pub fn suspects(&self, term: Term, now: Nanos) -> bool {
-        term == self.term && now - self.last_message >= self.timing.leader_timeout()
+        term == self.term && now - self.last_message >= self.timeout()
     }
 
     /// Returns true if this node has had no message from any leader for longer than the timeout.

@@ -244,9 +244,9 @@ impl Follower {
     }
 
     /// Continues with a newer incarnation, after the session was lost and the live znode was created again.
-    /// Proposals to the old incarnation are void.
+    /// Proposals to the old incarnation are void. A lower number, after ZooKeeper has lost data, is ignored.
     pub fn start_incarnation(&mut self, incarnation: Incarnation, term: Term) {
-        if incarnation != self.incarnation {
+        if incarnation > self.incarnation {
             self.incarnation = incarnation;
             self.proposed = None;
             self.awaiting = None;

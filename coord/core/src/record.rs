@@ -33,8 +33,15 @@ pub struct TermRecord {
     /// that stores leases of which no other set has a record.
     #[serde(default)]
     pub former: Vec<Vec<NodeId>>,
-    /// The version of the roster's children from which the voters were chosen.
+    /// The term that began with these voters. Take-overs that keep them keep it too, so it shows that a record is
+    /// outdated however many terms have followed it. `None` if the writer of the record left it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voters_since: Option<Term>,
+    /// The [version of the roster](Roster::version) at the start of this term.
     pub roster_version: i32,
+    /// The policy with which the leader began; 0 if the writer of the record left it out.
+    #[serde(default)]
+    pub policy: PolicyVersion,
     /// The longest lease that any leader so far may have granted. A voter abstains for at least W
     /// of it after its start, since a lost register may cover leases longer than the current ones.
     #[serde(default)]
@@ -198,7 +205,9 @@ impl TermRecord {
         address: String::new(),
         voters: Vec::new(),
         former: Vec::new(),
+        voters_since: None,
         roster_version: 0,
+        policy: PolicyVersion(0),
         lease: Duration::ZERO,
         is_voted: false,
     };
@@ -230,15 +239,31 @@ impl TermRecord {
             voters = self.voters.clone();
         }
         former.retain(|set| !set.is_empty() && *set != voters);
+        let term = self.term.max(at_least).next();
+        let voters_since = match voters == self.voters {
+            true => self.voters_since,
+            false => Some(term),
+        };
         Self {
-            term: self.term.max(at_least).next(),
+            term,
+            voters_since,
             leader: Some(candidate.node),
             address: candidate.address,
             voters,
             former,
             roster_version,
+            policy: self.policy,
             lease: self.lease.max(candidate.lease),
             is_voted: true,
+        }
+    }
+
+    /// Returns true if this record cannot have followed `known`, so ZooKeeper has lost data.
+    #[must_use]
+    pub fn is_behind(&self, known: &Self) -> bool {
+        match self.voters_since.zip(known.voters_since) {
+            Some((own, known)) if own != known => own < known,
+            _ => self.term < known.term || (self.term == known.term && self.leader != known.leader),
         }
     }
 

@@ -225,6 +225,7 @@ mod tests {
                 policy: PolicyVersion(1),
                 prepared: PolicyVersion(1),
                 abstains: false,
+                is_stopping: false,
                 period: None,
                 limits: vec![self.row],
                 heavy: Vec::new(),

@@ -26,44 +26,34 @@ pub fn has_majority_in_each(sets: &[Vec<NodeId>], agreeing: &BTreeSet<NodeId>) -
     })
 }
 
-/// Chooses the voters of a fleet. Rule 10, *members*: their number is the largest odd number up to
-/// `min(members, MAX_VOTERS)`, since an even number tolerates no more losses.
+/// Chooses the voters of a fleet. Rule 10, *members*: only members that are `ready` to vote become voters. Their
+/// number is the largest odd one up to [`MAX_VOTERS`], since an even number tolerates no more losses. Current
+/// voters come first, because a change costs a term.
 ///
-/// Current voters that are `ready` stay, because a change costs a term. Then come other ready
-/// members, then the rest, each in the order of their identities.
+/// A set of three keeps a voter that is away if nobody can replace it: that voter may return, and a single
+/// voter must never be lost.
 #[must_use]
-pub fn choose_voters(
-    members: &BTreeSet<NodeId>,
-    ready: &BTreeSet<NodeId>,
-    current: &[NodeId],
-) -> Vec<NodeId> {
-    let most = members.len().min(MAX_VOTERS);
-    let count = if most.is_multiple_of(2) {
-        most.saturating_sub(1)
-    } else {
-        most
-    };
-    let rank = |node: &NodeId| match (ready.contains(node), current.contains(node)) {
-        (true, true) => 0,
-        (true, false) => 1,
-        (false, true) => 2,
-        (false, false) => 3,
-    };
-    let mut candidates: Vec<NodeId> = members.iter().copied().collect();
-    candidates.sort_by_key(|node| (rank(node), *node));
-    candidates.truncate(count);
-    candidates.sort_unstable();
-    candidates
+pub fn choose_voters(ready: &BTreeSet<NodeId>, current: &[NodeId]) -> Vec<NodeId> {
+    let mut voters: Vec<NodeId> = ready.iter().copied().collect();
+    voters.sort_by_key(|node| !current.contains(node));
+    if voters.len() == 2 && current.len() >= 3 {
+        voters.extend(current.iter().find(|voter| !ready.contains(voter)));
+    }
+    let most = voters.len().min(MAX_VOTERS);
+    voters.truncate(most.saturating_sub(usize::from(most.is_multiple_of(2))));
+    voters.sort_unstable();
+    voters
 }
 
 /// Returns the voters of the term that `candidate` takes over from `stored`: the current ones,
 /// unless an operator marked one of them as powered off, or they were [never
-/// asked](TermRecord::is_voted). Without the exceptions, a fleet that has lost a majority of voters
-/// for good could never commit again.
+/// asked](TermRecord::is_voted). Then they are chosen from the members that are `live`. Without the
+/// exceptions, a fleet that has lost a majority of voters for good could never commit again.
 #[must_use]
 pub fn voters_after_take_over(
     stored: &TermRecord,
     members: &[MemberRecord],
+    live: &BTreeSet<NodeId>,
     candidate: NodeId,
 ) -> Vec<NodeId> {
     let current: &[NodeId] = if stored.is_voted { &stored.voters } else { &[] };
@@ -75,9 +65,15 @@ pub fn voters_after_take_over(
         return Vec::from(current);
     }
     let members = members.iter().map(|member| member.node);
-    let mut members: BTreeSet<NodeId> = members.filter(|node| !is_off(node)).collect();
-    members.insert(candidate);
-    choose_voters(&members, &BTreeSet::from([candidate]), current)
+    let ready = members.filter(|node| live.contains(node) && !is_off(node));
+    let mut ready: BTreeSet<NodeId> = ready.collect();
+    ready.insert(candidate);
+    let mut preferred: Vec<NodeId> = current.iter().copied().filter(|one| !is_off(one)).collect();
+    if ready.len() < 3 {
+        // Of two nodes the candidate is the one that certainly runs.
+        preferred = Vec::from([candidate]);
+    }
+    choose_voters(&ready, &preferred)
 }
 
 #[cfg(test)]
@@ -96,26 +92,36 @@ mod tests {
     fn the_number_of_voters_is_odd_and_at_most_seven() {
         for (members, voters) in [(0, 0), (1, 1), (2, 1), (3, 3), (4, 3), (7, 7), (100, 7)] {
             let members = set(1..=members);
-            assert_eq!(choose_voters(&members, &members, &[]).len(), voters);
+            assert_eq!(choose_voters(&members, &[]).len(), voters);
         }
     }
 
     #[test]
-    fn voters_stay_while_they_answer() {
-        let members = set(1..=5);
-        let current = nodes([3, 4, 5]);
-        assert_eq!(
-            choose_voters(&members, &members, &current),
-            nodes([1, 2, 3, 4, 5])
-        );
-        let members = set(1..=4);
-        let current = nodes([2, 3, 4]);
-        assert_eq!(choose_voters(&members, &members, &current), current);
-        assert_eq!(
-            choose_voters(&members, &set([1, 2, 4]), &current),
-            nodes([1, 2, 4])
-        );
-        assert_eq!(choose_voters(&members, &set([2]), &current), current);
+    fn only_ready_members_become_voters() {
+        let table: [(&[u128], &[u128], &[u128]); 9] = [
+            // ready, current, chosen
+            (&[1, 2, 3, 4, 5], &[3, 4, 5], &[1, 2, 3, 4, 5]),
+            (&[1, 2, 3, 4], &[2, 3, 4], &[2, 3, 4]),
+            (&[1, 2, 4], &[2, 3, 4], &[1, 2, 4]),
+            (&[3, 4, 5], &[1, 2, 3], &[3, 4, 5]),
+            (&[2, 4], &[2, 3, 4], &[2, 3, 4]),
+            (&[1, 2], &[2], &[2]),
+            (&[1], &[2], &[1]),
+            (&[1, 2, 3, 4], &[1, 2, 3, 4, 5], &[1, 2, 3]),
+            (
+                &[1, 2, 3, 4, 5, 6],
+                &[1, 2, 3, 4, 5, 6, 7],
+                &[1, 2, 3, 4, 5],
+            ),
+        ];
+        for (ready, current, chosen) in table {
+            let ready = set(ready.iter().copied());
+            let current = nodes(current.iter().copied());
+            assert_eq!(
+                choose_voters(&ready, &current),
+                nodes(chosen.iter().copied())
+            );
+        }
     }
 
     #[test]

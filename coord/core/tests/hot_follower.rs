@@ -65,7 +65,10 @@ fn round(follower: &mut Follower, generation: u64, hot: Option<Vec<HotKey>>) -> 
     let mut commands = Vec::new();
     for message in [
         ToNode::Propose(propose),
-        ToNode::Commit(Commit { position }),
+        ToNode::Commit(Commit {
+            position,
+            may_stop: false,
+        }),
     ] {
         follower.handle(message, NOW);
         while let Some(command) = follower.poll_command() {

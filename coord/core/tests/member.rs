@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use weir_coord_core::{
     candidacy::QueuePosition,
-    member::{Member, MemberConfig, Output, Request},
-    record::{Roster, TermRecord},
+    member::{HostUpdate, Inherited, Member, MemberConfig, Output, Request},
+    record::{PolicyRecord, Roster, TermRecord},
     rules::Rules,
 };
-use weir_model::Incarnation;
+use weir_model::{
+    Incarnation, PolicyVersion, Term,
+    message::{ProposalId, Propose, Timestamp, ToNode},
+};
 
 use crate::fleet::{BEGINNING, TIMING, id, member};
 
@@ -34,6 +37,92 @@ fn requests(node: &mut Member) -> Vec<Request> {
         .collect()
 }
 
+fn roster(version: i32, members: &[usize]) -> Roster {
+    Roster {
+        version,
+        members: members.iter().copied().map(member).collect(),
+    }
+}
+
+fn term(term: u64, leader: usize) -> TermRecord {
+    TermRecord {
+        term: Term(term),
+        leader: Some(id(leader)),
+        voters: (1..=3).map(id).collect(),
+        is_voted: true,
+        ..TermRecord::NO_LEADER
+    }
+}
+
+/// Returns the proposal that comes before a removal.
+fn withdrawal() -> ToNode {
+    ToNode::Propose(Propose {
+        position: ProposalId::default(),
+        leader: id(2),
+        policy: PolicyVersion(0),
+        anchor: Timestamp::default(),
+        lease: Duration::ZERO,
+        period: None,
+        rows: Default::default(),
+        hot: None,
+        register: None,
+    })
+}
+
+/// Guarantee 8: ZooKeeper's answer to the take-over arrives after the term of another node.
+#[test]
+fn an_overtaken_candidate_follows_the_later_leader() {
+    let mut node = registered(1);
+    node.set_queue_position(QueuePosition::Lowest, BEGINNING);
+    let _ = node.set_term(term(2, 2), BEGINNING);
+    let inherited = Inherited {
+        envelope: None,
+        roster: roster(3, &[1, 2, 3]),
+        in_force: PolicyRecord::settled(PolicyVersion(0)),
+        partitions: None,
+    };
+    node.begin_term(term(1, 1), inherited, BEGINNING);
+    assert!(node.leader().is_none());
+    let followed = std::iter::from_fn(|| node.poll_output()).filter_map(|output| match output {
+        Output::Follow(leader) => Some(leader.map(|(leader, _)| leader)),
+        _ => None,
+    });
+    assert_eq!(followed.last(), Some(Some(id(2))));
+}
+
+#[test]
+fn a_member_that_was_dropped_while_away_wants_to_join_again() {
+    let mut node = registered(1);
+    let _ = node.set_roster(roster(1, &[1, 2]), BEGINNING);
+    let update = node.set_roster(roster(2, &[2]), BEGINNING);
+    assert_eq!(update, Some(HostUpdate::Member(None)));
+    assert!(!node.is_removed());
+}
+
+#[test]
+fn older_records_are_not_accepted() {
+    let mut node = registered(1);
+    let _ = node.set_term(term(5, 2), BEGINNING);
+    let _ = node.set_roster(roster(9, &[1, 2, 3]), BEGINNING);
+    assert_eq!(node.set_roster(roster(4, &[2]), BEGINNING), None);
+    assert!(node.sees_data_loss());
+    for older in [term(4, 2), term(5, 3), TermRecord::NO_LEADER] {
+        let _ = node.set_term(older, BEGINNING);
+        assert_eq!(node.term(), Some(&term(5, 2)));
+    }
+    assert_eq!(node.members().len(), 3);
+
+    // The roster of the repair has a lower version too, and may be read before its term.
+    assert_eq!(node.set_roster(roster(6, &[1, 2]), BEGINNING), None);
+    let repaired = TermRecord {
+        roster_version: 6,
+        ..term(6, 2)
+    };
+    let _ = node.set_term(repaired, BEGINNING);
+    assert!(!node.sees_data_loss());
+    assert_eq!(node.members().len(), 2);
+}
+
 #[test]
 fn the_first_candidate_takes_over() {
     let mut node = registered(1);
@@ -45,11 +134,8 @@ fn the_first_candidate_takes_over() {
 #[test]
 fn a_removed_node_gives_way_to_the_next_candidate() {
     let mut node = registered(1);
-    let roster = |version, members: &[usize]| Roster {
-        version,
-        members: members.iter().copied().map(member).collect(),
-    };
     let _ = node.set_roster(roster(1, &[1, 2]), BEGINNING);
+    node.record_leader_message(&withdrawal(), BEGINNING);
     let _ = node.set_roster(roster(2, &[2]), BEGINNING);
     assert_eq!(requests(&mut node), [Request::Resign]);
 

@@ -17,12 +17,12 @@ use tracing::{info, warn};
 use weir_coord_core::{
     candidacy::QueuePosition,
     leader::Input,
-    member::{HostUpdate, Inherited, Member, MemberConfig},
+    member::{HostUpdate, Inherited, Member, MemberConfig, Memory},
     record::{MemberRecord, TermRecord},
     timing::Timing,
 };
 use weir_model::{
-    Nanos, NodeId, Policy, PolicyVersion, Term,
+    Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Term,
     message::{FromNode, ToNode},
     partition::PARTITIONS,
 };
@@ -88,6 +88,8 @@ pub struct Fleet {
     inquiry: Inquiry,
     /// Messages of this node's own leader to itself, which need no stream.
     local_messages: VecDeque<ToNode>,
+    /// Changes for this host, until the daemon polls them.
+    updates: VecDeque<HostUpdate>,
     connection: Connection,
     obstacles: Obstacles,
     roster: watch::Sender<Vec<MemberRecord>>,
@@ -140,6 +142,7 @@ impl Fleet {
             zookeeper,
             streams,
             local_messages: VecDeque::new(),
+            updates: VecDeque::new(),
             connection: Connection {
                 is_up: false,
                 since: Instant::now(),
@@ -156,6 +159,28 @@ impl Fleet {
         self.member.remember_term(term);
     }
 
+    /// Sets the records that the daemon before this one saved.
+    pub fn remember(&mut self, memory: Memory) {
+        self.member.remember(memory);
+    }
+
+    /// Sets the policy that this host saved before its daemon restarted.
+    pub fn remember_policy(&mut self, saved: &PolicyDocument) {
+        self.zookeeper.remember(saved.version, &saved.text);
+        self.member
+            .remember_policy(saved.version, saved.policy.clone());
+    }
+
+    /// Returns the next change for this host that no event has returned. Poll it after each call.
+    pub fn poll_update(&mut self) -> Option<HostUpdate> {
+        self.updates.pop_front()
+    }
+
+    /// Begins an orderly stop.
+    pub fn begin_stop(&mut self, now: Nanos) {
+        self.member.begin_stop(now);
+    }
+
     /// Returns the next message of a leader on another host. Cancel safe.
     pub async fn receive(&mut self) -> Option<ToNode> {
         self.link.receive().await
@@ -169,9 +194,12 @@ impl Fleet {
 
     /// Sends a message to the leader.
     pub fn send(&mut self, message: FromNode, now: Nanos) {
+        let Some(message) = self.member.prepare_message(message) else {
+            return;
+        };
         if self.member.leader().is_some() {
             self.handle_message(message, now);
-        } else if self.member.may_send(&message) {
+        } else {
             self.link.send(message);
         }
     }
@@ -222,6 +250,7 @@ impl Fleet {
             let suspicion = self.streams.suspicion();
             suspicion.set(self.node, self.member.suspected_term(now));
             suspicion.set_newest(self.member.newest_leader());
+            suspicion.set_leadership(self.member.leadership(now));
         }
         self.perform_outputs(now);
     }

@@ -29,6 +29,10 @@ impl Fleet {
                 Output::AcceptNodes(true) => self.streams.open(),
                 Output::AcceptNodes(false) => self.streams.close(),
                 Output::ZooKeeper(request) => self.request(request, now),
+                Output::UpdateHost(update) => {
+                    self.roster.send_replace(self.member.members().to_vec());
+                    self.updates.push_back(update);
+                }
                 Output::Log(event) => self.log(event),
             }
         }
@@ -40,7 +44,7 @@ impl Fleet {
             Request::TakeOver(how) => {
                 let trace = TakeOverTrace::begin(self.node, reason(how));
                 self.take_over_trace = Some(trace);
-                zookeeper.take_over(how.clone())
+                zookeeper.take_over(TakeOver::clone(how))
             }
             Request::DropFormer(term) => zookeeper.drop_former(*term),
             Request::Admit(member) => {
@@ -117,10 +121,19 @@ impl Fleet {
             Event::TermIsStale { stored, promised } => error!(
                 %stored,
                 %promised,
-                "refusing to lead: `term` in ZooKeeper is below the term that nodes have promised. Was \
-                 ZooKeeper restored from an old backup? Check roster and policy, and write a term \
-                 above the promised one with the fleet's voters. To start a new fleet instead, stop \
-                 all of its daemons and empty their state directories"
+                "refusing to lead: `term` in ZooKeeper is below the term that this host saved under an \
+                 older release, without its voters. If no other host leads, write a term above the \
+                 promised one with the fleet's voters. To start a new fleet instead, stop all of its \
+                 daemons and empty their state directories"
+            ),
+            Event::Repairing => warn!(
+                "ZooKeeper has lost data, as after a restore from an older copy; writing the term, the \
+                 roster and the limits again"
+            ),
+            Event::MemoryDropped { stored, known } => warn!(
+                %stored,
+                %known,
+                "this host remembers a term that its fleet does not know; joining the fleet anew"
             ),
             Event::ClaimIgnored {
                 node,
@@ -149,6 +162,7 @@ impl Fleet {
 /// Returns the reason of a take-over for its trace.
 const fn reason(how: &TakeOver) -> &'static str {
     match (&how.instead_of, &how.voters) {
+        _ if how.repair.is_some() => "ZooKeeper has lost data",
         (_, Some(_)) => "voters change",
         (Some(_), None) => "the leader is silent",
         (None, None) => "nobody leads",

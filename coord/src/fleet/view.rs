@@ -3,9 +3,12 @@
 use tokio::sync::watch;
 use weir_coord_core::{
     leader::Leader,
+    member::Memory,
     record::{LiveNode, MemberRecord, TermRecord},
     trial::Countdown,
 };
+
+use weir_model::Nanos;
 
 use super::{Connection, Fleet};
 use crate::zookeeper::ZooKeeperHandle;
@@ -15,6 +18,24 @@ impl Fleet {
     #[must_use]
     pub const fn term(&self) -> Option<&TermRecord> {
         self.member.term()
+    }
+
+    /// Returns the newest records that were read from ZooKeeper, to be saved.
+    #[must_use]
+    pub fn memory(&self) -> Option<Memory> {
+        self.member.memory()
+    }
+
+    /// Returns true if ZooKeeper has older records than this node has read before.
+    #[must_use]
+    pub const fn sees_data_loss(&self) -> bool {
+        self.member.sees_data_loss()
+    }
+
+    /// Returns true once a daemon that stops may end.
+    #[must_use]
+    pub fn may_stop(&self, now: Nanos) -> bool {
+        self.member.may_stop(now)
     }
 
     /// Returns the leader, if it runs on this node.

@@ -6,9 +6,11 @@ use tokio::{sync::mpsc, time::timeout};
 use tonic::transport::Endpoint;
 use tracing::debug;
 use uuid::Uuid;
-use weir_coord_core::member::{LeaderAddress, VoterAnswer};
+use weir_coord_core::member::{LeaderAddress, Leadership, Recollection, VoterAnswer};
 use weir_model::{NodeId, Term};
-use weir_proto::coordination::v1::{self, coordination_client::CoordinationClient};
+use weir_proto::coordination::v1::{
+    self, coordination_client::CoordinationClient, suspect_response,
+};
 use weir_tls::{Expected, Security};
 
 /// Time limit for an answer. A voter that exceeds it is asked again in the next tick.
@@ -59,6 +61,7 @@ impl Inquiry {
                         voter,
                         term,
                         suspects: answer.suspects,
+                        leadership: answer.leadership.map(decode_leadership),
                         newest: newest_leader(answer),
                     };
                     // If the queue is full, there are enough answers.
@@ -73,6 +76,28 @@ impl Inquiry {
     /// Returns the next answer, if there is one.
     pub fn poll(&mut self) -> Option<VoterAnswer> {
         self.answers.try_recv().ok()
+    }
+}
+
+pub(super) fn encode_leadership(leadership: Leadership) -> suspect_response::Leadership {
+    match leadership {
+        Leadership::Commits => suspect_response::Leadership::Commits(true),
+        Leadership::Missing(known) => suspect_response::Leadership::Missing(v1::Recollection {
+            voters_since: known.voters_since.map(|term| term.0),
+            term: known.term.0,
+            roster_version: known.roster_version,
+        }),
+    }
+}
+
+fn decode_leadership(wire: suspect_response::Leadership) -> Leadership {
+    match wire {
+        suspect_response::Leadership::Commits(_) => Leadership::Commits,
+        suspect_response::Leadership::Missing(known) => Leadership::Missing(Recollection {
+            voters_since: known.voters_since.map(Term),
+            term: Term(known.term),
+            roster_version: known.roster_version,
+        }),
     }
 }
 

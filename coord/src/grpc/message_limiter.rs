@@ -74,6 +74,7 @@ mod tests {
             heavy: Vec::new(),
             lists: Vec::new(),
             abstains: false,
+            is_stopping: false,
             period: None,
             limits: (0..rows).map(row).collect(),
             gates: Default::default(),

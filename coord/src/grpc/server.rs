@@ -17,7 +17,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, warn};
-use weir_coord_core::member::LeaderAddress;
+use weir_coord_core::member::{LeaderAddress, Leadership};
 use weir_model::{
     NodeId, Term,
     message::{FromNode, ToNode},
@@ -32,6 +32,7 @@ use weir_proto::coordination::{
 };
 use weir_tls::{Bounds, Connection, Peer, Security, accept};
 
+use super::inquiry::encode_leadership;
 use super::{
     capacity::{INBOX_CAPACITY, OUTBOX_CAPACITY},
     message_limiter::MessageLimiter,
@@ -50,11 +51,12 @@ pub struct Suspicion {
     known: Arc<Mutex<LeaderKnowledge>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct LeaderKnowledge {
     node: Option<NodeId>,
     missed: Option<Term>,
     newest: Option<LeaderAddress>,
+    leadership: Option<Leadership>,
 }
 
 impl Suspicion {
@@ -70,15 +72,9 @@ impl Suspicion {
         self.lock().newest = newest;
     }
 
-    /// Returns this node's identity, whether it suspects the leader of `term`, and the newest
-    /// leader; `None` until this node has read a term.
-    fn of(&self, term: Term) -> Option<(NodeId, bool, Option<LeaderAddress>)> {
-        let known = self.lock();
-        Some((
-            known.node?,
-            known.missed == Some(term),
-            known.newest.clone(),
-        ))
+    /// Sets the state of that leader.
+    pub fn set_leadership(&self, leadership: Option<Leadership>) {
+        self.lock().leadership = leadership;
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, LeaderKnowledge> {
@@ -240,14 +236,18 @@ impl Coordination for AttachService {
         request: Request<v1::SuspectRequest>,
     ) -> Result<Response<v1::SuspectResponse>, Status> {
         node_of(&request)?;
-        let suspicion = &self.streams.suspicion;
-        let (node, suspects, newest) = suspicion
-            .of(Term(request.into_inner().term))
-            .ok_or_else(|| Status::unavailable("this node has not read a term yet"))?;
+        let LeaderKnowledge {
+            node,
+            missed,
+            newest,
+            leadership,
+        } = self.streams.suspicion.lock().clone();
+        let node = node.ok_or_else(|| Status::unavailable("this node has not read a term yet"))?;
         let id = |node: NodeId| node.0.into_bytes().to_vec();
         Ok(Response::new(v1::SuspectResponse {
             node: id(node),
-            suspects,
+            suspects: missed == Some(Term(request.into_inner().term)),
+            leadership: leadership.map(encode_leadership),
             newest_term: newest.as_ref().map_or(0, |newest| newest.term.0),
             newest_leader: newest
                 .as_ref()

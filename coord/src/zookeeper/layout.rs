@@ -1,9 +1,13 @@
 //! Creation of the fleet's znodes, all in one transaction.
 
+use tokio::time::sleep;
 use weir_coord_core::record::TermRecord;
 use zookeeper_client::{Client, CreateMode, Error};
 
-use super::{event::Refusal, lock::LockName, outcome::Failure, path, settings::Settings};
+use super::{
+    context::Session, event::Refusal, link::RETRY_PAUSE, lock::LockName, outcome::Failure, path,
+    settings::Settings,
+};
 
 /// Content of an initialised fleet's root znode: name and version of the layout.
 const MARKER: &[u8] = b"weir 1";
@@ -17,24 +21,23 @@ pub(super) enum Unready {
     Failed(Error),
 }
 
-/// Creates the fleet's znodes if the fleet is new. `top` is a client of the whole ensemble.
+/// Creates the fleet's znodes if the fleet is new, or ZooKeeper has lost all of them. `top` is a client of the whole ensemble.
 ///
-/// If two nodes do this at once, one succeeds and the other finds the znodes. A fleet without
-/// `term` is *not* initialised again: its nodes would refuse low terms at best.
+/// If two nodes do this at once, one succeeds and the other finds the znodes. A fleet that lacks
+/// only some of them is *not* initialised again: a new host could lead with its policy but without its voters.
 ///
 /// # Errors
 ///
-/// [`Unready`]. `known` is true if this process has seen the fleet before.
-pub(super) async fn ensure(top: &Client, settings: &Settings, known: bool) -> Result<(), Unready> {
+/// [`Unready`].
+pub(super) async fn ensure(top: &Client, settings: &Settings) -> Result<(), Unready> {
     let root = settings.root();
-    let vanished = || {
+    let incomplete = || {
         let root = root.clone();
         Err(Unready::Refused(Refusal::TermMissing { root }))
     };
     match top.get_data(&root).await {
         Ok((data, _)) if data == MARKER => Ok(()),
-        Ok(_) | Err(Error::NoNode) if known => vanished(),
-        Ok((_, stat)) if stat.num_children > 0 => vanished(),
+        Ok((_, stat)) if stat.num_children > 0 => incomplete(),
         // An operator created the root, to set an ACL or a quota.
         Ok((_, stat)) => initialise(top, settings, Some(stat.version)).await,
         Err(Error::NoNode) => {
@@ -42,6 +45,17 @@ pub(super) async fn ensure(top: &Client, settings: &Settings, known: bool) -> Re
             initialise(top, settings, None).await
         }
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns once the fleet's root is gone although the session lasts: somebody has deleted all znodes.
+pub(super) async fn vanished(mut session: Session) {
+    loop {
+        match session.client.clone().check_and_watch_stat("/").await {
+            Ok((None, _)) => return,
+            Ok((Some(_), watcher)) => session.changed(watcher).await,
+            Err(_) => sleep(RETRY_PAUSE).await,
+        }
     }
 }
 

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use weir_coord_core::{
-    member::{Inherited, TakeOver},
-    record::{Candidate, MemberRecord, PolicyRecord, TermRecord},
-    voters::voters_after_take_over,
+    member::{Inherited, TakeOver, TakeOverWrites},
+    record::{EnvelopeRecord, MemberRecord, PolicyRecord, Roster, TermRecord},
 };
 use weir_model::{NodeId, Term};
-use zookeeper_client::Error;
+use zookeeper_client::{Acls, CreateMode, Error, MultiWriter};
 
 use super::{
     active_policy::ActivePolicy,
@@ -23,10 +22,17 @@ use super::{
     mirror::roster_of,
     outcome::Failure,
     partitions, path,
+    roster::json,
 };
 
+/// The size from which no further member is added to a transaction. Servers accept 1 MB.
+const TRANSACTION_BYTES: usize = 256 << 10;
+
+/// The path of a member, and its new record; `None` deletes it.
+type RosterChange = (String, Option<Vec<u8>>);
+
 pub(super) enum LeaderCommand {
-    TakeOver(TakeOver),
+    TakeOver(Box<TakeOver>),
     /// Remove the former voters from `term`, since this term has committed.
     DropFormer(Term),
 }
@@ -35,6 +41,7 @@ pub(super) enum LeaderCommand {
 pub(super) struct Leadership {
     pub(super) node: NodeId,
     pub(super) root: String,
+    pub(super) acls: Acls<'static>,
     pub(super) link: watch::Receiver<Link>,
     pub(super) patience: Duration,
     pub(super) candidacy: watch::Receiver<Option<String>>,
@@ -47,7 +54,7 @@ impl Leadership {
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<LeaderCommand>) {
         while let Some(command) = commands.recv().await {
             let answer = match command {
-                LeaderCommand::TakeOver(take_over) => match self.take_over(take_over).await {
+                LeaderCommand::TakeOver(take_over) => match self.take_over(*take_over).await {
                     Ok(taken_over) => taken_over,
                     Err(reason) => Event::TakeOverFailed { reason },
                 },
@@ -67,28 +74,37 @@ impl Leadership {
             .borrow()
             .clone()
             .ok_or(TakeOverFailure::NoCandidacy)?;
-        let (stored, version) = self.read_term(&mut access).await?;
-        let voters = match how.voters {
-            Some(voters) => voters,
-            None => {
-                let (members, _) = self.members(&mut access).await?;
-                voters_after_take_over(&stored, &members, self.node)
-            }
-        };
-        let candidate = Candidate {
-            node: self.node,
-            address: how.address,
-            lease: how.lease,
-        };
-        let record = stored.successor(candidate, how.at_least, voters, how.roster_version);
+        let mut second = access.clone();
+        let ((stored, version), roster) =
+            tokio::try_join!(self.read_term(&mut access), self.roster(&mut second))?;
+        let writes = how.writes(self.node, &stored, &roster);
+        let TakeOverWrites {
+            deleted,
+            created,
+            record,
+        } = writes.ok_or(TakeOverFailure::Superseded)?;
+        let deleted = deleted.into_iter().map(|node| (path::member(node), None));
+        let created = created
+            .iter()
+            .map(|one| (path::member(one.node), Some(json(one))));
+        let changes: Vec<RosterChange> = deleted.chain(created).collect();
+        let last_changes = self
+            .write_first_changes(&mut access, &changes, version)
+            .await?;
         let suspect = match how.instead_of {
             Some(suspect) => self.candidacies(&mut access, suspect, &candidacy).await?,
             None => Vec::new(),
         };
         let leader_term = self
-            .write_term(&mut access, (&candidacy, &suspect), &record, version)
+            .write_term(
+                &mut access,
+                (&candidacy, &suspect),
+                last_changes,
+                &record,
+                version,
+            )
             .await?;
-        let inherited = self.read_inherited(&mut access).await?;
+        let inherited = self.read_inherited(&access).await?;
         tracing::info!(term = %leader_term.term, "took over");
         self.leader_term.send_replace(Some(leader_term));
         Ok(Event::TakenOver { record, inherited })
@@ -122,10 +138,55 @@ impl Leadership {
             .collect())
     }
 
+    /// Writes the changes of a repair that do not fit the transaction with `term`, and returns the others.
+    async fn write_first_changes<'c>(
+        &self,
+        access: &mut Access,
+        mut changes: &'c [RosterChange],
+        term_version: i32,
+    ) -> Result<&'c [RosterChange], TakeOverFailure> {
+        loop {
+            let mut bytes = 0;
+            let fitting = changes.iter().take_while(|(path, data)| {
+                let has_room = bytes < TRANSACTION_BYTES;
+                bytes += path.len() + data.as_ref().map_or(0, Vec::len);
+                has_room
+            });
+            let (first, rest) = changes.split_at(fitting.count());
+            if rest.is_empty() {
+                return Ok(first);
+            }
+            let written = access.write(|writer| {
+                writer.add_check_version(path::TERM, term_version)?;
+                self.add_changes(writer, first)
+            });
+            match written.await {
+                Ok(_) => changes = rest,
+                Err(Failure::Refused { .. }) => return Err(TakeOverFailure::Superseded),
+                Err(Failure::Unknown(error)) => {
+                    return Err(TakeOverFailure::Unknown(error.to_string()));
+                }
+            }
+        }
+    }
+
+    fn add_changes(
+        &self,
+        writer: &mut MultiWriter<'_>,
+        changes: &[RosterChange],
+    ) -> Result<(), Error> {
+        let options = CreateMode::Persistent.with_acls(self.acls);
+        changes.iter().try_for_each(|(path, data)| match data {
+            Some(data) => writer.add_create(path, data, &options),
+            None => writer.add_delete(path, None),
+        })
+    }
+
     async fn write_term(
         &self,
         access: &mut Access,
         (candidacy, suspect): (&str, &[String]),
+        changes: &[RosterChange],
         record: &TermRecord,
         version: i32,
     ) -> Result<LeaderTerm, TakeOverFailure> {
@@ -136,7 +197,8 @@ impl Leadership {
                 writer.add_set_data(path::TERM, &data, Some(version))?;
                 suspect
                     .iter()
-                    .try_for_each(|candidacy| writer.add_delete(candidacy, None))
+                    .try_for_each(|candidacy| writer.add_delete(candidacy, None))?;
+                self.add_changes(writer, changes)
             })
             .await;
         // A conditional write increases the version by one.
@@ -153,9 +215,9 @@ impl Leadership {
             }) => Err(TakeOverFailure::Superseded),
             Err(Failure::Refused {
                 index,
-                reason: Error::NoNode,
+                reason: Error::NoNode | Error::NodeExists,
             }) if index > 1 => {
-                // The suspect's session has ended meanwhile, so a regular take-over follows.
+                // The suspect's session has ended or the roster has changed meanwhile; another attempt follows.
                 Err(TakeOverFailure::Superseded)
             }
             Err(Failure::Refused { reason, .. }) => Err(self.refused(ReadFailure::Refused(reason))),
@@ -175,11 +237,7 @@ impl Leadership {
         }
     }
 
-    /// Returns the members and the child version of the roster.
-    async fn members(
-        &self,
-        access: &mut Access,
-    ) -> Result<(Vec<MemberRecord>, i32), TakeOverFailure> {
+    async fn roster(&self, access: &mut Access) -> Result<Roster, TakeOverFailure> {
         let read = access
             .read_latest(|client| async move {
                 let (names, directory) = client.get_children(path::ROSTER).await?;
@@ -195,30 +253,48 @@ impl Leadership {
             members.iter().map(|(data, _)| parse(data)).collect();
         // A missing member's floor would be granted to others.
         let members = members.map_err(|reason| malformed(path::ROSTER, reason))?;
-        Ok((members, version))
+        Ok(roster_of(version, members.into_iter()))
     }
 
     /// Reads the last leader's records. The write of `term` has fenced every earlier leader, so the
     /// envelope cannot change any more.
-    async fn read_inherited(&self, access: &mut Access) -> Result<Inherited, TakeOverFailure> {
+    ///
+    /// The reads run at once, since voters wait for the first message of this leader.
+    async fn read_inherited(&self, access: &Access) -> Result<Inherited, TakeOverFailure> {
+        let [mut first, mut second, mut third, mut fourth] =
+            std::array::from_fn(|_| access.clone());
+        let partitions = async {
+            let read = partitions::read(&mut fourth).await;
+            read.map_err(|failure| self.refused(failure))
+        };
+        let (envelope, roster, in_force, partitions) = tokio::try_join!(
+            self.envelope(&mut first),
+            self.roster(&mut second),
+            self.in_force(&mut third),
+            partitions,
+        )?;
+        Ok(Inherited {
+            envelope,
+            roster,
+            in_force,
+            partitions,
+        })
+    }
+
+    async fn envelope(
+        &self,
+        access: &mut Access,
+    ) -> Result<Option<EnvelopeRecord>, TakeOverFailure> {
         let read = access
             .read_latest(|client| async move { client.get_data(path::ENVELOPE).await })
             .await;
         let (envelope, _) = read.map_err(|failure| self.refused(failure))?;
-        let envelope = match envelope.as_slice() {
-            b"" => None,
-            data => Some(parse(data).map_err(|reason| malformed(path::ENVELOPE, reason))?),
-        };
-        let (members, roster_version) = self.members(access).await?;
-        let roster = roster_of(roster_version, members.into_iter());
-        let in_force = self.in_force(access).await?;
-        let partitions = partitions::read(access).await;
-        Ok(Inherited {
-            partitions: partitions.map_err(|failure| self.refused(failure))?,
-            envelope,
-            roster,
-            in_force,
-        })
+        match envelope.as_slice() {
+            b"" => Ok(None),
+            data => parse(data)
+                .map(Some)
+                .map_err(|reason| malformed(path::ENVELOPE, reason)),
+        }
     }
 
     /// Returns the active policy. If it is unreadable, the fleet still gets a leader, which admits

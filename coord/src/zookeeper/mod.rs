@@ -133,6 +133,7 @@ pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) 
     let leadership = Leadership {
         node,
         root: settings.root(),
+        acls,
         link: link_seen.clone(),
         patience,
         candidacy: candidacy_seen,
@@ -217,7 +218,7 @@ impl ZooKeeperHandle {
     /// [`Busy`]; there is no answer then.
     pub fn take_over(&self, how: TakeOver) -> Result<(), Busy> {
         self.leader
-            .try_send(LeaderCommand::TakeOver(how))
+            .try_send(LeaderCommand::TakeOver(Box::new(how)))
             .map_err(|_| Busy)
     }
 

@@ -71,7 +71,7 @@ impl PartitionWriter {
 
 /// Returns the stored table. An unreadable one counts as missing, since packet limits need a leader anyway.
 pub(super) async fn read(access: &mut Access) -> Result<Option<Table>, ReadFailure> {
-    let read = access.read(|client| async move { client.get_data(path::PARTITIONS).await });
+    let read = access.read_latest(|client| async move { client.get_data(path::PARTITIONS).await });
     match read.await {
         Ok((data, _)) => {
             let log = |error: &_| error!(%error, "the znode `partitions` is malformed");

@@ -269,7 +269,7 @@ impl Admissions {
     }
 }
 
-fn json(member: &MemberRecord) -> Vec<u8> {
+pub(super) fn json(member: &MemberRecord) -> Vec<u8> {
     serde_json::to_vec(member).expect("a record of numbers and text is JSON")
 }
 

@@ -50,23 +50,15 @@ pub(super) struct Sessions {
     pub(super) active_policy: watch::Sender<ActivePolicy>,
 }
 
-/// State that outlives a session.
-#[derive(Debug, Default)]
-struct SessionMemory {
-    /// True if the fleet's znodes have existed. If they are missing now, they are lost.
-    fleet: bool,
-    /// The latest policy. Older ones are ignored.
-    policy: PolicyVersion,
-}
-
 impl Sessions {
     /// Keeps sessions for ever. Dropping the future leaves the session open; [`close`] ends it.
     pub(super) async fn run(self) -> Infallible {
         let relay = self.relay().await;
-        let mut memory = SessionMemory::default();
+        // Older policies are ignored, also in later sessions.
+        let mut last_policy = PolicyVersion(0);
         loop {
             let client = self.connect(&relay).await;
-            let state = self.serve(client, &mut memory).await;
+            let state = self.serve(client, &mut last_policy).await;
             self.link.send_replace(Link::default());
             self.candidacy.send_replace(None);
             match state {
@@ -134,7 +126,7 @@ impl Sessions {
     }
 
     /// Runs the tasks of one session and returns the reason for its end.
-    async fn serve(&self, top: Client, memory: &mut SessionMemory) -> SessionState {
+    async fn serve(&self, top: Client, last_policy: &mut PolicyVersion) -> SessionState {
         let root = self.settings.root();
         let Ok(client) = top.clone().chroot(&root) else {
             unreachable!("a checked fleet name makes a path");
@@ -156,7 +148,7 @@ impl Sessions {
         tracing::info!(session = %client.session_id(), session_timeout_ms, "ZooKeeper session");
         let work = async {
             tokio::select! {
-                never = self.work(top, session, memory) => never,
+                never = self.work(top, session, last_policy) => never,
                 // From the beginning: the server may have refused the old password.
                 never = self.settings.follow_password(&client) => never,
             }
@@ -191,11 +183,19 @@ impl Sessions {
         &self,
         top: Client,
         mut session: Session,
-        memory: &mut SessionMemory,
+        last_policy: &mut PolicyVersion,
     ) -> Infallible {
-        self.ensure_fleet(&top, &mut session, &mut memory.fleet)
-            .await;
-        drop(top);
+        loop {
+            self.ensure_fleet(&top, &mut session).await;
+            tokio::select! {
+                () = layout::vanished(session.clone()) => {}
+                never = self.take_part(session.clone(), last_policy) => match never {},
+            }
+        }
+    }
+
+    /// Registers this node, and then keeps its candidacy and its view of the fleet.
+    async fn take_part(&self, mut session: Session, last_policy: &mut PolicyVersion) -> Infallible {
         loop {
             let incarnation = registration::register(&mut session).await;
             // This event must precede all data that is read from here on.
@@ -205,17 +205,17 @@ impl Sessions {
                 never = mirror::term(session.clone()) => match never {},
                 never = mirror::roster(session.clone()) => match never {},
                 never = mirror::live(session.clone()) => match never {},
-                never = mirror::policy(session.clone(), &mut memory.policy) => match never {},
+                never = mirror::policy(session.clone(), last_policy) => match never {},
                 never = mirror::trial(session.clone()) => match never {},
                 never = election::run_candidacy(session.clone(), &self.candidacy, &self.resign) => match never {},
             }
         }
     }
 
-    async fn ensure_fleet(&self, top: &Client, session: &mut Session, known: &mut bool) {
+    async fn ensure_fleet(&self, top: &Client, session: &mut Session) {
         let mut retries = Retries::default();
         loop {
-            match layout::ensure(top, &self.settings, *known).await {
+            match layout::ensure(top, &self.settings).await {
                 Ok(()) => break,
                 Err(Unready::Refused(refusal)) => retries.refused(session, refusal).await,
                 // Another node is initialising the fleet.
@@ -226,7 +226,6 @@ impl Sessions {
                 }
             }
         }
-        *known = true;
         retries.succeeded(session);
     }
 }

@@ -77,6 +77,7 @@ pub fn report(number: u128, now: Nanos) -> FromNode {
         policy: PolicyVersion(1),
         prepared: PolicyVersion(1),
         abstains: false,
+        is_stopping: false,
         period: None,
         limits: Vec::new(),
         heavy: Vec::new(),

@@ -6,7 +6,7 @@ pub mod leading;
 pub mod log;
 pub mod pem;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::{Instant, timeout, timeout_at};
 use weir_coord::{
@@ -109,8 +109,11 @@ pub fn take_over(number: u128, at_least: u64) -> TakeOver {
         lease: Duration::from_secs(2),
         at_least: Term(at_least),
         voters: None,
-        roster_version: 0,
+        policy: PolicyVersion(0),
+        live: BTreeSet::new(),
         instead_of: None,
+        known: None,
+        repair: None,
     }
 }
 

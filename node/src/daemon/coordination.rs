@@ -140,6 +140,18 @@ impl Coordination {
         }
     }
 
+    /// Begins an orderly stop.
+    pub fn begin_stop(&mut self, now: Nanos) {
+        if let Self::Fleet(fleet) = self {
+            fleet.begin_stop(now);
+        }
+    }
+
+    /// Returns true once a daemon that stops may end.
+    pub fn may_stop(&self, now: Nanos) -> bool {
+        self.fleet().is_none_or(|fleet| fleet.may_stop(now))
+    }
+
     /// Sends a message to the leader.
     pub fn send(&mut self, message: FromNode, now: Nanos) {
         match self {

@@ -14,7 +14,7 @@ use weir_coord_core::{
     demand::Rates,
     follower::{Follower, Grant},
     host::{Host, HostConfig, HostLimits},
-    member::HostUpdate,
+    member::{HostUpdate, Memory},
     pace::Pace,
 };
 use weir_loader::Dataplane;
@@ -134,6 +134,11 @@ impl Enforcement {
         }
         self.limits
             .update(update, &mut self.host, weir_loader::now());
+    }
+
+    /// Saves the newest records of ZooKeeper, if they have changed.
+    pub fn save_memory(&mut self, memory: Memory) {
+        self.host.state_file.set_memory(memory);
     }
 
     /// Handles a message from the leader. Passes the answers to `reply`.

@@ -39,12 +39,12 @@ use tokio::{
 use tracing::info;
 use weir_coord::{
     embedded::EMBEDDED_TERM,
-    fleet::Notice,
+    fleet::{Fleet, Notice},
     grpc::Inbound,
     registry::Discovered,
     zookeeper::{Event, Events},
 };
-use weir_coord_core::trial::Countdown;
+use weir_coord_core::{member::HostUpdate, trial::Countdown};
 use weir_model::{
     Incarnation,
     message::{FromNode, ToNode},
@@ -124,6 +124,7 @@ enum DaemonEvent {
     ToNode(ToNode),
     Request(DaemonRequest),
     ClockCheck,
+    Stop,
 }
 
 impl Daemon {
@@ -192,14 +193,15 @@ impl Daemon {
     /// Uses the saved policy, also to lead, until ZooKeeper reports the active one.
     fn use_saved_policy(&mut self) {
         if let Some(active) = self.enforcement.policy() {
-            if let Some(fleet) = self.coordination.fleet() {
-                fleet.zookeeper().remember(active.version, &active.text);
+            match &mut self.coordination {
+                Coordination::Fleet(fleet) => fleet.remember_policy(active),
+                embedded => embedded.set_policy(active, self.clock.steady()),
             }
-            self.coordination.set_policy(active, self.clock.steady());
         }
     }
 
-    /// Runs until `stop` is ready. The kernel continues to enforce limits afterwards.
+    /// Runs until `stop` is ready and the fleet can do without this host's vote. The kernel continues to enforce
+    /// limits afterwards.
     ///
     /// # Errors
     ///
@@ -210,12 +212,13 @@ impl Daemon {
         stop: impl Future<Output = ()>,
     ) -> Result<(), AttachmentError> {
         tokio::pin!(stop);
-        loop {
+        let mut is_stopping = false;
+        while !(is_stopping && self.coordination.may_stop(self.clock.steady())) {
             let event = tokio::select! {
                 biased;
-                () = &mut stop => {
-                    self.enforcement.stop_sampling();
-                    return Ok(());
+                () = &mut stop, if !is_stopping => {
+                    is_stopping = true;
+                    DaemonEvent::Stop
                 }
                 () = inputs.ticks.next() => DaemonEvent::Tick,
                 Some(event) = next_event(&mut inputs.events) => DaemonEvent::ZooKeeper(event),
@@ -226,6 +229,9 @@ impl Daemon {
             };
             self.handle(event)?;
         }
+        self.save_memory();
+        self.enforcement.stop_sampling();
+        Ok(())
     }
 
     fn handle(&mut self, event: DaemonEvent) -> Result<(), AttachmentError> {
@@ -237,6 +243,7 @@ impl Daemon {
                 self.tick();
                 if self.last_maintenance.elapsed() >= MAINTENANCE_PERIOD {
                     self.last_maintenance = Instant::now();
+                    self.save_memory();
                     self.enforcement.retry_persisting();
                     self.enforcement.drop_offenders();
                     self.enforcement.tally_arms(&self.tallies);
@@ -258,7 +265,9 @@ impl Daemon {
             DaemonEvent::ToNode(message) => self.receive(message),
             DaemonEvent::Request(request) => self.handle_request(request),
             DaemonEvent::ClockCheck => {}
+            DaemonEvent::Stop => self.coordination.begin_stop(now),
         }
+        self.apply_updates();
         while let Some(message) = self.coordination.poll_message() {
             self.receive(message);
         }
@@ -315,9 +324,31 @@ impl Daemon {
             .receive(message, |reply| coordination.send(reply, clock.steady()));
     }
 
+    fn apply_updates(&mut self) {
+        while let Coordination::Fleet(fleet) = &mut self.coordination
+            && let Some(update) = fleet.poll_update()
+        {
+            self.update_host(update);
+        }
+    }
+
+    fn update_host(&mut self, update: HostUpdate) {
+        // A term is saved with its voters before it is promised. The roster can wait for a second.
+        if !matches!(update, HostUpdate::Member(_)) {
+            self.save_memory();
+        }
+        self.enforcement.update(update);
+    }
+
+    fn save_memory(&mut self) {
+        if let Some(memory) = self.coordination.fleet().and_then(Fleet::memory) {
+            self.enforcement.save_memory(memory);
+        }
+    }
+
     fn notice(&mut self, notice: Notice) {
         match notice {
-            Notice::Host(update) => self.enforcement.update(update),
+            Notice::Host(update) => self.update_host(update),
             Notice::Policy { version, document } => {
                 info!(%version, "the fleet has activated another policy");
                 if let Some(active) = self.enforcement.parse(version, &document) {

@@ -1,6 +1,6 @@
 //! The state that a host keeps across reboots: policy, membership, floors and term.
 //!
-//! If the saved term is newer than ZooKeeper's, ZooKeeper was restored from an old backup.
+//! If the saved records are newer than ZooKeeper's, ZooKeeper has lost data, and a node writes them again.
 //!
 //! A host that starts while ZooKeeper is unreachable enforces the saved policy, and spends nothing of shared
 //! limits until it has read its entry in the roster. The file also contains the node's identity, which reveals
@@ -22,7 +22,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tracing::error;
-use weir_coord_core::{host::SavedFloor, trial::Trial};
+use weir_coord_core::{host::SavedFloor, member::Memory, trial::Trial};
 use weir_model::{LimitId, NodeId, Policy, PolicyVersion, Term, file::Scope};
 
 use super::lists::Lists;
@@ -62,6 +62,9 @@ struct PersistentState {
     /// The newest term that ZooKeeper has reported.
     #[serde(default)]
     term: Term,
+    /// The newest `term` and roster that ZooKeeper has reported. Older releases leave them out.
+    #[serde(default)]
+    memory: Option<Memory>,
     /// The trial on a host alone.
     #[serde(default)]
     trial: Option<LocalTrial>,
@@ -160,6 +163,7 @@ impl StateFile {
                 policy: None,
                 floors: BTreeMap::new(),
                 term: Term(0),
+                memory: None,
                 trial: None,
                 was_alone,
             });
@@ -290,6 +294,26 @@ impl StateFile {
     pub fn set_term(&mut self, term: Term) {
         if term > self.state.term {
             self.state.term = term;
+            self.save();
+        }
+    }
+
+    /// Saves a term that may be lower than the saved one.
+    pub fn reset_term(&mut self, term: Term) {
+        self.state.term = term;
+        self.save();
+    }
+
+    /// Returns the saved records of ZooKeeper.
+    pub fn memory(&self) -> Option<Memory> {
+        self.state.memory.clone()
+    }
+
+    /// Saves the newest records of ZooKeeper, if they have changed.
+    pub fn set_memory(&mut self, memory: Memory) {
+        if self.state.memory.as_ref() != Some(&memory) {
+            self.state.term = self.state.term.max(memory.term.term);
+            self.state.memory = Some(memory);
             self.save();
         }
     }

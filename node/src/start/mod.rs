@@ -121,6 +121,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     let interfaces = dataplane.iter().flat_map(Dataplane::interfaces);
     let attachments = Attachments::new(interfaces.cloned().collect());
     let known_term = state_file.term();
+    let memory = state_file.memory();
     let start = match config.coordinator {
         Coordinator::ZooKeeper(_) => Enforcement::new,
         Coordinator::Embedded => Enforcement::alone,
@@ -203,6 +204,9 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
             };
             let mut fleet = Fleet::new(host, zookeeper, streams);
             fleet.remember_term(known_term);
+            if let Some(memory) = memory {
+                fleet.remember(memory);
+            }
             let fleet = Coordination::Fleet(fleet);
             let node_info = node_info(config, &grpc.advertise, &settings.zookeeper.servers);
             (node_info, fleet, Some(events), Some(inbound))

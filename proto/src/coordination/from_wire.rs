@@ -83,6 +83,7 @@ impl TryFrom<v1::Report> for message::Report {
             prepared: PolicyVersion(wire.prepared),
             heavy: heavy_keys("report.heavy", wire.heavy)?,
             abstains: wire.abstains,
+            is_stopping: wire.is_stopping,
             period: wire.period_ns.map(Duration::from_nanos),
             lists: wire.lists.into_iter().map(list).collect(),
             gates: decode_gates(wire.gates.as_ref())?,
@@ -216,6 +217,7 @@ impl TryFrom<v1::Commit> for message::Commit {
     fn try_from(wire: v1::Commit) -> Result<Self, WireError> {
         Ok(Self {
             position: position(required("commit.position", wire.position)?),
+            may_stop: wire.may_stop,
         })
     }
 }

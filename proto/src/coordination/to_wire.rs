@@ -50,6 +50,7 @@ impl From<message::Report> for v1::Report {
             policy: report.policy.0,
             limits: report.limits.into_iter().map(Into::into).collect(),
             abstains: report.abstains,
+            is_stopping: report.is_stopping,
             period_ns: report.period.map(nanos_of),
             prepared: report.prepared.0,
             heavy: report.heavy.into_iter().map(Into::into).collect(),
@@ -196,6 +197,7 @@ impl From<message::Commit> for v1::Commit {
     fn from(commit: message::Commit) -> Self {
         Self {
             position: Some(commit.position.into()),
+            may_stop: commit.may_stop,
         }
     }
 }

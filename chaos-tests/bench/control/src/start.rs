@@ -32,7 +32,7 @@ impl InitialFleet {
         let everybody: BTreeSet<NodeId> = nodes.iter().copied().collect();
         Self {
             policy: policy(nodes.len(), limits),
-            voters: choose_voters(&everybody, &everybody, &[]),
+            voters: choose_voters(&everybody, &[]),
             nodes,
         }
     }

@@ -7,7 +7,7 @@
 //! | `links.rs` | ordered links that stall and break |
 //! | `disk.rs` | files, with slow, failed and lost writes |
 //! | `limits.rs`, `traffic.rs` | request limits, and their clients |
-//! | `faults.rs` | failures and planned changes |
+//! | `faults.rs`, `churn.rs` | failures and planned changes |
 //! | `oracle.rs`, `accounts.rs` | the checks of answers |
 //! | `checks.rs`, `lineage.rs` | the checks of owners, files and committed tables |
 //!
@@ -15,6 +15,7 @@
 
 mod accounts;
 mod checks;
+mod churn;
 mod disk;
 mod faults;
 pub mod limits;

@@ -40,6 +40,7 @@ impl Follower {
             policy: self.policy,
             prepared: self.prepared,
             abstains: self.abstains(now),
+            is_stopping: false,
             period: self.report_period,
             limits,
             heavy: Vec::new(),

@@ -84,6 +84,9 @@ pub trait Host {
     /// ZooKeeper may have been restored from an old backup.
     fn save_term(&mut self, term: Term) -> Term;
 
+    /// Saves a term that may be lower than the saved one.
+    fn reset_term(&mut self, term: Term);
+
     /// Saves whether this host is a member. A reboot resets the saved value, even if this call then fails.
     fn save_membership(&mut self, is_member: bool);
 

@@ -160,6 +160,10 @@ impl HostLimits {
                     follower.promise(term);
                 }
             }
+            HostUpdate::ForgetTerm(term) => {
+                host.reset_term(term);
+                self.follower = None;
+            }
             HostUpdate::Member(member) => self.set_member(member, host, now),
         }
     }

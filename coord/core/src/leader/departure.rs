@@ -73,7 +73,7 @@ impl Leader {
                 }
             }
             StoreOutcome::Committed => {
-                self.roster.removals.remove(&node);
+                let removal = self.roster.removals.remove(&node);
                 self.book.forget_floors(node);
                 let member = self.roster.members.remove(&node);
                 self.planner.cache.0.is_outdated = true;
@@ -81,7 +81,7 @@ impl Leader {
                 let incarnation = last.map_or(Incarnation(0), |last| last.timestamp.incarnation);
                 let removed = RemovedMember {
                     incarnation,
-                    is_back: false,
+                    is_back: removal.is_some_and(|removal| removal.is_powered_off),
                 };
                 self.roster.removed.insert(node, removed);
             }

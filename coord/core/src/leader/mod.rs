@@ -6,8 +6,8 @@
 //! - **Anchor** (5): a proposal carries the latest timestamp that the leader received from the node *before* it
 //!   made the proposal. If a lease ran from the receipt of the grant instead, it could start long after the
 //!   leader counted it as ended.
-//! - **Take-over** (6), its second half, and the change of voters (10): see `takeover`.
-//! - **Members** (10): see `roster` and `departure`. **Cut** (11) and **policy** (12): see `policy`.
+//! - **Take-over** (6), its second half: see `takeover`.
+//! - **Members** (10): see `roster`, `departure` and `voter_change`. **Cut** (11) and **policy** (12): see `policy`.
 //! - **One owner** (13) and **copies** (14): see [`crate::partitions`].
 //! - **Step-down** (9): the leader stops on a refusal by a newer term, on a fenced write, or without a commit
 //!   for L/2. Losing ZooKeeper is no reason to stop. Safety depends on the fence and the quorum, not on this rule.
@@ -25,6 +25,7 @@ mod roster;
 mod state;
 mod takeover;
 mod view;
+mod voter_change;
 
 pub use parts::member::GrantView;
 pub use state::{Command, Input, Leader, StepDown, TermStart};

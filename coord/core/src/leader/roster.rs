@@ -40,6 +40,23 @@ impl Leader {
         self.roster.set_live(live);
     }
 
+    /// Returns the records that the roster has, or may have after the writes in progress.
+    pub fn roster_records(&self) -> Vec<MemberRecord> {
+        let members = self.roster.members.iter();
+        let mut records: BTreeMap<_, _> = members.map(|(node, one)| (node, &one.record)).collect();
+        for (node, admission) in &self.roster.admissions {
+            let may_be_written = match admission.stage {
+                AdmissionStage::Asked => true,
+                AdmissionStage::Proposed(generation) => generation <= self.proposals.committed,
+                AdmissionStage::Waiting | AdmissionStage::Reserved => false,
+            };
+            if may_be_written {
+                records.insert(node, &admission.record);
+            }
+        }
+        records.into_values().cloned().collect()
+    }
+
     /// Continues with each node that is joining or whose floors are changing.
     pub(super) fn admit(&mut self) {
         self.review_floors();

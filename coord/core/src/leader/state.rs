@@ -13,7 +13,7 @@ use super::parts::{
     campaign::{Campaign, VoterChange},
     debts::Debts,
     hot_keys::HotKeys,
-    member::{LastReport, Member},
+    member::{LastReport, Member, is_superseded},
     period::Period,
     planner::Planner,
     policies::Policies,
@@ -258,7 +258,8 @@ impl Leader {
         if report.promised > self.term {
             return self.step_down(StepDown::Refused(report.promised));
         }
-        self.voters.record_report(report, now);
+        self.voters
+            .record_timestamp(report.node, report.timestamp, self.timing, now);
         self.roster
             .record_restart(report.node, report.timestamp.incarnation);
         self.request_promise(report.node);
@@ -266,10 +267,13 @@ impl Leader {
             return;
         };
         let incarnation = report.timestamp.incarnation;
-        match member.last_report.map(|last| last.timestamp.incarnation) {
-            Some(known) if incarnation < known => return,
-            Some(known) if incarnation > known => member.start_incarnation(),
-            _ => {}
+        if let Some(last) = member.last_report {
+            if is_superseded(incarnation, (last.timestamp, last.at), self.timing, now) {
+                return;
+            }
+            if incarnation != last.timestamp.incarnation {
+                member.start_incarnation();
+            }
         }
         // Traffic counted before a gap in the reports does not show where the traffic is now.
         let stale = self.period.configured.max_report_gap(report.period);
@@ -379,7 +383,8 @@ impl Leader {
             term: self.term,
             generation: self.proposals.committed,
         };
-        let message = ToNode::Commit(Commit { position });
+        let may_stop = self.roster.members.get(&to).is_some_and(|one| one.may_stop);
+        let message = ToNode::Commit(Commit { position, may_stop });
         self.commands.push_back(Command::Send { to, message });
     }
 

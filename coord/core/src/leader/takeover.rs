@@ -1,4 +1,4 @@
-//! Rule 6, *take-over*, from the write of `term` on, and changes of voters.
+//! Rule 6, *take-over*, from the write of `term` on.
 //!
 //! A new leader asks the voters of every set that may have committed anything since the last term
 //! that certainly did. A voter that promises rejects every older term from then on. So once a
@@ -22,7 +22,6 @@
 //! makes until it is fenced would be left out.
 
 use alloc::collections::BTreeSet;
-use core::time::Duration;
 
 use weir_model::{
     Nanos, NodeId,
@@ -30,15 +29,10 @@ use weir_model::{
 };
 
 use super::{
-    parts::campaign::{Campaign, VoterChange, position},
+    parts::campaign::{Campaign, position},
     state::{Command, Leader, StepDown, coordinated},
 };
-use crate::{
-    record::EnvelopeRecord,
-    rules::Mutation,
-    timing::lease_expiry_wait_for,
-    voters::{choose_voters, has_majority_in_each},
-};
+use crate::{record::EnvelopeRecord, rules::Mutation, timing::lease_expiry_wait_for};
 
 impl Leader {
     /// Returns true while promises for this term are missing.
@@ -97,7 +91,7 @@ impl Leader {
         campaign.promised.insert(promise.node);
         campaign.check_majorities(now);
         self.voters
-            .record_timestamp(promise.node, promise.timestamp, now);
+            .record_timestamp(promise.node, promise.timestamp, self.timing, now);
         if let Some(table) = &promise.partitions
             && !self.rules.breaks(Mutation::TableUnread)
         {
@@ -181,66 +175,5 @@ impl Leader {
         }
         self.inherited = Some((lease, end));
         self.policies.adopted = self.policies.adopted.max(record.policy);
-    }
-
-    /// Requests a change of voters. Rule 10, *members*: that needs a new term. It is requested if
-    /// the voters have differed from the best choice for longer than a short silence, and a
-    /// majority of the new ones could vote.
-    pub(super) fn watch_voters(&mut self, now: Nanos) {
-        if self.voters.is_empty() || self.proposals.committed.0 == 0 {
-            return;
-        }
-        let voters = self.voters.ids();
-        let stays = |node: &&NodeId| !self.roster.removals.contains_key(node);
-        let members: BTreeSet<NodeId> = self.roster.members.keys().filter(stays).copied().collect();
-        let ready: BTreeSet<NodeId> = self
-            .participating(now)
-            .filter(|(node, member)| {
-                let leaves = self.roster.removals.contains_key(node);
-                !leaves && member.last_report.is_some_and(|last| !last.abstains)
-            })
-            .map(|(node, _)| node)
-            .collect();
-        let wanted = choose_voters(&members, &ready, &voters);
-        if wanted == voters
-            || wanted.is_empty()
-            || !has_majority_in_each(core::slice::from_ref(&wanted), &ready)
-        {
-            self.voter_change = None;
-            return;
-        }
-        let patience = self.voter_change_delay(&voters, &wanted);
-        let voter_change = match &mut self.voter_change {
-            Some(voter_change) if voter_change.voters == wanted => voter_change,
-            voter_change => voter_change.insert(VoterChange {
-                voters: wanted,
-                since: now,
-                asked: None,
-            }),
-        };
-        let is_due = match voter_change.asked {
-            None => now - voter_change.since >= patience,
-            Some(asked) => now - asked >= self.timing.lease * 2,
-        };
-        if is_due {
-            voter_change.asked = Some(now);
-            let voters = voter_change.voters.clone();
-            self.commands.push_back(Command::ChangeVoters(voters));
-        }
-    }
-
-    /// Returns the time to wait for a change of voters. More voters are added soon, since the fleet
-    /// survives fewer losses until then. A silent voter gets more time, since it may return.
-    fn voter_change_delay(&self, voters: &[NodeId], wanted: &[NodeId]) -> Duration {
-        if voters
-            .iter()
-            .any(|voter| self.roster.removals.contains_key(voter))
-        {
-            Duration::ZERO
-        } else if wanted.len() > voters.len() {
-            self.timing.step_down_timeout()
-        } else {
-            self.timing.lease * 2
-        }
     }
 }

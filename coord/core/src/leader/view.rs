@@ -43,6 +43,12 @@ impl Leader {
         self.proposals.committed
     }
 
+    /// Returns true if a majority of voters has recently followed this leader.
+    pub fn is_committing(&self, now: Nanos) -> bool {
+        let is_recent = now - self.proposals.productive_at <= self.timing.step_down_timeout();
+        self.proposals.committed.0 > 0 && is_recent
+    }
+
     /// Returns the state of every member.
     pub fn view(&self, now: Nanos) -> Vec<MemberView> {
         self.roster

@@ -1,15 +1,19 @@
 //! Elections: when this node takes over, and what keeps it from that.
 
-use alloc::vec::Vec;
+use alloc::{boxed::Box, vec::Vec};
 
 use weir_model::{Nanos, NodeId, Term};
 
 use super::{
-    interface::{Event, Output, Request, TakeOver},
+    interface::{Event, Output, Request},
     obstacles::TermCheck,
     state::Member,
+    take_over::{Repair, TakeOver},
 };
-use crate::candidacy::{QueuePosition, Step};
+use crate::{
+    candidacy::{QueuePosition, Step},
+    record::TermRecord,
+};
 
 impl Member {
     /// Returns the term whose leader this node suspects, if any.
@@ -25,19 +29,25 @@ impl Member {
             return;
         };
         let is_free = self.leader.is_none() && !self.is_taking_over && now >= self.retry.until;
-        if !is_free || self.registration.is_none() {
+        if !is_free || self.registration.is_none() || self.data_loss.is_seen() {
             return;
         }
         if self.is_removed() {
             return self.give_way(now);
         }
         let (stored, promised) = (record.term, self.at_least);
+        if stored < promised && self.data_loss.bare_term.is_none() {
+            return;
+        }
         let check = self
             .stale_term
             .check(stored, promised, self.config.timing, now);
         if let TermCheck::Stale { needs_log } = check {
             if needs_log {
                 self.log(Event::TermIsStale { stored, promised });
+            }
+            if self.stale_term.has_lasted() {
+                self.give_way(now);
             }
             return;
         }
@@ -46,30 +56,31 @@ impl Member {
                 if let Some(suspect) = instead_of {
                     self.log(Event::LeaderLost(suspect));
                 }
-                self.take_over(instead_of, None);
+                self.request_term(instead_of, None, None);
             }
-            Some(Step::Ask(term)) => self.ask_voters(term),
+            Some(Step::Ask(term)) => self.ask(record.voters.clone(), term),
             None => {}
         }
     }
 
-    /// Moves the candidacy of a removed node behind the others: it may not lead, and while it is the first one,
-    /// nobody else would.
-    fn give_way(&mut self, now: Nanos) {
+    /// Moves the candidacy of a node that may not lead behind the others: while it is the first one, nobody else
+    /// would.
+    pub(super) fn give_way(&mut self, now: Nanos) {
         if self.candidacy.queue_position() == QueuePosition::Lowest {
             self.request(Request::Resign);
             self.retry.wait(self.config.timing.lease, now);
         }
     }
 
-    fn ask_voters(&mut self, term: Term) {
-        let voters = self.term.iter().flat_map(|record| &record.voters);
-        let others = voters.filter(|voter| **voter != self.config.node);
+    pub(super) fn ask(&mut self, voters: impl IntoIterator<Item = NodeId>, term: Term) {
+        let others = voters
+            .into_iter()
+            .filter(|voter| *voter != self.config.node);
         let records = self.live.iter().map(|live| &live.record);
         for voter in others {
-            if let Some(record) = records.clone().find(|record| record.node == *voter) {
+            if let Some(record) = records.clone().find(|record| record.node == voter) {
                 self.outputs.push_back(Output::Ask {
-                    voter: *voter,
+                    voter,
                     address: record.address.clone(),
                     term,
                 });
@@ -78,16 +89,28 @@ impl Member {
     }
 
     /// Requests a new term, with other voters if they change.
-    pub(super) fn take_over(&mut self, instead_of: Option<NodeId>, voters: Option<Vec<NodeId>>) {
+    pub(super) fn request_term(
+        &mut self,
+        instead_of: Option<NodeId>,
+        voters: Option<Vec<NodeId>>,
+        repair: Option<Repair>,
+    ) {
+        let known = self.term.clone().map(|record| TermRecord {
+            roster_version: self.data_loss.min_roster_version,
+            ..record
+        });
         self.is_taking_over = true;
-        self.request(Request::TakeOver(TakeOver {
+        self.request(Request::TakeOver(Box::new(TakeOver {
             address: self.config.address.clone(),
             lease: self.config.timing.lease,
+            policy: self.policy_version(),
             at_least: self.at_least,
             voters,
-            roster_version: self.roster.version,
+            live: self.live.iter().map(|live| live.record.node).collect(),
             instead_of,
-        }));
+            known,
+            repair,
+        })));
     }
 
     /// Handles a failed take-over. If the state in ZooKeeper `is_unusable` for this node, another one may be able to

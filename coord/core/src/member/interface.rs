@@ -1,6 +1,6 @@
 //! Values that a member and its shell exchange.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 use core::time::Duration;
 
 use weir_model::{
@@ -9,6 +9,7 @@ use weir_model::{
     partition::Table,
 };
 
+use super::take_over::TakeOver;
 use crate::{
     record::{EnvelopeRecord, MemberRecord, PolicyRecord, Roster},
     rules::Rules,
@@ -56,6 +57,8 @@ pub enum Output {
     AcceptNodes(bool),
     /// Change something in ZooKeeper.
     ZooKeeper(Request),
+    /// Apply a change to the host.
+    UpdateHost(HostUpdate),
     /// Log an event.
     Log(Event),
 }
@@ -64,7 +67,7 @@ pub enum Output {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Write a new term, and answer with `Member::begin_term` or `Member::take_over_failed`.
-    TakeOver(TakeOver),
+    TakeOver(Box<TakeOver>),
     /// Remove the former voters from this term, which has committed. If that fails, the next leader asks more
     /// voters than necessary, which is harmless.
     DropFormer(Term),
@@ -83,24 +86,6 @@ pub enum Request {
     NoteTrial(Trial),
     /// Store the partition table. The shell repeats the write until it succeeds or a newer table follows.
     StorePartitions(Shared<Table>),
-}
-
-/// The parameters of a take-over.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TakeOver {
-    /// Address of this node's gRPC service, `host:port`.
-    pub address: String,
-    /// Length of the leases in this term.
-    pub lease: Duration,
-    /// The highest term that any node is known to have promised. The new term is larger.
-    pub at_least: Term,
-    /// The voters of the new term. `None` keeps those of the term before, if they can be asked.
-    pub voters: Option<Vec<NodeId>>,
-    /// The version of the [`Roster`] from which the voters were chosen.
-    pub roster_version: i32,
-    /// A leader that a majority of its voters suspects. Its candidacy is deleted when the new term
-    /// is written.
-    pub instead_of: Option<NodeId>,
 }
 
 /// An event for the log.
@@ -125,6 +110,15 @@ pub enum Event {
         stored: Term,
         /// The highest term that nodes have promised.
         promised: Term,
+    },
+    /// ZooKeeper has lost data, and this node writes `term` and the roster again.
+    Repairing,
+    /// A working fleet has an older term than this node, which joins it.
+    MemoryDropped {
+        /// The term in ZooKeeper.
+        stored: Term,
+        /// The term that this node had promised.
+        known: Term,
     },
     /// A node claims to have promised a term that nobody else knows.
     ClaimIgnored {
@@ -155,6 +149,8 @@ pub enum HostUpdate {
     },
     /// A newer term to promise.
     Promise(Term),
+    /// Withdraw the promises of all terms above this one. A new incarnation follows.
+    ForgetTerm(Term),
     /// This node's roster record; `None` if it is not a member.
     Member(Option<MemberRecord>),
 }
@@ -183,6 +179,38 @@ pub struct VoterAnswer {
     pub suspects: bool,
     /// The newest leader that the voter knows.
     pub newest: Option<LeaderAddress>,
+    /// The state of that leader; `None` from a voter of an older release.
+    pub leadership: Option<Leadership>,
+}
+
+/// The state of a node's leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leadership {
+    /// The node receives commits.
+    Commits,
+    /// It receives none, and has read these records.
+    Missing(Recollection),
+}
+
+/// The age of the newest records that a node has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recollection {
+    /// As in the record of `term`.
+    pub voters_since: Option<Term>,
+    /// The term.
+    pub term: Term,
+    /// The version of the roster; `None` if the node has accepted none since its start.
+    pub roster_version: Option<i32>,
+}
+
+impl Recollection {
+    /// Returns true if these records are newer than `other`.
+    pub(super) fn is_after(self, other: Self) -> bool {
+        match self.voters_since.zip(other.voters_since) {
+            Some((own, others)) if own != others => own > others,
+            _ => (self.term, self.roster_version) > (other.term, other.roster_version),
+        }
+    }
 }
 
 /// Identity, term and address of a leader.

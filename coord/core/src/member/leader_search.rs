@@ -15,7 +15,6 @@ use super::{
     leader_answers::is_named_by_majority,
     state::{Member, Membership},
 };
-use crate::record::TermRecord;
 
 /// Voters asked in each tick, in rotation. When leader and ZooKeeper are both lost, every node
 /// asks.
@@ -29,11 +28,8 @@ impl Member {
         let is_alone = self.candidacy.has_no_leader_contact(now);
         // That leader is silent, or ZooKeeper is reachable and names no newer one.
         let is_doubtful = is_alone || self.is_connected;
-        if is_doubtful
-            && self.leader_search.found.take_if(is_old).is_some()
-            && let Some(record) = self.term.clone()
-        {
-            self.follow(&record);
+        if is_doubtful {
+            self.leader_search.found.take_if(is_old);
         }
         let is_member = self.membership == Membership::Member;
         let leads = self.leader.is_some() || self.is_taking_over;
@@ -63,6 +59,7 @@ impl Member {
     pub fn record_answer(&mut self, answer: VoterAnswer, now: Nanos) {
         self.candidacy
             .record_answer(answer.voter, answer.term, answer.suspects, now);
+        self.data_loss.record_answer(&answer, now);
         let Some(newest) = answer.newest else {
             return;
         };
@@ -76,23 +73,32 @@ impl Member {
             .named
             .insert(answer.voter, newest.clone());
         if is_named_by_majority(&self.leader_search.named, &newest, &record.voters) {
-            let leader = (newest.leader, newest.address.clone());
             self.log(Event::LeaderFound(newest.clone()));
-            self.outputs.push_back(Output::Follow(Some(leader)));
             self.leader_search.found = Some((newest, now));
             self.leader_search.named.clear();
+            self.follow();
         }
     }
 
-    /// Follows the leader that ZooKeeper names, unless voters have named a newer one. If that is
-    /// this node and it does not lead, it has restarted or resigned, and follows no leader.
-    pub(super) fn follow(&mut self, record: &TermRecord) {
+    /// Ends the search, unless voters have named a newer leader than that of `term`.
+    pub(super) fn end_search(&mut self, term: Term) {
         self.leader_search.named.clear();
-        let is_known = |(found, _): &mut (LeaderAddress, Nanos)| found.term <= record.term;
-        self.leader_search.found.take_if(is_known);
-        if self.leader_search.found.is_none() && self.registration.is_some() {
-            let elsewhere = record.leader.filter(|leader| *leader != self.config.node);
-            let leader = elsewhere.map(|leader| (leader, record.address.clone()));
+        self.leader_search
+            .found
+            .take_if(|(found, _)| found.term <= term);
+    }
+
+    /// Follows the newest leader. If that is this node, it leads, or has restarted or resigned, and follows
+    /// nobody. Every tick calls this, so no order of events leaves a member without its leader.
+    pub(super) fn follow(&mut self) {
+        // After a restart this node has no register that would keep a leader from an older policy.
+        let is_ahead = self.has_lost_policy() && self.last_commit.is_none();
+        let is_follower = self.registration.is_some() && self.leader.is_none() && !is_ahead;
+        let newest = self.newest_leader();
+        let newest = newest.filter(|newest| is_follower && newest.leader != self.config.node);
+        let leader = newest.map(|newest| (newest.leader, newest.address));
+        if leader != self.followed {
+            self.followed.clone_from(&leader);
             self.outputs.push_back(Output::Follow(leader));
         }
     }

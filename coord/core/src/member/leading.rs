@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     leader::{Command, Input, Leader, StepDown, TermStart},
-    record::{MemberRecord, Roster, StoreOutcome, TermRecord},
+    record::{MemberRecord, StoreOutcome, TermRecord},
 };
 
 /// Period during which a requested removal is repeated. A removal that has to wait for a change of
@@ -20,10 +20,17 @@ const REMOVAL_RETRY_PERIOD: Duration = Duration::from_secs(10);
 
 impl Member {
     /// Starts to lead the term of `record`, which ZooKeeper has confirmed. Does nothing if this node has lost its
-    /// identity since it asked for the term.
+    /// identity since it asked for the term, or has already read a later term.
     pub fn begin_term(&mut self, record: TermRecord, inherited: Inherited, now: Nanos) {
         self.is_taking_over = false;
-        if self.registration.is_none() {
+        let is_overtaken = self
+            .term
+            .as_ref()
+            .is_some_and(|known| record.is_behind(known));
+        if self.registration.is_none() || is_overtaken {
+            if self.leader.is_none() {
+                self.outputs.push_back(Output::AcceptNodes(false));
+            }
             return;
         }
         let Inherited {
@@ -36,6 +43,19 @@ impl Member {
         self.candidacy.set_term(record.term, now);
         self.term_claims.clear();
         self.retry = Default::default();
+        self.data_loss.older_roster = None;
+        if self
+            .term
+            .as_ref()
+            .is_none_or(|known| known.term < record.term)
+        {
+            // ZooKeeper is behind until it reports this term. It may be restored before that.
+            let reported = self.data_loss.older_term.take().or(self.term.clone());
+            self.accept_term(record.clone(), now);
+            self.data_loss.older_term = reported;
+        }
+        self.data_loss.min_roster_version = roster.version;
+        self.data_loss.has_roster = true;
         let term_start = TermStart {
             node: self.config.node,
             record,
@@ -54,7 +74,7 @@ impl Member {
         leader.set_live(&self.live);
         self.leader = Some(leader);
         self.outputs.push_back(Output::AcceptNodes(true));
-        self.outputs.push_back(Output::Follow(None));
+        self.follow();
         if let Some((version, policy)) = self.policies.next().cloned() {
             self.drive_leader(Input::Prepare(version, policy), now);
         }
@@ -111,9 +131,9 @@ impl Member {
             Command::Activate(version, places) => self.request(Request::Activate(version, places)),
             Command::StorePartitions(table) => self.request(Request::StorePartitions(table)),
             Command::ChangeVoters(voters) => {
-                if !self.is_taking_over {
+                if !self.is_taking_over && !self.data_loss.is_seen() {
                     self.log(Event::ChangingVoters(voters.clone()));
-                    self.take_over(None, Some(voters));
+                    self.request_term(None, Some(voters), None);
                 }
             }
             Command::StepDown(reason) => self.step_down(reason, now),
@@ -202,19 +222,6 @@ impl Member {
             is_powered_off: false,
         };
         self.drive_leader(removal, now);
-    }
-
-    /// Applies a change of the roster.
-    ///
-    /// The roster is read one member at a time, and a take-over reads it as well. A listing that is
-    /// older than the take-over's is dropped: it may contain members that were removed since, with
-    /// outdated floors.
-    pub(super) fn set_members(&mut self, roster: Roster, now: Nanos) {
-        let is_older = roster.version.wrapping_sub(self.roster.version) < 0;
-        if !is_older || self.leader.is_none() {
-            self.roster = roster;
-            self.drive_leader(Input::Members(self.roster.members.clone()), now);
-        }
     }
 
     /// Returns true if no member may be admitted now.

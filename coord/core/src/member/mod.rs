@@ -4,18 +4,25 @@
 //! A [`Member`] decides, and its shell performs its [`Output`]s in order. The same code runs in the daemon, whose
 //! shell has ZooKeeper and gRPC, and in the simulator.
 
+mod data_loss;
 mod election;
 mod interface;
 mod leader_answers;
 mod leader_search;
 mod leading;
+mod memory;
 mod obstacles;
 mod policies;
+mod repair;
 mod state;
+mod stopping;
+mod take_over;
 mod term_claims;
 
 pub use interface::{
-    Event, HostUpdate, Inherited, LeaderAddress, MemberConfig, Output, Request, TakeOver,
-    VoterAnswer,
+    Event, HostUpdate, Inherited, LeaderAddress, Leadership, MemberConfig, Output, Recollection,
+    Request, VoterAnswer,
 };
+pub use memory::Memory;
 pub use state::Member;
+pub use take_over::{Repair, TakeOver, TakeOverWrites};

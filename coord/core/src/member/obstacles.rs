@@ -14,8 +14,8 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 /// A stored `term` below one that nodes have promised.
 ///
 /// A read may lag for a moment. If the difference persists, ZooKeeper was restored from an old
-/// backup, and its list of voters may lack those that acknowledged the current grants. Then no node
-/// may lead.
+/// backup, and its list of voters may lack those that acknowledged the current grants. Then only a node
+/// that has read the newer record may lead: see `repair`.
 #[derive(Debug, Default)]
 pub(super) struct StaleTerm {
     since: Option<Nanos>,
@@ -49,6 +49,11 @@ impl StaleTerm {
         let needs_log = now - since >= timing.lease_expiry_wait() && !self.is_logged;
         self.is_logged |= needs_log;
         TermCheck::Stale { needs_log }
+    }
+
+    /// Returns true if the difference has lasted longer than a read may lag.
+    pub(super) const fn has_lasted(&self) -> bool {
+        self.is_logged
     }
 }
 

@@ -11,6 +11,11 @@ use crate::trial::{Countdown, Trial, TrialAction};
 #[derive(Debug, Default)]
 pub(super) struct Policies {
     active: (PolicyVersion, Policy),
+    /// The policy that this host saved before a restart, while ZooKeeper has nothing as new. ZooKeeper may have
+    /// lost it, and then a leader on this host stores it again.
+    saved: Option<(PolicyVersion, Policy)>,
+    /// The version that ZooKeeper names now, which goes back if it loses data; `None` until it was read.
+    recorded: Option<PolicyVersion>,
     next: Option<(PolicyVersion, Policy)>,
     trial: Option<Countdown>,
     /// Time of the last change of `active` or `trial`.
@@ -18,8 +23,24 @@ pub(super) struct Policies {
 }
 
 impl Policies {
-    pub(super) const fn active(&self) -> &(PolicyVersion, Policy) {
-        &self.active
+    pub(super) fn active(&self) -> &(PolicyVersion, Policy) {
+        self.saved.as_ref().unwrap_or(&self.active)
+    }
+
+    pub(super) const fn recorded(&self) -> Option<PolicyVersion> {
+        self.recorded
+    }
+
+    pub(super) const fn set_recorded(&mut self, version: PolicyVersion) {
+        self.recorded = Some(version);
+    }
+
+    pub(super) fn set_saved(&mut self, version: PolicyVersion, policy: Policy) {
+        self.saved = Some((version, policy));
+    }
+
+    pub(super) fn drop_saved(&mut self) {
+        self.saved = None;
     }
 
     pub(super) const fn next(&self) -> Option<&(PolicyVersion, Policy)> {
@@ -31,10 +52,11 @@ impl Policies {
     }
 
     pub(super) fn set_active(&mut self, version: PolicyVersion, policy: Policy, now: Nanos) {
-        if version != self.active.0 {
+        if version != self.active().0 {
             self.changed_at = now;
         }
         self.active = (version, policy);
+        self.saved.take_if(|(saved, _)| *saved <= version);
         self.next.take_if(|(next, _)| *next <= version);
     }
 
@@ -42,6 +64,7 @@ impl Policies {
     pub(super) fn set_next(&mut self, version: PolicyVersion, policy: Policy) -> bool {
         let is_newer = version > self.active.0;
         if is_newer {
+            self.saved.take_if(|(saved, _)| *saved <= version);
             self.next = Some((version, policy));
         }
         is_newer

@@ -2,16 +2,15 @@
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
+    string::String,
     vec::Vec,
 };
 use core::time::Duration;
 
-use weir_model::{
-    Incarnation, Nanos, NodeId, Policy, PolicyVersion, Term,
-    message::{FromNode, ToNode},
-};
+use weir_model::{Incarnation, Nanos, NodeId, Policy, PolicyVersion, Term, message::ToNode};
 
 use super::{
+    data_loss::DataLoss,
     interface::{Event, HostUpdate, MemberConfig, Output, Request},
     leader_answers::LeaderSearch,
     obstacles::{RetryPause, StaleTerm},
@@ -28,7 +27,7 @@ use crate::{
 /// A node's membership during one incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Membership {
-    /// It has not been in the roster.
+    /// It is not in the roster, and wants to join.
     #[default]
     Candidate,
     /// It is in the roster.
@@ -41,7 +40,7 @@ pub(super) enum Membership {
 #[derive(Debug)]
 pub struct Member {
     pub(super) config: MemberConfig,
-    /// The latest content of `term` in ZooKeeper.
+    /// The newest content of `term` that was read from ZooKeeper.
     pub(super) term: Option<TermRecord>,
     /// The highest term that any node is known to have promised.
     pub(super) at_least: Term,
@@ -53,7 +52,20 @@ pub struct Member {
     pub(super) policies: Policies,
     pub(super) candidacy: Candidacy,
     pub(super) stale_term: StaleTerm,
+    pub(super) data_loss: DataLoss,
     pub(super) leader_search: LeaderSearch,
+    /// The leader in the latest [`Output::Follow`].
+    pub(super) followed: Option<(NodeId, String)>,
+    /// The time of the latest commit that this node received.
+    pub(super) last_commit: Option<Nanos>,
+    /// True if the latest proposal left this node nothing, as it does before a removal.
+    is_being_removed: bool,
+    /// The policy of the latest proposal.
+    pub(super) proposed_policy: PolicyVersion,
+    /// The start of an orderly stop.
+    pub(super) stop_began: Option<Nanos>,
+    /// The latest term whose leader has let this node stop.
+    pub(super) dismissed_in: Option<Term>,
     pub(super) is_taking_over: bool,
     pub(super) retry: RetryPause,
     pub(super) leader: Option<Leader>,
@@ -82,7 +94,14 @@ impl Member {
             is_connected: false,
             policies: Policies::default(),
             stale_term: StaleTerm::default(),
+            data_loss: DataLoss::default(),
             leader_search: LeaderSearch::default(),
+            followed: None,
+            last_commit: None,
+            is_being_removed: false,
+            proposed_policy: PolicyVersion(0),
+            stop_began: None,
+            dismissed_in: None,
             is_taking_over: false,
             retry: RetryPause::default(),
             leader: None,
@@ -105,16 +124,19 @@ impl Member {
     /// Other restarted voters would promise that term too, while the leader of a higher one may still have a
     /// majority.
     pub fn remember_term(&mut self, term: Term) {
+        self.data_loss.bare_term = Some(term);
         self.at_least = self.at_least.max(term);
     }
 
     /// Handles a tick. `work` is the processor time that this thread has used since the previous one.
     pub fn tick(&mut self, work: Duration, now: Nanos) {
         self.search(now);
+        self.repair(now);
         self.campaign(now);
         self.repeat_removals(now);
         self.drive_leader(Input::Tick(work), now);
         self.advance_trial(now);
+        self.follow();
     }
 
     /// Records whether a ZooKeeper server answers.
@@ -138,22 +160,23 @@ impl Member {
         self.resign("another host is registered under its identity");
         self.request(Request::Resign);
         self.membership = Membership::Candidate;
-        self.outputs.push_back(Output::Follow(None));
+        self.follow();
         Some(HostUpdate::Member(None))
     }
 
     /// Handles the content of `term`.
     pub fn set_term(&mut self, record: TermRecord, now: Nanos) -> HostUpdate {
+        let record = self.accept_term(record, now);
         let term = record.term;
         let is_deposed = self.leads_before(term);
         if is_deposed && record.leader != Some(self.config.node) {
             self.resign("a newer term is in force");
         }
-        self.follow(&record);
+        self.end_search(term);
+        self.follow();
         self.at_least = self.at_least.max(term);
         self.candidacy.set_term(term, now);
         let lease = record.lease;
-        self.term = Some(record);
         match self.registration {
             Some(incarnation) => self.start_incarnation(incarnation, term, lease),
             None => HostUpdate::Promise(term),
@@ -178,15 +201,28 @@ impl Member {
         }
     }
 
-    /// Handles the roster. Returns `None` while another host may own this identity and its record.
+    /// Handles the roster. Returns `None` while another host may own this identity and its record, and for an
+    /// outdated listing: that lacks members and floors, or has ones that were removed since.
     pub fn set_roster(&mut self, roster: Roster, now: Nanos) -> Option<HostUpdate> {
+        if self.data_loss.older_term.is_some() || roster.version < self.data_loss.min_roster_version
+        {
+            self.data_loss.older_roster = Some(roster);
+            return None;
+        }
+        self.data_loss.older_roster = None;
+        self.data_loss.min_roster_version = roster.version;
+        self.data_loss.has_roster = true;
+        self.data_loss.has_listing = true;
         let mut members = roster.members.iter();
         let own = members.find(|member| member.node == self.config.node);
         let own = own.cloned();
-        self.set_members(roster, now);
+        self.roster = roster;
+        self.drive_leader(Input::Members(self.roster.members.clone()), now);
         self.registration?;
         self.membership = match (&own, self.membership) {
             (Some(_), _) => Membership::Member,
+            // It was forgotten while it was away, or ZooKeeper has lost its record.
+            (None, Membership::Member) if !self.is_being_removed => Membership::Candidate,
             (None, Membership::Member) => {
                 self.log(Event::Removed);
                 self.resign("it was removed");
@@ -223,9 +259,20 @@ impl Member {
         let term = match message {
             ToNode::Propose(propose) => {
                 self.period = propose.period;
+                self.is_being_removed = propose.lease.is_zero();
+                self.proposed_policy = propose.policy;
                 propose.position.term
             }
-            ToNode::Commit(commit) => commit.position.term,
+            ToNode::Commit(commit) => {
+                if commit.position.generation.0 > 0 {
+                    self.last_commit = Some(now);
+                    self.candidacy.record_commit();
+                }
+                if commit.may_stop {
+                    self.dismissed_in = self.dismissed_in.max(Some(commit.position.term));
+                }
+                commit.position.term
+            }
             ToNode::CampaignRequest(request) => request.term,
             ToNode::Lease(_) => return,
         };
@@ -236,13 +283,6 @@ impl Member {
     #[must_use]
     pub fn is_removed(&self) -> bool {
         self.membership == Membership::Removed
-    }
-
-    /// Returns true if this node may send the message to the leader: reports of a removed member would admit it
-    /// again.
-    #[must_use]
-    pub fn may_send(&self, message: &FromNode) -> bool {
-        !self.is_removed() || !matches!(message, FromNode::Report(_))
     }
 
     /// Returns the newest term that was read from ZooKeeper.
@@ -275,6 +315,11 @@ impl Member {
         self.policies.trial()
     }
 
+    /// Sets the policy that this host saved before its daemon restarted.
+    pub fn remember_policy(&mut self, version: PolicyVersion, policy: Policy) {
+        self.policies.set_saved(version, policy);
+    }
+
     /// Sets the policy that is active according to ZooKeeper.
     pub fn set_policy(&mut self, version: PolicyVersion, policy: Policy, now: Nanos) {
         self.policies.set_active(version, policy.clone(), now);
@@ -290,12 +335,13 @@ impl Member {
 
     /// Returns the version of the active policy according to ZooKeeper.
     #[must_use]
-    pub const fn policy_version(&self) -> PolicyVersion {
+    pub fn policy_version(&self) -> PolicyVersion {
         self.policies.active().0
     }
 
     /// Handles the record of the active policy.
     pub fn set_policy_record(&mut self, record: PolicyRecord, now: Nanos) {
+        self.policies.set_recorded(record.version);
         self.drive_leader(Input::Recorded(record), now);
     }
 

@@ -310,6 +310,10 @@ impl Host for LocalHost {
         self.state_file.term()
     }
 
+    fn reset_term(&mut self, term: Term) {
+        self.state_file.reset_term(term);
+    }
+
     fn save_membership(&mut self, is_member: bool) {
         if is_member != self.state_file.is_member() {
             info!(is_member, "membership changed");

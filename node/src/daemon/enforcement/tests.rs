@@ -263,6 +263,7 @@ fn non_members_enforce_no_unleased_share() {
         assert!(!passes(&enforcement), "not before the commit");
         enforcement.receive(
             ToNode::Commit(Commit {
+                may_stop: false,
                 position: position(2),
             }),
             |_| {},

@@ -128,6 +128,7 @@ impl StreamState {
             && report.policy == before.policy
             && report.prepared == before.prepared
             && report.abstains == before.abstains
+            && report.is_stopping == before.is_stopping
             && report.period == before.period
             && report.lists == before.lists;
         if !is_alike {

@@ -4,7 +4,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
 use weir_model::{
-    Amount, Generation, Limit, LimitId, Nanos, PolicyVersion,
+    Amount, Generation, Incarnation, Limit, LimitId, Nanos, PolicyVersion,
     message::{LimitReport, ListReport, Report, Timestamp},
 };
 
@@ -14,6 +14,7 @@ use crate::{
     demand::Meter,
     record::MemberRecord,
     slots::Cached,
+    timing::Timing,
 };
 
 /// The state of one member.
@@ -31,6 +32,8 @@ pub(crate) struct Member {
     /// The latest proposal that this incarnation acknowledged, and the time of the acknowledgement.
     pub(crate) acknowledged: Option<(Generation, Nanos)>,
     pub(crate) committed: Generation,
+    /// True if it is a voter whose daemon is stopping, and no other member can or has to take its vote.
+    pub(crate) may_stop: bool,
     /// The start of the lease of the latest proposal.
     pub(crate) anchor: Option<LeaseStart>,
     /// The time of the first proposal since its last answer.
@@ -75,6 +78,20 @@ pub(crate) struct LastReport {
     pub(crate) policy: PolicyVersion,
     pub(crate) prepared: PolicyVersion,
     pub(crate) abstains: bool,
+    pub(crate) is_stopping: bool,
+}
+
+/// Returns true if a message is a late one of an earlier incarnation. `latest` is the node's latest timestamp, with
+/// the time of its arrival.
+///
+/// Incarnations grow, except after ZooKeeper has lost data. So a lower one counts once the higher one is silent.
+pub(crate) fn is_superseded(
+    incarnation: Incarnation,
+    (latest, arrived): (Timestamp, Nanos),
+    timing: Timing,
+    now: Nanos,
+) -> bool {
+    incarnation < latest.incarnation && now - arrived <= timing.max_report_age()
 }
 
 impl Count {
@@ -106,6 +123,7 @@ impl LastReport {
             policy: report.policy,
             prepared: report.prepared,
             abstains: report.abstains,
+            is_stopping: report.is_stopping,
         }
     }
 
@@ -134,6 +152,7 @@ impl Member {
             lists: Vec::new(),
             acknowledged: None,
             committed: Generation(0),
+            may_stop: false,
             anchor: None,
             unanswered_since: None,
             counts: Vec::new(),
@@ -187,6 +206,7 @@ impl Member {
     pub(crate) fn start_incarnation(&mut self) {
         self.acknowledged = None;
         self.committed = Generation(0);
+        self.may_stop = false;
         self.anchor = None;
         self.unanswered_since = None;
     }

@@ -175,7 +175,7 @@ impl Roster {
     /// Records a node's incarnation, to detect the restart of a removed member.
     pub(crate) fn record_restart(&mut self, node: NodeId, incarnation: Incarnation) {
         if let Some(removed) = self.removed.get_mut(&node) {
-            removed.is_back |= incarnation > removed.incarnation;
+            removed.is_back |= incarnation != removed.incarnation;
         }
     }
 

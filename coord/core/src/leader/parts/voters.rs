@@ -14,12 +14,14 @@ use core::time::Duration;
 
 use weir_model::{
     Generation, Nanos, NodeId,
-    message::{Ack, Report, Timestamp},
+    message::{Ack, Timestamp},
     partition::Version,
 };
 
+use super::member::is_superseded;
 use crate::{
     rules::{Mutation, Rules},
+    timing::Timing,
     voters::majority,
 };
 
@@ -100,26 +102,24 @@ impl Voters {
         voters.filter(|voter| !is_so(*voter)).collect()
     }
 
-    /// Records the timestamp of a report. A new incarnation has lost its register.
-    pub(crate) fn record_report(&mut self, report: &Report, now: Nanos) {
-        self.record_timestamp(report.node, report.timestamp, now);
-    }
-
-    /// Records a timestamp. A promise has one too, and arrives earlier than the first report.
-    pub(crate) fn record_timestamp(&mut self, node: NodeId, timestamp: Timestamp, now: Nanos) {
+    /// Records the timestamp of a report or a promise. A new incarnation has lost its register.
+    pub(crate) fn record_timestamp(
+        &mut self,
+        node: NodeId,
+        timestamp: Timestamp,
+        timing: Timing,
+        now: Nanos,
+    ) {
         let Some(voter) = self.voters.get_mut(&node) else {
             return;
         };
-        let incarnation = timestamp.incarnation;
-        match voter
-            .last_timestamp
-            .map(|(timestamp, _)| timestamp.incarnation)
-        {
-            Some(known) if incarnation < known => return,
-            Some(known) if incarnation > known => {
+        if let Some(latest) = voter.last_timestamp {
+            if is_superseded(timestamp.incarnation, latest, timing, now) {
+                return;
+            }
+            if timestamp.incarnation != latest.0.incarnation {
                 (voter.base, voter.partitions) = (None, Version::default());
             }
-            _ => {}
         }
         voter.last_timestamp = Some((timestamp, now));
     }
@@ -216,10 +216,10 @@ mod tests {
         let mut voters = Voters::new([silent, other].into(), Rules::ALL);
         let wait = Duration::from_secs(2);
         for node in [silent, other] {
-            voters.record_timestamp(node, TIMESTAMP, Nanos::ZERO);
+            voters.record_timestamp(node, TIMESTAMP, Timing::DEFAULT, Nanos::ZERO);
             assert!(voters.record_vote(&vote(node, 3)));
         }
-        voters.record_timestamp(other, TIMESTAMP, Nanos::ZERO + wait);
+        voters.record_timestamp(other, TIMESTAMP, Timing::DEFAULT, Nanos::ZERO + wait);
         assert!(voters.record_vote(&vote(other, 9)));
         voters.drop_silent_bases(wait, Generation(9), Nanos::ZERO + wait);
         assert_eq!(voters.oldest_base(), Some(Generation(3)));

@@ -342,7 +342,12 @@ fn pages_of_demoted_keys_are_removed_despite_a_silent_voter() {
         let voters = reports.iter().map(|report| report.node).collect();
         leader.voters = Voters::new(voters, Rules::ALL);
         for report in &reports {
-            leader.voters.record_report(report, pair.now);
+            (leader.voters).record_timestamp(
+                report.node,
+                report.timestamp,
+                leader.timing,
+                pair.now,
+            );
         }
         let [.., report] = &reports;
         assert!(leader.voters.record_vote(&Ack {

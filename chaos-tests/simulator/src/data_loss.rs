@@ -1,0 +1,80 @@
+//! ZooKeeper is restored from an older copy, or comes back empty.
+
+use std::time::Duration;
+
+use weir_coord_core::{member::Memory, record::TermRecord, voters::has_majority_in_each};
+
+use crate::{host::Host, world::World};
+
+/// The shortest outage of such an ensemble: its servers stop and start.
+const MIN_OUTAGE: Duration = Duration::from_millis(1_500);
+
+impl World {
+    /// Draws the backups and losses of one tick.
+    pub(super) fn inject_data_loss(&mut self) {
+        // The first policy is there from the start, but in a real fleet a leader stores it.
+        if self.rng.one_in(150) && self.zookeeper.term.leader.is_some() {
+            self.back_up_zookeeper();
+        }
+        // The operator's statement that a host is powered off is written to ZooKeeper alone.
+        let is_declared = self.removals.values().any(|is_powered_off| *is_powered_off);
+        if self.is_remembered() && !is_declared && self.rng.one_in(150 * self.faults.rarity.min(4))
+        {
+            let is_empty = self.rng.one_in(2);
+            let outage = MIN_OUTAGE + self.rng.up_to_ms(3_000);
+            self.lose_zookeeper_data(is_empty, outage);
+        }
+    }
+
+    /// Returns true if a majority of each voter set has saved the roster and a policy. No fleet outlives the loss of
+    /// these together with ZooKeeper's.
+    fn is_remembered(&self) -> bool {
+        let has_state = |host: &&Host| {
+            let machine = &host.machine;
+            let roster = machine.memory().and_then(Memory::roster);
+            let has_roster = roster.is_some_and(|roster| {
+                let stored = &self.zookeeper.roster;
+                !stored.members.is_empty() && roster.version >= stored.version
+            });
+            has_roster && machine.saved().0.is_some() && machine.disk.is_current()
+        };
+        let hosts = self.hosts.iter().filter(has_state);
+        let hosts = hosts.map(|host| host.id).collect();
+        // A second loss before the repair loses nothing more.
+        let term = self.lost_term.as_ref().unwrap_or(&self.zookeeper.term);
+        has_majority_in_each(&term.voter_sets(), &hosts)
+    }
+
+    /// Returns true from a loss of data until ZooKeeper has a later term and a policy again.
+    pub(super) fn is_data_lost(&mut self) -> bool {
+        let zookeeper = &self.zookeeper;
+        self.lost_term.take_if(|lost| {
+            let is_later = zookeeper.term.term > lost.term && !zookeeper.term.is_behind(lost);
+            is_later && zookeeper.in_force.version >= lost.policy
+        });
+        self.lost_term.is_some()
+    }
+
+    /// Copies the data of ZooKeeper.
+    pub fn back_up_zookeeper(&mut self) {
+        self.note(|| "ZooKeeper is copied".to_owned());
+        self.backup = Some(self.zookeeper.clone());
+    }
+
+    /// Stops ZooKeeper. It returns with the latest copy, or empty.
+    pub fn lose_zookeeper_data(&mut self, is_empty: bool, outage: Duration) {
+        let copy = self.backup.clone().filter(|_| !is_empty);
+        let term = copy.as_ref().map(|copy| copy.term.clone());
+        self.note(|| format!("ZooKeeper loses its data, and returns with {term:?}"));
+        self.faults.data_losses += 1;
+        self.faults.steady_ticks = 0;
+        let lost = TermRecord {
+            policy: self.zookeeper.in_force.version,
+            ..self.zookeeper.term.clone()
+        };
+        self.lost_term.get_or_insert(lost);
+        self.zookeeper.restore(copy, self.now + outage);
+        self.oracle.forget_leaders();
+        self.notify_watchers();
+    }
+}

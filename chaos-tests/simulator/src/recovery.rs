@@ -1,0 +1,130 @@
+//! Guarantee 8, *recovers*: at the end of a run all faults are repaired, and the fleet has to work again.
+
+use std::time::Duration;
+
+use weir_model::Nanos;
+
+use crate::{faults::RECOVERY_TICKS, host::Daemon, limit::FINEST, settings::TIMING, world::World};
+
+/// Maximum number of ticks with a quarter of the budget idle after a recovery. Budget that moves between
+/// hosts is unused for an instant.
+const MAX_IDLE_TICKS: u64 = 5;
+
+impl World {
+    /// Repairs all faults, and injects no more. The check of the recovery follows after [`RECOVERY_TICKS`].
+    pub fn repair_faults(&mut self) {
+        let now = self.now;
+        self.note(|| "faults are repaired".to_owned());
+        self.settings.faults = false;
+        self.faults.calm_from_tick = Some(self.tick_number());
+        self.network.deliver_everything(now);
+        self.zookeeper.down_until = self.zookeeper.down_until.min(now);
+        for host in 0..self.hosts.len() {
+            self.hosts[host].machine.end_shortage();
+            self.hosts[host].paused_until = Nanos::ZERO;
+            self.resume(host);
+            self.hurry_stop(host);
+            self.boot(host);
+        }
+    }
+
+    /// Checks that the fleet works again: a leader commits, every member follows it, and the budget is used.
+    pub(super) fn check_recovery(&mut self, tick: u64) {
+        let calm_from = self.faults.calm_from_tick;
+        if calm_from.is_none_or(|ceased| tick < ceased + RECOVERY_TICKS) {
+            return;
+        }
+        let mut daemons = self.hosts.iter().filter_map(|host| host.daemon.as_ref());
+        if !daemons.any(takes_part) {
+            return;
+        }
+        let gap = self.now - self.oracle.figures.last_commit;
+        let found = self
+            .missing_commits(gap)
+            .or_else(|| (0..self.hosts.len()).find_map(|host| self.missing_host(host)))
+            .or_else(|| self.idle_budget());
+        if let Some(details) = found {
+            self.oracle.report_violation("guarantee 8", details);
+        }
+    }
+
+    fn missing_commits(&self, gap: Duration) -> Option<String> {
+        let term = &self.zookeeper.term;
+        (gap > TIMING.step_down_timeout()).then(|| format!("no commit for {gap:?}: {term:?}"))
+    }
+
+    /// Returns the reason why a running host takes no part in the fleet, if there is one.
+    fn missing_host(&self, host: usize) -> Option<String> {
+        let state = &self.hosts[host];
+        let daemon = state.daemon.as_ref().filter(|daemon| takes_part(daemon))?;
+        let named = self
+            .zookeeper
+            .term
+            .leader
+            .and_then(|node| self.host_of(node));
+        let Some((leader, leading)) = named.and_then(|one| Some((one, self.hosts[one].leader()?)))
+        else {
+            return Some(format!("{:?} has no leader", self.zookeeper.term));
+        };
+        if host != leader && daemon.followed != Some(leader) {
+            return Some(format!(
+                "{host} follows {:?}, not {leader}",
+                daemon.followed
+            ));
+        }
+        if !self.is_in_roster(host) {
+            // The floors of replaced hosts may leave no room after a cut.
+            let mut members = self.zookeeper.roster.members.iter();
+            let has_absent = members.any(|member| self.host_of(member.node).is_none());
+            let has_room = !leading.rejects_join(state.id) && !has_absent;
+            return has_room.then(|| format!("{host} is not admitted"));
+        }
+        let is_leaving = self.removals.contains_key(&host);
+        (!self.has_grant(host) && !is_leaving).then(|| format!("{host} has no grant"))
+    }
+
+    /// Returns true if a host holds a lease for the first limit.
+    #[must_use]
+    pub fn has_grant(&self, host: usize) -> bool {
+        let state = &self.hosts[host];
+        let limit = self.policies.of(state.policy()).limits[0].id;
+        let expires = state.machine.kernel.grant(limit).map(|grant| grant.expires);
+        expires.is_some_and(|end| self.local(host) < end && end != Nanos::NEVER)
+    }
+
+    /// Returns the budget in use, if a quarter of it has been idle for too long.
+    fn idle_budget(&mut self) -> Option<String> {
+        let version = self.zookeeper.in_force.version;
+        if version.0 == 0 {
+            return Some("ZooKeeper has no policy".to_owned());
+        }
+        let budget = self.policies.budget(version, 0).rate.0;
+        let held = self.hosts.iter().filter_map(|host| {
+            let limit = &self.policies.of(host.policy()).limits[0];
+            let grant = host.machine.kernel.grant(limit.id)?;
+            let effective = grant.effective(host.clock.at(self.now));
+            Some(effective.rescaled_up(limit.scale, FINEST).rate.0)
+        });
+        let held: u64 = held.sum();
+        // Hosts that were replaced keep their floors, and the operator may have drained all others.
+        let members = self.zookeeper.roster.members.iter();
+        let (running, gone): (Vec<_>, Vec<_>) =
+            members.partition(|member| self.host_of(member.node).is_some());
+        let has_takers = running.iter().any(|member| !member.is_drained);
+        let limit = &self.policies.of(version).limits[0];
+        let floors = gone.iter().map(|member| member.floor(limit));
+        let reserved = floors.map(|floor| floor.rescaled_up(limit.scale, FINEST).rate.0);
+        let budget = budget.saturating_sub(reserved.sum());
+        let figures = &mut self.oracle.figures;
+        figures.poor_ticks = match has_takers && held < budget / 4 * 3 {
+            true => figures.poor_ticks + 1,
+            false => 0,
+        };
+        (figures.poor_ticks > MAX_IDLE_TICKS).then(|| format!("{held} of {budget} in use"))
+    }
+}
+
+/// Returns false for a removed host, which takes no part before its daemon restarts.
+fn takes_part(daemon: &Daemon) -> bool {
+    !daemon.member.is_removed()
+}

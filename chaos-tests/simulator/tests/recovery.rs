@@ -1,0 +1,177 @@
+//! Guarantee 8 in scripted runs: hosts come and go, and ZooKeeper loses data or is slow.
+
+use std::time::Duration;
+
+use weir_model::Term;
+use weir_sim::{Pattern, Settings, World, churn::AfterStop};
+
+const SEEDS: u64 = 5;
+
+/// Returns a fleet that has formed, after 8 s.
+fn fleet(seed: u64, hosts: usize) -> World {
+    let mut world = World::new(Settings {
+        pattern: Some(Pattern::Steady),
+        ..Settings::calm(seed, hosts, 0)
+    });
+    world.run_until_ms(8_000);
+    world
+}
+
+fn run_for(world: &mut World, ms: u64) {
+    world.run_until_ms(world.elapsed_ms() + ms);
+}
+
+/// Runs for a while, and asserts that these hosts never fall to their floors.
+fn assert_granted(world: &mut World, hosts: &[usize], ms: u64) {
+    for _ in 0..ms / 50 {
+        run_for(world, 50);
+        for &host in hosts {
+            let (seed, now) = (world.settings.seed, world.elapsed_ms());
+            assert!(world.has_grant(host), "seed {seed}: {host} at {now} ms");
+        }
+    }
+}
+
+fn assert_recovers(mut world: World) {
+    world.recover();
+    world.assert_kept();
+}
+
+#[test]
+fn hosts_that_were_replaced_do_not_vote() {
+    for seed in 1..=SEEDS {
+        let mut world = fleet(seed, 3);
+        for turn in 0..9 {
+            let host = turn % 3;
+            match turn % 2 {
+                0 => world.replace(host),
+                _ => world.stop(host, Duration::ZERO, AfterStop::Replace),
+            }
+            assert_granted(&mut world, &[(host + 1) % 3, (host + 2) % 3], 6_000);
+            let voters = &world.zookeeper.term.voters;
+            assert_eq!(voters.len(), 3);
+            assert!(voters.iter().all(|voter| world.host_of(*voter).is_some()));
+        }
+        assert_recovers(world);
+    }
+}
+
+#[test]
+fn either_of_two_hosts_can_reboot() {
+    for seed in 1..=SEEDS {
+        let mut world = fleet(seed, 2);
+        for turn in 0..4 {
+            let host = turn % 2;
+            let away = Duration::from_secs(5);
+            world.stop(host, Duration::ZERO, AfterStop::Reboot(away));
+            // The next host stops while this one still abstains.
+            assert_granted(&mut world, &[1 - host], 8_500 - 2_000 * (seed % 2));
+        }
+        assert_recovers(world);
+    }
+}
+
+#[test]
+fn the_last_host_goes_on_after_all_others_have_stopped_at_once() {
+    for (seed, hosts) in [(1, 3), (2, 3), (3, 5), (4, 5), (5, 9)] {
+        let mut world = fleet(seed, hosts);
+        for host in 1..hosts {
+            let away = Duration::from_secs(30);
+            world.stop(host, Duration::ZERO, AfterStop::Reboot(away));
+        }
+        assert_granted(&mut world, &[0], 10_000);
+        assert_recovers(world);
+    }
+}
+
+#[test]
+fn five_voters_shrink_to_three_when_two_stay_away() {
+    let mut world = fleet(1, 5);
+    world.kill(3, true, Duration::from_secs(60));
+    world.kill(4, true, Duration::from_secs(60));
+    run_for(&mut world, 8_000);
+    assert_eq!(world.zookeeper.term.voters.len(), 3);
+    world.kill(2, true, Duration::from_secs(60));
+    assert_granted(&mut world, &[0, 1], 10_000);
+    assert_recovers(world);
+}
+
+#[test]
+fn a_running_leader_writes_lost_data_again_without_a_gap() {
+    for seed in 1..=SEEDS * 2 {
+        let mut world = fleet(seed, 3);
+        world.back_up_zookeeper();
+        world.replace(1);
+        world.write_policy();
+        run_for(&mut world, 8_000);
+        let (before, roster) = (world.zookeeper.term.clone(), world.zookeeper.roster.clone());
+        world.lose_zookeeper_data(seed.is_multiple_of(2), Duration::from_secs(3));
+        assert_granted(&mut world, &[0, 1, 2], 6_000);
+        let zookeeper = &world.zookeeper;
+        assert_eq!(zookeeper.term.term, before.term.next());
+        assert_eq!(zookeeper.term.voters, before.voters);
+        assert_eq!(zookeeper.in_force.version.0, 2);
+        let members = &zookeeper.roster.members;
+        assert_eq!(members.len(), roster.members.len());
+        assert!(roster.members.iter().all(|one| members.contains(one)));
+        assert_recovers(world);
+    }
+}
+
+/// The host that stays away still spends its floor, and only the others' state files name it.
+#[test]
+fn restarted_daemons_write_lost_data_again() {
+    for seed in 1..=SEEDS * 2 {
+        let mut world = fleet(seed, 3);
+        world.back_up_zookeeper();
+        world.replace(1);
+        run_for(&mut world, 8_000);
+        world.lose_zookeeper_data(seed.is_multiple_of(2), Duration::from_secs(3));
+        world.kill(1, false, Duration::from_secs(60));
+        world.kill(0, true, Duration::from_secs(4));
+        world.kill(2, true, Duration::from_secs(5));
+        run_for(&mut world, 12_000);
+        assert!(world.is_in_roster(1), "seed {seed}");
+        assert_granted(&mut world, &[0, 2], 2_000);
+        assert_recovers(world);
+    }
+}
+
+#[test]
+fn a_host_with_the_state_of_an_earlier_fleet_joins_without_a_new_term() {
+    let mut earlier = fleet(1, 4);
+    for host in [0, 1, 2, 3, 0, 1] {
+        earlier.replace(host);
+        run_for(&mut earlier, 6_000);
+    }
+    let memory = earlier.hosts[0].machine.memory().expect("it has run");
+
+    let mut world = fleet(2, 4);
+    let term = world.zookeeper.term.term;
+    assert!(term > Term(0) && memory.term.term > term.next());
+    let is_idle = |host: &usize| {
+        let voters = &world.zookeeper.term.voters;
+        world.leader() != Some(*host) && !voters.contains(&world.hosts[*host].id)
+    };
+    let host = (0..4).find(is_idle).expect("one of four does not vote");
+    world.kill(host, true, Duration::from_millis(100));
+    world.hosts[host].machine.save_memory(memory.clone());
+    run_for(&mut world, 5_000);
+    assert_granted(&mut world, &[0, 1, 2, 3], 2_000);
+    assert_eq!(world.zookeeper.term.term, term);
+    world.assert_kept();
+}
+
+/// Each take-over lasts longer than voters wait for the first message of a leader.
+#[test]
+fn a_slow_zookeeper_does_not_keep_leaders_from_beginning() {
+    for seed in 1..=SEEDS {
+        let mut world = fleet(seed, 3);
+        world.zookeeper.latency = Duration::from_millis(900);
+        let leader = world.leader().expect("the fleet has formed");
+        world.kill(leader, false, Duration::from_millis(100));
+        run_for(&mut world, 20_000);
+        assert_granted(&mut world, &[0, 1, 2], 5_000);
+        world.assert_kept();
+    }
+}
