@@ -70,7 +70,9 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
                 )?;
                 keep_broken_daemon()?;
             }
-            build(&[program, "weir-node", "weir"])?;
+            let gate = (words.first() == Some(&"chaos")).then_some("weir-gate");
+            let packages = [program, "weir-node", "weir"].into_iter().chain(gate);
+            build(&packages.collect::<Vec<_>>())?;
         }
     }
     // Output files belong in `target` of the workspace, wherever this was called from. `fleet` writes none, and

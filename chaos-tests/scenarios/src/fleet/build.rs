@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use super::{
     daemon::Daemon,
     footprint::Footprint,
+    gate::Gate,
     network::Network,
     operator::Operator,
     plan::{INTERFACE, Plan, SOURCES, Site},
@@ -37,6 +38,8 @@ pub struct Setup {
     pub waiting: usize,
     /// True if daemons read wall clocks that tests can set.
     pub wall_clocks: bool,
+    /// True if each host runs a gate.
+    pub has_gates: bool,
     /// Rule that the daemons break.
     pub broken_rule: Option<String>,
     /// Daemon to begin with, if it is not this build's.
@@ -52,6 +55,7 @@ impl Setup {
             limits: None,
             waiting: 0,
             wall_clocks: false,
+            has_gates: false,
             broken_rule: None,
             former_daemon: None,
         }
@@ -108,6 +112,7 @@ fn build(setup: Setup) -> Result<Fleet> {
         program,
         footprint,
         daemons,
+        gates: Vec::new(),
     };
     let started = fleet.plan.hosts.len() - setup.waiting;
 
@@ -125,7 +130,20 @@ fn build(setup: Setup) -> Result<Fleet> {
         fs::write(fleet.limits_file(), limits)?;
         progress::step("limits", || put_in_force(&fleet, started))?;
     }
+    if setup.has_gates {
+        start_gates(&mut fleet)?;
+    }
     Ok(fleet)
+}
+
+fn start_gates(fleet: &mut Fleet) -> Result<()> {
+    let program = fleet.operator.daemon().with_file_name("weir-gate");
+    for (site, daemon) in fleet.plan.hosts.iter().zip(&fleet.daemons) {
+        let mut gate = Gate::configure(&program, daemon.directory(), site, &fleet.plan.clients[0])?;
+        gate.start(site)?;
+        fleet.gates.push(gate);
+    }
+    Ok(())
 }
 
 fn require_root() -> Result<()> {

@@ -35,10 +35,15 @@ pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 /// Returns the metrics of the daemon in the current network namespace.
 pub(crate) fn metrics(within: Duration) -> Result<String> {
+    page("/metrics", within)
+}
+
+/// Returns a page of that daemon, with the head of the response.
+pub(super) fn page(path: &str, within: Duration) -> Result<String> {
     let server = SocketAddr::from((Ipv4Addr::LOCALHOST, METRICS_PORT));
     let mut stream = TcpStream::connect_timeout(&server, within)?;
     stream.set_read_timeout(Some(within))?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     Ok(answer)
@@ -113,7 +118,7 @@ bpffs = "{bpffs}"
 listen = "127.0.0.1:{METRICS_PORT}"
 "#,
             fleet = plan.name,
-            state = self.directory.join("state").display(),
+            state = self.state().display(),
             id = fs::read_to_string(RANDOM_UUID).context(RANDOM_UUID)?.trim(),
             name = site.name,
             socket = self.socket().display(),
@@ -124,7 +129,7 @@ listen = "127.0.0.1:{METRICS_PORT}"
             lease = timing.lease.as_millis(),
             bpffs = bpffs.display(),
         );
-        fs::create_dir_all(self.directory.join("state"))?;
+        fs::create_dir_all(self.state())?;
         fs::write(self.configuration(), text)?;
         Ok(())
     }
@@ -192,6 +197,11 @@ listen = "127.0.0.1:{METRICS_PORT}"
     /// Returns the process number while the daemon runs.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
+    }
+
+    /// Returns its state directory.
+    pub(super) fn state(&self) -> PathBuf {
+        self.directory.join("state")
     }
 
     /// Returns the socket for `weir`.

@@ -3,6 +3,7 @@
 use std::{process::Command, time::Duration};
 
 use anyhow::{Context as _, Result};
+use nix::sys::signal::Signal;
 
 use super::{plan::INTERFACE, running::Fleet};
 use crate::{clock, command, process};
@@ -37,12 +38,14 @@ impl Fleet {
     /// until [`Fleet::boot`].
     pub fn power_off(&mut self, host: usize) -> Result<()> {
         self.link(host, false)?;
+        self.end_gate(host, Signal::SIGKILL)?;
         self.kill(host)?;
         self.detach(host)
     }
 
-    /// Stops the daemon as an init system does, then powers the host off.
+    /// Stops gate and daemon as an init system does, then powers the host off.
     pub(crate) fn shut_down(&mut self, host: usize) -> Result<()> {
+        self.end_gate(host, Signal::SIGTERM)?;
         self.daemons[host].stop()?;
         self.link(host, false)?;
         self.detach(host)
@@ -67,7 +70,8 @@ impl Fleet {
             site.namespace.has_xdp(INTERFACE).then_some(())
         })
         .with_context(|| self.logs())?;
-        self.link(host, true)
+        self.link(host, true)?;
+        self.start_gate(host)
     }
 
     /// Limits a running daemon to the descriptors that it has open, or restores the default.

@@ -2,8 +2,10 @@
 //! daemon on each host.
 
 mod build;
+mod churn;
 pub(crate) mod daemon;
 mod footprint;
+mod gate;
 mod host_faults;
 mod log;
 mod network;

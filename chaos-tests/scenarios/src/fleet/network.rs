@@ -29,6 +29,8 @@ pub(crate) struct NetworkFault {
 pub(crate) enum NetworkFaultKind {
     /// Drops this percentage of packets.
     Lose(u8),
+    /// Drops all packets from and to this TCP port.
+    ClosePort(u16),
     /// Duplicates this percentage of packets.
     Repeat(u8),
     /// Resets the connections of this share of TCP segments, in parts of ten thousand.
@@ -89,7 +91,7 @@ fn rules<'a>(faults: impl Iterator<Item = &'a NetworkFault>) -> String {
     );
     let mut all: Vec<&NetworkFault> = faults.collect();
     all.sort_by_key(|disturbance| match disturbance.how {
-        NetworkFaultKind::Lose(_) => 0,
+        NetworkFaultKind::Lose(_) | NetworkFaultKind::ClosePort(_) => 0,
         NetworkFaultKind::Reset(_) => 1,
         NetworkFaultKind::Repeat(_) => 2,
     });
@@ -102,6 +104,14 @@ fn rules<'a>(faults: impl Iterator<Item = &'a NetworkFault>) -> String {
                     "  ip saddr {from} ip daddr {} {share}drop\n",
                     set(to)
                 ));
+            }
+            NetworkFaultKind::ClosePort(port) => {
+                for end in ["sport", "dport"] {
+                    let to = set(to);
+                    text.push_str(&format!(
+                        "  ip saddr {from} ip daddr {to} tcp {end} {port} drop\n"
+                    ));
+                }
             }
             NetworkFaultKind::Reset(part) => {
                 let share = share(*part, 10_000);

@@ -20,6 +20,10 @@ pub const MANAGEMENT: &str = "198.18.0.0/18";
 pub const ZOOKEEPER_PORT: u16 = 2181;
 /// gRPC port of the nodes.
 pub const GRPC_PORT: u16 = 7946;
+/// Port of the gates for requests.
+pub const GATE_PORT: u16 = 8000;
+/// Port of the gates for each other.
+pub const PEERS_PORT: u16 = 7947;
 /// TCP port of the flows with congestion control.
 pub const FLOW_PORT: u16 = 8080;
 

@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 use super::{
     daemon::{self, Daemon},
     footprint::Footprint,
+    gate::Gate,
     log,
     network::Network,
     operator::Operator,
@@ -55,6 +56,8 @@ pub struct Fleet {
     pub(super) program: PathBuf,
     pub(super) footprint: Footprint,
     pub(super) daemons: Vec<Daemon>,
+    /// The gate of each host; empty in a fleet without gates.
+    pub(super) gates: Vec<Gate>,
 }
 
 impl Fleet {
@@ -140,6 +143,13 @@ impl Fleet {
         Ok(value.trim().parse()?)
     }
 
+    /// Returns true if a host's daemon is ready, which needs grants from a leader.
+    pub(crate) fn has_grants(&self, host: usize) -> bool {
+        let namespace = &self.plan.hosts[host].namespace;
+        let page = namespace.inside(|| daemon::page("/readyz", daemon::ANSWER_WITHIN).ok());
+        page.is_ok_and(|page| page.is_some_and(|page| page.split(' ').nth(1) == Some("200")))
+    }
+
     /// Returns the log of a host's daemon, which all its runs share.
     pub(crate) fn log(&self, host: usize) -> Result<String> {
         let path = self.daemons[host].log();
@@ -163,9 +173,11 @@ impl Fleet {
             .next()
     }
 
-    /// Returns the last lines of every daemon's log.
+    /// Returns the last lines of the log of every daemon and gate.
     pub(crate) fn logs(&self) -> String {
-        let logs = self.daemons.iter().map(|daemon| log::tail(&daemon.log()));
+        let logs = self.daemons.iter().map(Daemon::log);
+        let logs = logs.chain(self.gates.iter().map(Gate::log));
+        let logs = logs.map(|path| log::tail(&path));
         logs.collect::<Vec<_>>().join("\n")
     }
 
@@ -181,6 +193,10 @@ impl Fleet {
             if log.exists() {
                 fs::copy(&log, &copy).with_context(|| copy.display().to_string())?;
             }
+        }
+        for (site, gate) in self.plan.hosts.iter().zip(&self.gates) {
+            let copy = directory.join(format!("{}-gate.log", site.name));
+            fs::copy(gate.log(), &copy).with_context(|| copy.display().to_string())?;
         }
         Ok(())
     }
@@ -203,6 +219,9 @@ impl Drop for Fleet {
             return;
         }
         drop(self.packet_delay.take());
+        for gate in &mut self.gates {
+            let _killed = gate.end(Signal::SIGKILL);
+        }
         for daemon in &mut self.daemons {
             // It may have been killed already.
             let _killed = daemon.kill();

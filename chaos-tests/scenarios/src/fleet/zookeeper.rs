@@ -6,7 +6,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr, TcpStream},
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
-    process::Child,
+    process::{Child, Command},
     time::Duration,
 };
 
@@ -20,7 +20,7 @@ use super::{
     log,
     plan::{Plan, Site, ZOOKEEPER_PORT},
 };
-use crate::{clock, namespace::Namespace};
+use crate::{clock, command, namespace::Namespace};
 
 /// ZooKeeper's tick. A session lasts at least two ticks.
 const SERVER_TICK: Duration = Duration::from_millis(500);
@@ -36,6 +36,9 @@ const JAVA_FLAGS: &str = "-Xms48m -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLeve
 /// Niceness of the servers relative to the daemons. In production their elections would not load the daemons'
 /// machines.
 const NICENESS: &str = "10";
+/// The directory of a server's snapshots and logs, and that of their copy.
+const DATA: &str = "data/version-2";
+const DATA_COPY: &str = "copy";
 const READY_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
@@ -132,6 +135,26 @@ impl Ensemble {
         }
         (0..self.len()).try_for_each(|server| self.start(server))?;
         self.wait_until_serving()
+    }
+
+    /// Copies the data of all servers while they run.
+    pub(crate) fn copy_data(&self) -> Result<()> {
+        self.servers.iter().try_for_each(|server| {
+            let mut copy = Command::new("cp");
+            copy.current_dir(&server.home)
+                .args(["-aT", DATA, DATA_COPY]);
+            command::run(&mut copy).map(drop)
+        })
+    }
+
+    /// Replaces the data of a server that does not run by the copy, or by nothing.
+    pub(crate) fn lose_data(&self, server: usize, is_empty: bool) -> Result<()> {
+        let home = &self.servers[server].home;
+        fs::remove_dir_all(home.join(DATA))?;
+        if !is_empty {
+            fs::rename(home.join(DATA_COPY), home.join(DATA))?;
+        }
+        Ok(())
     }
 
     /// Kills a server with SIGKILL.

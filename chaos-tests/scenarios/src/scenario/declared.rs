@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::{
     expect::{self, Expect},
+    quotas,
     testbed::{self, Needs, Testbed},
 };
 use crate::{
@@ -52,13 +53,30 @@ impl Declared {
     ) -> Result<PlayedScenario> {
         let found = there.take();
         let mut testbed = Testbed::for_needs(found, &self.needs)?;
+        let requests = testbed
+            .quotas
+            .as_mut()
+            .map(|quotas| quotas.begin(&testbed.fleet));
         let recording = progress::step("playing", || testbed.play(&self.script))?;
+        let requests = requests.map(|(customers, load)| (customers, load.finish()));
+        let recovery = progress::step("recovery", || testbed.check_recovery())?;
         let timing = testbed.fleet.timing;
         let running =
             (0..self.needs.hosts).filter_map(|host| testbed.fleet.daemon_resources(host).ok());
         let held = running.collect();
-        let (judgement, findings) =
+        let (judgement, mut findings) =
             expect::judge(&recording, &testbed::limit(), &timing, &self.expects);
+        // These depend on the machine's speed as much as the figures of packets do.
+        let judged = findings.iter().all(|finding| finding.judged);
+        let mut timed = Vec::from_iter(recovery);
+        if let Some(((customers, statuses), quotas)) = requests.zip(testbed.quotas.as_ref()) {
+            let judge = || quotas.judge(&testbed.fleet, &customers, self.script.faults());
+            findings.extend(progress::step("quotas", judge)?);
+            if self.expects.contains(&Expect::NoRefusal) {
+                timed.extend(quotas::without_refusal(&statuses));
+            }
+        }
+        findings.extend(timed.into_iter().map(|one| Finding { judged, ..one }));
         if !findings.iter().all(Finding::is_met) {
             let logs = directory.join(format!("logs-{}", clock::this_bin()));
             testbed.fleet.keep_logs(&logs)?;

@@ -73,6 +73,8 @@ pub(crate) enum Expect {
     ElasticKey,
     /// Both sources get at least this part of their rates in every second outside the settle intervals.
     KeysUse(f64),
+    /// No running gate refuses a request. The recording has packets only, so the scenario judges this.
+    NoRefusal,
 }
 
 /// One end of a fault.
@@ -138,6 +140,7 @@ impl Evaluation<'_> {
             Expect::AllOnFloor(episode, within) => self.on_floor(episode, within, true),
             Expect::FullOnceQuorum(ticks) => self.full_once_quorum(ticks),
             Expect::KeysUse(least) => [0, 1].map(|key| self.key_use(key, least)).to_vec(),
+            Expect::NoRefusal => Vec::new(),
             other => vec![self.examine_one(other)],
         }
     }
@@ -258,6 +261,7 @@ impl Evaluation<'_> {
             Expect::OnFloor(..)
             | Expect::AllOnFloor(..)
             | Expect::FullOnceQuorum(_)
+            | Expect::NoRefusal
             | Expect::KeysUse(_) => unreachable!("these have several findings"),
         }
     }

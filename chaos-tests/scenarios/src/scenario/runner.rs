@@ -11,7 +11,7 @@ use super::{
     report::Report,
     testbed::{Needs, Testbed},
 };
-use crate::{finding::Finding, fleet::Fleet};
+use crate::{finding::Finding, fleet::Fleet, progress};
 
 /// Maximum length of a failure's reason in the report; standard error has all of it.
 const MAX_REASON_LENGTH: usize = 160;
@@ -90,7 +90,8 @@ impl Scenario {
                 // The procedure may change the fleet permanently, so no other scenario uses it.
                 let mut testbed = Testbed::for_needs(there.take(), &needs)?;
                 let fleet = &mut testbed.fleet;
-                let findings = run(fleet, directory, options).with_context(|| fleet.logs())?;
+                let mut findings = run(fleet, directory, options).with_context(|| fleet.logs())?;
+                findings.extend(progress::step("recovery", || testbed.check_recovery())?);
                 (findings, None)
             }
         };

@@ -5,8 +5,9 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result};
 
-use super::resource_counts::ResourceCounts;
+use super::{quotas::Quotas, recovery, resource_counts::ResourceCounts};
 use crate::{
+    finding::Finding,
     fleet::{
         Fleet, Plan, Setup, Timing,
         plan::{FLOW_PORT, LIMITED_PORT, SOURCES},
@@ -46,6 +47,8 @@ pub(crate) struct Needs {
     pub flows: usize,
     /// True to add keyed limits and hot sources.
     pub keys: bool,
+    /// The strict quota of each customer, if the hosts run gates.
+    pub quota: Option<u64>,
     pub broken_rule: Option<String>,
     /// Daemon to begin with, if it is not this build's.
     pub former_daemon: Option<PathBuf>,
@@ -60,6 +63,7 @@ impl Needs {
         wall_clocks: false,
         flows: 0,
         keys: false,
+        quota: None,
         broken_rule: None,
         former_daemon: None,
     };
@@ -69,6 +73,8 @@ impl Needs {
 pub(crate) struct Testbed {
     needs: Needs,
     pub(super) fleet: Fleet,
+    /// `None` without gates.
+    pub(super) quotas: Option<Quotas>,
     /// True if no scenario has changed the fleet permanently.
     is_fresh: bool,
 }
@@ -94,6 +100,7 @@ impl Testbed {
             limits: Some(limits_file(needs)),
             waiting: needs.waiting,
             wall_clocks: needs.wall_clocks,
+            has_gates: needs.quota.is_some(),
             broken_rule: needs.broken_rule.clone(),
             former_daemon: needs.former_daemon.clone(),
             ..Setup::new(Plan::of_this_process(
@@ -104,12 +111,28 @@ impl Testbed {
             )?)
         };
         let fleet = setup.build()?;
+        let quotas = needs
+            .quota
+            .map(|quota| Quotas::apply(&fleet, quota))
+            .transpose()?;
         progress::step("settling", || fleet.settle())?;
-        Ok(Self {
+        let mut testbed = Self {
             needs: needs.clone(),
             fleet,
+            quotas,
             is_fresh: true,
-        })
+        };
+        if testbed.quotas.is_some() {
+            progress::step("gates", || testbed.check_recovery())?;
+        }
+        Ok(testbed)
+    }
+
+    /// Checks guarantee 8, unless the daemons break a rule.
+    pub(super) fn check_recovery(&mut self) -> Result<Option<Finding>> {
+        let customers = self.quotas.as_mut().map(Quotas::new_customers);
+        let check = || recovery::check(&self.fleet, &customers.unwrap_or_default());
+        self.needs.broken_rule.is_none().then(check).transpose()
     }
 
     /// Returns the maximum resources of the fleet.
@@ -121,20 +144,15 @@ impl Testbed {
             namespaces: plan.namespaces().count(),
             mounts: 1,
             directories: 1,
-            processes: plan.hosts.len() + servers,
+            processes: plan.hosts.len() * (1 + usize::from(self.quotas.is_some())) + servers,
             descriptors: 0,
         }
     }
 
     /// Plays a script.
     pub(super) fn play(&mut self, script: &Script) -> Result<Recording> {
-        let packets = Packets {
-            port: LIMITED_PORT,
-            sources: SOURCES.parse()?,
-            size: FRAME_BYTES,
-        };
         self.is_fresh = false;
-        let mut stage = Stage::set(&self.fleet.plan, &packets)?;
+        let mut stage = Stage::set(&self.fleet.plan, &packets()?)?;
         if self.needs.flows > 0 {
             stage.add_flows(&self.fleet.plan, self.needs.flows)?;
         }
@@ -146,6 +164,15 @@ impl Testbed {
         self.is_fresh = self.needs.waiting == 0 && !script.is_for_good();
         Ok(recording)
     }
+}
+
+/// Returns the packets of the flood.
+pub(super) fn packets() -> Result<Packets> {
+    Ok(Packets {
+        port: LIMITED_PORT,
+        sources: SOURCES.parse()?,
+        size: FRAME_BYTES,
+    })
 }
 
 fn limits_file(needs: &Needs) -> String {

@@ -50,6 +50,24 @@ pub(crate) enum Fault {
     PoweredOff(TargetHost),
     /// Shuts a host down under `weir lock reboot --keep --drain`. At the end it boots and unlocks.
     Rebooted(TargetHost),
+    /// Shuts a host down as an init system does. At the end it boots.
+    ShutDown(TargetHost),
+    /// Destroys a host. At the end one with a new identity and an empty disk boots in its place.
+    Replaced {
+        who: TargetHost,
+        /// True if the host shuts down first.
+        is_orderly: bool,
+    },
+    /// Stops the programs of all hosts together, and starts them at the end.
+    AllRestarted,
+    /// Kills the programs of a host, and cuts their state files short. They start at the end.
+    StateCut(TargetHost),
+    /// Closes the port between a host's gate and all other gates.
+    GateCut(TargetHost),
+    /// Copies the data of ZooKeeper.
+    Copied,
+    /// Kills all ZooKeeper servers. At the end they start with that copy, or empty.
+    DataLost { is_empty: bool },
     /// Drops all packets from one end to the other, or in both directions.
     Cut {
         from: Party,
@@ -101,6 +119,14 @@ impl Fault {
             Self::LinkDown(who) => format!("link down: {}", who.label()),
             Self::PoweredOff(who) => format!("no power: {}", who.label()),
             Self::Rebooted(who) => format!("reboot: {}", who.label()),
+            Self::ShutDown(who) => format!("shutdown: {}", who.label()),
+            Self::Replaced { who, .. } => format!("replaced: {}", who.label()),
+            Self::AllRestarted => "all hosts restart".to_owned(),
+            Self::StateCut(who) => format!("state files cut short: {}", who.label()),
+            Self::GateCut(who) => format!("gate cut off: {}", who.label()),
+            Self::Copied => "ZooKeeper is copied".to_owned(),
+            Self::DataLost { is_empty: true } => "ZooKeeper comes back empty".to_owned(),
+            Self::DataLost { is_empty: false } => "ZooKeeper is restored".to_owned(),
             Self::Cut { from, to, both } => {
                 let arrow = if *both { "–" } else { "→" };
                 format!("cut: {} {arrow} {}", from.label(), to.label())
@@ -134,7 +160,11 @@ impl Fault {
     pub(crate) const fn is_link_down(&self) -> bool {
         matches!(
             self,
-            Self::LinkDown(_) | Self::PoweredOff(_) | Self::Rebooted(_)
+            Self::LinkDown(_)
+                | Self::PoweredOff(_)
+                | Self::Rebooted(_)
+                | Self::ShutDown(_)
+                | Self::Replaced { .. }
         )
     }
 
@@ -145,7 +175,10 @@ impl Fault {
 
     /// Returns whether the fault may make ZooKeeper unavailable. Ticks continue then; take-overs wait.
     pub(crate) const fn is_of_servers(&self) -> bool {
-        matches!(self, Self::ServersKilled(_) | Self::ServersPaused(_))
+        matches!(
+            self,
+            Self::ServersKilled(_) | Self::ServersPaused(_) | Self::DataLost { .. }
+        )
     }
 
     /// Returns the time after the fault's end in which utilisation is not judged. `None` means that it is
@@ -157,6 +190,10 @@ impl Fault {
             | Self::Paused(_)
             | Self::LinkDown(_)
             | Self::PoweredOff(_)
+            | Self::ShutDown(_)
+            | Self::Replaced { .. }
+            | Self::AllRestarted
+            | Self::StateCut(_)
             | Self::Rough { .. }
             | Self::Slow { .. }
             | Self::Rate(_)
@@ -170,6 +207,9 @@ impl Fault {
             | Self::Rebooted(_)
             | Self::ServersKilled(_)
             | Self::ServersPaused(_)
+            | Self::GateCut(_)
+            | Self::Copied
+            | Self::DataLost { .. }
             | Self::WallClock(..)
             | Self::NoDescriptors(_) => None,
         }

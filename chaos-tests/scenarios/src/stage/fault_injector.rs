@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 use anyhow::{Context as _, Result};
 
 use super::fault::{Fault, Party, Server, TargetHost};
-use crate::fleet::{Fleet, NetworkFault, NetworkFaultKind, PacketDelay};
+use crate::fleet::{Fleet, NetworkFault, NetworkFaultKind, PacketDelay, plan::PEERS_PORT};
 
 /// Seed of the jitter.
 const DETOUR_SEED: u64 = 1;
@@ -41,6 +41,10 @@ impl FaultInjector {
         | Fault::LinkDown(who)
         | Fault::PoweredOff(who)
         | Fault::Rebooted(who)
+        | Fault::ShutDown(who)
+        | Fault::Replaced { who, .. }
+        | Fault::StateCut(who)
+        | Fault::GateCut(who)
         | Fault::WallClock(who, _)
         | Fault::NoDescriptors(who)
         | Fault::Drained(who)
@@ -57,7 +61,34 @@ impl FaultInjector {
             Fault::Paused(_) => fleet.pause(host)?,
             Fault::Upgraded(_) => fleet.upgrade(host)?,
             Fault::LinkDown(_) => fleet.link(host, false)?,
-            Fault::PoweredOff(_) => fleet.power_off(host)?,
+            Fault::PoweredOff(_)
+            | Fault::Replaced {
+                is_orderly: false, ..
+            } => fleet.power_off(host)?,
+            Fault::ShutDown(_)
+            | Fault::Replaced {
+                is_orderly: true, ..
+            } => fleet.shut_down(host)?,
+            Fault::AllRestarted => fleet.stop_all()?,
+            Fault::StateCut(_) => fleet.cut_state(host)?,
+            Fault::GateCut(_) => {
+                let (one, all) = (vec![fleet.plan.hosts[host].v4()], everybody(fleet));
+                let closed =
+                    [(one.clone(), all.clone()), (all, one)].map(|(from, to)| NetworkFault {
+                        from,
+                        to,
+                        how: NetworkFaultKind::ClosePort(PEERS_PORT),
+                    });
+                active.ticket = Some(fleet.network.add_faults(closed.to_vec())?);
+            }
+            Fault::Copied => fleet.ensemble.copy_data()?,
+            Fault::DataLost { is_empty } => {
+                active.servers = (0..fleet.ensemble.len()).collect();
+                for &server in &active.servers {
+                    fleet.ensemble.kill(server)?;
+                    fleet.ensemble.lose_data(server, *is_empty)?;
+                }
+            }
             Fault::Rebooted(_) => {
                 let lock = [
                     "lock",
@@ -155,7 +186,12 @@ impl FaultInjector {
                 Fault::Killed(_) => fleet.start(host)?,
                 Fault::Paused(_) => fleet.resume(host)?,
                 Fault::LinkDown(_) => fleet.link(host, true)?,
-                Fault::PoweredOff(_) => fleet.boot(host)?,
+                Fault::PoweredOff(_) | Fault::ShutDown(_) => fleet.boot(host)?,
+                Fault::Replaced { .. } => {
+                    fleet.renew(host)?;
+                    fleet.boot(host)?;
+                }
+                Fault::StateCut(_) => fleet.start_with_gate(host)?,
                 Fault::Rebooted(_) => {
                     fleet.boot(host)?;
                     fleet
@@ -171,12 +207,15 @@ impl FaultInjector {
                 self.held.remove(&host);
             }
         }
+        if *fault == Fault::AllRestarted {
+            fleet.start_all()?;
+        }
         if matches!(fault, Fault::Slow { .. }) {
             drop(fleet.packet_delay.take());
         }
         for &server in &active.servers {
             match fault {
-                Fault::ServersKilled(_) => fleet.ensemble.start(server)?,
+                Fault::ServersKilled(_) | Fault::DataLost { .. } => fleet.ensemble.start(server)?,
                 _ => fleet.ensemble.resume(server)?,
             }
             self.servers_held.remove(&server);
@@ -274,6 +313,9 @@ const fn holds(fault: &Fault) -> bool {
             | Fault::LinkDown(_)
             | Fault::PoweredOff(_)
             | Fault::Rebooted(_)
+            | Fault::ShutDown(_)
+            | Fault::Replaced { .. }
+            | Fault::StateCut(_)
             | Fault::NoDescriptors(_)
             | Fault::Removed(_)
             | Fault::Cut { .. }

@@ -56,6 +56,11 @@ impl Script {
         self
     }
 
+    /// Returns the number of faults.
+    pub(crate) const fn faults(&self) -> usize {
+        self.episodes
+    }
+
     /// Returns whether the script changes the fleet permanently.
     pub(crate) fn is_for_good(&self) -> bool {
         let is = |(_, action): &(Duration, Action)| matches!(action, Action::Begin { fault, .. } if fault.is_for_good());

@@ -4,9 +4,11 @@
 mod frame;
 mod generator;
 mod pace;
+mod requests;
 mod socket;
 mod tcp_flows;
 
+pub(crate) use self::requests::{RequestLoad, Service, request, requests_file};
 pub use socket::{BATCH, FrameSocket};
 pub(crate) use {
     frame::{Flow, SourcePool},

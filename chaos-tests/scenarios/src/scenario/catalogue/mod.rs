@@ -3,6 +3,7 @@
 //! Before each fault there is a calm interval, and after it one that is long enough to judge the recovery.
 
 mod ensemble;
+mod healing;
 mod leaders;
 mod load;
 mod network;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use super::{
     declared::Declared,
     expect::Expect,
-    experiment, locks, operations, restored,
+    experiment, locks, operations,
     runner::{Kind, Scenario},
     take_over,
     testbed::{Needs, RATE, even, ms},
@@ -33,12 +34,13 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
         load::SCENARIOS,
         ensemble::SCENARIOS,
         operation::SCENARIOS,
+        healing::SCENARIOS,
         random::SCENARIOS,
     ];
     scripts.into_iter().flatten().chain(&PROCEDURES)
 }
 
-const PROCEDURES: [Scenario; 7] = [
+const PROCEDURES: [Scenario; 6] = [
     Scenario {
         name: "lock-cut-off",
         story: "The ZooKeeper server of a lock's holder is cut off, and still answers reads.",
@@ -87,16 +89,6 @@ const PROCEDURES: [Scenario; 7] = [
             hosts: 3,
             servers: 1,
             run: experiment::run,
-        },
-    },
-    Scenario {
-        name: "zookeeper-restored",
-        story: "ZooKeeper is restored from an older backup; no host leads until an operator sets a newer term.",
-        is_short: false,
-        kind: Kind::Procedure {
-            hosts: 3,
-            servers: 1,
-            run: restored::run,
         },
     },
     Scenario {

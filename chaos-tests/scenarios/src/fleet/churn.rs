@@ -1,0 +1,98 @@
+//! Hosts that come and go, and lose their state.
+
+use std::{fs, path::Path, thread, time::Duration};
+
+use anyhow::{Context as _, Result};
+use nix::sys::signal::Signal;
+use weir_reference::rng::Rng;
+
+use super::running::Fleet;
+use crate::clock;
+
+/// Maximum delay between hosts that stop or start together.
+const MAX_SPREAD_MS: u64 = 300;
+
+impl Fleet {
+    /// Starts the gate of a host, if the fleet has gates.
+    pub(super) fn start_gate(&mut self, host: usize) -> Result<()> {
+        let gate = self.gates.get_mut(host);
+        gate.map_or(Ok(()), |gate| gate.start(&self.plan.hosts[host]))
+    }
+
+    /// Ends the gate of a host, if the fleet has gates.
+    pub(super) fn end_gate(&mut self, host: usize, signal: Signal) -> Result<()> {
+        let gate = self.gates.get_mut(host);
+        gate.map_or(Ok(()), |gate| gate.end(signal))
+    }
+
+    /// Gives a host without power a new identity and an empty disk.
+    pub(crate) fn renew(&mut self, host: usize) -> Result<()> {
+        let (daemon, site) = (&self.daemons[host], &self.plan.hosts[host]);
+        fs::remove_dir_all(daemon.state())?;
+        if let Some(gate) = self.gates.get(host) {
+            fs::remove_dir_all(gate.state())?;
+        }
+        daemon.configure(&self.plan, &self.footprint, site, &self.timing)
+    }
+
+    /// Stops gate and daemon of all hosts as their service managers do, at nearly the same time.
+    pub(crate) fn stop_all(&mut self) -> Result<()> {
+        let mut rng = Rng::new(clock::this_bin());
+        let mut gates = self.gates.iter_mut();
+        thread::scope(|scope| {
+            let stops: Vec<_> = (self.daemons.iter_mut())
+                .map(|daemon| {
+                    let (gate, delay) = (gates.next(), rng.up_to_ms(MAX_SPREAD_MS));
+                    scope.spawn(move || {
+                        thread::sleep(delay);
+                        gate.map_or(Ok(()), |gate| gate.end(Signal::SIGTERM))?;
+                        daemon.stop()
+                    })
+                })
+                .collect();
+            let mut stops = stops.into_iter();
+            stops.try_for_each(|stop| stop.join().expect("a stop does not panic"))
+        })
+    }
+
+    /// Starts daemon and gate of all hosts, in any order and with small delays.
+    pub(crate) fn start_all(&mut self) -> Result<()> {
+        let mut rng = Rng::new(clock::this_bin());
+        let mut hosts: Vec<usize> = (0..self.daemons.len()).collect();
+        while !hosts.is_empty() {
+            let host = hosts.swap_remove(rng.index(hosts.len()));
+            self.start_with_gate(host)?;
+            let most = [0, MAX_SPREAD_MS / 3][rng.index(2)];
+            thread::sleep(Duration::from_millis(rng.below(most + 1)));
+        }
+        Ok(())
+    }
+
+    /// Starts daemon and gate of a host.
+    pub(crate) fn start_with_gate(&mut self, host: usize) -> Result<()> {
+        self.start(host)?;
+        self.start_gate(host)
+    }
+
+    /// Kills daemon and gate of a host, and cuts each file in their state directories to half its length.
+    pub(crate) fn cut_state(&mut self, host: usize) -> Result<()> {
+        self.end_gate(host, Signal::SIGKILL)?;
+        self.kill(host)?;
+        cut_files(&self.daemons[host].state())?;
+        let gate = self.gates.get(host);
+        gate.map_or(Ok(()), |gate| cut_files(&gate.state()))
+    }
+}
+
+fn cut_files(directory: &Path) -> Result<()> {
+    for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
+        let path = entry?.path();
+        if path.is_dir() {
+            cut_files(&path)?;
+        } else if path.is_file() {
+            let file = fs::OpenOptions::new().write(true).open(&path)?;
+            file.set_len(file.metadata()?.len() / 2)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! The gateway `weir-gate` of a host.
+
+use std::{
+    fs,
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::{Child, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use nix::sys::signal::Signal;
+
+use super::{
+    log,
+    plan::{GATE_PORT, PEERS_PORT, Site},
+};
+use crate::process;
+
+/// Time for a gate to hand its partitions over and to stop.
+const STOPPED_WITHIN: Duration = Duration::from_secs(20);
+
+/// A host's gate: its files, and its process while it runs.
+#[derive(Debug)]
+pub(super) struct Gate {
+    program: PathBuf,
+    /// The directory of the host's daemon.
+    directory: PathBuf,
+    child: Option<Child>,
+}
+
+impl Gate {
+    /// Writes the host file of a gate that takes customers' addresses from `client`.
+    pub(super) fn configure(
+        program: &Path,
+        directory: &Path,
+        site: &Site,
+        client: &Site,
+    ) -> Result<Self> {
+        let gate = Self {
+            program: program.to_owned(),
+            directory: directory.to_owned(),
+            child: None,
+        };
+        let text = format!(
+            r#"workers = 1
+state_dir = "{state}"
+[http]
+listen = "{address}:{GATE_PORT}"
+[client]
+trusted_proxies = ["{client}/32"]
+[peers]
+listen = "{address}:{PEERS_PORT}"
+[node]
+socket = "{socket}"
+"#,
+            state = gate.state().display(),
+            address = site.v4(),
+            client = client.v4(),
+            socket = directory.join("gate.sock").display(),
+        );
+        fs::write(directory.join("gate.toml"), text)?;
+        Ok(gate)
+    }
+
+    /// Returns its state directory.
+    pub(super) fn state(&self) -> PathBuf {
+        self.directory.join("gate-state")
+    }
+
+    /// Returns the log file, which all runs of the gate share.
+    pub(super) fn log(&self) -> PathBuf {
+        self.directory.join("gate.log")
+    }
+
+    /// Starts the gate in the host's namespace. Later failures show in the log.
+    pub(super) fn start(&mut self, site: &Site) -> Result<()> {
+        fs::create_dir_all(self.state())?;
+        let log = log::open(&self.log())?;
+        let child = site
+            .namespace
+            .command(&self.program)
+            .arg("--config")
+            .arg(self.directory.join("gate.toml"))
+            .process_group(0)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+            .with_context(|| format!("cannot start {}", self.program.display()))?;
+        self.child = Some(child);
+        Ok(())
+    }
+
+    /// Sends a signal to the gate, if it runs, and waits until it has exited.
+    pub(super) fn end(&mut self, signal: Signal) -> Result<()> {
+        if let Some(mut child) = self.child.take() {
+            let has_ended = process::end(&mut child, signal, STOPPED_WITHIN);
+            ensure!(has_ended, "the gate did not stop within {STOPPED_WITHIN:?}");
+        }
+        Ok(())
+    }
+}

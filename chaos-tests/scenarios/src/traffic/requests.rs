@@ -1,0 +1,194 @@
+//! Requests of customers with a strict quota, and the service that counts those which the gates admit.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, BufRead as _, BufReader, Read as _, Write as _},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    sync::{Arc, Mutex, PoisonError},
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result};
+
+use crate::{
+    fleet::{Plan, plan::GATE_PORT},
+    interrupt::Flag,
+    namespace::Namespace,
+};
+
+/// Port of the service, on the first client.
+const SERVICE_PORT: u16 = 9000;
+/// Timeout for a response. A strict limit waits for its owner for a second.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause between two requests to one gate.
+const PAUSE: Duration = Duration::from_millis(125);
+/// Pause between two checks for new connections.
+const POLL_PAUSE: Duration = Duration::from_millis(2);
+
+/// Returns a requests file with one route, and a strict quota for each customer.
+pub(crate) fn requests_file(plan: &Plan, quota: u64) -> String {
+    format!(
+        "version = 1\n\n[[service]]\nname = \"counter\"\nendpoints = [\"http://{}:{SERVICE_PORT}\"]\n\n\
+         [[route]]\nname = \"all\"\npath = \"/\"\nservice = \"counter\"\nauth = []\n\n\
+         [[limit]]\nname = \"monthly\"\nper = [\"customer\"]\nquota = \"{quota} requests/month\"\n\
+         promise = \"strict\"\n",
+        plan.clients[0].v4()
+    )
+}
+
+/// Sends a customer's request to a gate from the current namespace. Returns the status of the response.
+pub(crate) fn request(gate: Ipv4Addr, customer: u16) -> io::Result<u16> {
+    let mut stream = TcpStream::connect_timeout(&SocketAddr::from((gate, GATE_PORT)), TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    let [high, low] = customer.to_be_bytes();
+    let head = format!(
+        "GET /{customer} HTTP/1.1\r\nhost: gate\r\nx-forwarded-for: 198.19.{high}.{low}\r\n\
+         connection: close\r\n\r\n"
+    );
+    stream.write_all(head.as_bytes())?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let status = response
+        .split(' ')
+        .nth(1)
+        .and_then(|code| code.parse().ok());
+    status.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+/// A thread that ends when this is dropped.
+#[derive(Debug)]
+struct Worker {
+    stop: Flag,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Worker {
+    /// Calls `step` again and again inside a namespace, with a pause after each call.
+    fn start(
+        namespace: Namespace,
+        pause: Duration,
+        mut step: impl FnMut() + Send + 'static,
+    ) -> Self {
+        let stop = Flag::default();
+        let stopped = stop.clone();
+        let thread = thread::spawn(move || {
+            namespace.enter().expect("the fleet's namespaces exist");
+            while !stopped.is_raised() {
+                step();
+                thread::sleep(pause);
+            }
+        });
+        Self {
+            stop,
+            thread: Some(thread),
+        }
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.stop.raise();
+        // A panic of the thread was already printed.
+        let _ended = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+/// Numbers of requests, by customer or by status.
+#[derive(Clone, Debug, Default)]
+struct Counts(Arc<Mutex<BTreeMap<u16, u64>>>);
+
+impl Counts {
+    fn add(&self, key: u16) {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *counts.entry(key).or_default() += 1;
+    }
+
+    fn read(&self) -> BTreeMap<u16, u64> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+/// The service behind the gates.
+#[derive(Debug)]
+pub(crate) struct Service {
+    served: Counts,
+    _worker: Worker,
+}
+
+impl Service {
+    pub(crate) fn start(plan: &Plan) -> Result<Self> {
+        let site = &plan.clients[0];
+        let listener = site
+            .namespace
+            .inside(|| TcpListener::bind((site.v4(), SERVICE_PORT)))?;
+        let listener = listener.context("the service cannot listen")?;
+        listener.set_nonblocking(true)?;
+        let served = Counts::default();
+        let counts = served.clone();
+        let worker = Worker::start(site.namespace.clone(), POLL_PAUSE, move || {
+            while let Ok((stream, _)) = listener.accept() {
+                // The gate may have been killed.
+                let _served = serve(&stream, &counts);
+            }
+        });
+        Ok(Self {
+            served,
+            _worker: worker,
+        })
+    }
+
+    /// Returns the number of requests that have arrived for a customer.
+    pub(crate) fn served(&self, customer: u16) -> u64 {
+        self.served.read().get(&customer).copied().unwrap_or(0)
+    }
+}
+
+fn serve(mut stream: &TcpStream, served: &Counts) -> io::Result<()> {
+    stream.set_read_timeout(Some(PAUSE))?;
+    let lines = BufReader::new(stream).lines();
+    let head = lines.take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
+    let head: Vec<String> = head.collect::<io::Result<_>>()?;
+    let path = head.first().and_then(|line| line.split(' ').nth(1));
+    if let Some(customer) = path.and_then(|path| path.strip_prefix('/')?.parse().ok()) {
+        served.add(customer);
+    }
+    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
+}
+
+/// Steady requests of some customers to every gate.
+#[derive(Debug)]
+pub(crate) struct RequestLoad {
+    statuses: Counts,
+    workers: Vec<Worker>,
+}
+
+impl RequestLoad {
+    pub(crate) fn start(plan: &Plan, customers: &[u16]) -> Self {
+        let statuses = Counts::default();
+        let workers = plan.hosts.iter().enumerate().map(|(host, site)| {
+            let (gate, statuses) = (site.v4(), statuses.clone());
+            let mut customers = Vec::from(customers).into_iter().cycle().skip(host);
+            Worker::start(plan.clients[0].namespace.clone(), PAUSE, move || {
+                let customer = customers.next().expect("there are customers");
+                // A host that is away gives no response.
+                if let Ok(status) = request(gate, customer) {
+                    statuses.add(status);
+                }
+            })
+        });
+        Self {
+            workers: workers.collect(),
+            statuses,
+        }
+    }
+
+    /// Ends the requests, and returns the number of responses with each status.
+    pub(crate) fn finish(self) -> BTreeMap<u16, u64> {
+        drop(self.workers);
+        self.statuses.read()
+    }
+}
