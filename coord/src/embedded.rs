@@ -48,6 +48,7 @@ impl Embedded {
                 floors: Vec::new(),
                 is_drained: false,
                 is_powered_off: false,
+                membership_lease: None,
             }],
             policy,
             in_force,

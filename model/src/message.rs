@@ -119,6 +119,9 @@ pub struct Propose {
     /// member or is being removed: it stops admitting keys of strict limits from that share before
     /// it acknowledges.
     pub lease: Duration,
+    /// The length of the membership lease, after which floors and unleased share end; `None` if they never
+    /// do. Like a grant it shrinks on receipt, and is renewed from `anchor` by the commit.
+    pub membership: Option<Duration>,
     /// The time between two reports, if it is longer than the node's tick.
     pub period: Option<Duration>,
     /// The node's share of every leased limit of the policy and of every hot key. Empty for a voter

@@ -290,6 +290,7 @@ fn propose_of(limits: u64) -> Propose {
         policy: PolicyVersion(1),
         anchor: Timestamp::default(),
         lease: Duration::from_secs(2),
+        membership: None,
         period: None,
         rows: (0..limits)
             .map(|limit| Row {

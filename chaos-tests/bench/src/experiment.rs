@@ -117,6 +117,7 @@ fn rows(bpffs: &Path, rounds: usize) -> Result<Vec<Row>> {
         clock: Clock::Boot,
         sizes: Sizes::default(),
         policy: None,
+        membership_end: weir_model::Nanos::NEVER,
     })?;
     let mut rows = Vec::new();
     for verdict in [Verdict::Pass, Verdict::Drop] {

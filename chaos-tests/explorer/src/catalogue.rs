@@ -51,7 +51,7 @@ const POLICIES: Scope = Scope {
 };
 
 /// Scopes that are too large to explore; they are tested with random walks.
-pub const RANDOM_WALK_SCOPES: [Scope; 17] = [
+pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
     Scope {
         name: "token",
         about: "one indivisible token, no floors, two leaders",
@@ -173,6 +173,31 @@ pub const RANDOM_WALK_SCOPES: [Scope; 17] = [
         joins: true,
         sessions: 1,
         ..EVERYTHING
+    },
+    Scope {
+        name: "forgets",
+        about: "one of four falls silent, is forgotten after a lease, and may join again; every fault",
+        hosts: 4,
+        members: 4,
+        steps: 9,
+        forgets_in: &[0],
+        joins: true,
+        ..EVERYTHING
+    },
+    Scope {
+        name: "forgets later",
+        about: "a policy adds `forget_after`, and the next one drops it; one of four may miss both",
+        initial_state: InitialState::PolicyReady,
+        hosts: 4,
+        members: 4,
+        steps: 9,
+        policies: &[terms(6, 1), terms(6, 1), terms(6, 1)],
+        forgets_in: &[1],
+        joins: true,
+        restarts: 1,
+        reboots: 1,
+        unknown_outcomes: true,
+        ..POLICIES
     },
     Scope {
         name: "deposed",

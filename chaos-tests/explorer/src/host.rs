@@ -163,7 +163,11 @@ impl Host {
     /// Returns the amount that the host may spend now, in the [`FINEST`] units.
     #[must_use]
     pub fn effective(&self, step: u8) -> Amount {
-        let effective = self.machine.grant.effective(self.clock(step));
+        let now = self.clock(step);
+        if now >= self.machine.membership_end {
+            return Amount::ZERO;
+        }
+        let effective = self.machine.grant.effective(now);
         effective.rescaled_up(self.machine.limit().scale, FINEST)
     }
 
@@ -199,6 +203,9 @@ impl Host {
             Event::Restarts(new_incarnation) => self.restart(*new_incarnation, step, scope),
             Event::Reboots(new_incarnation) => {
                 self.machine.grant = Grant::floor(LIMIT, Amount::ZERO);
+                if self.machine.membership_end != Nanos::NEVER {
+                    self.machine.membership_end = Nanos::ZERO;
+                }
                 self.lease_term = Term(0);
                 self.booted = Some(step);
                 self.restart(*new_incarnation, step, scope);

@@ -1,7 +1,7 @@
 //! The protocol core's leader, which never stops. It does not even step down when it is refused: rule 9 only
 //! saves time, and safety must not depend on it.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use weir_coord_core::{
     leader::{Command, Input, Leader, TermStart},
@@ -97,6 +97,7 @@ impl LeaderState {
             voters: record.voters.clone(),
             active_since: None,
         };
+        lead.leader.set_lock_keepers(Some(&BTreeSet::new()));
         let asked = lead.step(&Event::Ticks, step, scope);
         (lead, asked)
     }
@@ -173,5 +174,6 @@ pub const fn record(node: NodeId) -> MemberRecord {
         floors: Vec::new(),
         is_drained: false,
         is_powered_off: false,
+        membership_lease: None,
     }
 }

@@ -17,6 +17,8 @@ pub struct Machine {
     pub grant: Grant,
     /// Policy that the kernel enforces.
     pub active: PolicyDocument,
+    /// End of the membership lease.
+    pub membership_end: Nanos,
     floors: BTreeMap<LimitId, SavedFloor>,
 }
 
@@ -30,6 +32,7 @@ impl Machine {
         Self {
             grant: Grant::floor(LIMIT, Amount::ZERO),
             active: scope.document(version(0)),
+            membership_end: Nanos::NEVER,
             floors: BTreeMap::new(),
         }
     }
@@ -99,6 +102,14 @@ impl Host for Running<'_> {
     fn reset_term(&mut self, _: Term) {}
 
     fn save_membership(&mut self, _: bool) {}
+
+    fn membership_end(&self) -> Nanos {
+        self.0.membership_end
+    }
+
+    fn set_membership_end(&mut self, end: Nanos) {
+        self.0.membership_end = end;
+    }
 
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {
         &self.0.floors

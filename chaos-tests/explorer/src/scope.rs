@@ -99,6 +99,8 @@ pub struct Scope {
     pub shifts: u8,
     /// The limit in the first policy and in its successors.
     pub policies: &'static [Terms],
+    /// Indices of the policies with `forget_after`, which is one lease.
+    pub forgets_in: &'static [u8],
     /// Maximum number of members that are removed, running or powered off for good.
     pub removals: u8,
     /// True if the limit can be divided between hosts.
@@ -201,6 +203,7 @@ impl Scope {
             floor: 0,
             scale: Scale { fraction_bits: 0 },
         }],
+        forgets_in: &[],
         removals: 0,
         is_divisible: false,
         unknown_outcomes: false,
@@ -223,6 +226,7 @@ impl Scope {
         Policy {
             fleet: FleetSettings {
                 max_members: self.hosts.into(),
+                forget_after: self.forgets_in.contains(&index).then_some(TIMING.lease),
                 ..FleetSettings::default()
             },
             limits: vec![self.limit(self.policies[usize::from(index)])].into(),
@@ -334,6 +338,7 @@ impl fmt::Display for Scope {
             (self.late_answers, "late answers"),
             (self.reads_term, "reads of `term`"),
             (self.joins, "joins"),
+            (!self.forgets_in.is_empty(), "members that are forgotten"),
             (self.unknown_outcomes, "unknown outcomes of writes"),
         ];
         perhaps

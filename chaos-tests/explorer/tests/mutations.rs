@@ -69,6 +69,24 @@ fn broken_rules_overspend_the_budget() {
 }
 
 #[test]
+fn a_member_that_is_forgotten_too_early_holds_more_than_the_ledger() {
+    for (mutation, name) in [
+        (Mutation::ForgetBeforeWait, "forgets"),
+        (Mutation::ForgetUnacknowledged, "forgets later"),
+    ] {
+        let scope = Scope {
+            rules: Rules::without(mutation),
+            ..scope(name)
+        };
+        let walked = walk(&scope, 2_000_000, 1);
+        let violation = walked
+            .violation
+            .unwrap_or_else(|| panic!("{mutation:?} is not found"));
+        assert_eq!(violation.broken.invariant, "I3", "{}", walked.trace);
+    }
+}
+
+#[test]
 fn broken_rules_give_a_partition_two_owners() {
     for mutation in [
         Mutation::AppointBeforeRelease,

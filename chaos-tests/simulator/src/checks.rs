@@ -39,11 +39,9 @@ impl World {
             let mut total = Amount::ZERO;
             for host in self.hosts.iter().filter(|host| host.is_powered) {
                 let local = host.clock.at(self.now);
-                if let Some(grant) = host.machine.kernel.grant(limit.id) {
-                    let effective = grant.effective(local);
-                    let scale = self.policies.of(host.policy()).limits[number].scale;
-                    total = total.saturating_add(effective.rescaled_up(scale, FINEST));
-                }
+                let limit = &self.policies.of(host.policy()).limits[number];
+                let effective = host.machine.effective(limit, local);
+                total = total.saturating_add(effective.rescaled_up(limit.scale, FINEST));
             }
             self.oracle.receivers[number].held = total;
             let promised = self.oracle.receivers[number].promised;
@@ -126,7 +124,8 @@ impl World {
                 let Some(grant) = host.machine.kernel.grant(limit.id) else {
                     continue;
                 };
-                let effective = grant.effective(local).rescaled_up(limit.scale, FINEST);
+                let effective = host.machine.effective(limit, local);
+                let effective = effective.rescaled_up(limit.scale, FINEST);
                 let booked = booked(host.id, number);
                 if !effective.fits(booked) {
                     let details = format!(

@@ -175,10 +175,10 @@ impl World {
         self.hosts[host].machine.disk.lose();
     }
 
-    /// Returns the index of a host; `None` if it was replaced.
+    /// Returns the index of a host; `None` if it was replaced, or never existed.
     #[must_use]
     pub fn host_of(&self, node: NodeId) -> Option<usize> {
-        let host = self.index_of_node[&node];
+        let host = *self.index_of_node.get(&node)?;
         (self.hosts[host].id == node).then_some(host)
     }
 }

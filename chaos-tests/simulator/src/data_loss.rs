@@ -22,8 +22,27 @@ impl World {
         {
             let is_empty = self.rng.one_in(2);
             let outage = MIN_OUTAGE + self.rng.up_to_ms(3_000);
-            self.lose_zookeeper_data(is_empty, outage);
+            self.lose_zookeeper_data(is_empty || self.is_copy_viable(), outage);
         }
+    }
+
+    /// Returns true if the voters of the copy were replaced, and a majority of them does not know that. They would
+    /// begin a second fleet with the copy.
+    fn is_copy_viable(&self) -> bool {
+        let newest = self.lost_term.as_ref().unwrap_or(&self.zookeeper.term);
+        self.backup.as_ref().is_some_and(|copy| {
+            let since = copy.term.voters_since;
+            let is_unaware = |host: &&Host| {
+                let memory = host
+                    .machine
+                    .memory()
+                    .filter(|_| host.machine.disk.is_current());
+                memory.is_none_or(|memory| memory.term.voters_since <= since)
+            };
+            let unaware = self.hosts.iter().filter(is_unaware).map(|host| host.id);
+            since != newest.voters_since
+                && has_majority_in_each(&copy.term.voter_sets(), &unaware.collect())
+        })
     }
 
     /// Returns true if a majority of each voter set has saved the roster and a policy. No fleet outlives the loss of

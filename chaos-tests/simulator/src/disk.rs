@@ -10,6 +10,7 @@ use weir_model::{LimitId, Nanos, PolicyDocument, Term};
 pub(crate) struct SavedState {
     pub(crate) is_member: bool,
     pub(crate) has_given_up: bool,
+    pub(crate) membership_end: Nanos,
     pub(crate) floors: BTreeMap<LimitId, SavedFloor>,
     pub(crate) policy: Option<PolicyDocument>,
     pub(crate) term: Term,
@@ -35,6 +36,7 @@ impl Disk {
             state: SavedState {
                 is_member: false,
                 has_given_up: false,
+                membership_end: Nanos::NEVER,
                 floors: BTreeMap::new(),
                 policy,
                 term: Term(0),
@@ -82,6 +84,9 @@ impl Disk {
             self.state = written;
         }
         self.state.is_member &= !has_rebooted;
+        if has_rebooted && self.state.membership_end != Nanos::NEVER {
+            self.state.membership_end = Nanos::ZERO;
+        }
     }
 
     /// Writes a change. Returns false if that fails: then nothing has changed.

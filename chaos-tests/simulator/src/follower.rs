@@ -156,8 +156,7 @@ impl World {
         let host = &self.hosts[host];
         let limits = self.policies.leased(host.policy()).iter();
         let amounts = limits.map(|limit| {
-            let grant = host.machine.kernel.grant(limit.id);
-            let effective = grant.map_or(Amount::ZERO, |grant| grant.effective(local));
+            let effective = host.machine.effective(limit, local);
             effective.rescaled_up(limit.scale, FINEST)
         });
         amounts.collect()

@@ -39,6 +39,9 @@ impl Host {
         let limit = source.limit_of(policies, self.policy());
         let id = HotKey::new(limit, source.key.key).id;
         let bits = limit.scale.fraction_bits;
+        if self.machine.is_closed(limit, local) {
+            return 0;
+        }
         let mut admitted = 0;
         if self.is_hot(policies, source) {
             admitted = self.machine.kernel.admit(id, offered, bits, local);

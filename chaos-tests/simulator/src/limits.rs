@@ -1,5 +1,7 @@
 //! Limits and policies of every simulated fleet.
 
+use std::time::Duration;
+
 use weir_model::{
     Amount, Limit, Policy, PolicyDocument, PolicyVersion, Revision, Scale, Units, UnitsPerSecond,
     policy::{FleetSettings, OnExpiry, PartsPerMillion, Promise},
@@ -21,24 +23,27 @@ struct PolicySettings {
     /// Floors of all members together, in thousandths of the rate.
     floors: u64,
     scale: Scale,
+    /// `forget_after` in seconds, or 0 for none. Real fleets have more, but runs are short.
+    forget_after_s: u64,
 }
 
-/// Budgets and floors rise and fall more than once.
+/// Budgets, floors and `forget_after` rise and fall more than once.
 const POLICY_SETTINGS: [PolicySettings; 7] = [
-    settings(1_000, 10, SCALE),
-    settings(1_000, 200, SCALE),
-    settings(500, 30, SCALE),
-    settings(1_500, 0, FINEST),
-    settings(1_500, 120, FINEST),
-    settings(300, 300, FINEST),
-    settings(900, 5, SCALE),
+    settings(1_000, 10, SCALE, 0),
+    settings(1_000, 200, SCALE, 8),
+    settings(500, 30, SCALE, 4),
+    settings(1_500, 0, FINEST, 0),
+    settings(1_500, 120, FINEST, 6),
+    settings(300, 300, FINEST, 20),
+    settings(900, 5, SCALE, 4),
 ];
 
-const fn settings(budget: u64, floors: u64, scale: Scale) -> PolicySettings {
+const fn settings(budget: u64, floors: u64, scale: Scale, forget_after_s: u64) -> PolicySettings {
     PolicySettings {
         budget,
         floors,
         scale,
+        forget_after_s,
     }
 }
 
@@ -153,6 +158,8 @@ fn policy(hosts: usize, narrow: (u64, u64), settings: &PolicySettings, keys: boo
     Policy {
         fleet: FleetSettings {
             max_members: u32::try_from(members).unwrap_or(u32::MAX),
+            forget_after: (settings.forget_after_s > 0)
+                .then(|| Duration::from_secs(settings.forget_after_s)),
             ..FleetSettings::default()
         },
         limits: limits.collect(),

@@ -28,6 +28,8 @@ pub struct Machine {
     pub active: PolicyDocument,
     /// True if the kernel admits strict keys from the host's unleased share.
     has_unleased_share: bool,
+    /// End of the membership lease in the kernel.
+    membership_end: Nanos,
     /// True if no daemon has run since the last boot.
     has_rebooted: bool,
     /// End of a time without free memory, on the host's clock.
@@ -48,6 +50,7 @@ impl Machine {
             keys: HostKeys::default(),
             active: policy.clone(),
             has_unleased_share: false,
+            membership_end: Nanos::NEVER,
             has_rebooted: true,
             out_of_memory_until: Nanos::ZERO,
             disk: Disk::new(Some(policy)),
@@ -86,8 +89,25 @@ impl Machine {
 
     /// Returns whether the kernel continues with the limits of a member, and records that a daemon runs.
     pub fn start_daemon(&mut self) -> bool {
-        self.disk.open(std::mem::take(&mut self.has_rebooted));
+        self.disk.open(self.has_rebooted);
+        if std::mem::take(&mut self.has_rebooted) {
+            self.membership_end = self.disk.state().membership_end;
+        }
         self.is_member()
+    }
+
+    /// Returns true if a limit admits nothing, since the membership lease has ended.
+    #[must_use]
+    pub fn is_closed(&self, limit: &Limit, now: Nanos) -> bool {
+        now >= self.membership_end && limit.needs_membership()
+    }
+
+    /// Returns the amount of a leased limit that the kernel may spend.
+    #[must_use]
+    pub fn effective(&self, limit: &Limit, now: Nanos) -> Amount {
+        let grant = self.kernel.grant(limit.id);
+        let grant = grant.filter(|_| !self.is_closed(limit, now));
+        grant.map_or(Amount::ZERO, |grant| grant.effective(now))
     }
 
     /// Loses everything that is not on disk.
@@ -241,6 +261,21 @@ impl host::Host for Machine {
             self.disk
                 .save(self.now, |state| state.is_member = is_member);
         }
+    }
+
+    fn membership_end(&self) -> Nanos {
+        self.membership_end.max(self.disk.state().membership_end)
+    }
+
+    fn set_membership_end(&mut self, end: Nanos) {
+        if self.is_out_of_memory() {
+            return;
+        }
+        let is_earlier = end < host::Host::membership_end(self);
+        let change = |before: &mut Nanos| *before = if is_earlier { end.min(*before) } else { end };
+        change(&mut self.membership_end);
+        self.disk
+            .try_save(self.now, |state| change(&mut state.membership_end));
     }
 
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {

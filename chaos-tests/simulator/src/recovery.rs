@@ -87,8 +87,10 @@ impl World {
     #[must_use]
     pub fn has_grant(&self, host: usize) -> bool {
         let state = &self.hosts[host];
-        let limit = self.policies.of(state.policy()).limits[0].id;
-        let expires = state.machine.kernel.grant(limit).map(|grant| grant.expires);
+        let limit = &self.policies.of(state.policy()).limits[0];
+        let grant = state.machine.kernel.grant(limit.id);
+        let grant = grant.filter(|_| !state.machine.is_closed(limit, self.local(host)));
+        let expires = grant.map(|grant| grant.expires);
         expires.is_some_and(|end| self.local(host) < end && end != Nanos::NEVER)
     }
 
@@ -99,11 +101,10 @@ impl World {
             return Some("ZooKeeper has no policy".to_owned());
         }
         let budget = self.policies.budget(version, 0).rate.0;
-        let held = self.hosts.iter().filter_map(|host| {
+        let held = self.hosts.iter().map(|host| {
             let limit = &self.policies.of(host.policy()).limits[0];
-            let grant = host.machine.kernel.grant(limit.id)?;
-            let effective = grant.effective(host.clock.at(self.now));
-            Some(effective.rescaled_up(limit.scale, FINEST).rate.0)
+            let effective = host.machine.effective(limit, host.clock.at(self.now));
+            effective.rescaled_up(limit.scale, FINEST).rate.0
         });
         let held: u64 = held.sum();
         // Hosts that were replaced keep their floors, and the operator may have drained all others.

@@ -516,7 +516,10 @@ impl World {
                 let offered = counters.fraction as u64;
                 counters.fraction -= offered as f64;
                 let bits = limit.scale.fraction_bits;
-                let admitted = host.machine.kernel.admit(limit.id, offered, bits, local);
+                let admitted = match host.machine.is_closed(limit, local) {
+                    true => 0,
+                    false => host.machine.kernel.admit(limit.id, offered, bits, local),
+                };
                 counters.offered += offered;
                 counters.admitted += admitted;
                 self.oracle.count(number, index, offered, admitted);

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use weir_model::Term;
+use weir_coord_core::leader::Absence;
+use weir_model::{Nanos, Term};
 use weir_sim::{Pattern, Settings, World, churn::AfterStop};
 
 const SEEDS: u64 = 5;
@@ -64,8 +65,16 @@ fn either_of_two_hosts_can_reboot() {
             let host = turn % 2;
             let away = Duration::from_secs(5);
             world.stop(host, Duration::ZERO, AfterStop::Reboot(away));
-            // The next host stops while this one still abstains.
-            assert_granted(&mut world, &[1 - host], 8_500 - 2_000 * (seed % 2));
+            assert_granted(&mut world, &[1 - host], 5_000);
+            while !world.has_grant(host) {
+                assert_granted(&mut world, &[1 - host], 50);
+                assert!(
+                    world.elapsed_ms() < 60_000,
+                    "seed {seed}: {host} is not back"
+                );
+            }
+            // With even seeds, the next host stops while this one still abstains.
+            assert_granted(&mut world, &[0, 1], 3_000 * (seed % 2));
         }
         assert_recovers(world);
     }
@@ -174,4 +183,66 @@ fn a_slow_zookeeper_does_not_keep_leaders_from_beginning() {
         assert_granted(&mut world, &[0, 1, 2], 5_000);
         world.assert_kept();
     }
+}
+
+/// Returns a fleet of three that forgets members after 8 s.
+fn forgetting_fleet(seed: u64) -> World {
+    let mut world = fleet(seed, 3);
+    world.write_policy();
+    run_for(&mut world, 2_000);
+    world
+}
+
+/// Each replacement begins a new term, and terms are shorter than `forget_after`.
+#[test]
+fn replaced_hosts_are_forgotten() {
+    for seed in 1..=SEEDS {
+        let mut world = forgetting_fleet(seed);
+        for turn in 0..30 {
+            let host = turn % 3;
+            match turn % 2 {
+                0 => world.replace(host),
+                _ => world.stop(host, Duration::ZERO, AfterStop::Replace),
+            }
+            assert_granted(&mut world, &[(host + 1) % 3, (host + 2) % 3], 6_000);
+            assert!(world.zookeeper.roster.members.len() <= 6, "seed {seed}");
+        }
+        run_for(&mut world, 12_000);
+        assert_eq!(world.zookeeper.roster.members.len(), 3, "seed {seed}");
+        assert_recovers(world);
+    }
+}
+
+/// Its kernel goes on without the daemon. The oracle would find a floor that is spent twice.
+#[test]
+fn a_forgotten_host_admits_nothing_and_joins_again_by_itself() {
+    for seed in 1..=SEEDS {
+        let mut world = forgetting_fleet(seed);
+        world.kill(2, false, Duration::from_secs(20));
+        run_for(&mut world, 7_900);
+        assert!(world.is_in_roster(2), "seed {seed}");
+        assert_granted(&mut world, &[0, 1], 6_000);
+        assert!(!world.is_in_roster(2), "seed {seed}");
+        run_for(&mut world, 9_000);
+        assert_granted(&mut world, &[0, 1, 2], 2_000);
+        assert_recovers(world);
+    }
+}
+
+#[test]
+fn a_host_that_has_missed_the_key_is_never_forgotten() {
+    let mut world = fleet(1, 3);
+    world.kill(2, false, Duration::from_secs(60));
+    world.write_policy();
+    run_for(&mut world, 30_000);
+    let leader = world.leader().and_then(|host| world.hosts[host].leader());
+    let members = leader.expect("two of three run").view(Nanos::NEVER);
+    let absent = members
+        .iter()
+        .find(|one| one.record.node == world.hosts[2].id);
+    assert_eq!(
+        absent.and_then(|one| one.absence),
+        Some(Absence::Unacknowledged)
+    );
+    world.assert_kept();
 }

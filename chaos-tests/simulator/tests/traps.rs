@@ -302,7 +302,8 @@ fn a_grant_that_outwaits_its_lease_is_expired_on_installation() {
 #[test]
 fn a_lease_starts_at_a_timestamp_that_the_leader_received() {
     let trap = |seed, broken| {
-        let mut world = world(1, 5, Pattern::Moving, broken);
+        // Only a host whose tick is well before the leader's shows the difference.
+        let mut world = world(seed, 5, Pattern::Moving, broken);
         world.run_until_ms(9_000);
         let cut_off = other(&world);
         world.run_until_ms(9_000 + 7 * seed);

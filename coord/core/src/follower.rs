@@ -24,6 +24,7 @@
 //!   voted for has ended. Without that, a majority of promises may lack a lease for which a majority voted.
 
 mod clock;
+mod membership;
 mod report;
 mod unleased_share;
 
@@ -107,6 +108,9 @@ pub enum Command {
     /// Start or stop admitting keys of strict limits from this host's unleased share, and persist that. Until
     /// the host has stopped, the next [`Command::Install`] is not answered.
     SetUnleasedShare(bool),
+    /// Change the end of the membership lease in the kernel and on disk, and call
+    /// [`Follower::set_membership_end`].
+    SetMembershipEnd(Nanos),
 }
 
 /// The protocol state of one incarnation of a node.
@@ -131,6 +135,9 @@ pub struct Follower {
     hot: BTreeMap<LimitId, HotKey>,
     /// The value in the latest [`Command::SetUnleasedShare`]; `None` before the first.
     uses_unleased_share: Option<bool>,
+    /// The end of the host's membership lease, and the latest end that the latest proposal allows.
+    membership_end: Nanos,
+    membership_bound: Nanos,
     register: Register,
     abstains_until: Nanos,
     pace: Pace,
@@ -186,6 +193,8 @@ impl Follower {
             held: held.into_iter().map(|grant| (grant.limit, grant)).collect(),
             hot: BTreeMap::new(),
             uses_unleased_share: None,
+            membership_end: Nanos::NEVER,
+            membership_bound: Nanos::NEVER,
             register: Register::default(),
             abstains_until: config.abstains_until,
             pace: Pace::default(),
@@ -321,7 +330,7 @@ impl Follower {
         if let Some(position) = acknowledge.filter(|position| *position == self.seen)
             && !self.rules.breaks(Mutation::AcknowledgeBeforeInstall)
         {
-            self.acknowledge(position, true, now);
+            self.acknowledge(position, self.keeps_membership_bound(), now);
         }
     }
 
@@ -389,6 +398,7 @@ impl Follower {
     fn take(&mut self, propose: Propose, now: Nanos) {
         let position = propose.position;
         self.stop_unleased_share(&propose);
+        self.shorten_membership(&propose, now);
         self.remove_hot_keys(propose.hot.as_deref());
         let grants: Vec<Grant> = propose
             .rows
@@ -502,6 +512,7 @@ impl Follower {
             .filter(|grant| self.held.get(&grant.limit) != Some(grant))
             .collect();
         let hot = proposed.message.hot.clone();
+        let renewal = self.membership_renewal(&proposed.message);
         self.start_unleased_share();
         self.add_hot_keys(hot);
         if !grants.is_empty() {
@@ -510,6 +521,7 @@ impl Follower {
                 acknowledge: None,
             });
         }
+        self.commands.extend(renewal);
     }
 
     /// Removes keys that are no longer hot before the acknowledgement, since removing a grant shrinks it.

@@ -91,6 +91,10 @@ pub struct MemberRecord {
     /// set this field; all other writers preserve it.
     #[serde(default)]
     pub is_powered_off: bool,
+    /// The most that is left of the member's membership lease, now and at any later time; `None` if its floors
+    /// and its unleased share may never end. It shrinks while the member is away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership_lease: Option<Duration>,
 }
 
 /// A floor in a [`MemberRecord`].

@@ -94,11 +94,15 @@ pub enum Mutation {
     IncompleteBackupNamed,
     /// Rule 14: the partition tables that come with promises are ignored.
     TableUnread,
+    /// Rule 19: a silent member is forgotten before its membership lease has ended.
+    ForgetBeforeWait,
+    /// Rule 19: the roster records a membership lease that the member has not acknowledged.
+    ForgetUnacknowledged,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 44] = [
         Self::GrowBeforeShrink,
         Self::ReuseBeforeWait,
         Self::TrustSession,
@@ -141,6 +145,8 @@ impl Mutation {
         Self::HandOverUnannounced,
         Self::IncompleteBackupNamed,
         Self::TableUnread,
+        Self::ForgetBeforeWait,
+        Self::ForgetUnacknowledged,
     ];
 
     /// Returns true if the rule concerns the partition table, and so needs gates.

@@ -58,6 +58,7 @@ impl Fleet {
             floors: Vec::new(),
             is_drained: false,
             is_powered_off: false,
+            membership_lease: None,
         };
         let policy = Policy {
             fleet: FleetSettings {

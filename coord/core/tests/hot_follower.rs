@@ -57,6 +57,7 @@ fn round(follower: &mut Follower, generation: u64, hot: Option<Vec<HotKey>>) -> 
             at: NOW,
         },
         lease: Duration::from_secs(2),
+        membership: None,
         period: None,
         rows: hot.iter().flatten().map(row).collect(),
         hot,

@@ -51,6 +51,7 @@ fn member(number: u128) -> MemberRecord {
         floors: Vec::new(),
         is_drained: false,
         is_powered_off: false,
+        membership_lease: None,
     }
 }
 

@@ -165,7 +165,9 @@ impl World {
                     self.leader.handle(Input::FromNode(message), self.now);
                 }
                 follower::Command::ActivatePolicy(version) => node.enforced(version, [], self.now),
-                follower::Command::SetHotKeys(_) | follower::Command::SetUnleasedShare(_) => {}
+                follower::Command::SetHotKeys(_)
+                | follower::Command::SetUnleasedShare(_)
+                | follower::Command::SetMembershipEnd(_) => {}
             }
         }
     }

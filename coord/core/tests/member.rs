@@ -62,6 +62,7 @@ fn withdrawal() -> ToNode {
         policy: PolicyVersion(0),
         anchor: Timestamp::default(),
         lease: Duration::ZERO,
+        membership: None,
         period: None,
         rows: Default::default(),
         hot: None,

@@ -8,7 +8,7 @@ mod trace;
 mod view;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     time::{Duration, Instant},
 };
 
@@ -93,6 +93,7 @@ pub struct Fleet {
     connection: Connection,
     obstacles: Obstacles,
     roster: watch::Sender<Vec<MemberRecord>>,
+    lock_keepers: watch::Sender<BTreeSet<NodeId>>,
     take_over_trace: Option<TakeOverTrace>,
     /// The latest failure of a take-over, which is logged once.
     failure: Option<TakeOverFailure>,
@@ -149,6 +150,7 @@ impl Fleet {
             },
             obstacles: Obstacles::default(),
             roster: watch::Sender::new(Vec::new()),
+            lock_keepers: watch::Sender::default(),
             take_over_trace: None,
             failure: None,
         }
@@ -174,6 +176,12 @@ impl Fleet {
     /// Returns the next change for this host that no event has returned. Poll it after each call.
     pub fn poll_update(&mut self) -> Option<HostUpdate> {
         self.updates.pop_front()
+    }
+
+    /// Returns the sender for the hosts that keep slots of locks. A leader does not forget them.
+    #[must_use]
+    pub fn lock_keepers(&self) -> watch::Sender<BTreeSet<NodeId>> {
+        self.lock_keepers.clone()
     }
 
     /// Begins an orderly stop.
@@ -245,6 +253,7 @@ impl Fleet {
         while let Some(answer) = self.inquiry.poll() {
             self.member.record_answer(answer, now);
         }
+        self.member.set_lock_keepers(&self.lock_keepers.borrow());
         self.member.tick(work, now);
         if self.member.term().is_some() {
             let suspicion = self.streams.suspicion();

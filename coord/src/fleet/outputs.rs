@@ -48,7 +48,9 @@ impl Fleet {
             }
             Request::DropFormer(term) => zookeeper.drop_former(*term),
             Request::Admit(member) => {
-                info!(node = %member.node, name = member.name, "admitting a member");
+                if self.members().iter().all(|known| known.node != member.node) {
+                    info!(node = %member.node, name = member.name, "admitting a member");
+                }
                 zookeeper.admit(member.clone())
             }
             Request::Remove(node) => {
@@ -150,8 +152,12 @@ impl Fleet {
                 node = %member.node,
                 name = member.name,
                 "not admitted: the fleet has `max_members` members, counting every policy that a \
-                 member may still enforce; raise `max_members`, or remove a member"
+                 member may still enforce; raise `max_members`, or remove members that are gone with \
+                 `weir remove --powered-off` or `forget_after`"
             ),
+            Event::Forgetting(node) => {
+                warn!(%node, "a member has been silent for `forget_after`");
+            }
             Event::Removed => {
                 warn!("this node was removed from the fleet; restart the daemon to join again");
             }

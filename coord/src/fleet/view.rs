@@ -1,5 +1,7 @@
 //! Read access to the state of the fleet.
 
+use std::time::Duration;
+
 use tokio::sync::watch;
 use weir_coord_core::{
     leader::Leader,
@@ -42,6 +44,12 @@ impl Fleet {
     #[must_use]
     pub const fn leader(&self) -> Option<&Leader> {
         self.member.leader()
+    }
+
+    /// Returns the length of the leases that this node grants.
+    #[must_use]
+    pub const fn lease(&self) -> Duration {
+        self.member.timing().lease
     }
 
     /// Returns the members.

@@ -3,11 +3,15 @@
 //! Every node counts down on its own clock, since wall clocks decide nothing. The first node that has counted a
 //! tenth of the time stores the rest, for nodes that start later.
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    time::Duration,
+};
 
-use tokio::time::sleep;
+use tokio::{sync::watch, time::sleep};
 use uuid::Uuid;
-use weir_model::Nanos;
+use weir_model::{Nanos, NodeId};
 use zookeeper_client::{Client, Error};
 
 use super::{
@@ -24,10 +28,12 @@ const PERIOD: Duration = Duration::from_secs(2);
 const STEPS: u64 = 10;
 
 /// Frees kept slots until the node's ZooKeeper shell ends. `clock` also counts the time in which the host
-/// sleeps. The task costs nothing but one watch while no slot is kept.
+/// sleeps. The task costs nothing but one watch while no slot is kept. It sends the hosts that keep slots to
+/// `keepers`.
 pub fn expire_kept_locks(
     zookeeper: &ZooKeeperHandle,
     clock: fn() -> Nanos,
+    keepers: watch::Sender<BTreeSet<NodeId>>,
 ) -> impl Future<Output = ()> + use<> {
     let mut session = zookeeper.session();
     async move {
@@ -41,6 +47,7 @@ pub fn expire_kept_locks(
                 client,
                 fleet,
                 clock,
+                keepers: keepers.clone(),
             };
             tokio::select! {
                 () = session.changed() => {}
@@ -58,6 +65,7 @@ struct Expiry {
     /// The fleet's root.
     fleet: String,
     clock: fn() -> Nanos,
+    keepers: watch::Sender<BTreeSet<NodeId>>,
 }
 
 impl Expiry {
@@ -83,6 +91,7 @@ impl Expiry {
                 },
                 Err(error) => return Err(error),
             };
+            self.keepers.send_replace(BTreeSet::new());
             watcher.changed().await;
         };
         // Concurrent requests may have exceeded the bound a little.
@@ -94,6 +103,14 @@ impl Expiry {
             .filter_map(|(data, stat)| Some((serde_json::from_slice(data).ok()?, stat.version)))
             .collect();
         ends.retain(|id, _| records.iter().any(|(record, _)| record.id == *id));
+        let mut keepers = BTreeSet::new();
+        for (record, _) in &records {
+            // The record of a drained host outlives its slot.
+            if !record.has_drained || self.client.check_stat(&record.place).await?.is_some() {
+                keepers.insert(record.keeper);
+            }
+        }
+        self.keepers.send_replace(keepers);
         for (record, version) in records {
             let lock = record.lock.clone();
             // Usually another node was faster.

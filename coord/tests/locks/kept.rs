@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use weir_coord::locks::{Keep, LockFailure, Locks, Lost, expire_kept_locks};
 use weir_testkit::ZooKeeperServer;
 use zookeeper_client::Client;
@@ -22,7 +23,11 @@ fn terms(keeper: u128) -> Keep {
 async fn node(number: u128, server: &ZooKeeperServer) -> Node {
     let mut node = Node::spawn(number, settings(&server.connect_string(), SESSION));
     node.registered().await;
-    tokio::spawn(expire_kept_locks(&node.zookeeper, clock));
+    tokio::spawn(expire_kept_locks(
+        &node.zookeeper,
+        clock,
+        watch::Sender::default(),
+    ));
     node
 }
 
@@ -152,4 +157,21 @@ async fn a_removed_member_loses_its_slot_and_other_keepers_do_not() {
         holders(&one).await == ["host2"]
     })
     .await;
+}
+
+/// A leader must not forget these hosts.
+#[tokio::test]
+async fn nodes_know_the_hosts_that_keep_slots() {
+    let server = server();
+    let node = node(1, &server).await;
+    let (sender, keepers) = watch::channel(Default::default());
+    tokio::spawn(expire_kept_locks(&node.zookeeper, clock, sender));
+    let locks = locks(&server.connect_string(), "one");
+    keep(&locks, &terms(7)).await;
+    until("the keeper is known", async || {
+        keepers.borrow().iter().eq([&id(7)])
+    })
+    .await;
+    assert_eq!(locks.give_back(NAME, id(7)).await, Ok(true));
+    until("it keeps nothing", async || keepers.borrow().is_empty()).await;
 }

@@ -100,6 +100,7 @@ pub fn member(number: u128) -> MemberRecord {
         floors: Vec::new(),
         is_drained: false,
         is_powered_off: false,
+        membership_lease: None,
     }
 }
 

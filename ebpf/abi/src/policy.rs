@@ -89,8 +89,11 @@ pub struct Rule {
     /// 1 + the slot of the limit to try for an excluded source; 0 for none. It matches the same
     /// packets, so no service lists it.
     pub alternative: u32,
+    /// The end of the host's membership lease, from which the limit admits nothing; 0 if the limit
+    /// needs no membership. User space changes it while packets read it.
+    pub membership_end_ns: u64,
     /// Zero.
-    pub spare: [u32; 6],
+    pub spare: [u32; 4],
 }
 
 // SAFETY: integers that fill the size, as asserted below.
@@ -203,6 +206,7 @@ const _: () = {
     assert!(maps::HOT_SLOTS <= u16::MAX as usize);
     assert!(core::mem::offset_of!(Rule, ports) == 72);
     assert!(core::mem::offset_of!(Rule, prepayment) == 144);
+    assert!(core::mem::offset_of!(Rule, membership_end_ns) == 168);
     assert!(size_of::<PolicyRecord>() == 24);
     assert!(maps::SERVICES_PER_SIDE < PolicyRecord::SEARCH as usize);
 };

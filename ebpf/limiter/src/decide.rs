@@ -291,6 +291,7 @@ fn add_match<E: Environment>(environment: &E, slot: u32, rule: &Rule, state: &mu
         tokens,
         keyed: rule.keyed != 0,
         shadow: rule.shadow != 0,
+        open_until_ns: rule.membership_end_ns.wrapping_sub(1),
         ..Match::default()
     };
     if one.keyed {

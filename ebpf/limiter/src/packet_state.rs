@@ -78,6 +78,8 @@ pub(crate) struct Match {
     pub(crate) lease_cost: u64,
     /// Excess over the limit, in the unit of the bucket that was checked last.
     pub(crate) over: u64,
+    /// The last instant at which the host may admit anything of the limit.
+    pub(crate) open_until_ns: u64,
     /// The charge to the bucket of a key.
     pub(crate) key: KeyCharge,
     /// The slot of the leased bucket.
@@ -115,7 +117,7 @@ pub(crate) enum Verdict {
     Contended = 2,
     /// There are not enough tokens.
     Over = 3,
-    /// The grant has expired and the limit fails closed.
+    /// The grant has expired and the limit fails closed, or the membership lease has ended.
     Closed = 4,
     /// A required map entry is missing.
     Missing = 5,

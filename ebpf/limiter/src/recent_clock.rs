@@ -37,6 +37,7 @@ pub(crate) fn decide_by_last_reading<E: Environment>(
     let now = state.clock.now;
     // Keyed limits come first.
     let last = state.get(usize::from(count == MAX_LIMITS))?;
+    let open_until_ns = last.open_until_ns;
     let leased = (!last.keyed).then_some((last.lease_slot, last.lease_cost));
     let is_prepaid = match leased {
         Some((slot, cost)) => covers(&state.prepaid, environment, slot, cost, now),
@@ -44,6 +45,9 @@ pub(crate) fn decide_by_last_reading<E: Environment>(
         None => count == 1,
     };
     let first = state.get(0)?;
+    if now.wrapping_add(MAX_AGE_NS) > open_until_ns.min(first.open_until_ns) {
+        return None;
+    }
     if first.keyed {
         // A debt never exceeds the burst, so a refusal is certain only if a packet costs more than
         // the age. To pass such packets, the age would have to be charged as a whole packet.

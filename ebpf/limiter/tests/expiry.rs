@@ -3,8 +3,9 @@
 
 use weir_abi::{InstallRequest, InstallStatus, LimitCounters, OnExpiry, Operation, Reason, Rule};
 use weir_bucket::multiplier;
+use weir_limiter::PacketState;
 
-use crate::support::{Host, START, any, udp};
+use crate::support::{Host, START, any, keyed, udp};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -142,5 +143,25 @@ fn a_limit_that_never_had_a_grant_behaves_like_an_expired_one() {
             ..LimitCounters::default()
         };
         assert_eq!(counted, once, "{what:?}");
+    }
+}
+
+/// The first packets leave a recent clock reading, by which the later ones must not pass.
+#[test]
+fn nothing_passes_after_the_membership_lease() {
+    let end = START + 2 * SECOND;
+    for rule in [on_expiry(OnExpiry::Floor), keyed(1_000, 2_000_000)] {
+        let rule = Rule {
+            membership_end_ns: end,
+            ..rule
+        };
+        let mut host = before_the_end([(rule, 0)]);
+        let mut cpu = PacketState::default();
+        host.tick = u64::MAX;
+        host.now = end - 1;
+        assert_eq!(host.decide_on(&mut cpu, &udp(53)), Reason::Admitted);
+        host.now = end;
+        assert_eq!(host.decide_on(&mut cpu, &udp(53)), Reason::Closed);
+        assert_eq!(host.counted(0).closed.packets, 1);
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     dataplane::Dataplane,
     error::{DataplaneError, map_error},
     maps::Raw,
+    membership::with_membership_end,
     requests::{Target, expect},
     slots::Bucket,
     sys,
@@ -246,7 +247,7 @@ impl Dataplane {
                     self.hot.count(bucket.slot)
                 },
                 alternative: alternative.map_or(0, |other| buckets[*other].slot + 1),
-                ..*rule
+                ..with_membership_end(*rule, self.membership_end)
             };
             self.maps
                 .rules

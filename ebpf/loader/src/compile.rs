@@ -160,6 +160,11 @@ fn rule(limit: &Limit, capacity: Capacity) -> Result<Rule, DataplaneError> {
         ports,
         source_ports,
         prepayment: prepayment(limit, capacity.cpus),
+        membership_end_ns: if limit.needs_membership() {
+            u64::MAX
+        } else {
+            0
+        },
         ..keyed(limit, capacity)
     })
 }

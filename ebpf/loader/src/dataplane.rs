@@ -37,6 +37,8 @@ pub struct Dataplane {
     pub(crate) version: PolicyVersion,
     /// See [`Dataplane::set_unleased_share`].
     pub(crate) has_unleased_share: bool,
+    /// See [`Dataplane::membership_end`].
+    pub(crate) membership_end: Nanos,
     /// See [`Dataplane::limit_management`].
     pub(crate) limits_management: bool,
     pub(crate) key_seed: u64,
@@ -65,6 +67,7 @@ impl Dataplane {
         maps: Maps,
         programs: Programs,
         test_clock: Option<Array<MapData, u64>>,
+        membership_end: Nanos,
     ) -> Result<Self, DataplaneError> {
         let key_seed = maps.key_seed.get(&0, 0);
         let mut dataplane = Self {
@@ -80,6 +83,7 @@ impl Dataplane {
             generation: 0,
             version: PolicyVersion(0),
             has_unleased_share: true,
+            membership_end,
             limits_management: false,
             inherited: Inherited::default(),
             interfaces: Vec::new(),
@@ -97,6 +101,7 @@ impl Dataplane {
         let record = self.maps.policies.get(&side, 0);
         self.version = PolicyVersion(record.map_err(map_error(names::POLICIES))?.0.version);
         self.slots = Slots::read(&self.maps, side)?;
+        self.read_membership_end()?;
         self.hot = HotKeys::read(&mut self.maps, &self.slots, side)?;
         let limits: Vec<u32> = self.hot_limits().collect();
         self.count_hot_keys(limits.into_iter())?;

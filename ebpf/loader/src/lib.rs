@@ -24,6 +24,7 @@ mod loader;
 mod maintenance;
 mod management;
 mod maps;
+mod membership;
 mod memory;
 mod netlink;
 mod object;

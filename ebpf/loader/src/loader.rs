@@ -210,7 +210,7 @@ impl Loading<'_> {
     fn dataplane(&self, pins: &PinDirectory, object: Object) -> Result<Dataplane, LoadError> {
         let maps = Maps::open(|name| pins.pin(name))?;
         let (programs, test_clock) = object.into_parts();
-        Dataplane::adopt(maps, programs, test_clock)
+        Dataplane::adopt(maps, programs, test_clock, self.options.membership_end)
             .map_err(|source| refused("the pinned state", source))
     }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use weir_abi::{KeyLine, maps};
-use weir_model::{Policy, PolicyVersion};
+use weir_model::{Nanos, Policy, PolicyVersion};
 
 use crate::management::ManagementEntry;
 
@@ -28,6 +28,8 @@ pub struct LoadOptions {
     /// The saved policy. It is only used, and then required, if the kernel's maps have another layout or other
     /// sizes, because it has to be compiled again.
     pub policy: Option<(Policy, PolicyVersion)>,
+    /// The saved end of the membership lease, for maps that contain none.
+    pub membership_end: Nanos,
 }
 
 /// The sizes of a data plane's maps.

@@ -6,7 +6,7 @@ pub const LANGUAGE_VERSION: u64 = 1;
 /// The newest [`Need`](super::Need) that this version supports. A daemon registers with it, so that
 /// no host gets a document that it cannot read. Version 0.1.0 registers without a level, which means
 /// 0.
-pub const LANGUAGE_LEVEL: u32 = 3;
+pub const LANGUAGE_LEVEL: u32 = 4;
 
 /// Maximum number of `to` prefixes, and of `from` prefixes, of one limit.
 pub const MAX_PREFIXES_PER_LIMIT: usize = 1_024;

@@ -49,6 +49,7 @@ pub use language::{
 };
 pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, prefix_list};
 pub use outcome::{NamedList, Need, Outcome};
+pub use policy::too_short_to_forget;
 pub use problem::{Diagnostic, Problem, Severity};
 pub use suggest::closest;
 pub use text::{NoText, decoded};

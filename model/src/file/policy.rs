@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     format,
     string::{String, ToString},
+    time::Duration,
     vec::Vec,
 };
 
@@ -14,15 +15,24 @@ use super::{
     language::{LANGUAGE_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_SOURCE_LISTS, Scope},
     overlap,
     problem::Diagnostic,
+    quantity,
+    reading::Reading,
     syntax::{self, LimitText},
     terms::Terms,
     terms_error::TermsKey,
 };
 use crate::{
     identity::LimitId,
-    policy::{FleetSettings, Limit, MAX_LIMITS, MEMBERS, Policy, Promise, Unparsed},
+    policy::{
+        FORGETTING_LEVEL, FleetSettings, Limit, MAX_LIMITS, MEMBERS, MIN_LEASES_TO_FORGET, Policy,
+        Promise, Unparsed,
+    },
     prefix::Prefix,
 };
+
+/// Ten of the shortest leases that a node file allows.
+const MIN_FORGET_AFTER: Duration = Duration::from_millis(500);
+const MAX_FORGET_AFTER: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Reads the root of a limits file; `None` if an error leaves no policy.
 pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
@@ -34,12 +44,20 @@ pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
         |table| fleet_settings(table, scope),
     );
     let tables = root.tables("limit");
-    if tables.as_ref().is_some_and(Vec::is_empty) && root.is_whole() {
+    // A fleet with only gates has a file for this key alone.
+    let forgets = fleet
+        .as_ref()
+        .is_some_and(|fleet| fleet.forget_after.is_some());
+    if tables.as_ref().is_some_and(Vec::is_empty) && root.is_whole() && !forgets {
         root.warning(Diagnostic::new(
             "the file has no [[limit]]: it would remove every limit",
         ));
     }
-    root.misplaced(&[("max_members", "[fleet]"), ("unparsed", "[fleet]")]);
+    root.misplaced(&[
+        ("max_members", "[fleet]"),
+        ("unparsed", "[fleet]"),
+        ("forget_after", "[fleet]"),
+    ]);
     root.finish();
     let tables = tables?;
     if tables.len() > MAX_LIMITS {
@@ -94,11 +112,46 @@ fn fleet_settings(mut table: Table<'_>, scope: Scope) -> Option<FleetSettings> {
         Some(value) => value.one_of(&[("drop", Unparsed::Drop), ("pass", Unparsed::Pass)]),
         None => Some(default.unparsed),
     };
+    let forget_after = table
+        .optional("forget_after")
+        .map_or(Some(None), |value| forget_after(&value, scope));
     table.finish();
     Some(FleetSettings {
         max_members: u32::try_from(max_members?).ok()?,
         unparsed: unparsed?,
+        forget_after: forget_after?,
     })
+}
+
+/// Reads `forget_after`. A host alone has nobody to forget, and keeps its limits without a daemon.
+fn forget_after(value: &Value<'_>, scope: Scope) -> Option<Option<Duration>> {
+    value.needs(FORGETTING_LEVEL, "`forget_after`");
+    let silence = value.amount(|text| quantity::duration(text).map(Reading::plain))?;
+    if silence < MIN_FORGET_AFTER || silence > MAX_FORGET_AFTER {
+        let (problem, remedy) = match silence < MIN_FORGET_AFTER {
+            true => (
+                too_short_to_forget(silence, None),
+                "write a time such as \"1h\"",
+            ),
+            false => (
+                "`forget_after` is above 365 days".into(),
+                "leave it out to keep members for ever",
+            ),
+        };
+        value.error(Diagnostic::new(problem).suggest(remedy));
+        return None;
+    }
+    Some((scope == Scope::Fleet).then_some(silence))
+}
+
+/// Returns the reason why `forget_after` is refused. Only a fleet knows its lease.
+#[must_use]
+pub fn too_short_to_forget(silence: Duration, lease: Option<Duration>) -> String {
+    let lease = lease.map_or_else(String::new, |lease| format!(" of {lease:?}"));
+    format!(
+        "`forget_after` is {silence:?}, expected at least {MIN_LEASES_TO_FORGET} leases{lease}: strict limits \
+         admit nothing after that long without a leader, so an ordinary restart would stop their traffic"
+    )
 }
 
 /// Checks that all limits together fit the capacity of the data plane. The first limit beyond it

@@ -71,7 +71,11 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
     let mode = table.optional("mode").map_or(Some(Mode::Enforce), |value| {
         value.one_of(&[("enforce", Mode::Enforce), ("shadow", Mode::Shadow)])
     });
-    table.misplaced(&[("max_members", "[fleet]"), ("unparsed", "[fleet]")]);
+    table.misplaced(&[
+        ("max_members", "[fleet]"),
+        ("unparsed", "[fleet]"),
+        ("forget_after", "[fleet]"),
+    ]);
     table.finish();
 
     if let Some(quic) = &quic {

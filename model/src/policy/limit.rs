@@ -101,6 +101,16 @@ impl Limit {
         self.promise != Promise::Local && self.per.is_none()
     }
 
+    /// Returns true if a host may spend a part of the fleet's budget without a grant, as long as it is a
+    /// member: a floor, or the unleased share of a strict key.
+    #[must_use]
+    pub fn needs_membership(&self) -> bool {
+        match self.per {
+            Some(_) => self.promise == Promise::Strict,
+            None => self.is_leased() && self.on_expiry == OnExpiry::Floor,
+        }
+    }
+
     /// Returns the part of an elastic aggregate limit's burst that exceeds the configured burst:
     /// the excess of one second's rate, in whole tokens. Zero for other limits.
     #[must_use]

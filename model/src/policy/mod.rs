@@ -9,6 +9,8 @@ mod limits;
 mod matching;
 mod split;
 
+use core::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 pub use key::Key;
@@ -25,6 +27,11 @@ pub const MAX_LIMITS: usize = 65_536;
 pub const MAX_RULES_PER_SERVICE: usize = 32;
 /// The valid range of `max_members`.
 pub const MEMBERS: core::ops::RangeInclusive<u32> = 1..=4_096;
+
+/// The lowest level of the limits language with `forget_after`. Kernels of older releases end no membership.
+pub const FORGETTING_LEVEL: u32 = 4;
+/// Minimum of `forget_after`, in leases. Strict limits close if a fleet has no leader for that long.
+pub const MIN_LEASES_TO_FORGET: u32 = 10;
 
 /// Every limit of a fleet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -58,6 +65,9 @@ pub struct FleetSettings {
     pub max_members: u32,
     /// The treatment of packets that cannot be parsed.
     pub unparsed: Unparsed,
+    /// The silence after which the leader removes a member; `None` if it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forget_after: Option<Duration>,
 }
 
 impl Default for FleetSettings {
@@ -65,6 +75,7 @@ impl Default for FleetSettings {
         Self {
             max_members: 64,
             unparsed: Unparsed::default(),
+            forget_after: None,
         }
     }
 }

@@ -15,6 +15,7 @@ use weir_model::{
     Policy, PolicyVersion,
     change::changes,
     file::{self, Draft, NamedList, Severity},
+    policy::MIN_LEASES_TO_FORGET,
 };
 use weir_proto::admin::v1;
 
@@ -77,6 +78,7 @@ impl Daemon {
             return drop(reply_to.send(Reply::Refused(status)));
         }
         let fits = self.check_member_capacity(&policy);
+        let fits = fits.and_then(|()| self.check_forget_after(&policy));
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
         let fits = fits.and_then(|()| check_readers(readers, need.as_ref()));
         if let Err(reason) = fits {
@@ -141,6 +143,17 @@ impl Daemon {
             "the fleet has {members} members, but `max_members = {places}` allows fewer; \
              remove members first, or write at least {members}"
         ))
+    }
+
+    /// Returns an error if `forget_after` is too short for the fleet's lease.
+    fn check_forget_after(&self, policy: &Policy) -> Result<(), String> {
+        let lease = self.coordination.fleet().map(Fleet::lease);
+        match policy.fleet.forget_after.zip(lease) {
+            Some((silence, lease)) if silence < lease * MIN_LEASES_TO_FORGET => {
+                Err(file::too_short_to_forget(silence, Some(lease)))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn publish(
@@ -283,7 +296,7 @@ pub(super) fn change_list(before: &Policy, after: &Policy) -> Vec<v1::LimitChang
 #[cfg(test)]
 mod tests {
     use weir_coord_core::record::LiveRecord;
-    use weir_model::{Incarnation, NodeId};
+    use weir_model::{Incarnation, NodeId, policy::MIN_LEASES_TO_FORGET};
 
     use super::*;
 

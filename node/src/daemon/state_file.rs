@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tracing::error;
 use weir_coord_core::{host::SavedFloor, member::Memory, trial::Trial};
-use weir_model::{LimitId, NodeId, Policy, PolicyVersion, Term, file::Scope};
+use weir_model::{LimitId, Nanos, NodeId, Policy, PolicyVersion, Term, file::Scope};
 
 use super::lists::Lists;
 
@@ -54,6 +54,9 @@ struct PersistentState {
     /// True if the host gave up its unleased share, and no commit has granted it anything since.
     #[serde(default)]
     has_given_up: bool,
+    /// The end of the membership lease, on the clock of this boot; `None` if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    membership_end: Option<Nanos>,
     policy: Option<(PolicyVersion, String)>,
     /// The floors in the kernel, which are those that the fleet has reserved. The document alone may contain
     /// larger ones for which there was no room.
@@ -78,6 +81,7 @@ impl PersistentState {
     fn start_in_boot(&mut self, boot_id: Option<String>) {
         if self.boot_id.is_some() && self.boot_id != boot_id {
             self.is_member = false;
+            self.membership_end = self.membership_end.map(|_| Nanos::ZERO);
         }
         self.boot_id = boot_id;
     }
@@ -160,6 +164,7 @@ impl StateFile {
                 is_member: false,
                 boot_id: None,
                 has_given_up: false,
+                membership_end: None,
                 policy: None,
                 floors: BTreeMap::new(),
                 term: Term(0),
@@ -222,6 +227,19 @@ impl StateFile {
             error!(%error, path = %self.path.display(), "could not save the state");
         }
         written.is_ok()
+    }
+
+    /// Returns the saved end of the membership lease.
+    pub fn membership_end(&self) -> Nanos {
+        self.state.membership_end.unwrap_or(Nanos::NEVER)
+    }
+
+    /// Saves that end. It is unchanged if it could not be written.
+    pub fn set_membership_end(&mut self, end: Nanos) {
+        let end = (end != Nanos::NEVER).then_some(end);
+        if let Err(error) = self.change(|state| state.membership_end = end) {
+            error!(%error, path = %self.path.display(), "could not save the state");
+        }
     }
 
     /// Returns the saved policy.

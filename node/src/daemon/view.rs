@@ -124,6 +124,7 @@ impl View<'_> {
             floors: Vec::new(),
             is_drained: false,
             is_powered_off: false,
+            membership_lease: None,
         };
         LeaderView {
             term: Term(0),
@@ -135,6 +136,7 @@ impl View<'_> {
                 policy: Some(self.enforcement.policy_version()),
                 limits: limits.collect(),
                 lists: self.enforcement.lists().report().to_vec(),
+                absence: None,
             }],
             over_budget: Vec::new(),
             hot: Vec::new(),

@@ -95,6 +95,7 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
         clock: Clock::Boot,
         sizes: sizes(how.sizes, policy.as_ref().map(|(policy, _)| policy)),
         policy,
+        membership_end: state_file.membership_end(),
     };
     warn!(
         "SSH, BGP, BFD, and protocols of routing and VPNs pass from any source, except for limits that have the \

@@ -195,7 +195,6 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
                 relay.clone(),
                 tallies.clone(),
             )?;
-            tokio::spawn(expire_kept_locks(&zookeeper, weir_loader::now));
             let host = Host {
                 node: config.node.id,
                 address: grpc.advertise.clone(),
@@ -203,6 +202,12 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
                 security,
             };
             let mut fleet = Fleet::new(host, zookeeper, streams);
+            let keepers = fleet.lock_keepers();
+            tokio::spawn(expire_kept_locks(
+                fleet.zookeeper(),
+                weir_loader::now,
+                keepers,
+            ));
             fleet.remember_term(known_term);
             if let Some(memory) = memory {
                 fleet.remember(memory);

@@ -2,7 +2,7 @@
 
 use weir_abi::maps;
 use weir_loader::{AttachMode, Clock, LoadOptions, Sizes};
-use weir_model::{Policy, PolicyVersion, file::Scope};
+use weir_model::{Nanos, Policy, PolicyVersion, file::Scope};
 
 use crate::config::{self, Coordinator, NodeConfig, XdpMode};
 
@@ -19,6 +19,7 @@ pub(super) const fn scope(config: &NodeConfig) -> Scope {
 pub(super) fn load_options(
     config: &NodeConfig,
     policy: Option<(Policy, PolicyVersion)>,
+    membership_end: Nanos,
 ) -> LoadOptions {
     LoadOptions {
         interfaces: config.interfaces.clone(),
@@ -29,6 +30,7 @@ pub(super) fn load_options(
         clock: Clock::Boot,
         sizes: sizes(config.xdp.sizes, policy.as_ref().map(|(policy, _)| policy)),
         policy,
+        membership_end,
     }
 }
 

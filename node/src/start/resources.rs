@@ -62,7 +62,8 @@ impl OpenedResources {
             None
         } else {
             let policy = user.run_as_user(|| state_file.expanded_policy(scope(config)))?;
-            Some(weir_loader::load(&load_options(config, policy))?)
+            let options = load_options(config, policy, state_file.membership_end());
+            Some(weir_loader::load(&options)?)
         };
         Ok(Self {
             state_file,

@@ -138,6 +138,7 @@ impl TryFrom<v1::Propose> for message::Propose {
             policy: PolicyVersion(wire.policy),
             anchor: timestamp(required("propose.anchor", wire.anchor)?),
             lease: Duration::from_nanos(wire.lease_ns),
+            membership: wire.membership_ns.map(Duration::from_nanos),
             period: wire.period_ns.map(Duration::from_nanos),
             rows: wire.rows.into_iter().map(row).collect::<Result<_, _>>()?,
             register: wire

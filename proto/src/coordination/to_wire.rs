@@ -168,6 +168,7 @@ impl From<message::Propose> for v1::Propose {
             policy: propose.policy.0,
             anchor: Some(propose.anchor.into()),
             lease_ns: nanos_of(propose.lease),
+            membership_ns: propose.membership.map(nanos_of),
             period_ns: propose.period.map(nanos_of),
             rows: propose.rows.iter().copied().map(Into::into).collect(),
             register: propose.register.as_deref().map(encoded_register),

@@ -197,7 +197,8 @@ impl Fleet {
                 NodeCommand::Send(message) => up.push((node, self.wires[node].up(message))),
                 NodeCommand::ActivatePolicy(_)
                 | NodeCommand::SetHotKeys(_)
-                | NodeCommand::SetUnleasedShare(_) => {}
+                | NodeCommand::SetUnleasedShare(_)
+                | NodeCommand::SetMembershipEnd(_) => {}
             }
         }
     }

@@ -101,5 +101,6 @@ fn member(node: NodeId, policy: &Policy) -> MemberRecord {
         floors: floors.collect(),
         is_drained: false,
         is_powered_off: false,
+        membership_lease: None,
     }
 }

@@ -26,8 +26,22 @@ impl HostLimits {
         now: Nanos,
     ) {
         let is_member = member.is_some();
+        let is_leased = member
+            .as_ref()
+            .is_some_and(|one| one.membership_lease.is_some());
+        if is_leased && self.reserved.is_none() && host.membership_end() == Nanos::NEVER {
+            // The host has lost its state file, and the leader relies on a lease that it acknowledged before.
+            self.set_membership_end(Nanos::ZERO, host);
+        }
         self.reserved = member;
         self.change_membership(is_member, host, now);
+    }
+
+    pub(super) fn set_membership_end(&mut self, end: Nanos, host: &mut impl Host) {
+        host.set_membership_end(end);
+        if let Some(follower) = &mut self.follower {
+            follower.set_membership_end(host.membership_end());
+        }
     }
 
     /// Makes a host alone the owner of its floors.

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use serde::{Deserialize, Serialize};
-use weir_model::{Amount, Cost, HotKey, Limit, LimitId, PolicyDocument, Scale, Term};
+use weir_model::{Amount, Cost, HotKey, Limit, LimitId, Nanos, PolicyDocument, Scale, Term};
 
 use crate::follower::Grant;
 
@@ -89,6 +89,14 @@ pub trait Host {
 
     /// Saves whether this host is a member. A reboot resets the saved value, even if this call then fails.
     fn save_membership(&mut self, is_member: bool);
+
+    /// Returns the end of the membership lease: the later one of the kernel's and the saved one. A reboot ends a
+    /// saved lease, unless its end is [`Nanos::NEVER`].
+    fn membership_end(&self) -> Nanos;
+
+    /// Changes that end in the kernel, and then on disk. If it is earlier than [`Host::membership_end`], neither
+    /// becomes later. A failure shows in that value.
+    fn set_membership_end(&mut self, end: Nanos);
 
     /// Returns the saved floors.
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor>;

@@ -137,6 +137,7 @@ impl HostLimits {
         let held = self.held(host);
         let mut follower = Follower::new(config, self.policy_version(), held, self.rules);
         follower.restore_hot_keys(host.hot_keys());
+        follower.set_membership_end(host.membership_end());
         if let Some(prepared) = self.rollout.prepared() {
             follower.prepare_policy(prepared.version);
         }
@@ -213,6 +214,7 @@ impl HostLimits {
                 self.unleased_share.request(is_used);
                 self.sync_unleased_share(host);
             }
+            Command::SetMembershipEnd(end) => self.set_membership_end(end, host),
             Command::Install {
                 grants,
                 acknowledge,

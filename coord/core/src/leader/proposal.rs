@@ -170,13 +170,14 @@ impl Leader {
         } else {
             Duration::ZERO
         };
-        let message = self.proposal((anchor, lease), rows, hot, register);
+        let membership = self.propose_membership(node, received_at);
+        let message = self.proposal((anchor, lease, membership), rows, hot, register);
         self.commands.push_back(Command::Send { to: node, message });
     }
 
     fn proposal(
         &self,
-        (anchor, lease): (Timestamp, Duration),
+        (anchor, lease, membership): (Timestamp, Duration, Option<Duration>),
         rows: Rows,
         hot: Option<Vec<HotKey>>,
         register: Option<Shared<RegisterUpdate>>,
@@ -190,6 +191,7 @@ impl Leader {
             policy: self.policies.version,
             anchor,
             lease,
+            membership,
             period: self.period.is_long().then_some(self.timing.tick),
             rows,
             hot,

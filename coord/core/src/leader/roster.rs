@@ -18,6 +18,7 @@
 //! floor, the member would continue to spend it after they have lost the register.
 
 use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
 
 use weir_model::{Amount, Generation, Limit, LimitId, Nanos, NodeId, Scale};
 
@@ -146,6 +147,26 @@ impl Leader {
         }
     }
 
+    /// Writes another membership lease to the roster, unless the member's record is changing already.
+    pub(super) fn record_membership(&mut self, node: NodeId, membership_lease: Option<Duration>) {
+        let member = self.roster.members.get(&node);
+        let Some(member) = member.filter(|_| !self.roster.admissions.contains_key(&node)) else {
+            return;
+        };
+        let record = MemberRecord {
+            floors: merged(self.book.reserved(node), core::iter::empty()),
+            membership_lease,
+            ..member.record.clone()
+        };
+        self.commands.push_back(Command::Admit(record.clone()));
+        let admission = Admission {
+            record,
+            stage: AdmissionStage::Asked,
+            asked: None,
+        };
+        self.roster.admissions.insert(node, admission);
+    }
+
     /// Returns the record that the roster should have for a member, if it differs from the current
     /// one.
     fn due_record(&self, node: NodeId) -> Option<(NodeId, MemberRecord, AdmissionStage)> {
@@ -235,7 +256,7 @@ impl Leader {
         self.roster.count_with_candidates() >= self.max_members()
     }
 
-    pub(super) fn admitted(&mut self, node: NodeId, outcome: StoreOutcome) {
+    pub(super) fn admitted(&mut self, node: NodeId, outcome: StoreOutcome, now: Nanos) {
         match outcome {
             StoreOutcome::Fenced => self.step_down(StepDown::Fenced),
             StoreOutcome::Unknown => {
@@ -261,6 +282,7 @@ impl Leader {
                         member.or_insert_with(|| Member::new(admission.record.clone(), slot));
                     // `merged` returns the floors in order.
                     member.record = admission.record;
+                    member.follow_recorded_membership(now);
                     member.has_floors = Cached(None);
                     self.planner.cache.0.is_outdated = true;
                     let is_drained = member.record.is_drained;
@@ -296,6 +318,7 @@ impl Leader {
             if let Some(member) = self.roster.members.get_mut(&record.node) {
                 record.floors = core::mem::take(&mut member.record.floors);
                 record.is_drained = member.record.is_drained;
+                record.membership_lease = member.record.membership_lease;
                 member.record = record;
             } else if !self.roster.admissions.contains_key(&record.node)
                 && !self.roster.removed.contains_key(&record.node)
@@ -306,9 +329,9 @@ impl Leader {
                 }
                 let slot = self.book.account(record.node);
                 self.planner.cache.0.is_outdated = true;
-                self.roster
-                    .members
-                    .insert(record.node, Member::new(record, slot));
+                let mut member = Member::new(record, slot);
+                member.begin_membership(now);
+                self.roster.members.insert(member.record.node, member);
             }
         }
         for node in without_power {

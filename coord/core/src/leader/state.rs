@@ -235,7 +235,7 @@ impl Leader {
             Input::FromNode(FromNode::Promise(promise)) => self.promised(promise, now),
             Input::Tick(work) => self.tick(work, now),
             Input::Join(record) => self.join(record, now),
-            Input::Admitted { node, outcome } => self.admitted(node, outcome),
+            Input::Admitted { node, outcome } => self.admitted(node, outcome, now),
             Input::Members(records) => self.set_members(records, now),
             Input::Removed { node, outcome } => self.removed(node, outcome),
             Input::Drain { node, is_drained } => self.roster.drain(node, is_drained),
@@ -263,6 +263,9 @@ impl Leader {
         self.roster
             .record_restart(report.node, report.timestamp.incarnation);
         self.request_promise(report.node);
+        if self.is_forgetting(report.node) {
+            return;
+        }
         let Some(member) = self.roster.members.get_mut(&report.node) else {
             return;
         };
@@ -282,6 +285,7 @@ impl Leader {
             .filter(|last| last.precedes(report, stale));
         let previous_report = before.map(|last| last.timestamp.at);
         member.last_report = Some(LastReport::new(report, now));
+        member.heard_at = now;
         member.lists.clone_from(&report.lists);
         let is_drained = member.record.is_drained;
         if report.policy == self.policies.version {
@@ -406,6 +410,7 @@ impl Leader {
             return self.remind(is_over, now);
         }
         self.activate(now);
+        self.watch_memberships(now);
         self.settle_debts(now);
         self.update_hot_keys(now);
         self.advance(now);

@@ -135,6 +135,7 @@ impl Leader {
         };
         let lease = campaign.lease.max(self.timing.lease);
         self.partitions.begin(lease, now);
+        self.begin_memberships(now);
         let is_unread = self.rules.breaks(Mutation::EnvelopeUnread)
             || self.rules.breaks(Mutation::LearnByWaiting)
             || self.rules.breaks(Mutation::TrustSession);

@@ -6,6 +6,7 @@ use core::time::Duration;
 use weir_model::{Amount, Limit, LimitId, Nanos, PolicyVersion, Scale, Term, message::ListReport};
 
 use super::{
+    forgetting::Absence,
     parts::member::{GrantView, Member},
     state::Leader,
 };
@@ -60,6 +61,7 @@ impl Leader {
                 policy: member.last_report.map(|last| last.policy),
                 limits: self.shares(member, now),
                 lists: member.lists.clone(),
+                absence: self.absence(member, now),
             })
             .collect()
     }
@@ -107,6 +109,8 @@ pub struct MemberView {
     pub limits: Vec<ShareView>,
     /// The state of the prefix lists on the member.
     pub lists: Vec<ListReport>,
+    /// Its future, if it is silent in a fleet with `forget_after`.
+    pub absence: Option<Absence>,
 }
 
 /// One limit of a [`MemberView`].

@@ -31,7 +31,9 @@ impl Leader {
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| *node).collect();
         let awaits_successor = ready.is_empty() && !staying.is_empty();
 
-        let is_removed = |voter: &NodeId| self.roster.removals.contains_key(voter);
+        let is_removed = |voter: &NodeId| {
+            self.roster.removals.contains_key(voter) || self.is_forgettable(*voter, now)
+        };
         let kept: Vec<NodeId> = voters
             .iter()
             .copied()
@@ -45,7 +47,7 @@ impl Leader {
         };
         let has_leaver = voters
             .iter()
-            .any(|one| self.leaves(*one) && !is_dismissed(one));
+            .any(|one| is_removed(one) || (self.leaves(*one) && !is_dismissed(one)));
         let wanted = choose_voters(&ready, &kept);
         // Silence alone never reduces a fleet to one voter, whose loss it would not survive.
         let is_too_few = wanted.len() == 1 && voters.len() > 1 && !has_leaver;

@@ -131,6 +131,8 @@ pub enum Event {
     },
     /// A node is not admitted, since the fleet has `max_members` members.
     FleetIsFull(MemberRecord),
+    /// A member is removed, since it has been silent for `forget_after`.
+    Forgetting(NodeId),
     /// This node was removed from the fleet.
     Removed,
 }

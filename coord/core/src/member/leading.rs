@@ -126,7 +126,16 @@ impl Member {
                 self.outputs.push_back(Output::Send { to, message });
             }
             Command::Admit(member) => self.request(Request::Admit(member)),
-            Command::Remove(node) => self.request(Request::Remove(node)),
+            Command::Remove(node) => {
+                if self
+                    .leader
+                    .as_ref()
+                    .is_some_and(|one| one.is_forgetting(node))
+                {
+                    self.log(Event::Forgetting(node));
+                }
+                self.request(Request::Remove(node));
+            }
             Command::Activated => self.request(Request::DropFormer(term)),
             Command::Activate(version, places) => self.request(Request::Activate(version, places)),
             Command::StorePartitions(table) => self.request(Request::StorePartitions(table)),
@@ -260,6 +269,7 @@ impl Member {
             floors: Vec::new(),
             is_drained: false,
             is_powered_off: false,
+            membership_lease: None,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The state of a member, and what it reads from ZooKeeper.
 
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     string::String,
     vec::Vec,
 };
@@ -21,6 +21,7 @@ use crate::{
     candidacy::{Candidacy, QueuePosition},
     leader::{Input, Leader},
     record::{LiveNode, MemberRecord, PolicyRecord, Roster, TermRecord},
+    timing::Timing,
     trial::{Countdown, Trial},
 };
 
@@ -75,6 +76,8 @@ pub struct Member {
     /// Members to remove, and the time until which the leader of a new term is asked again.
     pub(super) removals: BTreeMap<NodeId, Nanos>,
     pub(super) is_fullness_logged: bool,
+    /// The hosts that keep slots of locks.
+    lock_keepers: BTreeSet<NodeId>,
     pub(super) outputs: VecDeque<Output>,
 }
 
@@ -109,6 +112,7 @@ impl Member {
             term_claims: TermClaims::default(),
             removals: BTreeMap::new(),
             is_fullness_logged: false,
+            lock_keepers: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -134,6 +138,9 @@ impl Member {
         self.repair(now);
         self.campaign(now);
         self.repeat_removals(now);
+        if let Some(leader) = &mut self.leader {
+            leader.set_lock_keepers(self.is_connected.then_some(&self.lock_keepers));
+        }
         self.drive_leader(Input::Tick(work), now);
         self.advance_trial(now);
         self.follow();
@@ -242,6 +249,11 @@ impl Member {
         self.live = live;
     }
 
+    /// Sets the hosts that keep slots of locks. They are never forgotten.
+    pub fn set_lock_keepers(&mut self, keepers: &BTreeSet<NodeId>) {
+        self.lock_keepers.clone_from(keepers);
+    }
+
     /// Sets the position of this node's candidacy in the queue.
     pub fn set_queue_position(&mut self, position: QueuePosition, now: Nanos) {
         let has_changed = position != self.candidacy.queue_position();
@@ -295,6 +307,12 @@ impl Member {
     #[must_use]
     pub const fn leader(&self) -> Option<&Leader> {
         self.leader.as_ref()
+    }
+
+    /// Returns the times of the protocol on this node.
+    #[must_use]
+    pub const fn timing(&self) -> Timing {
+        self.config.timing
     }
 
     /// Returns the members.

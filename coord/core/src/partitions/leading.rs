@@ -257,6 +257,16 @@ impl Partitions {
         awaited
     }
 
+    /// Returns true if a host may have counters in its files that no other gate has taken over.
+    #[must_use]
+    pub fn needs_files_of(&self, node: NodeId) -> bool {
+        let mut rows = self.table.iter().flat_map(|table| &table.rows);
+        rows.any(|(_, row)| {
+            let mut holders = row.gaps.iter().flat_map(|gap| &gap.holders);
+            holders.any(|&(holder, _)| holder == node) || row.gates().any(|gate| gate.node == node)
+        })
+    }
+
     /// Returns the gates that run or own partitions.
     #[must_use]
     pub fn view(&self, timing: Timing, now: Nanos) -> Vec<GateView> {

@@ -28,6 +28,7 @@ pub(crate) fn member(number: usize) -> MemberRecord {
         floors: Vec::new(),
         is_drained: false,
         is_powered_off: false,
+        membership_lease: None,
     }
 }
 

@@ -13,7 +13,10 @@ pub(crate) fn answers(node: &mut Follower, now: Nanos) -> Vec<FromNode> {
                 acknowledge,
             } => node.installed(&grants, acknowledge, now),
             Command::Send(message) => messages.push(message),
-            Command::ActivatePolicy(_) | Command::SetHotKeys(_) | Command::SetUnleasedShare(_) => {}
+            Command::ActivatePolicy(_)
+            | Command::SetHotKeys(_)
+            | Command::SetUnleasedShare(_)
+            | Command::SetMembershipEnd(_) => {}
         }
     }
     messages

@@ -96,6 +96,7 @@ impl TestHost {
             clock: Clock::Boot,
             sizes: Sizes::default(),
             policy: None,
+            membership_end: weir_model::Nanos::NEVER,
         }
     }
 

@@ -321,6 +321,25 @@ impl Host for LocalHost {
         }
     }
 
+    fn membership_end(&self) -> Nanos {
+        let in_kernel = self.dataplane.as_ref().map(Dataplane::membership_end);
+        in_kernel
+            .unwrap_or_default()
+            .max(self.state_file.membership_end())
+    }
+
+    fn set_membership_end(&mut self, end: Nanos) {
+        let is_earlier = end < self.membership_end();
+        let changed = |before: Nanos| if is_earlier { before.min(end) } else { end };
+        if let Some(dataplane) = &mut self.dataplane
+            && let Err(error) = dataplane.set_membership_end(changed(dataplane.membership_end()))
+        {
+            return error!(%error, "could not change the end of the membership lease; will retry");
+        }
+        let saved = changed(self.state_file.membership_end());
+        self.state_file.set_membership_end(saved);
+    }
+
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {
         self.state_file.floors()
     }

@@ -56,6 +56,7 @@ fn on_host(test: impl FnOnce(&Path, Enforcement) + Send) {
                 clock: Clock::Boot,
                 sizes: Sizes::default(),
                 policy: None,
+                membership_end: weir_model::Nanos::NEVER,
             });
             let state_file = StateFile::open(&directory.join("state"), NODE, "test").unwrap();
             test(
@@ -235,6 +236,7 @@ fn non_members_enforce_no_unleased_share() {
             floors: Vec::new(),
             is_drained: false,
             is_powered_off: false,
+            membership_lease: None,
         };
         enforcement.update(HostUpdate::Member(Some(record.clone())));
         assert!(passes(&enforcement), "it is a member");
@@ -331,6 +333,7 @@ fn propose(generation: u64, lease: Duration) -> ToNode {
             at: weir_loader::now(),
         },
         lease,
+        membership: None,
         period: None,
         rows: weir_model::rows::Rows::default(),
         hot: Some(Vec::new()),

@@ -87,6 +87,7 @@ fn change(last: &Propose, propose: &Propose) -> Option<v1::ProposeChange> {
         && propose.policy == last.policy
         && propose.anchor.incarnation == last.anchor.incarnation
         && propose.lease == last.lease
+        && propose.membership == last.membership
         && propose.hot == last.hot
         && propose.rows.len() == last.rows.len();
     if !is_alike {

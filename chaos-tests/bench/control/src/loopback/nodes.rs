@@ -163,7 +163,8 @@ impl Node {
                 Command::Send(message) => link.send(message),
                 Command::ActivatePolicy(_)
                 | Command::SetHotKeys(_)
-                | Command::SetUnleasedShare(_) => {}
+                | Command::SetUnleasedShare(_)
+                | Command::SetMembershipEnd(_) => {}
             }
         }
         if let Some(generation) = committed {

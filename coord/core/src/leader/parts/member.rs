@@ -34,6 +34,10 @@ pub(crate) struct Member {
     pub(crate) committed: Generation,
     /// True if it is a voter whose daemon is stopping, and no other member can or has to take its vote.
     pub(crate) may_stop: bool,
+    /// A time by which its membership lease has ended.
+    pub(crate) membership_end: Nanos,
+    /// The time of its latest report, or since which this leader waits for one.
+    pub(crate) heard_at: Nanos,
     /// The start of the lease of the latest proposal.
     pub(crate) anchor: Option<LeaseStart>,
     /// The time of the first proposal since its last answer.
@@ -153,6 +157,8 @@ impl Member {
             acknowledged: None,
             committed: Generation(0),
             may_stop: false,
+            membership_end: Nanos::NEVER,
+            heard_at: Nanos::ZERO,
             anchor: None,
             unanswered_since: None,
             counts: Vec::new(),

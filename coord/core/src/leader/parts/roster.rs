@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId};
+use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId, policy::FORGETTING_LEVEL};
 
 use super::member::Member;
 use crate::record::{LiveNode, MemberRecord};
@@ -12,6 +12,8 @@ use crate::record::{LiveNode, MemberRecord};
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Removal {
     pub(crate) is_powered_off: bool,
+    /// True if its membership lease has ended. It gets no further proposal, which would renew that.
+    pub(crate) is_forgotten: bool,
     /// True while the roster is being written.
     pub(crate) is_asked: bool,
     /// The first proposal that withdraws its unleased share. All later ones do so too.
@@ -59,6 +61,10 @@ pub(crate) struct Roster {
     pub(crate) removed: BTreeMap<NodeId, RemovedMember>,
     /// Members and registered nodes whose latest registration in this term had no interfaces.
     pub(crate) without_interfaces: BTreeSet<NodeId>,
+    /// Members whose latest registration in this term was of a release without `forget_after`.
+    pub(crate) too_old_to_forget: BTreeSet<NodeId>,
+    /// The hosts that keep slots of locks; `None` while they are unknown.
+    pub(crate) lock_keepers: Option<BTreeSet<NodeId>>,
 }
 
 impl Roster {
@@ -67,7 +73,13 @@ impl Roster {
         let members = &mut self.members;
         self.without_interfaces
             .retain(|node| members.contains_key(node));
+        self.too_old_to_forget
+            .retain(|node| members.contains_key(node));
         for LiveNode { record, .. } in live {
+            match record.reads < FORGETTING_LEVEL {
+                true => self.too_old_to_forget.insert(record.node),
+                false => self.too_old_to_forget.remove(&record.node),
+            };
             let has_changed = match record.limits_packets() {
                 true => self.without_interfaces.remove(&record.node),
                 false => self.without_interfaces.insert(record.node),
@@ -135,10 +147,20 @@ impl Roster {
         if self.members.contains_key(&node) && self.members.keys().any(stays) {
             let removal = self.removals.entry(node).or_insert(Removal {
                 is_powered_off: false,
+                is_forgotten: false,
                 is_asked: false,
                 proposed_in: None,
             });
             removal.is_powered_off |= is_powered_off;
+        }
+    }
+
+    /// Starts the removal of a member whose membership lease has ended. Like a host without power it spends
+    /// nothing, and may join again at once.
+    pub(crate) fn forget(&mut self, node: NodeId) {
+        self.remove(node, true);
+        if let Some(removal) = self.removals.get_mut(&node) {
+            removal.is_forgotten = true;
         }
     }
 

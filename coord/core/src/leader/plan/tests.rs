@@ -138,6 +138,7 @@ fn member(node: usize) -> MemberRecord {
         floors: Vec::new(),
         is_drained: false,
         is_powered_off: false,
+        membership_lease: None,
     }
 }
 

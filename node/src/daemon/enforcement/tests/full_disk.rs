@@ -49,6 +49,7 @@ fn acknowledges(enforcement: &mut Enforcement, policy: PolicyVersion, generation
             at: weir_loader::now(),
         },
         lease: Duration::from_secs(2),
+        membership: None,
         period: None,
         rows: std::iter::once(Row {
             limit: LimitId::of("sources"),
