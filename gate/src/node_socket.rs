@@ -1,13 +1,6 @@
-//! The connection to the node, and copies of its messages for the time in which it does not run.
+//! The connection to the node.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
-    path::{Path, PathBuf},
-    process,
-    time::Duration,
-};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use nix::unistd::Uid;
 use tonic::{
@@ -49,23 +42,4 @@ fn check_owner(socket: &Path) -> Result<(), Status> {
         "{} belongs to user {owner}; expected root, the gate's own user, or the owner of its directory",
         socket.display()
     )))
-}
-
-/// Replaces a file at once. During a reload two processes do so.
-pub(crate) async fn save(file: PathBuf, bytes: Vec<u8>) -> io::Result<()> {
-    let saved = tokio::task::spawn_blocking(move || {
-        let next = file.with_extension(process::id().to_string());
-        let mut options = OpenOptions::new();
-        let mut aside = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&next)?;
-        let written = aside.write_all(&bytes).and_then(|()| aside.sync_all());
-        written
-            .and_then(|()| fs::rename(&next, file))
-            .inspect_err(|_| drop(fs::remove_file(&next)))
-    });
-    saved.await?
 }

@@ -10,12 +10,13 @@ use std::{
 
 use prost::Message as _;
 use tokio::{sync::watch, time::sleep};
-use tracing::{debug, warn};
+use tracing::debug;
 use weir_model::requests::{Endpoint, Scheme};
 use weir_proto::gate::v1::{self, endpoints_client::EndpointsClient};
 
+use super::copies::save_each;
 use crate::{
-    node_socket::{RECONNECT_PAUSE, connect, save},
+    node_socket::{RECONNECT_PAUSE, connect},
     proxy::Gateway,
 };
 
@@ -39,7 +40,7 @@ pub fn follow(
     follower.apply(v1::EndpointChanges::decode(&*saved).unwrap_or_default());
     async move {
         // A slow disk does not delay changes.
-        tokio::spawn(save_each(follower.all.subscribe(), file));
+        tokio::spawn(save_each(follower.all.subscribe(), file, "the endpoints"));
         loop {
             if let Err(error) = follower.receive(&socket).await {
                 debug!(%error, "the node sends no endpoints; keeping the present ones");
@@ -83,18 +84,6 @@ impl Follower {
                 all.services.remove(service);
             }
         });
-    }
-}
-
-async fn save_each(mut all: watch::Receiver<v1::EndpointChanges>, file: PathBuf) {
-    let mut was_saved = true;
-    while all.changed().await.is_ok() {
-        let bytes = all.borrow_and_update().encode_to_vec();
-        let saved = save(file.clone(), bytes).await;
-        if was_saved && let Err(error) = &saved {
-            warn!(%error, file = %file.display(), "cannot save the endpoints for the next start");
-        }
-        was_saved = saved.is_ok();
     }
 }
 

@@ -20,9 +20,9 @@ use tracing::{error, info, warn};
 use weir_model::file::requests::{self, Scope};
 use weir_proto::gate::v1::{FeedDocument, FeedRequest, FeedUpdate, feed_client::FeedClient};
 
-use super::keys_file;
+use super::{copies::save_each, keys_file};
 use crate::{
-    node_socket::{RECONNECT_PAUSE, connect, save},
+    node_socket::{RECONNECT_PAUSE, connect},
     proxy::Gateway,
 };
 
@@ -37,7 +37,11 @@ const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> Infallible {
     let (in_force, changes) = watch::channel(FeedUpdate::default());
     let file = state_dir.join(FILE);
-    tokio::spawn(save_each(changes, file.clone()));
+    tokio::spawn(save_each(
+        changes,
+        file.clone(),
+        "the document and the keys",
+    ));
     let feed = Feed { gateway, in_force };
     let mut is_reported = false;
     loop {
@@ -128,15 +132,6 @@ impl Feed {
                 );
                 false
             }
-        }
-    }
-}
-
-async fn save_each(mut changes: watch::Receiver<FeedUpdate>, file: PathBuf) {
-    while changes.changed().await.is_ok() {
-        let bytes = changes.borrow_and_update().encode_to_vec();
-        if let Err(error) = save(file.clone(), bytes).await {
-            warn!(%error, file = %file.display(), "cannot save the document and the keys for the next start");
         }
     }
 }

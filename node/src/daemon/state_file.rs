@@ -338,26 +338,14 @@ impl StateFile {
 
     /// Replaces the whole file, so that a crash leaves either the old or the new one.
     fn write(&self) -> io::Result<()> {
-        fs::rename(self.write_aside(&self.state)?, &self.path)?;
-        // Without this sync, a power failure could bring the old file back after the new state was
-        // acknowledged.
-        let directory = self.path.parent().unwrap_or(Path::new("."));
-        fs::File::open(directory)?.sync_all()
+        weir_durable::put_in_place(&self.write_aside(&self.state)?, &self.path)
     }
 
     /// Writes the new file beside the old one. An existing file keeps its reserved space.
     fn write_aside(&self, state: &PersistentState) -> io::Result<PathBuf> {
         let bytes = serde_json::to_vec_pretty(state)?;
         let next = self.path.with_extension("json.next");
-        let mut options = fs::OpenOptions::new();
-        let file = options
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&next)?;
-        io::Write::write_all(&mut &file, &bytes)?;
-        file.set_len(bytes.len() as u64)?;
-        file.sync_all()?;
+        weir_durable::write_aside(&next, &bytes)?;
         Ok(next)
     }
 }

@@ -2,8 +2,7 @@
 
 use std::{
     borrow::Cow,
-    fs::{self, File},
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -61,14 +60,7 @@ impl SavedFile {
             keys: Cow::Borrowed(keys),
         };
         let path = self.directory.join(FILE);
-        let replace = || {
-            let next = path.with_extension("json.next");
-            let mut file = File::create(&next)?;
-            file.write_all(&serde_json::to_vec(&content)?)?;
-            file.sync_all()?;
-            fs::rename(next, &path)?;
-            File::open(&self.directory)?.sync_all()
-        };
+        let replace = || weir_durable::replace(&path, &serde_json::to_vec(&content)?);
         if let Err(error) = replace() {
             error!(%error, path = %path.display(), "cannot save the requests document and the API keys");
         }

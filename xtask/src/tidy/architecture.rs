@@ -20,12 +20,13 @@ weir-loader: weir-abi weir-bucket weir-model weir-object
 weir-experiment: weir-model
 weir-proto: weir-experiment weir-model
 weir-tls: weir-model
+weir-durable:
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
-weir-gate: weir-experiment weir-gate-core weir-model weir-proto weir-tls
-weir-node: weir-abi weir-coord weir-coord-core weir-experiment weir-loader weir-model weir-proto weir-tls
-weir: weir-bucket weir-experiment weir-gate-core weir-model weir-proto weir-tls
+weir-gate: weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
+weir-node: weir-abi weir-coord weir-coord-core weir-durable weir-experiment weir-loader weir-model weir-proto weir-tls
+weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-reference:
 weir-chaos-arguments:
 weir-chaos: weir-bpf-builder weir-chaos-arguments weir-model weir-proto weir-reference

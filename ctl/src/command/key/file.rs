@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, File},
-    io::Write as _,
     os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
 };
@@ -76,24 +75,21 @@ impl KeysFile {
         directory.lock().with_context(cannot_write)?;
         let mut keys = self.read()?;
         change(&mut keys)?;
-        self.write(&keys)
-            .and_then(|()| directory.sync_all())
-            .with_context(cannot_write)
+        self.write(&keys).with_context(cannot_write)
     }
 
     /// Replaces the file at once. It keeps its owner and mode; a new one gets those of the requests file,
     /// which the gate can read.
     fn write(&self, keys: &[ApiKey]) -> std::io::Result<()> {
         let model = fs::metadata(&self.keys).or_else(|_| fs::metadata(&self.requests))?;
-        let next = self.keys.with_extension("keys.next");
-        let mut file = File::create(&next)?;
-        file.set_permissions(model.permissions())?;
-        // Only root may give a file away.
-        let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
+        let mut text = String::new();
         for key in keys {
-            writeln!(file, "{}", serde_json::to_string(key)?)?;
+            text += &(serde_json::to_string(key)? + "\n");
         }
-        file.sync_all()?;
-        fs::rename(next, &self.keys)
+        weir_durable::replace_with(&self.keys, text.as_bytes(), |file| {
+            // Only root may give a file away.
+            let _ = fchown(file, Some(model.uid()), Some(model.gid()));
+            file.set_permissions(model.permissions())
+        })
     }
 }

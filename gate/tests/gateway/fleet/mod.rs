@@ -2,6 +2,7 @@
 
 mod arms;
 mod figures;
+mod files;
 mod hosts;
 mod owners;
 mod rollout;

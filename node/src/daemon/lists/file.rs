@@ -77,7 +77,7 @@ impl Content {
         let text: String = std::iter::once(format!("# {path}\n"))
             .chain(lines)
             .collect();
-        fs::write(copy, text)
+        weir_durable::write_aside(copy, text.as_bytes())
     }
 }
 

@@ -1,0 +1,107 @@
+//! Writes of whole files that survive a power cut.
+//!
+//! The new content is written to a file beside the old one and synced. Then that file is renamed, and the directory
+//! is synced. So a crash leaves the old content or the new one, and the old one never returns after a success.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::Path,
+    process,
+};
+
+/// The mode of a file that only its owner may read.
+const PRIVATE: u32 = 0o600;
+/// The mode of a file that the umask alone restricts.
+const ORDINARY: u32 = 0o666;
+
+/// Replaces or creates a file, which only its owner may read. Several processes may do so at once.
+///
+/// # Errors
+///
+/// The error of the file system. The file has the old or the new content then.
+pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_with(path, bytes, |_| Ok(()))
+}
+
+/// Like [`replace`], and lets `prepare` lock the new file, or set its owner and mode, before it gets its name.
+///
+/// # Errors
+///
+/// The error of the file system or of `prepare`.
+pub fn replace_with(
+    path: &Path,
+    bytes: &[u8],
+    prepare: impl FnOnce(&File) -> io::Result<()>,
+) -> io::Result<()> {
+    let aside = path.with_added_extension(format!("{}.next", process::id()));
+    write(&aside, PRIVATE, bytes, prepare)
+        .and_then(|()| put_in_place(&aside, path))
+        .inspect_err(|_| drop(fs::remove_file(&aside)))
+}
+
+/// The first half of [`replace`], for a caller that reserves space or has yet to decide. An existing file keeps
+/// the space that it has.
+///
+/// # Errors
+///
+/// The error of the file system.
+pub fn write_aside(aside: &Path, bytes: &[u8]) -> io::Result<()> {
+    write(aside, ORDINARY, bytes, |_| Ok(()))
+}
+
+/// The second half of [`replace`]: gives the file of [`write_aside`] its name, in the same directory.
+///
+/// # Errors
+///
+/// The error of the file system. The file has the old or the new content then.
+pub fn put_in_place(aside: &Path, path: &Path) -> io::Result<()> {
+    fs::rename(aside, path)?;
+    let directory = path.parent().filter(|parent| *parent != Path::new(""));
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+fn write(
+    path: &Path,
+    mode: u32,
+    bytes: &[u8],
+    prepare: impl FnOnce(&File) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false);
+    let mut file = options.mode(mode).open(path)?;
+    prepare(&file)?;
+    file.write_all(bytes)?;
+    file.set_len(bytes.len() as u64)?;
+    file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_failure_leaves_the_old_content_and_no_other_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("edge.keys");
+        replace(&path, b"old").unwrap();
+        replace_with(&path, b"new", |_| Err(io::ErrorKind::StorageFull.into())).unwrap_err();
+        assert_eq!(fs::read(&path).unwrap(), b"old");
+        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, PRIVATE);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_longer_file_aside_leaves_no_tail() {
+        let directory = tempfile::tempdir().unwrap();
+        let [aside, path] = ["state.next", "state"].map(|name| directory.path().join(name));
+        write_aside(&aside, b"reserved space").unwrap();
+        write_aside(&aside, b"short").unwrap();
+        assert!(!path.exists());
+        put_in_place(&aside, &path).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"short");
+    }
+}
