@@ -48,12 +48,12 @@ async fn a_version_has_its_author_and_the_version_it_restores() {
     let ada = Origin {
         author: Some(Author::certified("ada").unwrap()),
         restores: None,
-        confirmed_by: None,
+        ..Origin::default()
     };
     let root = Origin {
         author: Some(Author::claimed("root@edge-1").unwrap()),
         restores: Some(FIRST),
-        confirmed_by: None,
+        ..Origin::default()
     };
     let unknown = Origin::default();
     // A document of the maximum size, since its origin does not count towards it.
@@ -77,7 +77,7 @@ async fn the_author_of_a_confirmation_is_stored_beside_the_author_of_the_change(
     let origin = Origin {
         author: Some(Author::certified("ada").unwrap()),
         restores: Some(FIRST),
-        confirmed_by: None,
+        ..Origin::default()
     };
     put_in_force(zookeeper, Publication::new("one", PolicyVersion(0))).await;
     let grace = Some(Author::claimed("grace").unwrap());
@@ -112,7 +112,7 @@ async fn an_automatic_rollback_has_no_author() {
     let taken_back = Origin {
         author: None,
         restores: Some(FIRST),
-        confirmed_by: None,
+        ..Origin::default()
     };
     let history = zookeeper.history().await.unwrap();
     assert_eq!(origins(&history)[0], (THIRD, taken_back));

@@ -532,6 +532,13 @@ async fn a_lost_document_is_stored_again_and_keeps_its_number() {
     let [fifth, sixth] = [5, 6].map(PolicyVersion);
     zookeeper.remember(sixth, "six");
     zookeeper.remember(fifth, "five");
+    // The older copy is from the trial of an earlier version, which must not block later ones.
+    let trial = br#"{"version":2,"fallback":1,"left_ms":60000}"#;
+    let client = observer(&server).await;
+    client
+        .create("/policy/current/trial", trial, &open())
+        .await
+        .unwrap();
     assert_eq!(zookeeper.activate(fifth, PLACES).await, Ok(fifth));
     assert_eq!(zookeeper.in_force().await.unwrap().version, fifth);
     assert_eq!(until_policy(&mut leader, fifth).await, "five");
@@ -545,15 +552,23 @@ async fn a_lost_document_is_stored_again_and_keeps_its_number() {
     assert_eq!(zookeeper.document(fifth).await.as_deref(), Ok("five"));
 }
 
+/// Deletes a document, with its origin if it has one.
+async fn delete_document(client: &Client, path: &str) {
+    for name in client.list_children(path).await.unwrap() {
+        client
+            .delete(&format!("{path}/{name}"), None)
+            .await
+            .unwrap();
+    }
+    client.delete(path, None).await.unwrap();
+}
+
 /// Deletes everything below `policy` except the number of the active version, as in an empty
 /// ZooKeeper.
 async fn lose_documents(client: &Client) {
     client.delete("/policy/current", None).await.unwrap();
     for name in client.list_children("/policy").await.unwrap() {
-        client
-            .delete(&format!("/policy/{name}"), None)
-            .await
-            .unwrap();
+        delete_document(client, &format!("/policy/{name}")).await;
     }
     client.delete("/policy", None).await.unwrap();
     client.create("/policy", b"", &open()).await.unwrap();
@@ -582,7 +597,7 @@ async fn after_any_loss_the_next_version_follows_the_active_one() {
         }
         let last = PolicyVersion(in_force.0 + 2);
         let old = format!("/policy/v_{:010}", in_force.0 + 1);
-        observer.delete(&old, None).await.unwrap();
+        delete_document(&observer, &old).await;
         assert_eq!(publish(last).await, PolicyVersion(last.0 + 1));
     }
 }

@@ -1,5 +1,6 @@
 //! The command line.
 
+mod backup;
 mod experiment;
 mod key;
 mod questions;
@@ -11,6 +12,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_model::file::quantity;
 
 pub(crate) use self::{
+    backup::{Backup, Restore},
     experiment::{ExperimentCommand, Experiments, Rollout},
     key::{AddKey, KeyCommand, Keys},
     questions::{Explain, LimitsCommand, Subject},
@@ -116,6 +118,10 @@ pub(crate) enum Command {
     /// Add, list or revoke the API keys that gates accept.
     #[command(after_help = "Example: weir key add partners acme --plan gold --scopes orders")]
     Key(Keys),
+    /// Save the fleet's documents with their history, its API keys, seeds and experiments.
+    Backup(Backup),
+    /// Give the fleet what a backup has and the fleet lacks.
+    Restore(Restore),
     /// Drain a member for maintenance: it returns its share and keeps its floors.
     #[command(after_help = "Examples:\n  weir drain edge-3\n  weir drain edge-3 --undo")]
     Drain(Drain),

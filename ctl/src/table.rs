@@ -32,6 +32,15 @@ pub(crate) fn output_has_colour() -> bool {
     std::io::stdout().is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
+/// Returns a text from elsewhere with escapes for the characters that would control a terminal or hide text.
+pub(crate) fn printable(text: &str) -> String {
+    let shown = |letter: char| match letter {
+        '"' | '\'' | '\\' => letter.to_string(),
+        letter => letter.escape_debug().to_string(),
+    };
+    text.chars().map(shown).collect()
+}
+
 /// The text of one cell.
 #[derive(Clone, Debug)]
 pub(crate) struct Cell {

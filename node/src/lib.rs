@@ -5,6 +5,7 @@
 //! these parts. The rules of the protocol are in `weir-coord-core`, not here.
 
 pub mod attachment;
+pub mod backup;
 pub mod config;
 pub mod daemon;
 pub mod experiments;

@@ -5,6 +5,7 @@
 //! sockets nor clocks.
 
 pub mod admin;
+pub mod backup;
 pub mod coordination;
 mod error;
 pub mod gate;

@@ -30,5 +30,6 @@ pub use client::{LOCK_SESSION_TIMEOUT, Locks, Take};
 pub use expiry::expire_kept_locks;
 pub use failure::{KEY_BYTES_MAX, LOCK_NAME_MAX, LockFailure, Lost, SLOTS_MAX};
 pub use held::{Held, Keep};
+pub(crate) use name::HOLDER_DIRECTORIES;
 pub use name::is_znode_path;
 pub use places::{KeptPlace, LockState, Place};

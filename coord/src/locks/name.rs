@@ -13,6 +13,8 @@ const SLOTS: &str = "lock-slots";
 const KEPT: &str = "kept-locks";
 const COMMANDS: &str = "kept-commands";
 const DONE: &str = "done-jobs";
+/// The directories that name holders, which a backup leaves out.
+pub(crate) const HOLDER_DIRECTORIES: [&str; 3] = [NAMED, KEPT, COMMANDS];
 /// The znodes of the servers themselves.
 const SERVERS: &str = "/zookeeper";
 

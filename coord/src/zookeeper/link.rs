@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use serde::de::DeserializeOwned;
 use tokio::{
     sync::watch,
@@ -141,6 +142,9 @@ pub(super) fn parse<T: DeserializeOwned>(data: &[u8]) -> Result<T, String> {
     serde_json::from_slice(data).map_err(|error| error.to_string())
 }
 
+/// Number of znodes that [`read_all`] reads in one round trip.
+pub(super) const ZNODES_PER_ROUND_TRIP: usize = 2_048;
+
 /// Returns the data of several znodes, in as few requests as the size limit of answers allows.
 /// Missing znodes are left out. The result is not one snapshot.
 pub(crate) async fn read_all(
@@ -150,12 +154,16 @@ pub(crate) async fn read_all(
     /// Records are below 1 kB, and an answer may have 1 MB.
     const PER_REQUEST: usize = 256;
     let mut found = Vec::with_capacity(paths.len());
-    for paths in paths.chunks(PER_REQUEST) {
-        let mut reader = client.new_multi_reader();
-        for path in paths {
-            reader.add_get_data(path)?;
+    for paths in paths.chunks(ZNODES_PER_ROUND_TRIP) {
+        let mut requests = Vec::new();
+        for paths in paths.chunks(PER_REQUEST) {
+            let mut reader = client.new_multi_reader();
+            for path in paths {
+                reader.add_get_data(path)?;
+            }
+            requests.push(async move { reader.commit().await });
         }
-        for result in reader.commit().await? {
+        for result in try_join_all(requests).await?.into_iter().flatten() {
             match result {
                 zookeeper_client::MultiReadResult::Data { data, stat } => found.push((data, stat)),
                 zookeeper_client::MultiReadResult::Error { err: Error::NoNode } => {}

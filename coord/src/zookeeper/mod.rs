@@ -18,6 +18,7 @@
 //! - ACLs are not inherited, so every znode is created with one.
 
 mod active_policy;
+pub mod backup;
 mod confirmation;
 mod context;
 mod document_cache;
@@ -67,7 +68,8 @@ pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
 pub use requests::{
-    Experiments, InForce, RequestsState, RequestsStore, ResultPart, StoredRequests,
+    Experiments, InForce, KeySet, RequestsState, RequestsStore, ResultPart, Revision,
+    StoredRequests,
 };
 pub use roster::RosterError;
 pub use settings::{
@@ -127,6 +129,7 @@ pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) 
         active_policy: active_policy_seen,
         link: link_seen.clone(),
         document_cache: document_cache.clone(),
+        copies: requests::Copies::default(),
         node,
         acls,
     };
@@ -204,6 +207,7 @@ pub struct ZooKeeperHandle {
     active_policy: watch::Receiver<ActivePolicy>,
     link: watch::Receiver<Link>,
     document_cache: DocumentCache,
+    copies: requests::Copies,
     node: NodeId,
     acls: Acls<'static>,
 }
@@ -419,7 +423,13 @@ impl ZooKeeperHandle {
     /// Returns the store of the `requests` document and of API keys. It does not keep the shell running.
     #[must_use]
     pub fn requests(&self) -> RequestsStore {
-        RequestsStore::new(self.link.clone(), self.acls, self.leader_term.clone())
+        let leader_term = self.leader_term.clone();
+        RequestsStore::new(
+            self.link.clone(),
+            self.acls,
+            leader_term,
+            self.copies.clone(),
+        )
     }
 
     /// Returns access to the session for other tasks. It does not keep the shell running.

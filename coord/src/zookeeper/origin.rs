@@ -123,9 +123,24 @@ pub struct Origin {
     /// The author of the confirmation. `None` without a finished trial, or if no name was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmed_by: Option<Author>,
+    /// The time at which the version was first stored, in milliseconds since 1970, if its znode is younger.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_stored_at_ms: Option<i64>,
+    /// True if a node stored the version again, after ZooKeeper had lost it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_recovered: bool,
 }
 
 impl Origin {
+    /// Returns the origin of a version that a node stores again.
+    pub(super) fn recovered(first_stored_at_ms: Option<i64>) -> Self {
+        Self {
+            first_stored_at_ms,
+            is_recovered: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_known(&self) -> bool {
         *self != Self::default()
     }
@@ -169,6 +184,7 @@ mod tests {
             author: Some(Author::certified("ada").expect("a name")),
             restores: Some(PolicyVersion(3)),
             confirmed_by: Some(Author::claimed("grace").expect("a name")),
+            ..Origin::default()
         };
         let nothing = Origin::default();
         for origin in [&whole, &nothing] {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use serde::Serialize;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -333,6 +334,11 @@ impl Policies {
             .next
             .filter(|next| is_news && next.version == version);
         let is_change = is_news && !is_this.is_some_and(|next| next.is_for_arms);
+        // A publication ends the trial before it, so only an older copy of ZooKeeper still has one.
+        let outdated = match is_news {
+            true => trial(&mut access).await?,
+            false => None,
+        };
         let trial = is_this.and_then(|next| next.confirm_within_ms);
         let trial = trial.map(|left_ms| {
             json(&Trial {
@@ -356,10 +362,17 @@ impl Policies {
                 writer.add_check_version(path::TERM, leader_term.term_version)?;
                 writer.add_set_data(path::POLICY_CURRENT, &data, Some(current_version))?;
                 match &lost {
-                    Some(text) => writer.add_create(&document, text.as_bytes(), &options)?,
+                    Some(text) => {
+                        writer.add_create(&document, text.as_bytes(), &options)?;
+                        let origin = json(&Origin::recovered(None));
+                        writer.add_create(&path::origin(version), &origin, &options)?;
+                    }
                     // Before the first policy there is no document.
                     None if version == PolicyVersion(0) => {}
                     None => writer.add_check_version(&document, ANY_VERSION)?,
+                }
+                if let Some((_, version)) = outdated {
+                    writer.add_delete(path::POLICY_TRIAL, Some(version))?;
                 }
                 match &trial {
                     Some(data) => writer.add_create(path::POLICY_TRIAL, data, &options),
@@ -505,40 +518,45 @@ pub(super) async fn history(
     directory: &str,
     in_force: PolicyVersion,
 ) -> Result<Vec<PolicyEntry>, PolicyError> {
-    let read = access
-        .read(|client| async move {
-            let mut entries = Vec::new();
-            for version in versions(&client, directory)
-                .await?
-                .into_iter()
-                .take(HISTORY_MAX)
-            {
-                let Some(stat) = client
-                    .check_stat(&path::document_in(directory, version))
-                    .await?
-                else {
-                    continue;
-                };
-                let origin = if stat.num_children > 0 {
-                    match client.get_data(&path::origin_in(directory, version)).await {
-                        Ok((data, _)) => Origin::read(&data),
-                        Err(Error::NoNode) => Origin::default(),
-                        Err(error) => return Err(error),
-                    }
-                } else {
-                    Origin::default()
-                };
-                entries.push(PolicyEntry {
-                    version,
-                    stored_at_ms: stat.ctime,
-                    is_in_force: version == in_force,
-                    origin,
-                });
-            }
-            Ok(entries)
-        })
-        .await;
-    read.map_err(unread)
+    let read = access.read(|client| async move {
+        let latest = versions(&client, directory).await?.into_iter();
+        let latest = latest.take(HISTORY_MAX);
+        try_join_all(latest.map(|version| entry(&client, directory, version, in_force))).await
+    });
+    Ok(read.await.map_err(unread)?.into_iter().flatten().collect())
+}
+
+/// Returns an entry of a history; `None` if the version was deleted meanwhile.
+async fn entry(
+    client: &Client,
+    directory: &str,
+    version: PolicyVersion,
+    in_force: PolicyVersion,
+) -> Result<Option<PolicyEntry>, Error> {
+    let stat = client.check_stat(&path::document_in(directory, version));
+    let Some(stat) = stat.await? else {
+        return Ok(None);
+    };
+    let origin = origin(client, directory, version).await?;
+    Ok(Some(PolicyEntry {
+        version,
+        stored_at_ms: origin.first_stored_at_ms.unwrap_or(stat.ctime),
+        is_in_force: version == in_force,
+        origin,
+    }))
+}
+
+/// Returns the origin of a version; an empty one if it has none.
+pub(super) async fn origin(
+    client: &Client,
+    directory: &str,
+    version: PolicyVersion,
+) -> Result<Origin, Error> {
+    match client.get_data(&path::origin_in(directory, version)).await {
+        Ok((data, _)) => Ok(Origin::read(&data)),
+        Err(Error::NoNode) => Ok(Origin::default()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns the active version, and the version of the znode that contains it.
@@ -579,8 +597,17 @@ pub(super) fn refused(index: usize, reason: &Error) -> PolicyError {
     }
 }
 
+/// Returns the error for a ZooKeeper without the fleet's znodes.
+pub(super) fn fleet_missing() -> PolicyError {
+    PolicyError::Refused(
+        "the znodes of this fleet are missing: it has lost its data, or they were deleted"
+            .to_owned(),
+    )
+}
+
 pub(super) fn unread(failure: ReadFailure) -> PolicyError {
     match failure {
+        ReadFailure::Refused(Error::NoNode) => fleet_missing(),
         ReadFailure::Refused(error) | ReadFailure::Unanswered(Some(error)) => {
             PolicyError::Refused(explain(&error))
         }

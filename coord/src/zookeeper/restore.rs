@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use weir_model::PolicyVersion;
-use zookeeper_client::{CreateMode, Stat};
+use zookeeper_client::{CreateMode, CreateOptions, Error, MultiWriter, Stat};
 
 use super::{
     leader_term::{ANY_VERSION, LeaderTerm},
@@ -50,11 +50,7 @@ impl Policies {
         let options = CreateMode::Persistent.with_acls(self.acls);
         loop {
             let mut access = Access::new(&self.link, self.patience);
-            let read = access
-                .read_latest(|client| async move { client.check_stat(path::POLICY).await })
-                .await;
-            let stat = read.map_err(unread)?;
-            let next = stat.as_ref().map_or(0, next_sequence_number);
+            let next = next_number(&mut access).await?;
             let missing = (above.0 + 1).saturating_sub(next);
             if missing == 0 {
                 return Ok(());
@@ -64,11 +60,7 @@ impl Policies {
                 .write(|writer| {
                     writer.add_check_version(path::TERM, leader_term.term_version)?;
                     writer.add_check_version(guard.path(), ANY_VERSION)?;
-                    for _ in 0..missing.min(NUMBERS_PER_TRANSACTION) {
-                        writer.add_create(path::POLICY_SKIPPED, &[], &options)?;
-                        writer.add_delete(path::POLICY_SKIPPED, None)?;
-                    }
-                    Ok(())
+                    add_skips(writer, missing, &options)
                 })
                 .await;
             match written {
@@ -83,6 +75,26 @@ impl Policies {
             }
         }
     }
+}
+
+/// Returns the number that the next policy document would get.
+pub(super) async fn next_number(access: &mut Access) -> Result<u64, PolicyError> {
+    let read = access.read_latest(|client| async move { client.check_stat(path::POLICY).await });
+    let stat = read.await.map_err(unread)?;
+    Ok(stat.as_ref().map_or(0, next_sequence_number))
+}
+
+/// Adds the operations that use up `count` numbers, or as many as one transaction may.
+pub(super) fn add_skips(
+    writer: &mut MultiWriter<'_>,
+    count: u64,
+    options: &CreateOptions<'_>,
+) -> Result<(), Error> {
+    for _ in 0..count.min(NUMBERS_PER_TRANSACTION) {
+        writer.add_create(path::POLICY_SKIPPED, &[], options)?;
+        writer.add_delete(path::POLICY_SKIPPED, None)?;
+    }
+    Ok(())
 }
 
 /// Returns the number of the next sequential child, which equals the number of children ever

@@ -217,7 +217,8 @@ fn summary(document: Document, applied: &Applied, has_colour: bool) -> String {
     text
 }
 
-fn described(
+/// Returns the lines about a change. `paint` gives a text its colour.
+pub(super) fn described(
     document: Document,
     change: &Change,
     paint: impl Fn(String, Tone) -> String,

@@ -1,6 +1,7 @@
 //! The commands.
 
 mod apply;
+mod backup;
 mod cert;
 mod check;
 mod child;
@@ -54,6 +55,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Rollback(arguments) => reporting(&cli, rollback::run(&cli, arguments)),
         Command::History(arguments) => history::run(&cli, arguments),
         Command::Key(arguments) => key::run(&cli, arguments),
+        Command::Backup(arguments) => reporting(&cli, backup::take(&cli, arguments)),
+        Command::Restore(arguments) => reporting(&cli, backup::restore(&cli, arguments)),
         Command::Drain(arguments) => membership::drain(&cli, arguments),
         Command::Remove(arguments) => membership::remove(&cli, arguments),
         Command::Voters => voters::run(&cli),

@@ -1,11 +1,15 @@
 //! Requests files and API keys: with the command alone, and with ZooKeeper, nodes and gates.
 
+mod backups;
+mod distance;
 mod experiments;
 mod figures;
 mod files;
 mod gates;
 mod questions;
+mod recovery;
 mod start;
 mod support;
 mod verdicts;
 mod versions;
+mod znodes;

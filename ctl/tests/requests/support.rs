@@ -43,6 +43,26 @@ pub(crate) fn with_file(node: &Node, words: &str, file: &str) -> Ran {
     Ran::with_input(weir, file)
 }
 
+/// Adds an API key of the `[[auth]]` in [`document`], and returns it.
+pub(crate) fn add_key(node: &Node, customer: &str) -> String {
+    let added = weir(node, &format!("key add partners {customer}"));
+    added.text().trim().to_owned()
+}
+
+/// Returns the customers of all API keys, in order.
+pub(crate) fn customers(node: &Node) -> Vec<String> {
+    let keys = weir(node, "key list --json").json()["keys"].take();
+    let keys = keys.as_array().unwrap().iter();
+    keys.map(|key| key["customer"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+/// Starts the only member of a fleet `test` below a path of its own, so that fleets can share a server.
+pub(crate) fn lone_node(zookeeper: &ZooKeeperServer, path: &str) -> Node {
+    let [node] = Node::fleet(&format!("{}{path}", zookeeper.connect_string()));
+    node
+}
+
 /// Registers the daemon `edge-old`, which reads this level of the language, until the result is dropped.
 pub(crate) fn old_daemon(zookeeper: &ZooKeeperServer, level: u32) -> impl Sized + use<> {
     let old = json!({"node": "00000000-0000-0000-0000-000000000009", "name": "edge-old", "address": "",

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use tokio::{sync::watch, task::spawn_blocking};
 use tracing::{error, info};
-use weir_coord::zookeeper::{RequestsStore, StoredRequests};
+use weir_coord::zookeeper::{KeySet, RequestsStore, StoredRequests};
 use weir_coord_core::trial::Countdown;
 use weir_model::{
     experiment::Record,
@@ -12,7 +12,7 @@ use weir_model::{
         Outcome,
         requests::{self, Scope},
     },
-    requests::{ApiKey, Requests, Service},
+    requests::{Requests, Service},
 };
 
 use super::saved::SavedFile;
@@ -47,9 +47,10 @@ pub fn services_of(document: &Option<Arc<RequestsDocument>>) -> &[Service] {
 #[derive(Clone, Debug)]
 pub struct LocalCopy {
     pub(super) store: RequestsStore,
+    fleet: Arc<str>,
     /// The last document that this version of Weir could read.
     pub(super) document: Latest<RequestsDocument>,
-    pub(super) keys: Latest<Vec<ApiKey>>,
+    pub(super) keys: Latest<KeySet>,
     experiments: RecordsWatch,
     pub(super) countdown: watch::Receiver<Option<Countdown>>,
 }
@@ -68,6 +69,7 @@ impl LocalCopy {
         let (record_sender, experiments) = watch::channel(None);
         let copy = Self {
             store: store.clone(),
+            fleet: fleet.into(),
             document,
             keys,
             experiments,
@@ -96,6 +98,12 @@ impl LocalCopy {
     #[must_use]
     pub fn experiments(&self) -> RecordsWatch {
         self.experiments.clone()
+    }
+
+    /// Returns the name of the fleet.
+    #[must_use]
+    pub fn fleet(&self) -> &str {
+        &self.fleet
     }
 
     /// Returns the store that the copy follows.

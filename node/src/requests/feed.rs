@@ -57,7 +57,7 @@ async fn send_changes(
         let keys = unsent(&copy.keys.borrow_and_update(), &mut sent_keys);
         let document = unsent(&copy.document.borrow_and_update(), &mut sent_document);
         permit.send(Ok(FeedUpdate {
-            keys: keys.map(|keys| keys.iter().map(line).collect()),
+            keys: keys.map(|all| all.keys.iter().map(line).collect()),
             document: document.map(|document| FeedDocument {
                 version: document.stored.version.0,
                 text: document.stored.text.clone(),

@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use tracing::error;
-use weir_coord::zookeeper::StoredRequests;
+use weir_coord::zookeeper::{KeySet, Revision, StoredRequests};
 use weir_model::requests::ApiKey;
 
 const FILE: &str = "requests.json";
@@ -18,6 +18,8 @@ struct Content<'c> {
     fleet: Cow<'c, str>,
     document: Cow<'c, StoredRequests>,
     keys: Cow<'c, [ApiKey]>,
+    #[serde(default)]
+    keys_revision: Revision,
 }
 
 /// The file in the state directory.
@@ -36,13 +38,17 @@ impl SavedFile {
     }
 
     /// Returns the content, unless the file is missing, malformed or another fleet's.
-    pub(super) fn read(&self) -> Option<(StoredRequests, Vec<ApiKey>)> {
+    pub(super) fn read(&self) -> Option<(StoredRequests, KeySet)> {
         let path = self.directory.join(FILE);
         let read =
             fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Content<'_>>(&bytes)?));
         match read {
             Ok(content) if content.fleet == self.fleet => {
-                return Some((content.document.into_owned(), content.keys.into_owned()));
+                let keys = KeySet {
+                    keys: content.keys.into_owned(),
+                    revision: content.keys_revision,
+                };
+                return Some((content.document.into_owned(), keys));
             }
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 error!(%error, path = %path.display(), "ignoring the file; ZooKeeper has its content");
@@ -53,11 +59,12 @@ impl SavedFile {
     }
 
     /// Replaces the file. After a failure the old one stays until the next change.
-    pub(super) fn write(&self, document: &StoredRequests, keys: &[ApiKey]) {
+    pub(super) fn write(&self, document: &StoredRequests, keys: &KeySet) {
         let content = Content {
             fleet: Cow::Borrowed(&self.fleet),
             document: Cow::Borrowed(document),
-            keys: Cow::Borrowed(keys),
+            keys: Cow::Borrowed(&keys.keys),
+            keys_revision: keys.revision,
         };
         let path = self.directory.join(FILE);
         let replace = || weir_durable::replace(&path, &serde_json::to_vec(&content)?);

@@ -48,7 +48,7 @@ impl RequestsService {
 impl LocalCopy {
     async fn stored_keys(&self) -> Result<Vec<ApiKey>, Status> {
         let known = self.keys.borrow().clone().unwrap_or_default();
-        self.store.keys(&known).await.map_err(status)
+        self.store.keys(&known.keys).await.map_err(status)
     }
 }
 

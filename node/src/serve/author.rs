@@ -6,6 +6,9 @@ use weir_model::PolicyVersion;
 use weir_proto::admin::v1;
 use weir_tls::{Identity, Peer};
 
+/// The name of an operator who has none.
+const NAMELESS: &str = "an operator";
+
 /// Returns the author of a request. The name in a certificate takes precedence over the name in the request. If
 /// a node forwards a request, the name that it gives counts.
 ///
@@ -41,7 +44,7 @@ fn of_certificate(peer: &Peer, identity: Identity) -> Author {
         return author;
     }
     let id = identity.node.map(|node| format!("node {node}"));
-    let what = id.as_deref().unwrap_or("an operator");
+    let what = id.as_deref().unwrap_or(NAMELESS);
     Author::certified(what).expect("a UUID is short and printable")
 }
 
@@ -61,12 +64,14 @@ pub(crate) fn from_proto(author: v1::Author) -> Option<Author> {
     }
 }
 
-/// Returns the metadata that is stored with a version.
+/// Returns the metadata that is stored with an operator's version. A rollback always gets an author, since one
+/// without is the end of an unconfirmed trial.
 pub(crate) fn origin(author: Option<v1::Author>, restores: Option<PolicyVersion>) -> Origin {
+    let nameless = || restores.and_then(|_| Author::claimed(NAMELESS).ok());
     Origin {
-        author: author.and_then(from_proto),
+        author: author.and_then(from_proto).or_else(nameless),
         restores,
-        confirmed_by: None,
+        ..Origin::default()
     }
 }
 

@@ -14,6 +14,7 @@ use weir_coord::{
 };
 
 use crate::{
+    backup::BackupsService,
     experiments::ExperimentsService,
     judging::{PendingTallies, TalliesService},
     requests::{FeedService, LocalCopy, RequestsService, services_of},
@@ -61,6 +62,11 @@ pub(super) fn serve_locally(
                 security.clone(),
             ))
             .add_service(ExperimentsService::server(
+                copy.clone(),
+                request_sender.clone(),
+                security.clone(),
+            ))
+            .add_service(BackupsService::server(
                 copy.clone(),
                 request_sender.clone(),
                 security.clone(),
@@ -178,6 +184,11 @@ pub(super) fn serve_fleet(
                 security.clone(),
             ))
             .add_service(ExperimentsService::server(
+                copy.clone(),
+                request_sender.clone(),
+                security.clone(),
+            ))
+            .add_service(BackupsService::server(
                 copy.clone(),
                 request_sender.clone(),
                 security.clone(),

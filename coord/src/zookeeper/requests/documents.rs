@@ -35,7 +35,7 @@ pub struct RequestsState {
 pub struct StoredRequests {
     /// The version; 0 for the empty document before the first one.
     pub version: PolicyVersion,
-    /// Time of the write by the clock of the ZooKeeper leader, in milliseconds since 1970.
+    /// Time of the first write by the clock of the ZooKeeper leader, in milliseconds since 1970.
     pub stored_at_ms: i64,
     /// The requests file.
     pub text: String,
@@ -48,6 +48,16 @@ impl RequestsStore {
     ///
     /// If it cannot be read.
     pub async fn state(&self) -> Result<RequestsState, PolicyError> {
+        self.caught_up(
+            "the requests file",
+            || self.stored_state(),
+            |found, known| found.version < known.document,
+        )
+        .await
+    }
+
+    /// Returns the record as it is, even if this host has a later version.
+    pub(super) async fn stored_state(&self) -> Result<RequestsState, PolicyError> {
         let read = |client: Client| async move { if_present(client.get_data(REQUESTS).await) };
         let Some((data, stat)) = self.access().read_latest(read).await.map_err(unread)? else {
             return Ok(RequestsState::default());
@@ -66,7 +76,14 @@ impl RequestsStore {
     pub async fn document(&self, version: PolicyVersion) -> Result<StoredRequests, PolicyError> {
         let (text, stored_at_ms) = match version {
             PolicyVersion(0) => (NO_LIMITS.to_owned(), 0),
-            version => policy::document(&mut self.access(), REQUESTS, version).await?,
+            version => {
+                let mut access = self.access();
+                let (text, created_at_ms) =
+                    policy::document(&mut access, REQUESTS, version).await?;
+                let read = |client| async move { policy::origin(&client, REQUESTS, version).await };
+                let origin = access.read(read).await.map_err(unread)?;
+                (text, origin.first_stored_at_ms.unwrap_or(created_at_ms))
+            }
         };
         Ok(StoredRequests {
             version,
@@ -143,7 +160,7 @@ impl RequestsStore {
     }
 
     /// Stores a version and puts it in force. Returns false if the record is no longer `state`.
-    pub(super) async fn add_version(
+    pub(in crate::zookeeper) async fn add_version(
         &self,
         state: RequestsState,
         version: PolicyVersion,
@@ -201,7 +218,7 @@ impl RequestsStore {
     }
 
     /// Writes a changed record, and more. Returns false if the znode has changed since it was read.
-    pub(super) async fn replace(
+    pub(in crate::zookeeper) async fn replace(
         &self,
         state: RequestsState,
         more: impl FnOnce(&mut MultiWriter<'_>) -> Result<(), Error>,
@@ -217,7 +234,7 @@ impl RequestsStore {
     }
 
     /// Deletes all but the latest versions. After a failure the next publication does so.
-    async fn forget_old_versions(&self) {
+    pub(in crate::zookeeper) async fn forget_old_versions(&self) {
         let list = |client| async move { policy::versions(&client, REQUESTS).await };
         let versions = self.access().read(list).await.unwrap_or_default();
         for version in versions.into_iter().skip(HISTORY_MAX) {

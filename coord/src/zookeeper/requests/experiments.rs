@@ -15,7 +15,9 @@ use zookeeper_client::Client;
 
 use super::{
     changes::{Changes, Part},
+    copies::being_recovered,
     documents::StoredRequests,
+    revision::Revision,
     store::{MAX_ATTEMPTS, RequestsStore, contended, if_present},
 };
 use crate::zookeeper::link::parse;
@@ -32,6 +34,10 @@ const START_BYTES_MAX: usize = RECORD_BYTES_MAX / 2;
 struct Content<'c> {
     format: u32,
     records: Cow<'c, [Record]>,
+    /// The time of the last change, if this write only stored the records again. Older nodes drop it when they
+    /// change the records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovered_from_ms: Option<i64>,
 }
 
 /// The records of a fleet, as they were read.
@@ -41,6 +47,26 @@ pub struct Experiments {
     pub records: Vec<Record>,
     /// The version of the znode; `None` if it does not exist.
     znode: Option<i32>,
+    /// The time of the last change, if the records were stored again since.
+    pub(in crate::zookeeper) recovered_from_ms: Option<i64>,
+}
+
+impl Experiments {
+    /// Parses the content of the znode.
+    pub(in crate::zookeeper) fn parse(data: &[u8]) -> Result<Self, String> {
+        // The parser's message could quote a seed.
+        let content = parse::<Content<'_>>(data).ok();
+        let content = content
+            .filter(|content| content.format == FORMAT)
+            .ok_or_else(|| {
+                format!("{EXPERIMENTS} is malformed, or from a newer version of Weir")
+            })?;
+        Ok(Self {
+            records: content.records.into_owned(),
+            znode: None,
+            recovered_from_ms: content.recovered_from_ms,
+        })
+    }
 }
 
 /// The two documents in force.
@@ -93,23 +119,25 @@ impl RequestsStore {
     ///
     /// If they cannot be read.
     pub async fn experiments(&self) -> Result<Experiments, PolicyError> {
+        let found = self.caught_up(
+            "the experiments",
+            || self.stored_experiments(),
+            |(_, revision), known| revision.is_behind(known.experiments),
+        );
+        Ok(found.await?.0)
+    }
+
+    /// Returns the records as they are, even if this host has later ones.
+    async fn stored_experiments(&self) -> Result<(Experiments, Revision), PolicyError> {
         let read = |client: Client| async move { if_present(client.get_data(EXPERIMENTS).await) };
         let Some((data, stat)) = self.access().read_latest(read).await.map_err(unread)? else {
-            return Ok(Experiments::default());
+            return Ok((Experiments::default(), Revision::MISSING));
         };
-        // The parser's message could quote a seed.
-        let content = parse::<Content<'_>>(&data).ok();
-        let content = content
-            .filter(|content| content.format == FORMAT)
-            .ok_or_else(|| {
-                PolicyError::Refused(format!(
-                    "{EXPERIMENTS} is malformed, or from a newer version of Weir"
-                ))
-            })?;
-        Ok(Experiments {
-            records: content.records.into_owned(),
-            znode: Some(stat.version),
-        })
+        let mut all = Experiments::parse(&data).map_err(PolicyError::Refused)?;
+        all.znode = Some(stat.version);
+        let changed_at_ms = all.recovered_from_ms.unwrap_or(stat.mtime);
+        let revision = Revision::new(&stat, changed_at_ms, all.recovered_from_ms.is_some());
+        Ok((all, revision))
     }
 
     /// Writes records with a new experiment. Returns false if they have changed since they were read.
@@ -118,14 +146,14 @@ impl RequestsStore {
     ///
     /// [`PolicyError`] tells if anything was changed.
     pub async fn start_experiment(&self, mut all: Experiments) -> Result<bool, PolicyError> {
-        while let bytes = encoded(&all).len()
+        while let bytes = encoded(&all, None).len()
             && bytes > START_BYTES_MAX
         {
             let finished = all.records.iter().position(|one| !one.phase.is_live());
             all.records
                 .remove(finished.ok_or(PolicyError::TooLarge { bytes })?);
         }
-        self.write_experiments(&all, None).await
+        self.write_experiments(&all, None, None).await
     }
 
     /// Moves an experiment from one phase to another, while this node leads its term. Returns false if it is
@@ -175,7 +203,7 @@ impl RequestsStore {
             };
             record.phase = to;
             let experiment = record.experiment.name.clone();
-            if self.write_experiments(&all, term_version).await? {
+            if self.write_experiments(&all, term_version, None).await? {
                 tracing::info!(experiment, phase = ?to, "experiment changed its phase");
                 return Ok(true);
             }
@@ -183,18 +211,22 @@ impl RequestsStore {
         Err(contended())
     }
 
-    async fn write_experiments(
+    /// Writes records. Returns false if they have changed since they were read. `recovered_from_ms` is the time of
+    /// their last change, if they are only stored again.
+    pub(in crate::zookeeper) async fn write_experiments(
         &self,
         all: &Experiments,
         term_version: Option<i32>,
+        recovered_from_ms: Option<i64>,
     ) -> Result<bool, PolicyError> {
+        let data = encoded(all, recovered_from_ms);
         self.write(|writer| {
             if let Some(version) = term_version {
                 writer.add_check_version(path::TERM, version)?;
             }
             match all.znode {
-                Some(_) => writer.add_set_data(EXPERIMENTS, &encoded(all), all.znode),
-                None => writer.add_create(EXPERIMENTS, &encoded(all), &self.persistent()),
+                Some(_) => writer.add_set_data(EXPERIMENTS, &data, all.znode),
+                None => writer.add_create(EXPERIMENTS, &data, &self.persistent()),
             }
         })
         .await
@@ -205,18 +237,43 @@ impl RequestsStore {
         let mut changes = Changes::new(self, EXPERIMENTS, Part::Data);
         while changes.next().await {
             let known = records.borrow().clone();
-            match self.experiments().await {
-                Ok(found) if known.as_deref() == Some(&found.records) => {}
-                Ok(found) => drop(records.send_replace(Some(Arc::new(found.records)))),
+            match self.follow_experiments(known.as_deref()).await {
+                Ok(Some(found)) if known.as_deref() != Some(&found) => {
+                    records.send_replace(Some(Arc::new(found)));
+                }
+                Ok(_) => {}
                 Err(error) => changes.failed(error.to_string()).await,
             }
         }
     }
+
+    /// Returns the stored records. If they are older than the `known` ones, it stores those again and returns
+    /// `None`.
+    async fn follow_experiments(
+        &self,
+        known: Option<&Vec<Record>>,
+    ) -> Result<Option<Vec<Record>>, PolicyError> {
+        let own = self.copies.with(|known| known.experiments);
+        let (mut all, revision) = self.stored_experiments().await?;
+        let Some(known) = known.filter(|_| revision.is_behind(own)) else {
+            self.copies.with(|known| known.experiments = revision);
+            return Ok(Some(all.records));
+        };
+        self.require_fleet().await?;
+        tracing::warn!("ZooKeeper lost records of experiments; storing them again");
+        all.records.clone_from(known);
+        let is_stored = self.write_experiments(&all, None, Some(own.changed_at_ms));
+        is_stored
+            .await?
+            .then_some(None)
+            .ok_or_else(|| being_recovered("the experiments"))
+    }
 }
 
-fn encoded(all: &Experiments) -> Vec<u8> {
+fn encoded(all: &Experiments, recovered_from_ms: Option<i64>) -> Vec<u8> {
     json(&Content {
         format: FORMAT,
         records: Cow::Borrowed(&all.records),
+        recovered_from_ms,
     })
 }

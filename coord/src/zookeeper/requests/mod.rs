@@ -4,17 +4,28 @@
 //! on packets, these change without a leader: each write is one transaction that checks the version
 //! of the record which it replaces. The first write creates the directories, and older nodes never
 //! read them.
+//!
+//! ZooKeeper may come back empty, or from an older copy. Each node then keeps its own copies, and stores them
+//! again. The newest copy prevails, and reads for operators wait until ZooKeeper has it.
 
 mod changes;
+mod copies;
 mod documents;
 mod experiments;
 mod keys;
 mod mirror;
 mod results;
+mod revision;
 mod store;
 mod trial;
 
 pub use documents::{RequestsState, StoredRequests};
 pub use experiments::{Experiments, InForce};
+pub use keys::KeySet;
 pub use results::ResultPart;
+pub use revision::Revision;
 pub use store::RequestsStore;
+
+pub(super) use copies::Copies;
+pub(super) use keys::{KeyChanges, time_of_keys};
+pub(super) use store::{contended, if_present};

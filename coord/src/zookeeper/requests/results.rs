@@ -22,7 +22,7 @@ pub enum ResultPart {
 }
 
 impl ResultPart {
-    fn name(self, id: ExperimentId) -> String {
+    pub(in crate::zookeeper) fn name(self, id: ExperimentId) -> String {
         match self {
             Self::Report => format!("{id}-report"),
             Self::Counts => format!("{id}-counts"),

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use weir_coord_core::record::{LiveRecord, MemberRecord};
 use zookeeper_client::{Acls, CreateMode, CreateOptions, Error, MultiWriter};
 
+use super::copies::Copies;
 use crate::zookeeper::leader_term::LeaderTerm;
 use crate::zookeeper::link::{Access, Link, parse, read_all};
 use crate::zookeeper::outcome::{Failure, explain};
@@ -14,7 +15,7 @@ use crate::zookeeper::path;
 use crate::zookeeper::policy::{PolicyError, unread};
 
 /// Time limit for one operation.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// Number of attempts at a write while other nodes change the same record.
 pub(super) const MAX_ATTEMPTS: usize = 8;
 
@@ -23,18 +24,21 @@ pub(super) const MAX_ATTEMPTS: usize = 8;
 pub struct RequestsStore {
     pub(super) link: watch::Receiver<Link>,
     pub(super) leader_term: watch::Receiver<Option<LeaderTerm>>,
+    pub(super) copies: Copies,
     acls: Acls<'static>,
 }
 
 impl RequestsStore {
-    pub(crate) const fn new(
+    pub(in crate::zookeeper) const fn new(
         link: watch::Receiver<Link>,
         acls: Acls<'static>,
         leader_term: watch::Receiver<Option<LeaderTerm>>,
+        copies: Copies,
     ) -> Self {
         Self {
             link,
             leader_term,
+            copies,
             acls,
         }
     }
@@ -88,7 +92,7 @@ impl RequestsStore {
     }
 
     /// Sends a transaction. Returns false if another write came first, and nothing was changed.
-    pub(super) async fn write(
+    pub(in crate::zookeeper) async fn write(
         &self,
         operations: impl FnOnce(&mut MultiWriter<'_>) -> Result<(), Error>,
     ) -> Result<bool, PolicyError> {
@@ -102,17 +106,17 @@ impl RequestsStore {
         }
     }
 
-    pub(super) fn access(&self) -> Access {
+    pub(in crate::zookeeper) fn access(&self) -> Access {
         Access::new(&self.link, PATIENCE)
     }
 
-    pub(super) fn persistent(&self) -> CreateOptions<'static> {
+    pub(in crate::zookeeper) fn persistent(&self) -> CreateOptions<'static> {
         CreateMode::Persistent.with_acls(self.acls)
     }
 }
 
 /// Turns the error for a missing znode into `None`.
-pub(super) fn if_present<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+pub(in crate::zookeeper) fn if_present<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     match read {
         Err(Error::NoNode) => Ok(None),
         read => read.map(Some),
@@ -120,6 +124,6 @@ pub(super) fn if_present<T>(read: Result<T, Error>) -> Result<Option<T>, Error> 
 }
 
 /// Returns the error after [`MAX_ATTEMPTS`].
-pub(super) fn contended() -> PolicyError {
+pub(in crate::zookeeper) fn contended() -> PolicyError {
     PolicyError::Refused("other changes came first, again and again".to_owned())
 }

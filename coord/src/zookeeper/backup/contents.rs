@@ -1,0 +1,235 @@
+//! The meaning of the znodes of a backup.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weir_coord_core::trial::Trial;
+use weir_model::{PolicyVersion, experiment::Record, requests::ApiKey};
+use weir_proto::{admin::v1::Znode, partitions::decode_table};
+
+use super::tree::is_left_out;
+use crate::zookeeper::{
+    active_policy::ActivePolicy,
+    link::parse,
+    origin::Origin,
+    path,
+    policy::RECORD_BYTES_MAX,
+    requests::{Experiments, RequestsState, Revision, time_of_keys},
+};
+
+/// Maximum length of a path. A backup with a longer one is refused.
+const MAX_PATH_BYTES: usize = 4_096;
+/// The highest version in a backup, which is ZooKeeper's highest sequence number.
+const MAX_VERSION: PolicyVersion = PolicyVersion(i32::MAX as u64);
+
+/// The checked znodes of a backup, or of a fleet.
+#[derive(Default)]
+pub struct Contents {
+    pub(super) limits: Versions,
+    pub(super) requests: Versions,
+    /// The records of API keys by id.
+    pub(super) keys: BTreeMap<String, Vec<u8>>,
+    pub(super) keys_age: Age,
+    pub(super) experiments: Vec<Record>,
+    pub(super) experiments_age: Age,
+    /// The results of experiments by name.
+    pub(super) results: BTreeMap<String, Vec<u8>>,
+    /// The seed of the partition table.
+    pub(super) seed: Option<[u64; 2]>,
+    /// All other znodes by path, each after its parent.
+    pub(super) other: Vec<(String, Vec<u8>)>,
+}
+
+/// The versions of one document. The one in force, and the fallback of a trial, are stored or 0.
+#[derive(Default)]
+pub(super) struct Versions {
+    pub(super) in_force: PolicyVersion,
+    pub(super) before: PolicyVersion,
+    pub(super) trial: Option<Trial>,
+    pub(super) stored: BTreeMap<PolicyVersion, Stored>,
+}
+
+/// One version.
+#[derive(Clone)]
+pub(super) struct Stored {
+    pub(super) text: String,
+    pub(super) origin: Origin,
+    pub(super) created_at_ms: i64,
+}
+
+/// The last change of API keys or experiments.
+#[derive(Clone, Copy)]
+pub(super) struct Age {
+    pub(super) changed_at_ms: i64,
+    /// True if they were stored again since, after ZooKeeper had lost them.
+    pub(super) is_recovered: bool,
+}
+
+impl Default for Age {
+    fn default() -> Self {
+        Self {
+            changed_at_ms: Revision::MISSING.changed_at_ms(),
+            is_recovered: false,
+        }
+    }
+}
+
+impl Contents {
+    /// Checks and sorts znodes.
+    ///
+    /// # Errors
+    ///
+    /// The first problem. It quotes no data, which may be secret.
+    pub fn parse(znodes: &[Znode]) -> Result<Self, String> {
+        let mut contents = Self::default();
+        let mut paths = BTreeSet::from([""]);
+        for znode in znodes {
+            let path = znode.path.as_str();
+            let (parent, name) = path.rsplit_once('/').unwrap_or_default();
+            if !is_name(name) || path.len() > MAX_PATH_BYTES || is_left_out(path) {
+                return Err(format!("{:?} has no place in a backup", shortened(path)));
+            }
+            if !paths.contains(parent) || !paths.insert(path) {
+                return Err(format!("{path:?} is repeated, or lacks its parent"));
+            }
+            if znode.data.len() > RECORD_BYTES_MAX {
+                return Err(format!("{path:?} has more than {RECORD_BYTES_MAX} bytes"));
+            }
+            contents
+                .add(znode, parent, name)
+                .ok_or_else(|| format!("{path:?} is malformed, or from a newer version of Weir"))?;
+        }
+        contents.limits.check("limits file")?;
+        contents.requests.check("requests file")?;
+        Ok(contents)
+    }
+
+    /// Adds a znode. Returns `None` if it is malformed.
+    fn add(&mut self, znode: &Znode, parent: &str, name: &str) -> Option<()> {
+        let data = &znode.data;
+        match (znode.path.as_str(), parent) {
+            (path::POLICY | path::EXPERIMENT_RESULTS, _) => {}
+            (path::POLICY_CURRENT, _) => {
+                let active = ActivePolicy::parse(data).ok()?;
+                (self.limits.in_force, self.limits.before) = (active.version, active.before);
+            }
+            (path::POLICY_TRIAL, _) => self.limits.trial = Some(parse(data).ok()?),
+            (path::REQUESTS, _) => {
+                let state: RequestsState = parse(data).ok()?;
+                (self.requests.in_force, self.requests.before) = (state.version, state.before);
+                self.requests.trial = state.trial;
+            }
+            (path::API_KEYS, _) => {
+                let (changed_at_ms, is_recovered) = time_of_keys(data, znode.changed_at_ms);
+                self.keys_age = Age {
+                    changed_at_ms,
+                    is_recovered,
+                };
+            }
+            (_, path::API_KEYS) => drop(self.keys.insert(name.to_owned(), data.clone())),
+            (path::EXPERIMENTS, _) => {
+                let all = Experiments::parse(data).ok()?;
+                self.experiments_age = Age {
+                    changed_at_ms: all.recovered_from_ms.unwrap_or(znode.changed_at_ms),
+                    is_recovered: all.recovered_from_ms.is_some(),
+                };
+                self.experiments = all.records;
+            }
+            (_, path::EXPERIMENT_RESULTS) => {
+                drop(self.results.insert(name.to_owned(), data.clone()))
+            }
+            (path::PARTITIONS, _) => self.seed = decode_table(data).ok().map(|table| table.seed),
+            (path, _) => {
+                if let Some((version, is_origin)) = in_version(path, path::POLICY) {
+                    self.limits.add(version, is_origin, znode)?;
+                } else if let Some((version, is_origin)) = in_version(path, path::REQUESTS) {
+                    self.requests.add(version, is_origin, znode)?;
+                } else {
+                    self.other.push((path.to_owned(), data.clone()));
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Returns a key as `AUTH/CUSTOMER (ID)`.
+    pub(super) fn describe_key(&self, id: &str) -> String {
+        let key = self
+            .keys
+            .get(id)
+            .and_then(|data| parse::<ApiKey>(data).ok());
+        match key {
+            Some(key) => format!("{}/{} ({id})", key.auth, key.customer),
+            None => id.to_owned(),
+        }
+    }
+}
+
+impl Versions {
+    /// Adds a document, or its origin.
+    fn add(&mut self, version: PolicyVersion, is_origin: bool, znode: &Znode) -> Option<()> {
+        if is_origin {
+            self.stored.get_mut(&version)?.origin = Origin::read(&znode.data);
+            return Some(());
+        }
+        let stored = Stored {
+            text: String::from_utf8(znode.data.clone()).ok()?,
+            origin: Origin::default(),
+            created_at_ms: znode.created_at_ms,
+        };
+        (PolicyVersion(1)..=MAX_VERSION)
+            .contains(&version)
+            .then_some(())?;
+        self.stored.insert(version, stored).is_none().then_some(())
+    }
+
+    fn check(&self, document: &str) -> Result<(), String> {
+        let is_missing =
+            |version: &PolicyVersion| version.0 > 0 && !self.stored.contains_key(version);
+        match [self.in_force, self.confirmed()]
+            .into_iter()
+            .find(is_missing)
+        {
+            Some(version) => Err(format!("version {version} of the {document} is missing")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the version in force, or during a trial the one before it.
+    pub(super) fn confirmed(&self) -> PolicyVersion {
+        self.trial.map_or(self.in_force, |trial| trial.fallback)
+    }
+}
+
+impl Stored {
+    /// Returns the origin with which it is stored again.
+    pub(super) fn restored_origin(&self) -> Origin {
+        Origin {
+            first_stored_at_ms: self.origin.first_stored_at_ms.or(Some(self.created_at_ms)),
+            is_recovered: false,
+            ..self.origin.clone()
+        }
+    }
+}
+
+/// Returns the version if `path` is a document in `directory` or its origin, and true for the origin.
+fn in_version(path: &str, directory: &str) -> Option<(PolicyVersion, bool)> {
+    let name = path.strip_prefix(directory)?.strip_prefix('/')?;
+    let document = name.strip_suffix("/origin");
+    Some((
+        path::document_version(document.unwrap_or(name))?,
+        document.is_some(),
+    ))
+}
+
+/// Returns true if ZooKeeper accepts the name for a znode.
+fn is_name(name: &str) -> bool {
+    let is_refused = |letter: char| {
+        letter.is_control() || matches!(letter, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
+    };
+    !matches!(name, "" | "." | "..") && !name.contains(is_refused)
+}
+
+/// Returns the start of a path, for a message.
+fn shortened(path: &str) -> &str {
+    &path[..path.floor_char_boundary(200)]
+}

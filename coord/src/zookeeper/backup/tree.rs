@@ -1,0 +1,185 @@
+//! Reads the znodes that belong in a backup.
+
+use futures::future::try_join_all;
+use weir_model::PolicyVersion;
+use weir_proto::{
+    admin::v1::Znode,
+    backup::{BackupError, MAX_BACKUP_BYTES, MAX_ZNODES, groups},
+};
+use zookeeper_client::{Client, Error, MultiReadResult, Stat};
+
+use super::contents::Contents;
+use crate::{
+    locks::HOLDER_DIRECTORIES,
+    zookeeper::{
+        path,
+        policy::{self, HISTORY_MAX, PolicyError, unread},
+        requests::{RequestsStore, if_present},
+    },
+};
+
+/// The znodes that describe running hosts. An old copy of them would mislead the fleet. Ephemeral znodes and the
+/// holders of users' locks are left out too.
+const LEFT_OUT: [&str; 6] = [
+    path::ELECTION,
+    path::ENVELOPE,
+    path::LIVE,
+    path::LOCKS,
+    path::ROSTER,
+    path::TERM,
+];
+/// Number of requests without data that are under way at once. A server takes 1,000 from all its clients.
+const REQUESTS_PER_ROUND_TRIP: usize = 512;
+/// Number of attempts while documents change during the read.
+const MAX_ATTEMPTS: usize = 3;
+
+/// Returns true if a path has no place in a backup.
+pub(super) fn is_left_out(path: &str) -> bool {
+    let top = path.split('/').nth(1).unwrap_or_default();
+    LEFT_OUT.iter().any(|one| one[1..] == *top) || HOLDER_DIRECTORIES.contains(&top)
+}
+
+impl RequestsStore {
+    /// Returns the znodes of a backup, each after its parent. It waits until ZooKeeper has the requests document,
+    /// the keys and the experiments that this host has.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read, or could not be restored.
+    pub async fn back_up(&self) -> Result<(Vec<Znode>, Contents), PolicyError> {
+        tokio::try_join!(self.state(), self.key_directory(), self.experiments())?;
+        let mut attempts = 1;
+        loop {
+            let znodes = self.read_tree().await?;
+            let parse = move || Contents::parse(&znodes).map(|contents| (znodes, contents));
+            let parsed = tokio::task::spawn_blocking(parse).await;
+            match parsed.unwrap_or_else(|error| Err(error.to_string())) {
+                Ok(backup) => return Ok(backup),
+                Err(reason) if attempts == MAX_ATTEMPTS => {
+                    return Err(PolicyError::Refused(reason));
+                }
+                Err(_) => attempts += 1,
+            }
+        }
+    }
+
+    /// Reads the tree level by level. The znodes of a level are in the order of their creation, by which the
+    /// oldest keys of `weir lock --once` are found.
+    async fn read_tree(&self) -> Result<Vec<Znode>, PolicyError> {
+        let mut znodes = Vec::new();
+        let mut bytes = 0;
+        let mut parents = vec!["/".to_owned()];
+        while !parents.is_empty() {
+            let mut paths = self.children_of(&parents).await?;
+            paths.retain(|path| !is_left_out(path));
+            self.drop_old_policies(&mut paths).await?;
+            let mut level = self.persistent_among(&paths).await?;
+            level.sort_by_key(|(_, stat)| stat.czxid);
+            bytes += level.iter().map(size).sum::<usize>();
+            if bytes > MAX_BACKUP_BYTES || znodes.len() + level.len() > MAX_ZNODES {
+                return Err(PolicyError::Refused(BackupError::TooLarge.to_string()));
+            }
+            let with_children = level.iter().filter(|(_, stat)| stat.num_children > 0);
+            parents = with_children.map(|(path, _)| path.clone()).collect();
+            for group in groups(level, size) {
+                let read = |client| read_group(client, &group);
+                znodes.extend(self.access().read(read).await.map_err(unread)?);
+            }
+        }
+        Ok(znodes)
+    }
+
+    /// Returns the paths of the children of these znodes.
+    async fn children_of(&self, parents: &[String]) -> Result<Vec<String>, PolicyError> {
+        let list = |client: Client, parent: String| async move {
+            let names = if_present(client.list_children(&parent).await)?.unwrap_or_default();
+            let parent = parent.trim_end_matches('/');
+            Ok(Vec::from_iter(
+                names.iter().map(|name| format!("{parent}/{name}")),
+            ))
+        };
+        Ok(self.read_each(parents, list).await?.concat())
+    }
+
+    async fn persistent_among(&self, paths: &[String]) -> Result<Vec<(String, Stat)>, PolicyError> {
+        let check = |client: Client, path: String| async move {
+            let stat = client.check_stat(&path).await?;
+            Ok(stat
+                .filter(|stat| stat.ephemeral_owner == 0)
+                .map(|stat| (path, stat)))
+        };
+        Ok(self
+            .read_each(paths, check)
+            .await?
+            .into_iter()
+            .flatten()
+            .collect())
+    }
+
+    /// Makes a request for each path. Each round trip has a time limit of its own.
+    async fn read_each<T, F>(
+        &self,
+        paths: &[String],
+        request: impl Fn(Client, String) -> F,
+    ) -> Result<Vec<T>, PolicyError>
+    where
+        T: Send,
+        F: Future<Output = Result<T, Error>> + Send,
+    {
+        let mut results = Vec::with_capacity(paths.len());
+        for paths in paths.chunks(REQUESTS_PER_ROUND_TRIP) {
+            let read = |client: Client| {
+                let requests = paths
+                    .iter()
+                    .map(|path| request(client.clone(), path.clone()));
+                try_join_all(requests.collect::<Vec<F>>())
+            };
+            results.extend(self.access().read(read).await.map_err(unread)?);
+        }
+        Ok(results)
+    }
+
+    /// Removes the versions of the limits that are neither in the history nor needed for a rollback. ZooKeeper
+    /// keeps all of them.
+    async fn drop_old_policies(&self, paths: &mut Vec<String>) -> Result<(), PolicyError> {
+        let version_of = |path: &String| {
+            path::document_version(path.strip_prefix(path::POLICY)?.strip_prefix('/')?)
+        };
+        let mut versions: Vec<PolicyVersion> = paths.iter().filter_map(version_of).collect();
+        versions.sort();
+        let Some(oldest) = versions.iter().nth_back(HISTORY_MAX - 1).copied() else {
+            return Ok(());
+        };
+        let (active, _) = policy::current(&mut self.access()).await?;
+        let is_needed =
+            |version| version >= oldest || [active.version, active.before].contains(&version);
+        paths.retain(|path| version_of(path).is_none_or(is_needed));
+        Ok(())
+    }
+}
+
+fn size((path, stat): &(String, Stat)) -> usize {
+    path.len() + usize::try_from(stat.data_length).unwrap_or_default()
+}
+
+/// Reads znodes in one request. Those that were deleted meanwhile are left out.
+async fn read_group(client: Client, group: &[(String, Stat)]) -> Result<Vec<Znode>, Error> {
+    let mut reader = client.new_multi_reader();
+    for (path, _) in group {
+        reader.add_get_data(path)?;
+    }
+    let mut znodes = Vec::new();
+    for ((path, _), result) in group.iter().zip(reader.commit().await?) {
+        match result {
+            MultiReadResult::Data { data, stat } => znodes.push(Znode {
+                path: path.clone(),
+                data,
+                created_at_ms: stat.ctime,
+                changed_at_ms: stat.mtime,
+            }),
+            MultiReadResult::Error { err } if err != Error::NoNode => return Err(err),
+            _ => {}
+        }
+    }
+    Ok(znodes)
+}

@@ -1,0 +1,167 @@
+//! Carries out a plan. Every write can be repeated, so a second restore completes an interrupted one.
+
+use weir_model::PolicyVersion;
+use weir_proto::backup::groups;
+use zookeeper_client::{Client, MultiWriter};
+
+use super::plan::{Activation, ExperimentsPlan, Plan};
+use crate::zookeeper::{
+    active_policy::ActivePolicy,
+    origin::{Author, Origin},
+    path,
+    policy::{self, PolicyError, json, unread},
+    requests::{RequestsStore, contended},
+    restore::{add_skips, next_number},
+};
+
+impl RequestsStore {
+    /// Returns the version of the limits that ZooKeeper names as active.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub async fn limits_version(&self) -> Result<PolicyVersion, PolicyError> {
+        Ok(policy::current(&mut self.access()).await?.0.version)
+    }
+
+    /// Uses up the numbers below that of a limits document in its backup, so that its history finds room. The
+    /// leader then has to publish the document, before [`Self::restore`] is called.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`]. A retry is safe.
+    pub async fn reserve_history(&self, limits: &Activation) -> Result<(), PolicyError> {
+        let options = self.persistent();
+        loop {
+            let next = next_number(&mut self.access()).await?;
+            let missing = limits.version.0.saturating_sub(next);
+            if missing == 0 {
+                return Ok(());
+            }
+            let written = self.write(|writer| add_skips(writer, missing, &options));
+            written.await?.then_some(()).ok_or_else(contended)?;
+        }
+    }
+
+    /// Makes all changes of a plan, except for the activation of its limits.
+    ///
+    /// Keys come before the document that accepts them. Experiments come after the documents, since the leader
+    /// ends those that do not fit.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`]. Some changes may have been made.
+    pub async fn restore(&self, plan: Plan, author: Option<Author>) -> Result<(), PolicyError> {
+        if !plan.keys.is_empty() {
+            let directory = self.key_directory().await?;
+            let is_unchanged = directory.revision.changed_at_ms() == plan.keys_found_ms;
+            let changed = self.change_keys(&directory, plan.keys, plan.keys_recovered_from_ms);
+            if !(is_unchanged && changed.await?) {
+                return Err(changed_meanwhile("the API keys"));
+            }
+        }
+        if let Some(activation) = plan.requests.activation {
+            self.activate_requests(activation, author).await?;
+        }
+        self.create_all(plan.created).await?;
+        for (path, data) in &plan.overwritten {
+            if !self
+                .write(|writer| writer.add_set_data(path, data, None))
+                .await?
+            {
+                return Err(changed_meanwhile("some znodes"));
+            }
+        }
+        self.restore_predecessors(plan.limits.before, plan.requests.before)
+            .await?;
+        self.forget_old_versions().await;
+        if let Some(ExperimentsPlan { found, records }) = plan.experiments {
+            let mut all = self.experiments().await?;
+            let is_unchanged = std::mem::replace(&mut all.records, records) == found;
+            if !(is_unchanged && self.write_experiments(&all, None, None).await?) {
+                return Err(changed_meanwhile("the experiments"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn activate_requests(
+        &self,
+        wanted: Activation,
+        author: Option<Author>,
+    ) -> Result<(), PolicyError> {
+        let state = self.state().await?;
+        let version = wanted.version.max(state.version.next());
+        // With its first time, a document yields to a newer one on a host that returns later.
+        let origin = match state.version {
+            PolicyVersion(0) => wanted.origin,
+            _ => Origin {
+                author,
+                ..Origin::default()
+            },
+        };
+        let is_unchanged = state.version == wanted.replaces && state.trial.is_none();
+        if !(is_unchanged
+            && self
+                .add_version(state, version, &wanted.text, &origin, None)
+                .await?)
+        {
+            return Err(changed_meanwhile("the requests file"));
+        }
+        Ok(())
+    }
+
+    /// Creates znodes in their order. Those that exist stay as they are.
+    async fn create_all(&self, znodes: Vec<(String, Vec<u8>)>) -> Result<(), PolicyError> {
+        let options = self.persistent();
+        let create = |writer: &mut MultiWriter<'_>, znodes: &[(String, Vec<u8>)]| {
+            znodes
+                .iter()
+                .try_for_each(|(path, data)| writer.add_create(path, data, &options))
+        };
+        for group in groups(znodes, |(path, data)| path.len() + data.len()) {
+            if self.write(|writer| create(writer, &group)).await? {
+                continue;
+            }
+            for one in group.chunks(1) {
+                let check = |client: Client| async move { client.check_stat(&one[0].0).await };
+                if !self.write(|writer| create(writer, one)).await?
+                    && self
+                        .access()
+                        .read_latest(check)
+                        .await
+                        .map_err(unread)?
+                        .is_none()
+                {
+                    return Err(changed_meanwhile("some znodes"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets `weir rollback` return to these versions, where the fleet knows no previous one. A conflict means that
+    /// a later change has set one.
+    async fn restore_predecessors(
+        &self,
+        limits: Option<PolicyVersion>,
+        requests: Option<PolicyVersion>,
+    ) -> Result<(), PolicyError> {
+        let (active, version) = policy::current(&mut self.access()).await?;
+        if let Some(before) = limits.filter(|_| active.before == PolicyVersion(0)) {
+            let data = json(&ActivePolicy { before, ..active });
+            self.write(|writer| writer.add_set_data(path::POLICY_CURRENT, &data, Some(version)))
+                .await?;
+        }
+        let mut state = self.state().await?;
+        if let Some(before) = requests.filter(|_| state.before == PolicyVersion(0)) {
+            state.before = before;
+            self.replace(state, |_| Ok(())).await?;
+        }
+        Ok(())
+    }
+}
+
+fn changed_meanwhile(subject: &str) -> PolicyError {
+    PolicyError::Refused(format!("{subject} changed during the restore"))
+}

@@ -1,0 +1,105 @@
+//! The order of the states of a znode, also if ZooKeeper has lost data in between.
+
+use serde::{Deserialize, Serialize};
+use zookeeper_client::Stat;
+
+/// One state of a znode and of the list of its children. The default is that of a copy which an older version of
+/// Weir has saved.
+///
+/// ZooKeeper's counters go back when it loses data, and its clock may go back when its leader changes. So a state
+/// is older than another only if neither shows that it is newer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revision {
+    /// The time of the last change by ZooKeeper's clock, in milliseconds since 1970; 0 if it is unknown.
+    pub(super) changed_at_ms: i64,
+    /// The time of the znode's creation, which identifies it.
+    created_at_ms: i64,
+    /// The number of changes of the znode's data and children.
+    changes: i64,
+    /// True if the last write stored an earlier state again. `changed_at_ms` is then the time of that state.
+    is_recovered: bool,
+}
+
+impl Revision {
+    /// The state of a missing znode, which is before all others.
+    pub(in crate::zookeeper) const MISSING: Self = Self {
+        changed_at_ms: -1,
+        created_at_ms: 0,
+        changes: 0,
+        is_recovered: false,
+    };
+
+    pub(super) fn new(stat: &Stat, changed_at_ms: i64, is_recovered: bool) -> Self {
+        Self {
+            changed_at_ms,
+            created_at_ms: stat.ctime,
+            changes: i64::from(stat.version) + i64::from(stat.cversion),
+            is_recovered,
+        }
+    }
+
+    /// Returns the time of the last change.
+    pub(in crate::zookeeper) const fn changed_at_ms(self) -> i64 {
+        self.changed_at_ms
+    }
+
+    /// Returns true if this state, which was read after `known`, lacks changes of it.
+    pub(super) fn is_behind(self, known: Self) -> bool {
+        if self.is_recovered {
+            return self.changed_at_ms < known.changed_at_ms;
+        }
+        let is_successor = self != Self::MISSING
+            && self.created_at_ms == known.created_at_ms
+            && self.changes >= known.changes;
+        !is_successor && (self.changed_at_ms, self.changes) < (known.changed_at_ms, known.changes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn revision(created_at_ms: i64, changed_at_ms: i64, changes: i64) -> Revision {
+        Revision {
+            changed_at_ms,
+            created_at_ms,
+            changes,
+            is_recovered: false,
+        }
+    }
+
+    #[test]
+    fn only_a_state_that_lacks_changes_is_behind() {
+        let known = revision(10, 50, 8);
+        let recovered = |changed_at_ms, changes| Revision {
+            is_recovered: true,
+            ..revision(10, changed_at_ms, changes)
+        };
+        for (case, found, expected) in [
+            ("the same state", known, false),
+            ("a later change", revision(10, 60, 9), false),
+            (
+                "a change after the clock went back",
+                revision(10, 45, 9),
+                false,
+            ),
+            ("a change by an older node", revision(10, 50, 9), false),
+            ("an empty ZooKeeper", Revision::MISSING, true),
+            ("an older copy", revision(10, 40, 6), true),
+            (
+                "a copy without an older node's change",
+                revision(10, 50, 7),
+                true,
+            ),
+            ("a copy of an earlier znode", revision(2, 5, 99), true),
+            ("a fleet that began anew", revision(70, 70, 1), false),
+            ("the state of a lagging node", recovered(40, 99), true),
+            ("this state, stored again", recovered(50, 1), false),
+        ] {
+            assert_eq!(found.is_behind(known), expected, "{case}");
+        }
+        assert!(Revision::MISSING.is_behind(Revision::default()));
+        assert!(!Revision::MISSING.is_behind(Revision::MISSING));
+        assert!(!known.is_behind(Revision::default()));
+    }
+}

@@ -1,0 +1,191 @@
+//! `weir backup` and `weir restore`.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use serde_json::{Value, json};
+use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
+
+use super::{
+    support::{
+        Gate, add_key, customers, document, lone_node, old_daemon, service, weir, with_file,
+    },
+    znodes::Znodes,
+};
+use crate::support::Daemon;
+
+fn limits(rate: u32) -> String {
+    format!("version = 1\n[[limit]]\nname = \"all\"\nrate = \"{rate}k packets/s\"\n")
+}
+
+fn history(node: &Node, document: &str) -> Value {
+    weir(node, &format!("history --document {document} --json")).json()["versions"].take()
+}
+
+/// Returns the numbers in a history, latest first.
+fn versions(node: &Node, document: &str) -> Vec<u64> {
+    let history = history(node, document);
+    let entries = history.as_array().unwrap().iter();
+    entries
+        .map(|entry| entry["version"].as_u64().unwrap())
+        .collect()
+}
+
+#[test]
+fn a_new_fleet_gets_everything_but_the_hosts_of_the_old_one() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [old, new] = ["", "/new"].map(|path| lone_node(&zookeeper, path));
+    let service = service();
+    let gate = Gate::beside(&old);
+    for rate in 1..=3 {
+        with_file(&old, "apply -", &limits(rate)).text();
+        with_file(&old, "apply -", &document(service, &rate.to_string())).text();
+    }
+    let key = add_key(&old, "acme");
+    with_file(
+        &old,
+        "apply - --to 10%",
+        &document(service, "3").replace("auth = []", "auth = []\ntimeout = \"9s\""),
+    )
+    .text();
+    gate.answers("/closed", &key, "200 acme");
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    znodes.create(&[("/later", &b""[..]), ("/later/feature", b"\xff\0")]);
+    wait_until("the partition table is stored", || {
+        znodes.read("/partitions").is_some()
+    });
+
+    let file = old.path("backup.json");
+    fs::write(&file, "an earlier backup").unwrap();
+    let [backup, restore] =
+        ["backup", "restore"].map(|command| format!("{command} {}", file.display()));
+    weir(&old, &backup).expect(0, &["contains secrets"]);
+    assert_eq!(
+        fs::metadata(&file).unwrap().permissions().mode() & 0o777,
+        0o600
+    );
+    let text = fs::read_to_string(&file).unwrap();
+    assert!(
+        text.contains("contains secrets")
+            && text.contains("\"/partitions\"")
+            && !text.contains(&key)
+    );
+    for left_out in ["/term", "/roster", "/live", "/election", "/locks"] {
+        assert!(!text.contains(&format!("\"{left_out}")), "{left_out}");
+    }
+    weir(&old, &restore).expect(0, &["has everything"]);
+
+    let restored = weir(&new, &format!("{restore} --json")).json();
+    assert!(
+        restored["steps"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|step| step["action"] == "add"),
+        "{restored}"
+    );
+    assert_eq!(history(&new, "requests"), history(&old, "requests"));
+    assert_eq!(versions(&new, "packets"), [3, 2, 1]);
+    assert_eq!(
+        with_file(&new, "diff - --json", &limits(3)).json()["changes"],
+        json!([])
+    );
+    let [before, after] =
+        [&old, &new].map(|node| weir(node, "experiment --json").json()["experiments"][0].take());
+    assert_eq!(
+        (&after["name"], &after["state"]),
+        (&before["name"], &json!("running"))
+    );
+    let arm = format!(
+        "experiment arm {} 192.0.2.1 --json",
+        after["name"].as_str().unwrap()
+    );
+    assert_eq!(weir(&new, &arm).json(), weir(&old, &arm).json());
+    let znodes = Znodes::connect(&format!("{}/new", zookeeper.connect_string()));
+    assert_eq!(znodes.read("/later/feature").unwrap(), b"\xff\0");
+    assert_eq!(znodes.children("/roster").len(), 1);
+    Gate::beside(&new).answers("/closed", &key, "200 acme");
+    weir(&new, "rollback").expect(0, &["3000 packets/s → 2000 packets/s"]);
+}
+
+#[test]
+fn data_is_replaced_only_by_force_and_never_by_a_bad_file() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let node = lone_node(&zookeeper, "");
+    let service = service();
+    with_file(&node, "apply -", &limits(1)).text();
+    with_file(&node, "apply -", &document(service, "first")).text();
+    add_key(&node, "revoked");
+    let backup = weir(&node, "backup -").text();
+    with_file(&node, "apply -", &limits(2)).text();
+    with_file(&node, "apply -", &document(service, "second")).text();
+    weir(&node, "key revoke partners revoked").text();
+    add_key(&node, "added");
+
+    with_file(&node, "restore -", &backup).expect(
+        1,
+        &[
+            "would replace version 2 of the limits file",
+            "rate: 2000 packets/s → 1000 packets/s",
+            "would replace version 2 of the requests file",
+            "partners/revoked",
+            "nothing was changed. --force",
+        ],
+    );
+    for (bad, expected) in [
+        (
+            backup[..backup.len() / 2].to_owned(),
+            "damaged: it is cut short",
+        ),
+        (backup.replace("first", "frist"), "damaged"),
+        (
+            backup.replace("\"version\": 1", "\"version\": 2"),
+            "newer version of Weir",
+        ),
+        (limits(1), "not a file from `weir backup`"),
+    ] {
+        with_file(&node, "restore - --force", &bad).expect(1, &[expected, "nothing was changed"]);
+    }
+    let mut stranger = Node::start(
+        &format!("{}/elsewhere", zookeeper.connect_string()),
+        "stranger",
+        "",
+    );
+    stranger.kill();
+    let file = fs::read_to_string(stranger.path("node.toml")).unwrap();
+    fs::write(
+        stranger.path("node.toml"),
+        file.replace("\"test\"", "\"other\""),
+    )
+    .unwrap();
+    stranger.restart();
+    stranger.wait_until_ready();
+    with_file(&stranger, "restore - --force", &backup)
+        .fails_with("a backup of another fleet, \"test\"");
+    let old = old_daemon(&zookeeper, 1);
+    with_file(&node, "restore - --force", &backup)
+        .fails_with("edge-old (version 0.0.9) cannot read");
+    let unchanged = ["packets", "requests"].map(|document| versions(&node, document));
+    assert_eq!(unchanged, [[2, 1], [2, 1]]);
+    assert_eq!(customers(&node), ["added"]);
+
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    drop(old);
+    wait_until("the old daemon is gone", || {
+        znodes.children("/live").len() == 1
+    });
+    with_file(&node, "restore - --force", &backup).text();
+    let restored = ["packets", "requests"].map(|document| versions(&node, document));
+    assert_eq!(restored, [[3, 2, 1], [3, 2, 1]]);
+    assert_eq!(customers(&node), ["added", "revoked"]);
+    with_file(&node, "restore -", &backup).expect(0, &["has everything"]);
+    weir(&node, &format!("backup {}", node.path("state").display()))
+        .fails_with("not a regular file");
+}
+
+#[test]
+fn an_older_daemon_is_named_and_no_file_is_written() {
+    let daemon = Daemon::start();
+    let file = daemon.file("backup.json", "an earlier backup");
+    Ran::of(&mut daemon.weir(&["backup", &file])).fails_with("it is older than this `weir`");
+    assert_eq!(fs::read_to_string(file).unwrap(), "an earlier backup");
+}

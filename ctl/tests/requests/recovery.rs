@@ -1,0 +1,97 @@
+//! The document, API keys and experiments of running nodes, when ZooKeeper loses them.
+
+use std::fs;
+
+use serde_json::json;
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
+
+use super::{
+    support::{add_key, customers, document, lone_node, service, weir, with_file},
+    znodes::Znodes,
+};
+
+/// Waits until a node has saved a text in its copy of the document and the keys, and not another.
+fn has_saved(node: &Node, present: &str, absent: &str) {
+    wait_until(&format!("the node has saved {present}"), || {
+        let saved = fs::read_to_string(node.path("state/requests.json")).unwrap_or_default();
+        saved.contains(present) && !saved.contains(absent)
+    });
+}
+
+/// Restarts a node with the znodes below another path, as if ZooKeeper had been replaced.
+fn move_to(node: &mut Node, from: &str, to: &str) {
+    let file = fs::read_to_string(node.path("node.toml")).unwrap();
+    let [from, to] = [from, to].map(|path| format!("{path}\"\n[http]"));
+    fs::write(node.path("node.toml"), file.replace(&from, &to)).unwrap();
+    node.restart();
+}
+
+#[test]
+fn the_newest_copy_prevails_over_an_empty_store_and_over_a_lagging_host() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let servers = zookeeper.connect_string();
+    let [mut current, mut lagging] = Node::fleet(&format!("{servers}/old"));
+    let service = service();
+    with_file(&current, "apply -", &document(service, "first")).text();
+    add_key(&current, "kept");
+    add_key(&current, "revoked");
+    has_saved(&lagging, "revoked", "newer");
+    lagging.kill();
+    weir(&current, "key revoke partners revoked").text();
+    add_key(&current, "added");
+    with_file(&current, "apply -", &document(service, "newer")).text();
+    has_saved(&current, "newer", "revoked");
+    has_saved(&current, "added", "revoked");
+
+    let znodes = Znodes::connect(&format!("{servers}/new"));
+    move_to(&mut lagging, "/old", "/new");
+    wait_until("the lagging host has stored its copy", || {
+        znodes.children("/api-keys").len() == 2 && znodes.read("/requests").is_some()
+    });
+    move_to(&mut current, "/old", "/new");
+    has_saved(&lagging, "newer", "revoked");
+    has_saved(&lagging, "added", "revoked");
+    assert_eq!(customers(&lagging), ["added", "kept"]);
+
+    // A host that returns does not undo what an operator has changed since.
+    lagging.kill();
+    weir(&current, "key revoke partners kept").text();
+    lagging.restart();
+    has_saved(&lagging, "added", "kept");
+    assert_eq!(customers(&current), ["added"]);
+}
+
+#[test]
+fn a_running_node_stores_lost_experiments_keys_and_confirmations_again() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let node = lone_node(&zookeeper, "");
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    let file = document(service(), "first");
+    with_file(&node, "apply - --confirm-within 1h", &file).text();
+    let on_trial = znodes.read("/requests").unwrap();
+    weir(&node, "confirm --document requests").text();
+    wait_until("the node has seen the confirmation", || {
+        let history = weir(&node, "history --document requests --json").json();
+        history["versions"][0]["confirm_within_ms"].is_null()
+    });
+    znodes.write("/requests", &on_trial);
+    wait_until("the trial has ended again", || {
+        !String::from_utf8(znodes.read("/requests").unwrap())
+            .unwrap()
+            .contains("trial")
+    });
+
+    let slower = file.replace("auth = []", "auth = []\ntimeout = \"9s\"");
+    with_file(&node, "apply - --to 10%", &slower).text();
+    add_key(&node, "acme");
+    has_saved(&node, "acme", "other");
+    let state = || weir(&node, "experiment --json").json()["experiments"][0]["state"].take();
+    wait_until("the node has the experiment", || {
+        node.page("/metrics")
+            .is_some_and(|page| page.contains("experiment=\""))
+    });
+    znodes.delete(&["/requests", "/api-keys", "/experiments"]);
+    add_key(&node, "other");
+    assert_eq!(customers(&node), ["acme", "other"]);
+    assert_eq!(state(), json!("running"));
+}

@@ -1,0 +1,186 @@
+//! The course of a restore: all checks first, and then the changes.
+
+use tokio::task::spawn_blocking;
+use tonic::{Code, Request, Status};
+use tracing::info;
+use weir_coord::zookeeper::backup::{Action, Activation, Contents, Plan, Step, Subject};
+use weir_model::{experiment, file::splits};
+use weir_proto::admin::v1::{self, admin_server::Admin as _};
+
+use super::service::read_fleet;
+use crate::{
+    requests::{LocalCopy, status},
+    serve::{admin::AdminService, author},
+};
+
+/// Restores the whole backup in a request, unless that needs a `force` which the request lacks.
+pub(super) async fn restore(
+    copy: LocalCopy,
+    admin: AdminService,
+    request: Request<v1::RestoreRequest>,
+) -> Result<v1::RestoreReply, Status> {
+    let (
+        metadata,
+        extensions,
+        v1::RestoreRequest {
+            part,
+            force,
+            author,
+        },
+    ) = request.into_parts();
+    let plan = plan(&copy, &admin, part.unwrap_or_default(), force).await?;
+    let mut reply = check(&copy, &admin, &plan).await?;
+    if plan.replaces_data() && !force {
+        return Ok(reply);
+    }
+    if let Some(limits) = plan.limits() {
+        copy.store().reserve_history(limits).await.map_err(status)?;
+        let apply = v1::ApplyRequest {
+            dry_run: false,
+            author: author.clone(),
+            ..dry_run(limits)
+        };
+        // The caller's certificate comes along, so the version gets the right author.
+        admin
+            .apply(Request::from_parts(metadata, extensions, apply))
+            .await?;
+    }
+    let name = author.as_ref().map(|author| author.name.clone());
+    let restored = copy
+        .store()
+        .restore(plan, author.and_then(author::from_proto))
+        .await;
+    restored.map_err(|error| {
+        Status::internal(format!(
+            "{error}; the restore is incomplete, and a second one completes it"
+        ))
+    })?;
+    info!(
+        steps = reply.steps.len(),
+        force,
+        author = name,
+        "backup restored"
+    );
+    reply.is_restored = true;
+    Ok(reply)
+}
+
+/// Checks a backup, and compares it with the fleet.
+async fn plan(
+    copy: &LocalCopy,
+    admin: &AdminService,
+    backup: v1::Backup,
+    is_forced: bool,
+) -> Result<Plan, Status> {
+    if backup.fleet != copy.fleet() {
+        return Err(Status::invalid_argument(format!(
+            "this is a backup of another fleet, {:?}; the node belongs to {:?}",
+            backup.fleet,
+            copy.fleet()
+        )));
+    }
+    let (_, fleet) = read_fleet(copy, admin).await?;
+    // A large backup would delay the daemon's tick.
+    let planned = spawn_blocking(move || {
+        let contents = Contents::parse(&backup.znodes).map_err(Status::invalid_argument)?;
+        Plan::new(
+            &contents,
+            backup.taken_at_ms,
+            &fleet,
+            is_forced,
+            splits::base,
+        )
+        .map_err(Status::failed_precondition)
+    });
+    planned
+        .await
+        .map_err(|error| Status::internal(error.to_string()))?
+}
+
+/// Makes the checks of `weir apply` and `weir experiment start`, so that no host receives what it cannot read.
+/// Returns the reply that describes the plan.
+async fn check(
+    copy: &LocalCopy,
+    admin: &AdminService,
+    plan: &Plan,
+) -> Result<v1::RestoreReply, Status> {
+    let mut reply = v1::RestoreReply {
+        is_restored: false,
+        steps: plan.steps.iter().map(to_proto).collect(),
+        warnings: plan.warnings.clone(),
+    };
+    let mut show = |subject, checked: Result<v1::ApplyReply, Status>| {
+        let changes = checked
+            .map_err(|status| unreadable(subject, status))?
+            .changes;
+        let mut steps = plan.steps.iter();
+        if let Some(at) =
+            steps.position(|step| step.subject == subject && step.action == Action::Replace)
+        {
+            reply.steps[at].changes = changes;
+        }
+        Ok::<(), Status>(())
+    };
+    if let Some(limits) = plan.limits() {
+        let checked = admin.apply(Request::new(dry_run(limits))).await;
+        show(Subject::Limits, checked.map(tonic::Response::into_inner))?;
+    }
+    if let Some(requests) = plan.requests() {
+        show(Subject::Requests, copy.apply(dry_run(requests)).await)?;
+    }
+    if plan.resumes_experiments() {
+        let absent = copy
+            .check_readers(experiment::LEVEL, "run experiments")
+            .await?;
+        reply.warnings.extend(absent);
+    }
+    Ok(reply)
+}
+
+fn dry_run(document: &Activation) -> v1::ApplyRequest {
+    v1::ApplyRequest {
+        document: document.text.clone(),
+        dry_run: true,
+        expected_version: Some(document.replaces.0),
+        ..v1::ApplyRequest::default()
+    }
+}
+
+/// Names the document in an error about its text.
+fn unreadable(subject: Subject, status: Status) -> Status {
+    if status.code() != Code::InvalidArgument {
+        return status;
+    }
+    Status::invalid_argument(format!(
+        "its {} file may be from a newer version of Weir: {}",
+        name(subject),
+        status.message().lines().next().unwrap_or_default()
+    ))
+}
+
+const fn name(subject: Subject) -> &'static str {
+    match subject {
+        Subject::Limits => "limits",
+        Subject::LimitsHistory => "limits_history",
+        Subject::Requests => "requests",
+        Subject::RequestsHistory => "requests_history",
+        Subject::ApiKeys => "api_keys",
+        Subject::Experiments => "experiments",
+        Subject::Other => "other",
+    }
+}
+
+fn to_proto(step: &Step) -> v1::RestoreStep {
+    let action = match step.action {
+        Action::Add => "add",
+        Action::Replace => "replace",
+        Action::Keep => "keep",
+    };
+    v1::RestoreStep {
+        subject: name(step.subject).to_owned(),
+        action: action.to_owned(),
+        count: step.count as u64,
+        description: step.description.clone(),
+        changes: Vec::new(),
+    }
+}

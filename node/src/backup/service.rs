@@ -1,0 +1,161 @@
+//! The operators' gRPC service for backups.
+
+use std::{
+    time::{Duration, SystemTime},
+    vec,
+};
+
+use tokio::time::{Instant, sleep};
+use tonic::{Request, Response, Status, Streaming};
+use tracing::info;
+use weir_coord::{grpc::Security, zookeeper::backup::Contents};
+use weir_proto::{
+    admin::v1::{
+        self,
+        admin_server::Admin as _,
+        backups_server::{Backups, BackupsServer},
+    },
+    backup::{Assembly, BackupError, MAX_PART_BYTES},
+};
+use weir_tls::Role;
+
+use super::restore::restore;
+use crate::{
+    requests::{LocalCopy, status},
+    serve::{
+        RequestSender,
+        admin::{AdminService, check_permission, set_author},
+    },
+};
+
+/// Time that a request waits until ZooKeeper has the limits which this host enforces.
+const LIMITS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between two checks of that.
+const LIMITS_POLL_PERIOD: Duration = Duration::from_millis(100);
+
+/// The gRPC service.
+#[derive(Debug)]
+pub struct BackupsService {
+    /// `None` on a host without ZooKeeper.
+    copy: Option<LocalCopy>,
+    admin: AdminService,
+}
+
+impl BackupsService {
+    /// Creates the gRPC server. Without a copy it refuses all calls.
+    #[must_use]
+    pub fn server(
+        copy: Option<LocalCopy>,
+        request_sender: RequestSender,
+        security: Security,
+    ) -> BackupsServer<Self> {
+        let admin = AdminService::new(request_sender, security);
+        BackupsServer::new(Self { copy, admin }).max_decoding_message_size(MAX_PART_BYTES)
+    }
+
+    /// Returns the copy, if the caller may operate. Calls have no other way to it.
+    fn permitted<T>(&self, request: &Request<T>) -> Result<&LocalCopy, Status> {
+        check_permission(request, Role::Operate)?;
+        self.copy.as_ref().ok_or_else(|| {
+            Status::failed_precondition(
+                "this host has no fleet, so it stores nothing in ZooKeeper; copy its limits file instead",
+            )
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl Backups for BackupsService {
+    type TakeStream = tokio_stream::Iter<vec::IntoIter<Result<v1::Backup, Status>>>;
+
+    async fn take(
+        &self,
+        request: Request<v1::TakeBackupRequest>,
+    ) -> Result<Response<Self::TakeStream>, Status> {
+        let copy = self.permitted(&request)?;
+        let (znodes, _) = read_fleet(copy, &self.admin).await?;
+        info!(znodes = znodes.len(), "backup taken");
+        let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let backup = v1::Backup {
+            fleet: copy.fleet().to_owned(),
+            taken_at_ms: since_1970.as_millis().try_into().unwrap_or(i64::MAX),
+            total: znodes.len() as u64,
+            znodes,
+        };
+        let parts = Vec::from_iter(backup.into_parts().into_iter().map(Ok));
+        Ok(Response::new(tokio_stream::iter(parts)))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<Streaming<v1::RestoreRequest>>,
+    ) -> Result<Response<v1::RestoreReply>, Status> {
+        let copy = self.permitted(&request)?.clone();
+        let (metadata, extensions, parts) = request.into_parts();
+        let mut request = Request::from_parts(metadata, extensions, receive(parts).await?);
+        set_author(&mut request, |message| &mut message.author)?;
+        // In a task of its own, a restore goes on if its client stops waiting.
+        let restored = tokio::spawn(restore(copy, self.admin.clone(), request)).await;
+        let reply = restored.map_err(|error| Status::internal(error.to_string()))?;
+        reply.map(Response::new)
+    }
+}
+
+/// Returns the first request of a stream, with the whole backup as its part.
+async fn receive(mut parts: Streaming<v1::RestoreRequest>) -> Result<v1::RestoreRequest, Status> {
+    let refuse = |error: BackupError| Status::invalid_argument(error.to_string());
+    let mut assembly = Assembly::default();
+    let mut first = None;
+    while let Some(mut request) = parts.message().await? {
+        assembly
+            .add(request.part.take().unwrap_or_default())
+            .map_err(refuse)?;
+        first.get_or_insert(request);
+    }
+    Ok(v1::RestoreRequest {
+        part: Some(assembly.finish().map_err(refuse)?),
+        ..first.unwrap_or_default()
+    })
+}
+
+/// Returns the fleet's znodes, once they have everything that is in force on this host. Directly after a loss of
+/// ZooKeeper they would show an empty fleet.
+pub(super) async fn read_fleet(
+    copy: &LocalCopy,
+    admin: &AdminService,
+) -> Result<(Vec<v1::Znode>, Contents), Status> {
+    let own = admin.status(Request::new(v1::StatusRequest {})).await?;
+    let enforced = own.get_ref().policy_version;
+    let deadline = Instant::now() + LIMITS_TIMEOUT;
+    loop {
+        let stored = copy.store().limits_version().await.map_err(status);
+        if stored.as_ref().is_ok_and(|stored| stored.0 >= enforced) {
+            return copy.store().back_up().await.map_err(status);
+        }
+        if Instant::now() >= deadline {
+            return Err(stored.err().unwrap_or_else(|| {
+                Status::unavailable(format!(
+                    "ZooKeeper lacks version {enforced} of the limits, which the next leader stores again"
+                ))
+            }));
+        }
+        sleep(LIMITS_POLL_PERIOD).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+    use crate::serve::author::by_reader;
+
+    #[test]
+    fn readers_neither_take_nor_restore_backups() {
+        let admin = AdminService::new(tokio::sync::mpsc::channel(1).0, Security::Plain);
+        let service = BackupsService { copy: None, admin };
+        let code = |request| service.permitted(&request).unwrap_err().code();
+        assert_eq!(code(by_reader(())), Code::PermissionDenied);
+        assert_eq!(code(Request::new(())), Code::FailedPrecondition);
+    }
+}
