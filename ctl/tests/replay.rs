@@ -99,6 +99,7 @@ fn unreachable_members_are_listed_and_changed_matches_are_not_estimated() {
         });
         replies.status.members.push(gone);
         replies.apply.changes = vec![v1::LimitChange {
+            loss: None,
             name: "flood".to_owned(),
             kind: v1::ChangeKind::Changed.into(),
             fields: vec![v1::FieldChange {

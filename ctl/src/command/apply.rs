@@ -1,6 +1,6 @@
 //! `weir apply`.
 
-use std::process::ExitCode;
+use std::{collections::BTreeSet, process::ExitCode};
 
 use tonic::Code;
 use weir_model::{
@@ -136,11 +136,13 @@ fn hand_over_requests(
     }
     let (dry_run, confirm_within_ms) = (request.dry_run, request.confirm_within_ms);
     let reply = ask_requests(cli, async |mut client| client.apply(request).await)?;
-    for warning in reply
-        .warnings
+    // Losses are printed with their entries.
+    let losses = reply
+        .changes
         .iter()
-        .filter(|warning| !problems.contains(warning))
-    {
+        .filter_map(|change| change.loss.as_ref());
+    let shown: BTreeSet<&String> = losses.map(|loss| &loss.message).chain(&problems).collect();
+    for warning in reply.warnings.iter().filter(|one| !shown.contains(one)) {
         eprintln!("weir: warning: {warning}");
     }
     let applied = Applied {
@@ -228,7 +230,7 @@ pub(super) fn described(
         (Document::Requests, (table, name)) => format!("{table} {name}"),
     };
     let line = |mark: &str, tone| paint(format!("{mark} {name}"), tone) + "\n";
-    match change.change {
+    let entry = match change.change {
         "added" => line("+", Tone::Good),
         "removed" => line("-", Tone::Bad),
         _ => {
@@ -243,6 +245,13 @@ pub(super) fn described(
             });
             line("~", Tone::Changed) + &fields.collect::<String>()
         }
+    };
+    match &change.loss {
+        Some(loss) => format!(
+            "{entry}    {}\n",
+            paint(format!("! {}", loss.message), Tone::Bad)
+        ),
+        None => entry,
     }
 }
 
@@ -256,6 +265,7 @@ mod tests {
             entry: Entry::Limit(limit.to_owned()),
             change,
             fields,
+            loss: None,
         };
         let rate = Field {
             field: "rate".to_owned(),

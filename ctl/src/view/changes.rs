@@ -23,6 +23,19 @@ pub(crate) struct Change {
     /// `added`, `changed` or `removed`.
     pub(crate) change: &'static str,
     pub(crate) fields: Vec<Field>,
+    /// The state that it drops; left out if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) loss: Option<Loss>,
+}
+
+/// Counters or API keys that a change makes ineffective.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Loss {
+    pub(crate) message: String,
+    /// The limits of which some or all counters begin anew.
+    pub(crate) limits: Vec<String>,
+    /// The number of API keys that are refused from then on.
+    pub(crate) api_keys: u32,
 }
 
 /// The name of a changed entry, under the name of its table.
@@ -87,6 +100,11 @@ impl From<v1::LimitChange> for Change {
                 _ => Entry::Limit(change.name),
             },
             fields: change.fields.into_iter().map(field).collect(),
+            loss: change.loss.map(|loss| Loss {
+                message: loss.message,
+                limits: loss.limits,
+                api_keys: loss.api_keys,
+            }),
         }
     }
 }

@@ -6,6 +6,7 @@ mod experiments;
 mod figures;
 mod files;
 mod gates;
+mod losses;
 mod questions;
 mod recovery;
 mod start;

@@ -506,6 +506,6 @@ fn change(name: &str, kind: v1::ChangeKind, fields: &[(&str, &str, &str)]) -> v1
         name: name.to_owned(),
         kind: kind.into(),
         fields: fields.iter().map(field).collect(),
-        table: String::new(),
+        ..v1::LimitChange::default()
     }
 }

@@ -27,7 +27,9 @@ use crate::{
     experiments::Follower,
     serve::{
         Reply, author,
-        versions::{change_to_proto, join_names, policy_status, rollout_warning, trial_time},
+        versions::{
+            change_to_proto, join_names, lost_buckets, policy_status, rollout_warning, trial_time,
+        },
     },
 };
 
@@ -276,7 +278,10 @@ pub(super) async fn wait_until_active(
 pub(super) fn change_list(before: &Policy, after: &Policy) -> Vec<v1::LimitChange> {
     let changes = changes(before, after).into_iter();
     changes
-        .map(|(name, change)| change_to_proto("", name, change))
+        .map(|(name, change)| v1::LimitChange {
+            loss: lost_buckets(before, after, &name),
+            ..change_to_proto("", name, change)
+        })
         .collect()
 }
 

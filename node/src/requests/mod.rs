@@ -3,6 +3,7 @@
 
 mod copy;
 mod feed;
+mod losses;
 mod saved;
 mod service;
 mod versions;

@@ -8,11 +8,14 @@ use weir_coord::zookeeper::{PolicyError, Publication, StoredRequests};
 use weir_model::{
     PolicyVersion,
     file::{Severity, requests::LEVEL},
-    requests::{Requests, changes},
+    requests::{EntryChange, Requests, changes},
 };
 use weir_proto::admin::v1;
 
-use super::copy::{LocalCopy, RequestsDocument, check};
+use super::{
+    copy::{LocalCopy, RequestsDocument, check},
+    losses::Losses,
+};
 use crate::serve::{
     author,
     versions::{
@@ -61,7 +64,10 @@ impl LocalCopy {
             true => current,
             false => self.publish(&publication).await?,
         };
-        let changes = change_list(before, requests).await?;
+        let changes = self.change_list(before, requests).await?;
+        // Older versions of `weir` print only the warnings.
+        let losses = changes.iter().filter_map(|change| change.loss.as_ref());
+        warnings.extend(losses.map(|loss| loss.message.clone()));
         if changes.is_empty() {
             let records = self.store.experiments().await.unwrap_or_default().records;
             warnings.extend(rollout_warning(&records, false));
@@ -103,7 +109,7 @@ impl LocalCopy {
         };
         Ok(v1::ApplyReply {
             version: self.publish(&publication).await?.0,
-            changes: change_list(before, document.requests.clone()).await?,
+            changes: self.change_list(before, document.requests.clone()).await?,
             warnings: Vec::new(),
         })
     }
@@ -181,22 +187,29 @@ impl LocalCopy {
             format!("not running, and without this document until they return: {names}")
         }))
     }
-}
 
-/// Lists the differences in another thread. Callers publish first, so that gates do not wait for this.
-async fn change_list(
-    before: Arc<RequestsDocument>,
-    after: Requests,
-) -> Result<Vec<v1::LimitChange>, Status> {
-    let found = spawn_blocking(move || {
-        let found = changes(&before.requests, &after).into_iter();
+    /// Lists the differences in another thread. Callers publish first, so that gates do not wait for this.
+    async fn change_list(
+        &self,
+        before: Arc<RequestsDocument>,
+        after: Requests,
+    ) -> Result<Vec<v1::LimitChange>, Status> {
+        let keys = self.keys.borrow().clone().unwrap_or_default();
+        let found = spawn_blocking(move || {
+            let losses = Losses::new(&before.requests, &after, &keys.keys);
+            let convert = |entry: EntryChange| v1::LimitChange {
+                loss: losses.of(&entry),
+                ..change_to_proto(entry.table, entry.name, entry.change)
+            };
+            changes(&before.requests, &after)
+                .into_iter()
+                .map(convert)
+                .collect()
+        });
         found
-            .map(|entry| change_to_proto(entry.table, entry.name, entry.change))
-            .collect()
-    });
-    found
-        .await
-        .map_err(|error| Status::internal(error.to_string()))
+            .await
+            .map_err(|error| Status::internal(error.to_string()))
+    }
 }
 
 fn lines(problems: &[impl ToString]) -> String {

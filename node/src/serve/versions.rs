@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use tonic::Status;
 use weir_coord::zookeeper::{PolicyEntry, PolicyError};
-use weir_model::{change::Change, experiment::Record};
+use weir_model::{LimitId, Policy, change::Change, experiment::Record};
 use weir_proto::admin::v1;
 
 use super::author;
@@ -72,7 +72,32 @@ pub(crate) fn change_to_proto(table: &str, name: String, change: Change) -> v1::
         kind: kind.into(),
         fields: fields.collect(),
         table: table.to_owned(),
+        loss: None,
     }
+}
+
+/// Returns the loss if the sources of a keyed packet limit get new buckets. The bucket of an aggregate limit starts
+/// empty, so nothing is admitted twice there.
+pub(crate) fn lost_buckets(before: &Policy, after: &Policy, name: &str) -> Option<v1::StateLoss> {
+    let id = LimitId::of(name);
+    let old = before.limit(id).filter(|limit| limit.per.is_some())?;
+    let message = match after.limit(id) {
+        None => format!(
+            "the buckets of the limit {name} are dropped; under another name, each source gets a full burst again"
+        ),
+        Some(new)
+            if new.per.is_some()
+                && (new.per, new.cost, new.promise) != (old.per, old.cost, old.promise) =>
+        {
+            format!("the limit {name} starts new buckets: each source gets a full burst again")
+        }
+        Some(_) => return None,
+    };
+    Some(v1::StateLoss {
+        message,
+        limits: vec![name.to_owned()],
+        api_keys: 0,
+    })
 }
 
 /// Converts an entry of a history. `confirm_within_ms` is the rest of its trial.

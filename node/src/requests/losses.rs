@@ -1,0 +1,352 @@
+//! The state that a change of the requests document drops.
+//!
+//! A gate derives the key of a counter from the limit's name, kind, period and promise, and from the values of
+//! `per`. Those values contain the names of the `[[auth]]` and of the route. An API key names its `[[auth]]` too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weir_model::requests::{
+    Allowance, ApiKey, Auth, Credential, EntryChange, Per, RequestLimit, Requests, Route, Window,
+};
+use weir_proto::admin::v1::StateLoss;
+
+use crate::serve::versions::join_names;
+
+/// A document with its entries by name.
+struct Indexed<'r> {
+    requests: &'r Requests,
+    limits: BTreeMap<&'r str, &'r RequestLimit>,
+    routes: BTreeMap<&'r str, &'r Route>,
+}
+
+impl<'r> Indexed<'r> {
+    fn new(requests: &'r Requests) -> Self {
+        Self {
+            requests,
+            limits: requests
+                .limits
+                .iter()
+                .map(|one| (&*one.name, one))
+                .collect(),
+            routes: requests
+                .routes
+                .iter()
+                .map(|one| (&*one.name, one))
+                .collect(),
+        }
+    }
+
+    fn auth(&self, name: &str) -> Option<&'r Auth> {
+        self.requests.auths.iter().find(|auth| auth.name == name)
+    }
+}
+
+/// The losses from one document to another.
+pub(super) struct Losses<'r> {
+    before: Indexed<'r>,
+    after: Indexed<'r>,
+    keys: &'r [ApiKey],
+}
+
+impl<'r> Losses<'r> {
+    pub(super) fn new(before: &'r Requests, after: &'r Requests, keys: &'r [ApiKey]) -> Self {
+        Self {
+            before: Indexed::new(before),
+            after: Indexed::new(after),
+            keys,
+        }
+    }
+
+    /// Returns the state that the change of an entry drops, if any.
+    pub(super) fn of(&self, entry: &EntryChange) -> Option<StateLoss> {
+        match entry.table {
+            "limit" => self.of_limit(&entry.name),
+            "auth" => self.of_auth(&entry.name),
+            "route" => self.of_route(&entry.name),
+            _ => None,
+        }
+    }
+
+    fn of_limit(&self, name: &str) -> Option<StateLoss> {
+        let before = self.before.limits.get(name)?;
+        let message = match self.after.limits.get(name) {
+            None => format!(
+                "the counters of the limit {name} are dropped; under another name, {}",
+                fresh_start(before)
+            ),
+            Some(after) => match cause_of_new_counters(before, after) {
+                Some(cause) => format!(
+                    "the limit {name} starts new counters, because its {cause} changes: {}",
+                    fresh_start(after)
+                ),
+                None => format!(
+                    "the limit {name} starts new counters for {}, because their period changes",
+                    clients_with_another_period(before, after)?
+                ),
+            },
+        };
+        Some(StateLoss {
+            message,
+            limits: vec![name.to_owned()],
+            api_keys: 0,
+        })
+    }
+
+    fn of_auth(&self, name: &str) -> Option<StateLoss> {
+        let (before, after) = (self.before.auth(name)?, self.after.auth(name));
+        let has_keys = |auth: &Auth| matches!(auth.credential, Credential::ApiKeys { .. });
+        let are_refused = has_keys(before) && !after.is_some_and(has_keys);
+        let keys = self
+            .keys
+            .iter()
+            .filter(|key| are_refused && key.auth == name)
+            .count();
+        let mut parts = Vec::new();
+        if keys > 0 {
+            let keys = match keys {
+                1 => "1 API key gets".to_owned(),
+                keys => format!("{keys} API keys get"),
+            };
+            parts.push(format!(
+                "{keys} 401 until an [[auth]] with api_keys has the name {name} again"
+            ));
+        }
+        let has_other_customers =
+            after.is_none_or(|after| customer_claim(after) != customer_claim(before));
+        let auths = &self.before.requests.auths;
+        let accepts = |route: &&Route| route.auth.iter().any(|at| auths[*at].name == name);
+        let routes = self.before.requests.routes.iter().filter(accepts);
+        let limits = self.lasting_limits(routes.filter(|_| has_other_customers), Per::Customer);
+        parts.extend(join_names(limits.clone()).map(|limits| {
+            format!("the customers of {name} start new counters in {limits} if they return under other names")
+        }));
+        (!parts.is_empty()).then(|| StateLoss {
+            message: parts.join("; "),
+            limits,
+            api_keys: keys.try_into().unwrap_or(u32::MAX),
+        })
+    }
+
+    fn of_route(&self, name: &str) -> Option<StateLoss> {
+        let route = self
+            .before
+            .routes
+            .get(name)
+            .filter(|_| !self.after.routes.contains_key(name))?;
+        let limits = self.lasting_limits([*route].into_iter(), Per::Route);
+        let message = format!(
+            "the counters of the route {name} in {} are dropped; under another name it starts new ones",
+            join_names(limits.clone())?
+        );
+        Some(StateLoss {
+            message,
+            limits,
+            api_keys: 0,
+        })
+    }
+
+    /// Returns the names of the limits of these routes that count by `per`, and that both documents have.
+    fn lasting_limits(&self, routes: impl Iterator<Item = &'r Route>, per: Per) -> Vec<String> {
+        let positions: BTreeSet<usize> = routes
+            .flat_map(|route| route.limits.iter().copied())
+            .collect();
+        let limits = positions
+            .into_iter()
+            .map(|at| &self.before.requests.limits[at]);
+        let lasting = limits.filter(|limit| {
+            limit.per.contains(&per) && self.after.limits.contains_key(&*limit.name)
+        });
+        lasting.map(|limit| limit.name.clone()).collect()
+    }
+}
+
+/// Returns the setting whose change gives all keys of a limit new counters.
+fn cause_of_new_counters(before: &RequestLimit, after: &RequestLimit) -> Option<&'static str> {
+    let has_plans = !(before.plans.is_empty() && after.plans.is_empty());
+    let causes = [
+        ("kind", before.allowance.key() != after.allowance.key()),
+        ("`per`", before.per != after.per),
+        ("`promise`", before.is_strict != after.is_strict),
+        (
+            "period",
+            !has_plans && period(before.allowance) != period(after.allowance),
+        ),
+    ];
+    causes
+        .into_iter()
+        .find_map(|(cause, applies)| applies.then_some(cause))
+}
+
+/// Names the clients of a limit with plans whose period changes; `None` if there are none.
+fn clients_with_another_period(before: &RequestLimit, after: &RequestLimit) -> Option<String> {
+    let plans = before.plans.keys().chain(after.plans.keys());
+    let plans: BTreeSet<Option<&str>> = plans
+        .map(|plan| Some(plan.as_str()))
+        .chain([None])
+        .collect();
+    let changed = plans.into_iter().filter(|plan| {
+        let both = before.allowance_for(*plan).zip(after.allowance_for(*plan));
+        both.is_some_and(|(before, after)| period(before) != period(after))
+    });
+    let name = |plan: Option<&str>| match plan {
+        Some(plan) => format!("the plan {plan:?}"),
+        None => "clients without a plan".to_owned(),
+    };
+    join_names(changed.map(name).collect())
+}
+
+const fn period(allowance: Allowance) -> Option<Window> {
+    match allowance {
+        Allowance::Rate { seconds, .. } => Some(Window::Seconds(seconds)),
+        Allowance::Quota { window, .. } => Some(window),
+        Allowance::Concurrent { .. } => None,
+    }
+}
+
+/// Returns the claim that names the customers; `None` if API keys do.
+fn customer_claim(auth: &Auth) -> Option<&str> {
+    match &auth.credential {
+        Credential::Jwt(jwt) => Some(&jwt.customer_claim),
+        Credential::ApiKeys { .. } => None,
+    }
+}
+
+/// Describes the effect of new counters.
+fn fresh_start(limit: &RequestLimit) -> String {
+    let per: Vec<&str> = limit.per.iter().map(|per| per.name()).collect();
+    let subject = match per.is_empty() {
+        true => "the fleet".to_owned(),
+        false => format!("each {}", per.join(" and ")),
+    };
+    let (amount, unit) = (limit.allowance.capacity(), limit.unit());
+    let allowance = match limit.allowance {
+        Allowance::Rate { .. } => format!("a full burst of {amount} {unit}"),
+        Allowance::Quota { .. } => {
+            format!("the whole quota of {}", limit.describe(limit.allowance))
+        }
+        Allowance::Concurrent { .. } => format!("{amount} {unit} besides those in flight"),
+    };
+    let plans = if limit.plans.is_empty() {
+        ""
+    } else {
+        ", or that of its plan"
+    };
+    format!("{subject} gets {allowance} again{plans}")
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_model::{
+        file::requests::{Scope, parse},
+        requests::changes,
+    };
+
+    use super::*;
+
+    const FILE: &str = r#"version = 1
+[[auth]]
+name = "partners"
+api_keys = {}
+[[service]]
+name = "api"
+endpoints = ["http://192.0.2.1:80"]
+[[route]]
+name = "orders"
+path = "/orders"
+service = "api"
+auth = ["partners"]
+[[limit]]
+name = "monthly"
+per = ["customer", "route"]
+quota = "30 requests/month"
+promise = "strict"
+[[limit]]
+name = "tiers"
+per = ["customer"]
+rate = "5 requests/s"
+plans = { gold = "600 requests/min" }
+"#;
+
+    fn losses(from: &str, to: &str) -> String {
+        let [before, after] =
+            [FILE, &FILE.replace(from, to)].map(|text| parse(text, Scope::Fleet).unwrap());
+        let keys = ["partners", "partners", "others"].map(|auth| ApiKey {
+            hash: [0; 32],
+            auth: auth.to_owned(),
+            customer: "acme".to_owned(),
+            plan: None,
+            scopes: Vec::new(),
+            created_at_seconds: 0,
+        });
+        let losses = Losses::new(&before, &after, &keys);
+        let changes = changes(&before, &after);
+        assert!(!changes.is_empty(), "{from}");
+        let found = changes.iter().filter_map(|entry| losses.of(entry));
+        Vec::from_iter(found.map(|loss| loss.message)).join("\n")
+    }
+
+    #[test]
+    fn changes_that_start_new_counters_or_orphan_keys_are_named() {
+        for (from, to, expected) in [
+            (
+                "monthly",
+                "other",
+                "each customer and route gets the whole quota of 30 requests/month again",
+            ),
+            ("/month", "/day", "its period changes"),
+            ("strict", "elastic", "its `promise` changes"),
+            (
+                r#""customer", "route""#,
+                r#""route", "customer""#,
+                "its `per` changes",
+            ),
+            (
+                r#"quota = "30 requests/month""#,
+                r#"rate = "30 requests/s""#,
+                "its kind changes",
+            ),
+            (
+                "600 requests/min",
+                "10 requests/s",
+                "for the plan \"gold\", because",
+            ),
+            (
+                "gold",
+                "silver",
+                "for the plan \"gold\", the plan \"silver\", because",
+            ),
+            (
+                "5 requests/s",
+                "300 requests/min",
+                "for clients without a plan, because",
+            ),
+            ("partners", "clients", "2 API keys get 401 until"),
+            (
+                "partners",
+                "clients",
+                "partners start new counters in monthly, tiers",
+            ),
+            (
+                r#""orders""#,
+                r#""sales""#,
+                "the route orders in monthly are dropped",
+            ),
+        ] {
+            let found = losses(from, to);
+            assert!(found.contains(expected), "{from} to {to}: {found}");
+        }
+    }
+
+    #[test]
+    fn other_changes_drop_nothing() {
+        for (from, to) in [
+            ("30 requests", "60 requests"),
+            ("600 requests", "900 requests"),
+            ("/orders", "/sales"),
+            (r#""api""#, r#""backend""#),
+            ("api_keys = {}", r#"api_keys = { header = "x-key" }"#),
+        ] {
+            assert_eq!(losses(from, to), "", "{from} to {to}");
+        }
+    }
+}
