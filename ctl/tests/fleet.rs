@@ -142,6 +142,24 @@ fn status_as_json_has_the_names_that_scripts_rely_on() {
 }
 
 #[test]
+fn gates_that_cannot_be_asked_are_unknown() {
+    let daemon = Daemon::start();
+    daemon.reply(|replies| {
+        replies.status.members[0].gate = Some(Default::default());
+        replies.gates_refusal = Some(Status::unavailable("this node is shutting down"));
+    });
+    for command in ["status", "nodes", "limits"] {
+        let page = table_of(&daemon, &[command], 0);
+        assert!(
+            page.contains("are unknown: this node is shutting down"),
+            "{page}"
+        );
+        let json = json_of(&daemon, &[command], 0);
+        assert_eq!(json["gates_error"], "this node is shutting down");
+    }
+}
+
+#[test]
 fn limits_prints_a_table() {
     let daemon = Daemon::start();
     assert_eq!(

@@ -59,6 +59,8 @@ RUN LLVM_PREFIX=/usr/lib/llvm-22 cargo install bpf-linker --version 0.13.0 \
       --no-default-features --features llvm-22
 WORKDIR /weir
 COPY . .
+# The commit for `weir nodes`: --build-arg WEIR_COMMIT=$(git rev-parse HEAD).
+ARG WEIR_COMMIT
 RUN cargo build --release --locked -p weir-node -p weir-gate -p weir
 
 FROM ${DEBIAN} AS node

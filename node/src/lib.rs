@@ -17,3 +17,4 @@ pub mod serve;
 pub mod start;
 #[cfg(feature = "otlp")]
 mod traces;
+pub mod version;

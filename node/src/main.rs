@@ -17,10 +17,13 @@ use weir_node::{
     logs,
     privileges::{Account, Unprivileged},
     start,
+    version::Commit,
 };
 
 /// Wrong usage, or an invalid configuration.
 const EXIT_USAGE: u8 = 2;
+/// The commit that this program is built from; see `build.rs`.
+const COMMIT: Commit = Commit::last_in(include!(concat!(env!("OUT_DIR"), "/commit.rs")));
 
 /// The daemon of a Weir host. Enforces limits in XDP, and shares their budgets with the fleet.
 #[derive(Parser, Debug)]
@@ -138,7 +141,7 @@ fn daemon(args: DaemonArgs) -> anyhow::Result<ExitCode> {
     } else if args.detach {
         start::detach(&config)?;
     } else {
-        start::serve(&config)?;
+        start::serve(&config, COMMIT)?;
     }
     Ok(ExitCode::SUCCESS)
 }

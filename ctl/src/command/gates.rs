@@ -1,5 +1,6 @@
 //! Gates and request limits, as parts of `weir status`, `weir nodes` and `weir limits`.
 
+use anyhow::Context as _;
 use serde::Serialize;
 use weir_model::figures::{Figures, Gate, Limit};
 use weir_proto::gate::v1::{FiguresQuestion, gate_question::Kind};
@@ -7,8 +8,9 @@ use weir_proto::gate::v1::{FiguresQuestion, gate_question::Kind};
 use super::questions::reply_to;
 use crate::{
     cli::Cli,
+    client::ClientError,
     number::short,
-    table::{Align, Cell, Table, Tone, output_has_colour},
+    table::{Align, Cell, Table, Tone, output_has_colour, printable},
 };
 
 /// A command's object with the keys about gates.
@@ -17,6 +19,9 @@ pub(super) struct WithGates<'a, T> {
     #[serde(flatten)]
     own: &'a T,
     gates: &'a [Gate],
+    /// The reason why `gates` and `request_limits` are unknown; left out otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gates_error: Option<&'a str>,
     request_limits: Vec<NamedLimit<'a>>,
 }
 
@@ -29,26 +34,57 @@ struct NamedLimit<'a> {
 
 /// The figures of all gates. They are empty without gates, and if the node is too old to know any.
 #[derive(Default)]
-pub(super) struct Gates(Figures);
+pub(super) struct Gates {
+    figures: Figures,
+    /// The reason why the gates are unknown.
+    error: Option<String>,
+}
 
 impl Gates {
     pub(super) fn ask(cli: &Cli) -> Self {
-        let reply = reply_to(cli, Kind::Figures(FiguresQuestion::default()));
-        let figures = reply
-            .ok()
-            .and_then(|reply| serde_json::from_str(&reply.json).ok());
-        Self(figures.unwrap_or_default())
+        let figures = reply_to(cli, Kind::Figures(FiguresQuestion::default())).and_then(|reply| {
+            serde_json::from_str(&reply.json).context("the node's reply is malformed")
+        });
+        match figures {
+            Ok(figures) => Self {
+                figures,
+                error: None,
+            },
+            Err(error) if matches!(error.downcast_ref(), Some(ClientError::Unknown)) => {
+                Self::default()
+            }
+            Err(error) => Self {
+                figures: Figures::default(),
+                error: Some(match error.downcast_ref() {
+                    // The advice of these errors is about changes.
+                    Some(ClientError::Unavailable(reason)) => reason.clone(),
+                    Some(ClientError::TimedOut) => "the daemon did not answer in time".to_owned(),
+                    _ => format!("{error:#}"),
+                }),
+            },
+        }
+    }
+
+    /// Prints the reason after an empty line, if the gates are unknown.
+    pub(super) fn print_error(&self) {
+        if let Some(error) = &self.error {
+            println!(
+                "\nthe gates and their request limits are unknown: {}",
+                printable(error)
+            );
+        }
     }
 
     pub(super) fn has_limits(&self) -> bool {
-        !self.0.limits.is_empty()
+        !self.figures.limits.is_empty()
     }
 
     pub(super) fn beside<'a, T>(&'a self, own: &'a T) -> WithGates<'a, T> {
-        let limits = self.0.limits.iter();
+        let limits = self.figures.limits.iter();
         WithGates {
             own,
-            gates: &self.0.gates,
+            gates: &self.figures.gates,
+            gates_error: self.error.as_deref(),
             request_limits: limits
                 .map(|(name, limit)| NamedLimit { name, limit })
                 .collect(),
@@ -67,7 +103,7 @@ impl Gates {
             ("STATE", Align::Left),
         ];
         let mut table = Table::new(&columns, output_has_colour());
-        for gate in &self.0.gates {
+        for gate in &self.figures.gates {
             table.row([
                 gate.node.clone().into(),
                 gate.version.to_string().into(),
@@ -81,7 +117,7 @@ impl Gates {
                 },
             ]);
         }
-        if !self.0.gates.is_empty() {
+        if !self.figures.gates.is_empty() {
             print!("\n{table}");
         }
     }
@@ -100,7 +136,7 @@ impl Gates {
             ("UNDECIDED", Align::Right),
         ];
         let mut table = Table::new(&columns, output_has_colour());
-        for (name, limit) in &self.0.limits {
+        for (name, limit) in &self.figures.limits {
             let texts = [
                 name.clone(),
                 limit.promise.clone(),
@@ -122,10 +158,10 @@ impl Gates {
         if self.has_limits() {
             print!("\n{table}");
         }
-        if self.0.gates_left_out > 0 {
+        if self.figures.gates_left_out > 0 {
             println!(
                 "\n{} more gates are not in these sums",
-                self.0.gates_left_out
+                self.figures.gates_left_out
             );
         }
     }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, ask_requests, print_json};
+use super::{ask, ask_requests, print_json, requests_version};
 use crate::{
     cli::{Cli, Document, DocumentChoice},
     number::{ago, span},
@@ -23,11 +23,22 @@ pub(super) fn run(cli: &Cli, choice: &DocumentChoice) -> anyhow::Result<ExitCode
     if cli.json {
         print_json(&history)?;
     } else if history.versions.is_empty() {
-        println!("no policy yet; apply one with `weir apply FILE`");
+        println!("{}", without_versions(cli, choice.document));
     } else {
         print!("{}", table(&history.versions, output_has_colour()));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the line for an empty history. The other document may have one.
+fn without_versions(cli: &Cli, document: Document) -> &'static str {
+    match document {
+        Document::Requests => "no requests file yet; apply one with `weir apply FILE`",
+        Document::Packets if requests_version(cli).is_some() => {
+            "no limits file yet; `weir history --document requests` lists the versions of the requests file"
+        }
+        Document::Packets => "no policy yet; apply one with `weir apply FILE`",
+    }
 }
 
 fn table(versions: &[Version], has_colour: bool) -> Table {

@@ -49,6 +49,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
         }
     }
     gates.print_limits();
+    gates.print_error();
     Ok(ExitCode::SUCCESS)
 }
 

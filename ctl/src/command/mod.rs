@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use serde::Serialize;
 use tonic::{Response, Status, transport::Channel};
-use weir_proto::admin::v1::requests_client::RequestsClient;
+use weir_proto::admin::v1::{DocumentRequest, requests_client::RequestsClient};
 
 use crate::{
     cli::{Cli, Command, LimitsCommand},
@@ -115,6 +115,14 @@ fn ask_requests<T>(
             .map_err(ClientError::from)?
             .into_inner())
     })
+}
+
+/// Returns the version of the requests file on the answering node; `None` if it has none, or does not say.
+fn requests_version(cli: &Cli) -> Option<u64> {
+    let reply = ask_requests(cli, async |mut client| {
+        client.document(DocumentRequest {}).await
+    });
+    Some(reply.ok()?.version).filter(|version| *version > 0)
 }
 
 /// Connects to the daemon and runs `conversation` with the client.

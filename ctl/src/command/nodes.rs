@@ -8,7 +8,7 @@ use super::{ask, gates::Gates, print_json};
 use crate::{
     cli::Cli,
     number::{for_each, short, span},
-    table::{Align, Cell, Table, Tone, output_has_colour},
+    table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::{NodeLimit, NodeLimits, Nodes},
 };
 
@@ -25,7 +25,11 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         println!("no nodes");
     } else {
         print!("{}", table(&nodes, output_has_colour()));
+        if nodes.nodes.iter().any(|node| node.version.is_some()) {
+            print!("\n{}", versions(&nodes, output_has_colour()));
+        }
         gates.print_gates();
+        gates.print_error();
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -62,6 +66,21 @@ fn table(nodes: &Nodes, has_colour: bool) -> Table {
                 lease(limit),
             ]);
         }
+    }
+    table
+}
+
+fn versions(nodes: &Nodes, has_colour: bool) -> Table {
+    let columns = ["DAEMON", "VERSION", "COMMIT"].map(|name| (name, Align::Left));
+    let mut table = Table::new(&columns, has_colour);
+    let cell =
+        |text: &Option<String>| Cell::or_missing(printable(text.as_deref().unwrap_or_default()));
+    for node in &nodes.nodes {
+        table.row([
+            node.node.name.clone().into(),
+            cell(&node.version),
+            cell(&node.commit),
+        ]);
     }
     table
 }

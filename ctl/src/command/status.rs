@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, gates::Gates, print_json};
+use super::{ask, gates::Gates, print_json, requests_version};
 use crate::{
     FAILED,
     cli::Cli,
@@ -19,7 +19,12 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         client.status(v1::StatusRequest {}).await
     })?;
     let has_gates = reply.members.iter().any(|member| member.gate.is_some());
-    let gates = if has_gates {
+    // Only a leader knows which members have gates.
+    let is_from_leader = reply
+        .members
+        .iter()
+        .any(|member| member.last_report_ms.is_some());
+    let gates = if has_gates || !is_from_leader {
         Gates::ask(cli)
     } else {
         Gates::default()
@@ -28,9 +33,13 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
-        print!("{}", summary(&status, output_has_colour()));
+        let requests = (status.policy_version == 0)
+            .then(|| requests_version(cli))
+            .flatten();
+        print!("{}", summary(&status, requests, output_has_colour()));
         gates.print_gates();
         gates.print_limits();
+        gates.print_error();
     }
     let is_kept = status.limits.iter().all(|limit| limit.promise_kept);
     Ok(if is_kept {
@@ -40,7 +49,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn summary(status: &Status, has_colour: bool) -> String {
+fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> String {
     let mut text = String::new();
     for (title, line) in [
         (
@@ -49,7 +58,7 @@ fn summary(status: &Status, has_colour: bool) -> String {
         ),
         ("leader", leader(status)),
         ("zookeeper", zookeeper(status)),
-        ("policy", policy(status)),
+        ("policy", policy(status, requests_version)),
         ("interfaces", interfaces(status)),
     ] {
         // Older daemons do not list their interfaces.
@@ -139,10 +148,13 @@ fn zookeeper(status: &Status) -> String {
     }
 }
 
-fn policy(status: &Status) -> String {
-    match status.policy_version {
-        0 => String::from("none; apply one with `weir apply FILE`"),
-        version => match status.trial {
+fn policy(status: &Status, requests_version: Option<u64>) -> String {
+    match (status.policy_version, requests_version) {
+        (0, None) => String::from("none; apply one with `weir apply FILE`"),
+        (0, Some(version)) => {
+            format!("version {version} of the requests file; no limits on packets")
+        }
+        (version, _) => match status.trial {
             Some(trial) => format!(
                 "version {version}; version {} will be rolled back in {} unless `weir confirm` keeps it",
                 trial.version,

@@ -17,6 +17,12 @@ pub(crate) struct NodeLimits {
     pub(crate) node: Node,
     pub(crate) live: bool,
     pub(crate) is_leader: bool,
+    /// The version of its daemon; left out if that does not run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) version: Option<String>,
+    /// The commit of its daemon; left out also if that reports none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) commit: Option<String>,
     pub(crate) limits: Vec<NodeLimit>,
 }
 
@@ -41,11 +47,20 @@ pub(crate) struct NodeLimit {
 
 impl From<v1::NodesReply> for Nodes {
     fn from(reply: v1::NodesReply) -> Self {
-        let node = |row: v1::NodeRow| NodeLimits {
-            node: Node::of(row.node),
-            live: row.live,
-            is_leader: row.is_leader,
-            limits: row.limits.into_iter().map(Into::into).collect(),
+        let node = |row: v1::NodeRow| {
+            let node = Node::of(row.node);
+            let reported = reply.daemon_versions.get(&node.node);
+            let mut parts = reported
+                .into_iter()
+                .flat_map(|version| version.splitn(2, '+'));
+            NodeLimits {
+                version: parts.next().map(str::to_owned),
+                commit: parts.next().map(str::to_owned),
+                node,
+                live: row.live,
+                is_leader: row.is_leader,
+                limits: row.limits.into_iter().map(Into::into).collect(),
+            }
         };
         Self {
             nodes: reply.nodes.into_iter().map(node).collect(),

@@ -52,7 +52,10 @@ pub(crate) struct Source {
 impl From<v1::OverviewReply> for Overview {
     fn from(reply: v1::OverviewReply) -> Self {
         let fleet = Status::from(reply.fleet.unwrap_or_default());
-        let nodes = Nodes::from(v1::NodesReply { nodes: reply.nodes });
+        let nodes = Nodes::from(v1::NodesReply {
+            nodes: reply.nodes,
+            ..v1::NodesReply::default()
+        });
         Self {
             node: fleet.node,
             leader: fleet.leader,

@@ -7,6 +7,7 @@ mod figures;
 mod files;
 mod gates;
 mod losses;
+mod messages;
 mod questions;
 mod recovery;
 mod start;

@@ -18,6 +18,10 @@ use weir_proto::admin::v1::{
     self,
     admin_server::{Admin, AdminServer},
 };
+use weir_proto::gate::v1::{
+    GateQuestion, GateReply,
+    questions_server::{Questions, QuestionsServer},
+};
 
 /// A valid limits file.
 pub(crate) const LIMITS: &str = "version = 1\n[[limit]]\nname = \"flood\"\nproto = \"udp\"\nports = [9000]\nrate = \"30k packets/s\"\n";
@@ -33,6 +37,8 @@ pub(crate) struct Replies {
     pub(crate) demand: v1::DemandReply,
     /// An error that replaces all replies.
     pub(crate) refusal: Option<Status>,
+    /// The error for questions about gates; without one the daemon is too old for them.
+    pub(crate) gates_refusal: Option<Status>,
     /// The last request to apply.
     pub(crate) applied: Option<v1::ApplyRequest>,
     pub(crate) history: v1::HistoryReply,
@@ -64,6 +70,7 @@ impl Daemon {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let replies = Arc::new(Mutex::new(Replies::new()));
         let service = AdminServer::new(Service(Arc::clone(&replies)));
+        let questions = QuestionsServer::new(Service(Arc::clone(&replies)));
         let socket = directory.path().join("node.sock");
         let (stop, stopped) = oneshot::channel::<()>();
         let (ready, is_ready) = std::sync::mpsc::channel();
@@ -72,6 +79,7 @@ impl Daemon {
             ready.send(()).expect("somebody waits");
             Server::builder()
                 .add_service(service)
+                .add_service(questions)
                 .serve_with_incoming_shutdown(UnixListenerStream::new(listener), async {
                     let _ = stopped.await;
                 })
@@ -275,6 +283,16 @@ impl Admin for Service {
     }
 }
 
+#[tonic::async_trait]
+impl Questions for Service {
+    async fn ask(&self, _: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
+        let refusal = self.answer(|replies| replies.gates_refusal.clone())?;
+        Err(refusal
+            .into_inner()
+            .unwrap_or_else(|| Status::unimplemented("")))
+    }
+}
+
 fn node(number: u8, address: &str) -> Option<v1::Node> {
     let id = NodeId::from_u128(number.into());
     Some(v1::Node::new(id, format!("host{number}"), address))
@@ -334,6 +352,7 @@ impl Replies {
                 warnings: Vec::new(),
             },
             refusal: None,
+            gates_refusal: None,
             applied: None,
             history: v1::HistoryReply {
                 versions: vec![version(5, true, Some(42_000)), version(4, false, None)],
@@ -493,6 +512,7 @@ fn nodes(
             row(host2, true, true, Vec::new()),
             row(host3, false, false, vec![idle]),
         ],
+        ..v1::NodesReply::default()
     }
 }
 

@@ -474,7 +474,16 @@ impl View<'_> {
         let is_leader = leads.is_some();
         let leader = leads.unwrap_or_else(|| self.local_view());
         let nodes = self.node_rows(&leader, is_leader, |member| self.node_limits(member));
-        v1::NodesReply { nodes }
+        let live = self
+            .coordination
+            .fleet()
+            .into_iter()
+            .flat_map(|fleet| fleet.live());
+        let versions = live.map(|live| (live.record.node.to_string(), live.record.version.clone()));
+        v1::NodesReply {
+            nodes,
+            daemon_versions: versions.collect(),
+        }
     }
 
     /// Returns all members by name, each with the limits that `limits` selects.

@@ -43,6 +43,7 @@ use crate::{
         gate::{GateRelay, Leases},
         locks::{LockHost, LocksService},
     },
+    version::Commit,
 };
 
 /// The kernel's id of this boot.
@@ -58,7 +59,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// # Errors
 ///
 /// An error during the start or the run.
-pub fn serve(config: &NodeConfig) -> anyhow::Result<()> {
+pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
     signals::block()?;
     descriptors::raise();
     let limits_packets = !config.interfaces.is_empty();
@@ -72,7 +73,7 @@ pub fn serve(config: &NodeConfig) -> anyhow::Result<()> {
     } else {
         user.drop_capabilities()?;
     }
-    let daemon = run(config.clone(), resources);
+    let daemon = run(config.clone(), resources, commit);
     // The daemon gets its own task, because waking the runtime's main future takes a system call each time.
     let ended = runtime()?.block_on(async { tokio::spawn(daemon).await });
     ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
@@ -101,7 +102,7 @@ pub fn detach(config: &NodeConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<()> {
+async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> anyhow::Result<()> {
     let config = &config;
     let stop = signals::stop()?;
     #[cfg(feature = "otlp")]
@@ -131,7 +132,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     let session = match (&config.coordinator, &ensemble) {
         (Coordinator::ZooKeeper(settings), Some(ensemble)) => Some(zookeeper::spawn(
             ensemble.clone(),
-            live(config, &settings.grpc),
+            live(config, &settings.grpc, commit),
         )),
         _ => None,
     };
@@ -296,12 +297,12 @@ fn embedded_coordination(config: &NodeConfig) -> Coordination {
     }
 }
 
-fn live(config: &NodeConfig, grpc: &GrpcSettings) -> LiveRecord {
+fn live(config: &NodeConfig, grpc: &GrpcSettings, commit: Commit) -> LiveRecord {
     LiveRecord {
         node: config.node.id,
         name: config.node.name.clone(),
         address: grpc.advertise.clone(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: commit.version(),
         weight: if config.interfaces.is_empty() {
             0
         } else {

@@ -92,6 +92,8 @@ pub(in crate::top) fn fleet() -> Overview {
         policy_version: 3,
     };
     let row = |number: usize| NodeLimits {
+        version: None,
+        commit: None,
         node: node(number),
         live: number != 3,
         is_leader: number == 2,
