@@ -1,13 +1,13 @@
 //! `weir backup` and `weir restore`.
 
-use std::{fs, os::unix::fs::PermissionsExt as _};
+use std::{fs, os::unix::fs::PermissionsExt as _, thread, time::Duration};
 
 use serde_json::{Value, json};
 use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
 
 use super::{
     support::{
-        Gate, add_key, customers, document, lone_node, old_daemon, service, weir, with_file,
+        Client, Gate, add_key, customers, document, lone_node, old_daemon, service, weir, with_file,
     },
     znodes::Znodes,
 };
@@ -105,6 +105,53 @@ fn a_new_fleet_gets_everything_but_the_hosts_of_the_old_one() {
     assert_eq!(znodes.children("/roster").len(), 1);
     Gate::beside(&new).answers("/closed", &key, "200 acme");
     weir(&new, "rollback").expect(0, &["3000 packets/s → 2000 packets/s"]);
+}
+
+#[test]
+fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let node = lone_node(&zookeeper, "");
+    let service = service();
+    let gate = Gate::beside(&node);
+    for rate in 1..=2 {
+        with_file(&node, "apply -", &limits(rate)).text();
+        with_file(&node, "apply -", &document(service, &rate.to_string())).text();
+    }
+    let [kept, revoked] = ["kept", "revoked"].map(|customer| add_key(&node, customer));
+    let backup = weir(&node, "backup -").text();
+    with_file(&node, "apply -", &document(service, "3")).text();
+    weir(&node, "key revoke partners revoked").text();
+    let added = add_key(&node, "added");
+    gate.answers("/closed", &added, "200 added");
+    gate.answers("/open", "", "200 3");
+
+    Znodes::below(&zookeeper.connect_string(), "/weir").delete(&["/test"]);
+    let restored = thread::scope(|scope| {
+        let restore = scope.spawn(|| with_file(&node, "restore - --timeout 60s", &backup));
+        let mut client = Client::connect(gate.http).unwrap();
+        loop {
+            let is_last = restore.is_finished();
+            let answers = [&kept, &added, &revoked].map(|key| client.get("/closed", key).unwrap());
+            assert_eq!(answers, ["200 kept", "200 added", "401"]);
+            if is_last {
+                return restore.join().unwrap();
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
+    });
+    restored.expect(
+        0,
+        &[
+            "kept, as newer than the backup: version 3",
+            "partners/revoked",
+        ],
+    );
+    assert_eq!(versions(&node, "requests"), [3, 2, 1]);
+    assert_eq!(versions(&node, "packets"), [2, 1]);
+    assert!(history(&node, "packets")[0]["author"].is_object());
+    assert_eq!(customers(&node), ["added", "kept"]);
+    weir(&node, "rollback").expect(0, &["2000 packets/s → 1000 packets/s"]);
+    weir(&node, "rollback --document requests").expect(0, &["x-mark = 3 → x-mark = 2"]);
 }
 
 #[test]

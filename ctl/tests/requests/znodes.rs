@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
+use weir_testkit::wait_until;
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 /// Number of znodes that one transaction creates.
@@ -16,13 +17,18 @@ pub(crate) struct Znodes {
 
 impl Znodes {
     pub(crate) fn connect(servers: &str) -> Self {
+        Self::below(servers, "/weir/test")
+    }
+
+    /// Connects a client whose paths begin at another root.
+    pub(crate) fn below(servers: &str, root: &str) -> Self {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .unwrap();
         let connector = Client::connector().with_session_timeout(Duration::from_secs(60));
-        let root = format!("{servers}/weir/test");
+        let root = format!("{servers}{root}");
         let client = runtime.block_on(connector.connect(&root)).unwrap();
         Self { client, runtime }
     }
@@ -63,6 +69,13 @@ impl Znodes {
 
     /// Deletes znodes with all below them, in one transaction.
     pub(crate) fn delete(&self, paths: &[&str]) {
+        wait_until(
+            "nobody changes the znodes between their listing and their deletion",
+            || self.try_delete(paths),
+        );
+    }
+
+    fn try_delete(&self, paths: &[&str]) -> bool {
         let mut all = Vec::from_iter(paths.iter().map(|path| (*path).to_owned()));
         let mut next = 0;
         while let Some(parent) = all.get(next).cloned() {
@@ -77,6 +90,6 @@ impl Znodes {
         for path in all.iter().rev() {
             writer.add_delete(path, None).unwrap();
         }
-        self.runtime.block_on(writer.commit()).unwrap();
+        self.runtime.block_on(writer.commit()).is_ok()
     }
 }
