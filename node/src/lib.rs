@@ -5,6 +5,7 @@
 //! these parts. The rules of the protocol are in `weir-coord-core`, not here.
 
 pub mod attachment;
+pub mod backup;
 pub mod config;
 pub mod daemon;
 pub mod experiments;
@@ -16,3 +17,4 @@ pub mod serve;
 pub mod start;
 #[cfg(feature = "otlp")]
 mod traces;
+pub mod version;
