@@ -25,11 +25,13 @@ pub enum Mutation {
     NumbersRefill,
     /// Rule 17: an owner admits although it lacks counters.
     GapIgnored,
+    /// Rule 17: a file that was cut short counts as whole.
+    ShortFileTrusted,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::LeaseUnchecked,
         Self::OldIncarnationAccepted,
         Self::CountAfterHandOver,
@@ -40,6 +42,7 @@ impl Mutation {
         Self::StrictBlocks,
         Self::NumbersRefill,
         Self::GapIgnored,
+        Self::ShortFileTrusted,
     ];
 }
 

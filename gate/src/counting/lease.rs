@@ -24,6 +24,7 @@ use weir_proto::gate::{
 };
 
 use super::{
+    gap_log::GapLog,
     peers::{hub::Hub, named::Named},
     seed::Seed,
     settings::FleetSettings,
@@ -45,11 +46,12 @@ pub(crate) struct LeaseClient {
     pub(crate) seed: Arc<ArcSwap<Seed>>,
     /// Receives the other gates in the table.
     pub(crate) gates: watch::Sender<Named>,
+    pub(super) gap_log: GapLog,
 }
 
 impl LeaseClient {
     /// Attaches to the node again and again. Each reason of a failure is logged once.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let (mut logged, mut lock) = (String::new(), None);
         loop {
             if let Err(status) = self.attach(&mut lock, &mut logged).await
@@ -63,7 +65,7 @@ impl LeaseClient {
         }
     }
 
-    async fn attach(&self, lock: &mut Option<File>, logged: &mut String) -> Result<(), Status> {
+    async fn attach(&mut self, lock: &mut Option<File>, logged: &mut String) -> Result<(), Status> {
         let mut client = LeasesClient::new(connect(&self.settings.socket).await?);
         let certified_host = self.certified.map(|host| host.0.into_bytes().to_vec());
         let introduction = Introduction {
@@ -109,11 +111,12 @@ impl LeaseClient {
         }
     }
 
-    fn accept(&self, lease: &GateLease) {
+    fn accept(&mut self, lease: &GateLease) {
         self.hub.with_engine(|engine, now| {
             engine.accept_lease(lease, now);
             if let Some(table) = engine.table().filter(|_| lease.changes.is_some()) {
                 self.seed.store(Arc::new(Seed::of_fleet(table.seed)));
+                self.gap_log.note(table);
                 let gates = table.rows.iter().flat_map(|(_, row)| row.gates());
                 let others = gates.filter(|gate| gate.id != self.hub.me());
                 self.gates

@@ -24,6 +24,7 @@ use weir_tls::{Credentials, Security, TlsFiles};
 
 use super::{
     disk::{orphans, store::Store, writer},
+    gap_log::GapLog,
     lease::LeaseClient,
     peers::{
         addresses::Names,
@@ -126,6 +127,7 @@ impl Membership {
         let (writes, requested) = mpsc::channel();
         let hub = Arc::new(Hub::new(me, engine, Some(writes)));
         let (own, file, weak) = (store.id, Some(store.path()), Arc::downgrade(&hub));
+        let gap_log = GapLog::new(store.damaged.clone());
         thread::spawn(move || writer::run(store, has_disk, &requested, &weak));
 
         let seed = Arc::new(ArcSwap::from_pointee(seed));
@@ -137,6 +139,7 @@ impl Membership {
             listening: listener.local_addr().map_err(failed)?,
             seed: seed.clone(),
             gates,
+            gap_log,
         };
         let links = Links::new(hub.clone(), greeting, settings.timeout);
         let (ready, is_ready) = watch::channel(false);

@@ -2,6 +2,7 @@
 
 mod admission;
 mod disk;
+mod gap_log;
 mod handle;
 mod lease;
 mod membership;

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use weir_gate_core::{Engine, GateId, Record};
+use weir_gate_core::{Engine, GateId, Mutation, Record};
 use weir_model::partition::StoreId;
 
 use super::state::{File, GateEvent};
-use crate::world::World;
+use crate::{mutation::Defect, world::World};
 
 /// The pause before a failed write is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -15,6 +15,7 @@ impl World {
     /// Returns the newest file of a host that no gate has open, or else a new one, with its records.
     pub(super) fn open_file(&mut self, host: usize) -> (StoreId, Vec<Record>) {
         let unix = self.gate_time(host).unix;
+        self.find_short_files(host);
         let is_free = |store| self.gates.processes.values().all(|one| one.store != store);
         let files = self.gates.files.iter();
         let free = files.filter(|&(&store, file)| {
@@ -33,9 +34,36 @@ impl World {
             host,
             records: BTreeMap::new(),
             modified: None,
+            log: Vec::new(),
+            cut_at: None,
         };
         self.gates.files.insert(store, file);
         (store, Vec::new())
+    }
+
+    /// Sets aside the files of a host that are shorter than they state, unless a gate has them open.
+    fn find_short_files(&mut self, host: usize) {
+        let is_trusted = self.settings.broken == Some(Defect::Gate(Mutation::ShortFileTrusted));
+        let processes = &self.gates.processes;
+        for (store, file) in &mut self.gates.files {
+            let is_free = file.host == host && processes.values().all(|one| one.store != *store);
+            match file.cut_at.take_if(|_| is_free) {
+                Some(length) if is_trusted => {
+                    file.log.truncate(length);
+                    file.records = file.log.iter().map(|&one| (one.0.key, one)).collect();
+                }
+                Some(_) => file.modified = None,
+                None => {}
+            }
+        }
+    }
+
+    /// Cuts a file short. A gate that has it open repairs it with its next write.
+    pub(super) fn cut_file(&mut self, store: StoreId) {
+        self.note(|| format!("{store:?} is cut short"));
+        if let Some(file) = self.gates.files.get_mut(&store) {
+            file.cut_at = Some(self.gates.rng.index(file.log.len()));
+        }
     }
 
     pub(super) fn delete_file(&mut self, store: StoreId) {
@@ -87,7 +115,8 @@ impl World {
         {
             file.records
                 .extend(records.iter().map(|&one| (one.key, (one, unix))));
-            file.modified = Some(self.now);
+            file.log.extend(records.iter().map(|&one| (one, unix)));
+            (file.modified, file.cut_at) = (Some(self.now), None);
         }
         works
     }

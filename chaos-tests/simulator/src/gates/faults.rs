@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weir_gate_core::GateId;
-use weir_model::Nanos;
+use weir_model::{Nanos, partition::StoreId};
 
 use super::{limits::USED_PARTITIONS, state::Process};
 use crate::world::World;
@@ -36,6 +36,26 @@ impl World {
         self.gates.oracle.is_undisturbed = false;
         self.gates.cuts.retain(|&(.., until)| until > self.now);
         self.gates.cuts.push((from, to, self.now + duration));
+    }
+
+    /// Kills all gates that a partition's row names.
+    pub fn kill_row(&mut self, partition: usize, back_after: Duration) {
+        let named = self.row(partition).into_iter().flat_map(|row| row.gates());
+        let mut gates: Vec<_> = named.map(|gate| gate.id).collect();
+        gates.retain(|gate| self.gates.processes.contains_key(gate));
+        for gate in gates {
+            self.kill_gate(gate, back_after);
+        }
+    }
+
+    /// Cuts a file short, or deletes it.
+    fn damage_file(&mut self, store: StoreId) {
+        let is_open = self.gates.processes.values().any(|one| one.store == store);
+        if is_open || !self.gates.rng.one_in(3) {
+            self.cut_file(store);
+        } else {
+            self.delete_file(store);
+        }
     }
 
     /// Draws the changes of one tick.
@@ -99,7 +119,7 @@ impl World {
         let most_ms = [50, 600, 4_000][rng.index(3)];
         let duration = rng.up_to_ms(most_ms);
         let until = self.now + duration;
-        match rng.below(24) {
+        match rng.below(27) {
             0..=5 => self.kill_gate(gate, duration),
             6..=8 => self.stop_gate(gate, duration),
             9..=11 => self.cut_gates(host, other, duration),
@@ -119,16 +139,13 @@ impl World {
                 self.kill_gate(gate, duration);
                 self.delete_file(store);
             }
-            21 => {
-                let backup = self
-                    .row(other % USED_PARTITIONS)
-                    .into_iter()
-                    .flat_map(|row| row.gates());
-                let mut gates: Vec<_> = backup.map(|gate| gate.id).collect();
-                gates.retain(|gate| self.gates.processes.contains_key(gate));
-                gates
-                    .into_iter()
-                    .for_each(|gate| self.kill_gate(gate, duration));
+            21 => self.kill_row(other % USED_PARTITIONS, duration),
+            24 => self.damage_file(store),
+            25 | 26 => {
+                let partition = other % USED_PARTITIONS;
+                let owner = self.row(partition).map(|row| row.owner);
+                self.kill_row(partition, duration);
+                owner.inspect(|owner| self.damage_file(owner.store));
             }
             22 => self.kill(host, true, duration),
             _ => {

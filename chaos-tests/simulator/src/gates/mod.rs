@@ -5,7 +5,7 @@
 //! | `state.rs` | processes, hosts and events |
 //! | `shell.rs` | the life of a process: start, tick, reports, leases, leave, end |
 //! | `links.rs` | ordered links that stall and break |
-//! | `disk.rs` | files, with slow, failed and lost writes |
+//! | `disk.rs` | files, with slow, failed and lost writes, and with damage |
 //! | `limits.rs`, `traffic.rs` | request limits, and their clients |
 //! | `faults.rs` | failures and planned changes |
 //! | `oracle.rs`, `accounts.rs` | the checks of answers |

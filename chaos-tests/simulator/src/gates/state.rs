@@ -100,6 +100,10 @@ pub(super) struct File {
     pub(super) records: BTreeMap<Key, (Record, Duration)>,
     /// The time of the last write; `None` if the file was deleted or never written.
     pub(super) modified: Option<Nanos>,
+    /// The records of all writes, oldest first, with the wall clock of each.
+    pub(super) log: Vec<(Record, Duration)>,
+    /// The number of them that are left, if the file was cut short.
+    pub(super) cut_at: Option<usize>,
 }
 
 /// The parts of a host that outlive its gates.

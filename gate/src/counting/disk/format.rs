@@ -2,6 +2,10 @@
 //!
 //! A frame is a marker, the length of its content (4 bytes, little-endian), the first 8 bytes of the content's
 //! BLAKE3 hash, and a `weir.gate.v1.Batch`. A later record of a key replaces the earlier ones.
+//!
+//! The first frame states the length up to which writes have finished, and is overwritten after each write. So a
+//! file that was cut short differs from one whose last write was interrupted. Releases that do not know this frame
+//! read it as a batch without records, and their own files lack it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,28 +22,52 @@ pub(super) const HEADER: &[u8] = b"weir counters 1\n";
 const MARKER: [u8; 4] = *b"\xf7\xe1\x1e\xc0";
 
 /// A file that may lack marks on which requests were admitted.
-#[derive(Debug, Error, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub(super) enum Damage {
     #[error("it is not a file of counters that this release reads")]
     Foreign,
+    #[error("it is cut short after {0} bytes")]
+    Short(usize),
     #[error("it is damaged at byte {0}")]
     At(usize),
 }
 
-/// The content of a file.
-#[derive(Debug, PartialEq, Eq)]
+/// The content of a file, as far as it can be read.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Content {
     /// The latest record of each key, unless it has expired.
     pub(super) records: Vec<Record>,
     /// The length without a last write that did not finish.
     pub(super) length: u64,
+    /// The length that the first frame states.
+    pub(super) stated_length: Option<u64>,
+    pub(super) damage: Option<Damage>,
+}
+
+/// Returns a whole file with one write.
+pub(super) fn file(records: &[Record], unix: Duration) -> Vec<u8> {
+    let frame = frame(records, unix);
+    [start((start(0).len() + frame.len()) as u64), frame].concat()
+}
+
+/// Returns the start of a file whose writes have finished up to `length`. Its size is always the same.
+pub(super) fn start(length: u64) -> Vec<u8> {
+    let batch = Batch {
+        length: Some(length),
+        ..Batch::default()
+    };
+    [HEADER, &frame_of(&batch)].concat()
 }
 
 pub(super) fn frame(records: &[Record], unix: Duration) -> Vec<u8> {
-    let batch = Batch {
+    frame_of(&Batch {
         unix_ns: nanos_of(unix),
         records: encode_records(records),
-    };
+        length: None,
+    })
+}
+
+fn frame_of(batch: &Batch) -> Vec<u8> {
     let content = batch.encode_to_vec();
     // The bound of keys keeps a batch far below 4 GiB.
     let length = (content.len() as u32).to_le_bytes();
@@ -47,30 +75,47 @@ pub(super) fn frame(records: &[Record], unix: Duration) -> Vec<u8> {
 }
 
 /// Reads a file as of the time `unix`.
-pub(super) fn read(bytes: &[u8], unix: Duration) -> Result<Content, Damage> {
-    let mut rest = bytes.strip_prefix(HEADER).ok_or(Damage::Foreign)?;
+pub(super) fn read(bytes: &[u8], unix: Duration) -> Content {
+    let mut content = Content::default();
+    let Some(mut rest) = bytes.strip_prefix(HEADER) else {
+        let is_short = HEADER.starts_with(bytes);
+        content.damage = Some(if is_short {
+            Damage::Short(bytes.len())
+        } else {
+            Damage::Foreign
+        });
+        return content;
+    };
     let mut latest: BTreeMap<Key, Record> = BTreeMap::new();
-    while let Some((content, after)) = split_frame(rest) {
-        let damaged = || Damage::At(bytes.len() - rest.len());
-        let batch = Batch::decode(content).map_err(|_| damaged())?;
+    while let Some((frame, after)) = split_frame(rest)
+        && let Ok(batch) = Batch::decode(frame)
+        && let Ok(records) = decode_records(batch.records)
+    {
         let written = Duration::from_nanos(batch.unix_ns);
-        for record in decode_records(batch.records).map_err(|_| damaged())? {
+        for record in records {
             latest.insert(record.key, record.aged(written, unix));
         }
+        content.stated_length = content.stated_length.or(batch.length);
         rest = after;
     }
-    // Each write is on the disk before the next begins, so only the last one can be torn.
-    let length = bytes.len() - rest.len();
-    if (1..rest.len()).any(|start| split_frame(&rest[start..]).is_some()) {
-        return Err(Damage::At(length));
+    let records = latest.into_values();
+    content.records = records.filter(|one| !one.has_expired(unix)).collect();
+    content.length = (bytes.len() - rest.len()) as u64;
+    content.damage = damage(bytes, rest, content.stated_length);
+    content
+}
+
+/// Returns the damage of a file that is intact up to `rest`, unless that is a write that has not finished.
+fn damage(bytes: &[u8], rest: &[u8], stated_length: Option<u64>) -> Option<Damage> {
+    let intact = bytes.len() - rest.len();
+    // Without a stated length, any part of the file may be a write that had finished.
+    let needed = stated_length.unwrap_or(bytes.len().max(HEADER.len() + 1) as u64);
+    if (bytes.len() as u64) < needed {
+        return Some(Damage::Short(bytes.len()));
     }
-    let records = latest
-        .into_values()
-        .filter(|record| !record.has_expired(unix));
-    Ok(Content {
-        records: records.collect(),
-        length: length as u64,
-    })
+    // Each write is on the disk before the next begins, so only the last one can be torn.
+    let has_frame = (0..rest.len()).any(|start| split_frame(&rest[start..]).is_some());
+    ((intact as u64) < needed || has_frame).then_some(Damage::At(intact))
 }
 
 /// Returns the content of the intact frame at the start, and the bytes after it.

@@ -13,10 +13,7 @@ use tracing::debug;
 use weir_gate_core::{Partition, Record};
 use weir_model::partition::{StoreId, Table};
 
-use super::{
-    format,
-    store::{identities, open_locked, path_of, read_all},
-};
+use super::store::{identities, open_locked, path_of, read_intact};
 use crate::counting::peers::hub::{Hub, now};
 
 /// The time between two looks at the directory.
@@ -62,7 +59,9 @@ fn visit(path: &Path, store: StoreId, hub: &Hub) -> io::Result<()> {
             let Some(file) = open_locked(path)? else {
                 return Ok(());
             };
-            let content = format::read(&read_all(&file)?, now().unix).map_err(io::Error::other)?;
+            let Some(content) = read_intact(&file, path, now().unix)? else {
+                return Ok(());
+            };
             for record in content.records {
                 partitions
                     .entry(record.key.partition())

@@ -4,46 +4,55 @@
 //! its own after the hand-over.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File, TryLockError},
-    io::{self, Write as _},
-    os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
+    io,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use tracing::error;
-use weir_gate_core::Record;
+use tracing::{error, warn};
+use weir_gate_core::{Key, Record, RecordKind};
 use weir_model::partition::StoreId;
 
-use super::format::{self, Content, HEADER};
+use super::format::{self, Content};
 
 const PREFIX: &str = "counters-";
 /// A file is written anew when it has grown by this much beyond twice its length after the last time.
 const COMPACTION_SLACK_BYTES: u64 = 1 << 20;
+/// A length that makes the next write begin with a new file.
+const OUTDATED: u64 = u64::MAX;
 
-/// Invariant: the file named by `id` has every record whose write has succeeded.
+/// Invariant: the file named by `id` has every record whose write has succeeded, or reads as damaged.
 #[derive(Debug)]
 pub(crate) struct Store {
     pub(crate) id: StoreId,
+    /// The files that were found damaged at the start.
+    pub(crate) damaged: Vec<StoreId>,
     directory: PathBuf,
     /// The locked file; `None` until the first write creates it.
     file: Option<File>,
     length: u64,
     compacted_length: u64,
+    /// The marks in the file with the times of their writes, for the repair of a file that is damaged while in use.
+    marks: BTreeMap<Key, (Record, Duration)>,
     /// The reason why an earlier file may exist although none was read.
     unreadable: Option<String>,
 }
 
 impl Store {
-    /// Opens the newest file that no other gate has locked, and returns its records. Without one the store is
-    /// empty and has the identity `fresh`.
+    /// Opens the newest intact file that no other gate has locked, and returns its records. Without one the store
+    /// is empty and has the identity `fresh`.
     pub(crate) fn open(directory: &Path, fresh: StoreId, unix: Duration) -> (Self, Vec<Record>) {
         let mut store = Self {
             id: fresh,
+            damaged: Vec::new(),
             directory: directory.to_owned(),
             file: None,
-            length: 0,
+            length: OUTDATED,
             compacted_length: 0,
+            marks: BTreeMap::new(),
             unreadable: None,
         };
         let records = store.adopt_newest(unix).unwrap_or_else(|error| {
@@ -52,6 +61,7 @@ impl Store {
             ));
             Vec::new()
         });
+        store.remember_marks(&records, unix);
         (store, records)
     }
 
@@ -61,16 +71,15 @@ impl Store {
             let Some(file) = open_locked(&path)? else {
                 continue;
             };
-            match format::read(&read_all(&file)?, unix) {
-                Ok(Content { records, length }) => {
-                    (self.id, self.file, self.length) = (id, Some(file), length);
-                    return Ok(records);
-                }
-                Err(damage) => {
-                    error!(file = %path.display(), "cannot use the counters: {damage}; their backups replace them");
-                    fs::rename(&path, path.with_extension("damaged"))?;
-                }
+            let Some(content) = read_intact(&file, &path, unix)? else {
+                self.damaged.push(id);
+                continue;
+            };
+            (self.id, self.file) = (id, Some(file));
+            if content.stated_length.is_some() {
+                self.length = content.length;
             }
+            return Ok(content.records);
         }
         Ok(Vec::new())
     }
@@ -84,51 +93,86 @@ impl Store {
         if let Some(reason) = &self.unreadable {
             return Err(io::Error::other(reason.clone()));
         }
-        let is_long = self.length > 2 * self.compacted_length + COMPACTION_SLACK_BYTES;
-        // Opened for each write, so that a deleted or protected file shows.
-        let file = match File::options().write(true).open(self.path()) {
-            Ok(file) if self.file.is_some() && !is_long => file,
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => self.rewrite(unix)?,
-        };
-        if file.metadata()?.len() != self.length {
-            file.set_len(self.length)?;
-        }
+        let file = self.open_at_length(unix)?;
         let frame = format::frame(records, unix);
         file.write_all_at(&frame, self.length)?;
         file.sync_data()?;
         self.length += frame.len() as u64;
+        self.remember_marks(records, unix);
+        // The length follows the frame to the disk, or a power cut would look like damage.
+        file.write_all_at(&format::start(self.length), 0)?;
+        if records.iter().any(|one| one.kind == RecordKind::Mark) {
+            file.sync_data()?;
+        }
         Ok(())
     }
 
-    /// Replaces the file by one with the latest records only, and returns it.
-    fn rewrite(&mut self, unix: Duration) -> io::Result<File> {
-        let mut bytes = HEADER.to_vec();
-        if let Some(file) = &self.file {
-            let content = format::read(&read_all(file)?, unix).map_err(io::Error::other)?;
-            bytes.extend(format::frame(&content.records, unix));
+    /// Returns the file without a write that has not finished. It is opened for each write, so that a deleted or
+    /// protected file shows.
+    fn open_at_length(&mut self, unix: Duration) -> io::Result<File> {
+        let path = self.path();
+        let open = || File::options().write(true).open(&path);
+        let is_long = self.length > 2 * self.compacted_length + COMPACTION_SLACK_BYTES;
+        match open() {
+            Ok(file) if !is_long && file.metadata()?.len() >= self.length => {
+                if file.metadata()?.len() > self.length {
+                    file.set_len(self.length)?;
+                }
+                Ok(file)
+            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => self.rewrite(unix).and_then(|()| open()),
         }
-        fs::create_dir_all(&self.directory)?;
-        let (path, next) = (self.path(), self.path().with_extension("next"));
-        let mut options = File::options();
-        let mut file = options
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&next)?;
-        file.lock()?;
-        let written = file.write_all(&bytes).and_then(|()| file.sync_all());
-        let renamed = written.and_then(|()| fs::rename(&next, path));
-        renamed.inspect_err(|_| drop(fs::remove_file(&next)))?;
-        let writable = file.try_clone();
-        // A length that is too long makes the next write begin here again, until the new name is on the disk.
-        (self.file, self.length) = (Some(file), u64::MAX);
-        File::open(&self.directory)?.sync_all()?;
-        (self.length, self.compacted_length) = (bytes.len() as u64, bytes.len() as u64);
-        writable
     }
+
+    fn remember_marks(&mut self, records: &[Record], unix: Duration) {
+        let marks = records.iter().filter(|one| one.kind == RecordKind::Mark);
+        self.marks.extend(marks.map(|&one| (one.key, (one, unix))));
+    }
+
+    /// Replaces the file by one with the latest records only.
+    fn rewrite(&mut self, unix: Duration) -> io::Result<()> {
+        let path = self.path();
+        let mut content = Content::default();
+        if let Some(file) = &self.file {
+            content = format::read(&read_all(file)?, unix);
+        }
+        let aged = |&(mark, written): &(Record, Duration)| mark.aged(written, unix);
+        self.marks.retain(|_, mark| !aged(mark).has_expired(unix));
+        let mut records = content.records;
+        records.retain(|one| one.kind != RecordKind::Mark);
+        records.extend(self.marks.values().map(aged));
+        let bytes = format::file(&records, unix);
+        fs::create_dir_all(&self.directory)?;
+        self.length = OUTDATED;
+        let mut locked = None;
+        let replaced = weir_durable::replace_with(&path, &bytes, |file| {
+            locked.insert(file.try_clone()?).lock()
+        });
+        // The new file has the name also if only the sync of the directory has failed.
+        let is_named = |file: &File| file.metadata().is_ok_and(|found| found.nlink() > 0);
+        self.file = locked.filter(is_named).or(self.file.take());
+        replaced?;
+        if let Some(damage) = content.damage {
+            warn!(file = %path.display(), "repaired the file of counters from memory: {damage}");
+        }
+        (self.length, self.compacted_length) = (bytes.len() as u64, bytes.len() as u64);
+        Ok(())
+    }
+}
+
+/// Reads a locked file. A damaged one is set aside, so that it never stands for the counters that it has lost.
+pub(super) fn read_intact(file: &File, path: &Path, unix: Duration) -> io::Result<Option<Content>> {
+    let content = format::read(&read_all(file)?, unix);
+    let Some(damage) = content.damage else {
+        return Ok(Some(content));
+    };
+    error!(
+        file = %path.display(),
+        "cannot use the counters: {damage}; other gates' copies replace them, and strict quotas without a copy refuse"
+    );
+    fs::rename(path, path.with_extension("damaged"))?;
+    Ok(None)
 }
 
 pub(super) fn path_of(directory: &Path, id: StoreId) -> PathBuf {

@@ -5,9 +5,13 @@ use std::{fs, num::NonZeroU32, time::Duration};
 use weir_gate_core::{Bucket, Counter, Key, Record, RecordKind, Window};
 use weir_model::partition::StoreId;
 
-use super::{format::HEADER, store::Store};
+use super::{
+    format::{self, HEADER},
+    store::Store,
+};
 
 const NOW: Duration = Duration::from_secs(1_000);
+const FILE: &str = "counters-0000000000000001";
 
 const fn mark(key: u64, count: u64) -> Record {
     Record {
@@ -60,14 +64,11 @@ fn the_latest_record_of_a_key_holds_until_it_expires() {
 
 #[test]
 fn a_torn_last_write_is_dropped_and_the_file_goes_on() {
-    let (_, first) = written(&[&[mark(1, 1)]]);
-    let (directory, both) = written(&[&[mark(1, 1)], &[mark(1, 2)]]);
-    for length in first.len()..both.len() {
-        fs::write(
-            directory.path().join("counters-0000000000000001"),
-            &both[..length],
-        )
-        .unwrap();
+    let (directory, first) = written(&[&[mark(1, 1)]]);
+    let second = format::frame(&[mark(1, 2)], NOW);
+    for length in 0..second.len() {
+        let torn = [&first, &second[..length]].concat();
+        fs::write(directory.path().join(FILE), torn).unwrap();
         let (mut store, records) = Store::open(directory.path(), StoreId(2), NOW);
         assert_eq!(records, [mark(1, 1)]);
         store.write(&[mark(2, 7)], NOW).unwrap();
@@ -77,16 +78,66 @@ fn a_torn_last_write_is_dropped_and_the_file_goes_on() {
 }
 
 #[test]
-fn a_file_with_earlier_damage_loses_its_identity() {
-    let (_, first) = written(&[&[mark(1, 1)]]);
-    let (directory, both) = written(&[&[mark(1, 1)], &[mark(2, 2)]]);
-    assert!(first.len() > HEADER.len());
-    for position in 0..first.len() {
-        let mut damaged = both.clone();
-        damaged[position] ^= 0x10;
-        fs::write(directory.path().join("counters-0000000000000001"), damaged).unwrap();
-        assert_eq!(reopened(&directory, NOW), (2, vec![]), "byte {position}");
+fn a_file_that_is_cut_short_or_damaged_anywhere_loses_its_identity() {
+    let (directory, whole) = written(&[&[mark(1, 1)], &[mark(1, 2)]]);
+    for position in 0..whole.len() {
+        let mut flipped = whole.clone();
+        flipped[position] ^= 0x10;
+        for damaged in [&whole[..position], &flipped] {
+            fs::write(directory.path().join(FILE), damaged).unwrap();
+            assert_eq!(reopened(&directory, NOW), (2, vec![]), "byte {position}");
+        }
     }
+}
+
+#[test]
+fn a_changed_file_reads_as_damaged_or_has_all_its_marks() {
+    for seed in 0..2_000 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let (mut frames, start) = (Vec::new(), format::start(0).len());
+        for count in 0..rng.u64(1..6) {
+            frames.extend(format::frame(&[mark(rng.u64(..3), count)], NOW));
+        }
+        let mut bytes = [format::start((start + frames.len()) as u64), frames].concat();
+        let whole = format::read(&bytes, NOW);
+        assert_eq!(whole.damage, None, "seed {seed}");
+        let from = rng.usize(..=bytes.len());
+        let replaced = from..rng.usize(from..=bytes.len());
+        let length = [0, replaced.len(), rng.usize(..40)][rng.usize(..3)];
+        let is_zeroed = rng.bool();
+        let noise = (0..length).map(|_| if is_zeroed { 0 } else { rng.u8(..) });
+        bytes.splice(replaced, noise);
+        let changed = format::read(&bytes, NOW);
+        let is_safe = changed.damage.is_some() || changed.records == whole.records;
+        assert!(is_safe, "seed {seed}: {changed:?}");
+    }
+}
+
+#[test]
+fn a_file_that_is_cut_short_while_in_use_is_repaired() {
+    let (directory, whole) = written(&[&[mark(1, 1)], &[mark(2, 2)]]);
+    let (mut store, _) = Store::open(directory.path(), StoreId(2), NOW);
+    store.write(&[mark(3, 3)], NOW).unwrap();
+    fs::write(store.path(), &whole[..whole.len() / 2]).unwrap();
+    store.write(&[mark(4, 4)], NOW).unwrap();
+    drop(store);
+    let all = (1..=4).map(|number| mark(number, number)).collect();
+    assert_eq!(reopened(&directory, NOW), (1, all));
+}
+
+#[test]
+fn a_file_without_a_stated_length_opens_and_gets_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let earlier = [HEADER, &format::frame(&[mark(1, 1)], NOW)].concat();
+    fs::write(directory.path().join(FILE), &earlier).unwrap();
+    let (mut store, _) = Store::open(directory.path(), StoreId(2), NOW);
+    store.write(&[], NOW).unwrap();
+    let bytes = fs::read(store.path()).unwrap();
+    let content = format::read(&bytes, NOW);
+    assert_eq!((store.id, content.records), (StoreId(1), vec![mark(1, 1)]));
+    assert_eq!(content.stated_length, Some(bytes.len() as u64));
+    let cut = &earlier[..earlier.len() - 1];
+    assert!(format::read(cut, NOW).damage.is_some());
 }
 
 #[test]

@@ -2,7 +2,12 @@
 
 use std::fs;
 
-use super::hosts::Fleet;
+use nix::sys::signal::Signal;
+
+use super::{
+    hosts::Fleet,
+    strict::{left, strict_quota},
+};
 use crate::gateway::support::{Gate, until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -20,4 +25,35 @@ async fn a_failed_write_of_the_keys_is_repeated() {
     let copy = gate.directory().join("state/requests");
     fs::remove_dir_all(&copy).unwrap();
     until("the copy is written", async || copy.is_file()).await;
+}
+
+/// Removes the last byte of a gate's file of counters.
+fn cut_counters(gate: &Gate) {
+    for entry in fs::read_dir(gate.directory().join("state")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.to_string_lossy().contains("/counters-") {
+            let bytes = fs::read(&path).unwrap();
+            fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_is_cut_short_gives_way_to_the_copy_or_closes_the_quota() {
+    let mut fleet = Fleet::<2>::start(&strict_quota(50), |gate| gate).await;
+    let before = left(&fleet.gates[0]).await;
+    // Without nodes, no row changes between the two ends.
+    fleet.nodes.iter_mut().for_each(|node| node.kill());
+    for host in 0..2 {
+        fleet.stop(host, Signal::SIGKILL).await;
+    }
+    cut_counters(&fleet.gates[0]);
+    fleet.nodes.iter_mut().for_each(|node| node.restart());
+    fleet.start_again(0).await;
+    assert_eq!(fleet.gates[0].get("/", &[]).await.status, 503);
+    fleet.gates[0].logs("it is cut short").await;
+    fleet.gates[0].logs("their strict quotas refuse").await;
+    fleet.start_again(1).await;
+    assert_eq!(left(&fleet.gates[0]).await, before - 1);
+    fleet.gates[0].logs("the fleet uses other copies").await;
 }

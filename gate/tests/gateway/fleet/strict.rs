@@ -42,7 +42,7 @@ pub(super) async fn spend_with_kills(
 }
 
 /// Returns the requests that a gate says are left, once it admits one.
-async fn left(gate: &Gate) -> usize {
+pub(super) async fn left(gate: &Gate) -> usize {
     let mut left = None;
     until("a request is admitted", async || {
         let reply = gate.get("/", &[]).await;

@@ -1,0 +1,43 @@
+//! The log of missing counters: it says whether a copy has replaced a lost file, or strict quotas refuse.
+
+use tracing::{info, warn};
+use weir_model::partition::{StoreId, Table};
+
+/// The state of the latest lines.
+pub(super) struct GapLog {
+    /// The damaged files of this host that the table may still name.
+    damaged: Vec<StoreId>,
+    has_gaps: bool,
+}
+
+impl GapLog {
+    pub(super) const fn new(damaged: Vec<StoreId>) -> Self {
+        Self {
+            damaged,
+            has_gaps: false,
+        }
+    }
+
+    /// Logs what a new table has changed.
+    pub(super) fn note(&mut self, table: &Table) {
+        let rows = table.rows.iter();
+        let partitions = rows.filter(|(_, row)| !row.gaps.is_empty()).count();
+        if partitions > 0 && !self.has_gaps {
+            warn!(
+                partitions,
+                "no running gate has the counters of some partitions, so their strict quotas refuse; \
+                 `weir status` names the hosts that had them"
+            );
+        } else if partitions == 0 && self.has_gaps {
+            info!("no partition lacks counters any more");
+        }
+        self.has_gaps = partitions > 0;
+        for store in self.damaged.extract_if(.., |store| !table.needs(*store)) {
+            let id = format!("{:016x}", store.0);
+            info!(
+                id,
+                "the fleet uses other copies in place of the damaged file"
+            );
+        }
+    }
+}
