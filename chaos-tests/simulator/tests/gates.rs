@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use weir_gate_core::{PARTITIONS, Verdict};
+use weir_gate_core::{Mutation, PARTITIONS, Verdict};
 use weir_sim::{
     Defect, Settings, Summary, World,
+    directed::scenario,
     gates::{limits::Customer, oracle::Tally},
     mutations::find_defect,
     play_all,
@@ -182,6 +183,16 @@ fn a_power_cut_of_all_hosts_costs_a_strict_quota_one_step_at_most() {
         (count + 1..=count + 31).contains(&after),
         "{count}, then {after}"
     );
+}
+
+#[test]
+fn waiting_requests_stay_within_a_strict_rate_when_owner_and_backup_are_lost() {
+    let script = scenario(Defect::Gate(Mutation::WaitIgnored)).expect("the rule has a script");
+    for seed in 1..=3 {
+        let world = script(seed, None);
+        world.assert_kept();
+        assert!(world.gates.oracle.latest[&Customer::of("strict wait", 0)].has_owner());
+    }
 }
 
 #[test]

@@ -94,6 +94,12 @@ impl Bucket {
         Duration::from_nanos(debt_ns.saturating_sub(allowed_ns))
     }
 
+    /// Returns the time until the debt fits the burst.
+    pub(crate) fn overdrawn_ns(self, seconds: NonZeroU64, now_ns: u64) -> u64 {
+        let burst_ns = self.interval_ns(seconds).saturating_mul(self.burst.into());
+        self.debt_ns(now_ns).saturating_sub(burst_ns)
+    }
+
     /// Returns the bucket with the missing tokens of both.
     pub(crate) fn merged(self, other: Self, now_ns: u64) -> Self {
         let added = other.debt_at_rate_ns(self.tokens, now_ns);

@@ -48,7 +48,12 @@ pub(crate) fn refund(table: &mut Table, charge: Charge, block: Block, epoch: u64
         _ if block.receipt.epoch != epoch => {}
         // The bucket may have refilled these tokens since, and other requests may have spent them.
         (Limit::Bucket { seconds, .. }, Some(Counter::Bucket(bucket))) if charge.is_strict => {
-            let refilled_ns = present.position.saturating_sub(block.receipt.position);
+            let mut refilled_ns = present.position.saturating_sub(block.receipt.position);
+            // Requests that wait have their times already. A new one must not get the time of one of them.
+            if charge.max_overdraft > 0 {
+                let queue_ns = bucket.overdrawn_ns(seconds, nanos(now.monotonic));
+                refilled_ns = refilled_ns.saturating_add(queue_ns);
+            }
             let bucket = bucket.refunded(block.tokens, refilled_ns, seconds);
             table.put(charge.key, Counter::Bucket(bucket), now);
         }

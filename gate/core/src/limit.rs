@@ -128,6 +128,8 @@ pub struct Charge {
     pub is_strict: bool,
     /// The tokens beyond a bucket's burst for which the request can wait.
     pub overdraft: u32,
+    /// The largest `overdraft` that any request of this limit can have.
+    pub max_overdraft: u32,
 }
 
 impl Charge {
@@ -140,6 +142,7 @@ impl Charge {
             hits,
             is_strict: false,
             overdraft: 0,
+            max_overdraft: 0,
         }
     }
 

@@ -27,11 +27,13 @@ pub enum Mutation {
     GapIgnored,
     /// Rule 17: a file that was cut short counts as whole.
     ShortFileTrusted,
+    /// Rule 17: a lost bucket counts as empty, although requests may still wait for its tokens.
+    WaitIgnored,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::LeaseUnchecked,
         Self::OldIncarnationAccepted,
         Self::CountAfterHandOver,
@@ -43,6 +45,7 @@ impl Mutation {
         Self::NumbersRefill,
         Self::GapIgnored,
         Self::ShortFileTrusted,
+        Self::WaitIgnored,
     ];
 }
 

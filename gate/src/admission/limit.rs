@@ -104,10 +104,11 @@ impl Rule {
         time_left: Duration,
     ) -> Charge {
         let key = counting.key(&self.name, [KEY_SPACE, &self.key_name, key]);
-        let wait = self.limit.wait.unwrap_or_default().min(time_left);
+        let wait = self.limit.wait.unwrap_or_default();
         Charge {
             is_strict: self.limit.is_strict,
-            overdraft: tokens_within(allowance, wait),
+            overdraft: tokens_within(allowance, wait.min(time_left)),
+            max_overdraft: tokens_within(allowance, wait),
             ..Charge::new(key, numbers(allowance), hits.into())
         }
     }

@@ -4,16 +4,21 @@ use std::time::Duration;
 
 use crate::{gates::limits::Customer, mutation::Defect, settings::Settings, world::World};
 
-/// Holds back an owner's copy until the owner is dead, and its backup has admitted further requests.
-pub(super) fn copy_arrives_late(seed: u64, broken: Option<Defect>) -> World {
-    const HOSTS: usize = 3;
+/// Returns a formed fleet after 8 s, with a gate on each host, in which only the script changes something.
+fn fleet(seed: u64, hosts: usize, broken: Option<Defect>) -> World {
     let mut world = World::new(Settings {
-        gates: HOSTS,
+        gates: hosts,
         broken,
-        ..Settings::calm(seed, HOSTS, 600)
+        ..Settings::calm(seed, hosts, 600)
     });
     (world.gates.requests_per_step, world.gates.is_operated) = (0, false);
     world.run_until_ms(8_000);
+    world
+}
+
+/// Holds back an owner's copy until the owner is dead, and its backup has admitted further requests.
+pub(super) fn copy_arrives_late(seed: u64, broken: Option<Defect>) -> World {
+    let mut world = fleet(seed, 3, broken);
     let row = world.row(0).expect("the fleet has formed");
     let (owner, backup) = (row.owner, row.backup.expect("there are other gates").gate);
     let customer = Customer::of("strict day", 0);
@@ -29,5 +34,27 @@ pub(super) fn copy_arrives_late(seed: u64, broken: Option<Defect>) -> World {
         world.ask_gate(backup.id, customer, 5, 5);
     }
     world.run_until_ms(10_000);
+    world
+}
+
+/// Kills owner and backup while a third gate holds requests that they have admitted, and sends it further ones.
+pub(super) fn requests_outwait_owner(seed: u64, broken: Option<Defect>) -> World {
+    let mut world = fleet(seed, 3, broken);
+    let row = world.row(0).expect("the fleet has formed");
+    let mut gates = world.gates.processes.keys();
+    let third = gates.find(|&&gate| row.gates().all(|named| named.id != gate));
+    let third = *third.expect("a row names two gates");
+    let ask = |world: &mut World, from_ms: u64, until_ms: u64, hits: u64| {
+        for ms in (from_ms..until_ms).step_by(10) {
+            world.run_until_ms(ms);
+            world.ask_gate(third, Customer::of("strict wait", 0), hits, hits);
+        }
+    };
+    ask(&mut world, 8_000, 8_100, 6);
+    // Later the partition would have moved to the gate with the requests.
+    world.run_until_ms(8_150);
+    world.kill_row(0, Duration::from_secs(60));
+    // These requests have less time left, so their own overdraft does not show the earlier one.
+    ask(&mut world, 8_200, 14_000, 1);
     world
 }

@@ -26,10 +26,12 @@ pub struct RequestLimit {
     pub has_refunds: bool,
     /// True if its traffic never reaches it, so that every refusal is wrong.
     pub is_roomy: bool,
+    /// The tokens beyond its burst for which a request can wait.
+    pub max_overdraft: u32,
 }
 
 /// All limits.
-pub const LIMITS: [RequestLimit; 11] = [
+pub const LIMITS: [RequestLimit; 12] = [
     limit("strict day", true, quota(DAY_S, 3_000), quota(DAY_S, 2_500)),
     limit("strict window", true, quota(10, 400), quota(10, 200)).with_refunds(),
     limit("strict burst", true, bucket(10, 100), bucket(10, 12)).with_refunds(),
@@ -52,6 +54,9 @@ pub const LIMITS: [RequestLimit; 11] = [
         Limit::Slots { slots: 4 },
     ),
     roomy("roomy slots", false, Limit::Slots { slots: 10_000 }),
+    limit("strict wait", true, bucket(20, 10), bucket(20, 10))
+        .with_overdraft(40)
+        .with_refunds(),
 ];
 
 /// The key of one limit in one partition.
@@ -100,12 +105,22 @@ impl Customer {
         };
         Charge {
             is_strict: limit.is_strict,
+            // Requests differ in the time that they have left.
+            overdraft: limit.max_overdraft / (1 + u32::from(hits % 2 == 1)),
+            max_overdraft: limit.max_overdraft,
             ..Charge::new(key, numbers, hits as i64)
         }
     }
 }
 
 impl RequestLimit {
+    const fn with_overdraft(self, max_overdraft: u32) -> Self {
+        Self {
+            max_overdraft,
+            ..self
+        }
+    }
+
     const fn with_refunds(self) -> Self {
         Self {
             has_refunds: true,
@@ -128,6 +143,7 @@ const fn limit(name: &'static str, is_strict: bool, larger: Limit, smaller: Limi
         max_hits,
         has_refunds: false,
         is_roomy: false,
+        max_overdraft: 0,
     }
 }
 

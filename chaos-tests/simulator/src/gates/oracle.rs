@@ -28,7 +28,7 @@ const STEP_DIVISOR: u64 = 100;
 pub(super) type Finding = (&'static str, String);
 
 /// An answer that leaves a gate.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Answer {
     pub(super) request: Request,
     pub(super) outcome: Outcome,
@@ -121,6 +121,8 @@ pub struct RequestOracle {
     pub(crate) lineage: Lineage,
     /// The accounts of keys. Decisions without an owner have one for each gate.
     accounts: BTreeMap<(Customer, Option<GateId>), Account>,
+    /// Admitted requests that wait for their tokens, with the times at which they pass.
+    held: Vec<Answer>,
 }
 
 impl RequestOracle {
@@ -134,6 +136,7 @@ impl RequestOracle {
             counts: BTreeMap::new(),
             lineage: Lineage::default(),
             accounts: BTreeMap::new(),
+            held: Vec::new(),
         }
     }
 
@@ -195,8 +198,27 @@ impl RequestOracle {
             self.judge_count(answer)?;
         }
         let is_admitted = outcome.verdict == Verdict::Within && !request.is_afterwards;
-        if is_admitted && !self.histories[customer.partition].is_excused {
-            self.judge_admission(answer)?;
+        if !is_admitted || self.histories[customer.partition].is_excused {
+            return Ok(());
+        }
+        if request.charge.overdraft == 0 || outcome.after <= request.charge.limit.capacity() {
+            return self.judge_admission(answer);
+        }
+        // The owner's clock has measured the wait.
+        let mut held = *answer;
+        held.request.at = request.at + outcome.reset.div_f64(CLOCK_SPEED);
+        held.at = answer.at + outcome.reset.mul_f64(CLOCK_SPEED);
+        self.held.push(held);
+        Ok(())
+    }
+
+    /// Judges the requests whose wait has ended, as admissions of this moment.
+    pub(super) fn release_held(&mut self, now: Nanos) -> Result<(), Finding> {
+        let released: Vec<_> = self.held.extract_if(.., |held| held.at <= now).collect();
+        for held in released {
+            if !self.histories[held.request.customer.partition].is_excused {
+                self.judge_admission(&Answer { at: now, ..held })?;
+            }
         }
         Ok(())
     }

@@ -21,6 +21,10 @@ impl World {
     /// Sends the random requests of one step. Half of them are those of one customer.
     pub(super) fn send_requests(&mut self) {
         let (now, entrance) = (self.now, self.gates.entrance);
+        if let Err((what, details)) = self.gates.oracle.release_held(now) {
+            self.oracle
+                .report_violation(what, format!("after a wait: {details}"));
+        }
         let open = self.gates.matching(|process| {
             matches!(process.stage.0, Stage::Serving | Stage::Leaving)
                 && process.stopped_until <= now

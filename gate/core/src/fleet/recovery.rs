@@ -25,7 +25,7 @@ use crate::{
 const RESEND_PERIOD: Duration = Duration::from_secs(1);
 
 /// Prepares a strict charge in a row with gaps. Returns false if its window may have lost hits. A bucket counts as
-/// empty at the end of the gap, which this gate's boot clock puts no later than `ended_by`.
+/// empty and fully overdrawn at the end of the gap, which this gate's boot clock puts no later than `ended_by`.
 pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Context<'_>) -> bool {
     let until_s = row.gaps.iter().map(|gap| gap.until_s).max();
     let Some(until_s) = until_s.filter(|_| !cx.common.rules.breaks(Mutation::GapIgnored)) else {
@@ -43,7 +43,13 @@ pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Con
             tokens,
             burst,
         };
-        let refill_ns = full.charged(burst.into(), seconds, 0).full_at_ns;
+        // Other gates may still hold requests that the lost owner has admitted on tokens of the future.
+        let mut overdraft = charge.max_overdraft.max(charge.overdraft);
+        if cx.common.rules.breaks(Mutation::WaitIgnored) {
+            overdraft = 0;
+        }
+        let missing = i64::from(burst) + i64::from(overdraft);
+        let refill_ns = full.charged(missing, seconds, 0).full_at_ns;
         let full_at_ns = refill_ns
             .saturating_add(nanos(until))
             .saturating_sub(nanos(cx.now.unix))

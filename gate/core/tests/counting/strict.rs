@@ -116,6 +116,21 @@ fn quota(quota: u32) -> Limit {
     Limit::Quota { seconds, quota }
 }
 
+#[test]
+fn a_refund_gives_no_request_the_time_of_one_that_waits() {
+    let now = at_ms(0);
+    let mut owner = Owner::start(None, now);
+    let charge = Charge {
+        overdraft: 10,
+        max_overdraft: 10,
+        ..strict(bucket(10, 1), 1)
+    };
+    let [_, cancelled, waiting] = [(); 3].map(|()| owner.decide(charge, now));
+    owner.engine.refund(charge, cancelled.receipt, now);
+    let next = owner.decide(charge, now);
+    assert_eq!(next.reset, waiting.reset + Duration::from_millis(100));
+}
+
 proptest! {
     #[test]
     fn a_refund_applies_to_its_own_epoch_only(

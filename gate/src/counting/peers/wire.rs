@@ -238,6 +238,7 @@ fn encode_charge(charge: Charge) -> v1::Charge {
         kind: kind.into(),
         is_strict: charge.is_strict,
         overdraft: charge.overdraft,
+        max_overdraft: charge.max_overdraft,
     }
 }
 
@@ -269,6 +270,7 @@ fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
         hits: charge.hits,
         is_strict: charge.is_strict,
         overdraft: charge.overdraft,
+        max_overdraft: charge.max_overdraft,
     })
 }
 

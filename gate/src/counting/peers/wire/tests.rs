@@ -34,6 +34,7 @@ fn messages_survive_the_wire() {
         hits: -7,
         is_strict: true,
         overdraft: 3,
+        max_overdraft: 5,
     };
     let ask = Ask {
         charge: charge(Limit::Window { seconds, quota: 8 }),
