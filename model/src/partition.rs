@@ -117,6 +117,13 @@ impl Row {
         core::iter::once(self.owner).chain(self.replicas().map(|replica| replica.gate))
     }
 
+    /// Returns the files of owner and backup, with their hosts.
+    #[must_use]
+    pub fn holders(&self) -> Vec<(NodeId, StoreId)> {
+        let gates = core::iter::once(self.owner).chain(self.backup.map(|backup| backup.gate));
+        gates.map(|gate| (gate.node, gate.store)).collect()
+    }
+
     /// Returns true if a file has counters that the owner lacks.
     #[must_use]
     pub fn awaits(&self, store: StoreId) -> bool {
@@ -132,6 +139,15 @@ impl Gap {
     }
 }
 
+/// The origin of a table that a new fleet has made from the table in its gates' files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Heritage {
+    /// The time at which the new fleet began, in seconds since the Unix epoch; 0 if it had no predecessor.
+    pub since_s: u64,
+    /// The [position](Table::position) of the newest earlier table that it knows.
+    pub source: (u64, Version),
+}
+
 /// The partition table, or those of its rows that changed after a version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Table {
@@ -145,6 +161,8 @@ pub struct Table {
     pub has_successor: bool,
     /// True until all owners have had a disk at once. Strict limits admit nothing before, so no gap can arise.
     pub awaits_disks: bool,
+    /// Its origin.
+    pub heritage: Heritage,
     /// The rows, in the order of their partitions.
     pub rows: Vec<(Partition, Row)>,
 }
@@ -154,6 +172,18 @@ impl Table {
     #[must_use]
     pub fn row(&self, partition: Partition) -> Option<&Row> {
         self.rows.get(partition.index()).map(|(_, row)| row)
+    }
+
+    /// Returns its place among all tables with its seed. Terms, and so versions, begin anew in a new fleet.
+    #[must_use]
+    pub const fn position(&self) -> (u64, Version) {
+        (self.heritage.since_s, self.version)
+    }
+
+    /// Returns true if both tables are of one fleet, so that their versions can be compared.
+    #[must_use]
+    pub fn is_of_fleet_of(&self, other: &Self) -> bool {
+        (self.seed, self.heritage.since_s) == (other.seed, other.heritage.since_s)
     }
 
     /// Returns true if a row names a file, or lacks its counters.
@@ -206,6 +236,8 @@ pub struct GateReport {
     pub has_disk: bool,
     /// Facts that call for a change of a row. They are repeated until the row has changed.
     pub events: Vec<RowEvent>,
+    /// Its latest table, or the one in its file, while it has no lease. A leader without a table continues it.
+    pub last_table: Option<Shared<Table>>,
 }
 
 /// A gate's statement about one version of a row.

@@ -11,7 +11,7 @@ use prost::Message as _;
 use weir_model::{
     Nanos, NodeId, Term,
     partition::{
-        Gap, Gate, GateId, GateLease, GatePhase, GateReport, HostGates, MAX_GAPS,
+        Gap, Gate, GateId, GateLease, GatePhase, GateReport, Heritage, HostGates, MAX_GAPS,
         MAX_GATES_PER_HOST, PARTITIONS, Partition, Replica, Row, RowEvent, RowEventKind, StoreId,
         Table, Version,
     },
@@ -92,7 +92,11 @@ pub(crate) fn decode_gates(wire: Option<&v1::HostGates>) -> Result<HostGates, Wi
 }
 
 /// Converts a table whose rows are those of the first partitions, without a gap.
-pub(crate) fn whole_table(wire: v1::Table) -> Result<Table, WireError> {
+///
+/// # Errors
+///
+/// If it is no such table.
+pub fn whole_table(wire: v1::Table) -> Result<Table, WireError> {
     let table = Table::try_from(wire)?;
     let partitions = table.rows.iter().map(|&(partition, _)| partition);
     let is_whole = !table.rows.is_empty() && partitions.eq(Partition::all().take(table.rows.len()));
@@ -132,6 +136,11 @@ impl From<&Table> for v1::Table {
             gate_count: table.gates,
             has_successor: table.has_successor,
             awaits_disks: table.awaits_disks,
+            heritage: (table.heritage.since_s > 0).then(|| v1::Heritage {
+                since_s: table.heritage.since_s,
+                source_since_s: table.heritage.source.0,
+                source_version: encode_version(table.heritage.source.1),
+            }),
             rows: rows.collect(),
             gates,
         }
@@ -166,6 +175,12 @@ impl TryFrom<v1::Table> for Table {
             gates: wire.gate_count,
             has_successor: wire.has_successor,
             awaits_disks: wire.awaits_disks,
+            heritage: wire
+                .heritage
+                .map_or_else(Heritage::default, |wire| Heritage {
+                    since_s: wire.since_s,
+                    source: (wire.source_since_s, decode_version(wire.source_version)),
+                }),
             rows,
         })
     }
@@ -268,6 +283,7 @@ impl From<&GateReport> for v1::GateReport {
             phase: phase.into(),
             lacks_disk: !report.has_disk,
             events: events.collect(),
+            last_table: report.last_table.as_deref().map(Into::into),
         }
     }
 }
@@ -290,6 +306,7 @@ impl TryFrom<&v1::GateReport> for GateReport {
                 },
             }))
         })?;
+        let last_table = wire.last_table.clone().map(whole_table).transpose()?;
         Ok(Self {
             gate: required("report.gate", wire.gate.as_ref())?.try_into()?,
             at: Nanos(wire.at_ns),
@@ -304,6 +321,7 @@ impl TryFrom<&v1::GateReport> for GateReport {
             },
             has_disk: !wire.lacks_disk,
             events: events.into_iter().flatten().collect(),
+            last_table: last_table.map(Arc::new),
         })
     }
 }

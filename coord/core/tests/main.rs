@@ -13,6 +13,7 @@ mod leader;
 mod limits;
 mod max_members;
 mod member;
+mod new_fleet;
 mod node;
 mod non_voter;
 mod removal;

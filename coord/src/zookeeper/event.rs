@@ -11,6 +11,10 @@ use weir_model::{Incarnation, NodeId, PolicyVersion, Term};
 /// An event from ZooKeeper. Some events describe a state; of each such kind only the latest is kept
 /// until it is read. Answers to commands are all delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "events are few, and none is stored"
+)]
 pub enum Event {
     /// A server answers. Kind: connection.
     Connected,

@@ -29,8 +29,8 @@ pub enum Output {
     Send(GateId, Message),
     /// Pass an outcome to the caller that waits for it.
     Decided(Ticket, Outcome),
-    /// Append records to the file, and call `Engine::stored` once they are on the disk. A record replaces earlier
-    /// ones of its key. No other write is requested before that.
+    /// Append records to the file, with `Engine::table` if that has changed, and call `Engine::stored` once they are
+    /// on the disk. A record replaces earlier ones of its key. No other write is requested before that.
     Store(Vec<Record>),
     /// Send the next report now.
     Report,

@@ -7,19 +7,25 @@ use weir_model::partition::{StoreId, Table};
 pub(super) struct GapLog {
     /// The damaged files of this host that the table may still name.
     damaged: Vec<StoreId>,
+    /// The seed of the counters that this gate has.
+    seed: Option<[u64; 2]>,
     has_gaps: bool,
 }
 
 impl GapLog {
-    pub(super) const fn new(damaged: Vec<StoreId>) -> Self {
+    pub(super) const fn new(damaged: Vec<StoreId>, seed: Option<[u64; 2]>) -> Self {
         Self {
             damaged,
+            seed,
             has_gaps: false,
         }
     }
 
     /// Logs what a new table has changed.
     pub(super) fn note(&mut self, table: &Table) {
+        if (self.seed.replace(table.seed)).is_some_and(|own| own != table.seed) {
+            warn!("this gate's counters are those of another fleet, and are not used");
+        }
         let rows = table.rows.iter();
         let partitions = rows.filter(|(_, row)| !row.gaps.is_empty()).count();
         if partitions > 0 && !self.has_gaps {

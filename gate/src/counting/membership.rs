@@ -1,7 +1,6 @@
 //! A server's start among the others, and its leave: alone, with a list of peers, or in a fleet.
 
 use std::{
-    fs,
     hash::{BuildHasher as _, RandomState},
     net::{Ipv6Addr, SocketAddr},
     path::PathBuf,
@@ -121,13 +120,14 @@ impl Membership {
         let me = gate_id(greeting.number, certified);
         let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
         let mut engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
+        engine.set_saved_table(store.table().cloned());
         // The first report has to be right about the disk.
         let has_disk = store.write(&[], now().unix).is_ok();
         engine.set_has_disk(has_disk, now());
         let (writes, requested) = mpsc::channel();
         let hub = Arc::new(Hub::new(me, engine, Some(writes)));
         let (own, file, weak) = (store.id, Some(store.path()), Arc::downgrade(&hub));
-        let gap_log = GapLog::new(store.damaged.clone());
+        let gap_log = GapLog::new(store.damaged.clone(), store.table().map(|table| table.seed));
         thread::spawn(move || writer::run(store, has_disk, &requested, &weak));
 
         let seed = Arc::new(ArcSwap::from_pointee(seed));
@@ -182,8 +182,7 @@ impl Membership {
         if let Some(file) = &self.file
             && !hub.with_engine(|engine, _| engine.is_store_needed())
         {
-            // The next start must not prefer it to the file of a gate that has replaced this one.
-            let _ = fs::remove_file(file);
+            let _ = orphans::delete_if_replaced(file);
         }
     }
 }

@@ -34,6 +34,7 @@ impl SimulatedGate {
             phase: GatePhase::Serving,
             has_disk: true,
             events: Vec::new(),
+            last_table: None,
         })
     }
 

@@ -78,7 +78,7 @@ impl World {
                 return None;
             }
             let lacks = |&(_, store): &_| self.mark(store, customer) < Some(count.confirmed);
-            let (_, store) = holders(row).into_iter().find(lacks)?;
+            let (_, store) = row.holders().into_iter().find(lacks)?;
             let (mark, confirmed) = (self.mark(store, customer), count.confirmed);
             Some(format!(
                 "{store:?} has the mark {mark:?} for {confirmed:?} of {customer:?}"
@@ -143,7 +143,7 @@ impl World {
         };
         let failures = row.epoch.abs_diff(old.epoch);
         let is_removed = old.gaps.iter().any(|gap| is_forgotten(&gap.holders))
-            || (failures > 0 && is_forgotten(&holders(old)));
+            || (failures > 0 && is_forgotten(&old.holders()));
         let oracle = &mut self.gates.oracle;
         let (tally, history) = (&mut oracle.tally, &mut oracle.histories[partition]);
         if !history.is_excused {
@@ -244,14 +244,4 @@ impl World {
             self.oracle.report_violation("G8", details);
         }
     }
-}
-
-/// Returns the files of owner and backup, with their hosts.
-fn holders(row: &Row) -> Vec<(NodeId, StoreId)> {
-    let gates = [Some(row.owner), row.backup.map(|backup| backup.gate)];
-    gates
-        .into_iter()
-        .flatten()
-        .map(|gate| (gate.node, gate.store))
-        .collect()
 }

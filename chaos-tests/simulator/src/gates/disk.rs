@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use weir_gate_core::{Engine, GateId, Mutation, Record};
-use weir_model::partition::StoreId;
+use weir_model::{message::Shared, partition::StoreId};
 
 use super::state::{File, GateEvent};
 use crate::{mutation::Defect, world::World};
@@ -34,6 +34,7 @@ impl World {
             host,
             records: BTreeMap::new(),
             modified: None,
+            table: None,
             log: Vec::new(),
             cut_at: None,
         };
@@ -116,6 +117,8 @@ impl World {
             file.records
                 .extend(records.iter().map(|&one| (one.key, (one, unix))));
             file.log.extend(records.iter().map(|&one| (one, unix)));
+            let table = process.engine.table().cloned().map(Shared::new);
+            file.table = table.or(file.table.take());
             (file.modified, file.cut_at) = (Some(self.now), None);
         }
         works

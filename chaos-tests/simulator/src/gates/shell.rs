@@ -49,6 +49,7 @@ impl World {
         let (gate, now) = (GateId(self.gates.next_number()), self.gate_time(host));
         let (store, saved) = self.open_file(host);
         let mut engine = Engine::in_fleet(gate, MAX_KEYS, store, saved, now);
+        engine.set_saved_table(self.gates.files[&store].table.clone());
         if let Some(Defect::Gate(mutation)) = self.settings.broken {
             engine.break_rule(mutation);
         }
@@ -246,7 +247,7 @@ impl World {
                 self.observe_health();
             }
             Stage::Retired if engine.is_stored() || !engine.has_disk() || age > WRITE_TIMEOUT => {
-                if !engine.is_store_needed() {
+                if !engine.is_store_needed() && self.gates.on(process.host).len() > 1 {
                     self.delete_file(process.store);
                 }
                 self.end_gate(gate);

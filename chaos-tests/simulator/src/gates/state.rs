@@ -8,7 +8,8 @@ use std::{
 use weir_gate_core::{Engine, GateId, Key, MAX_CLOCK_SKEW, Message, Receipt, Record, Ticket};
 use weir_model::{
     Nanos,
-    partition::{GateLease, StoreId},
+    message::Shared,
+    partition::{GateLease, StoreId, Table},
 };
 
 use super::{
@@ -100,6 +101,8 @@ pub(super) struct File {
     pub(super) records: BTreeMap<Key, (Record, Duration)>,
     /// The time of the last write; `None` if the file was deleted or never written.
     pub(super) modified: Option<Nanos>,
+    /// The partition table at the last write.
+    pub(super) table: Option<Shared<Table>>,
     /// The records of all writes, oldest first, with the wall clock of each.
     pub(super) log: Vec<(Record, Duration)>,
     /// The number of them that are left, if the file was cut short.

@@ -160,6 +160,13 @@ impl Gates {
         true
     }
 
+    /// Gives all gates the time to confirm a message again, since there was none to send before the first table.
+    pub(super) fn treat_as_new(&mut self, now: Nanos) {
+        for state in self.all.values_mut() {
+            state.first_received_at = now;
+        }
+    }
+
     /// Records that a gate's process has ended. Returns true if that is new.
     pub(super) fn record_end(&mut self, node: NodeId, gate: GateId) -> bool {
         let state = self.all.get_mut(&gate);

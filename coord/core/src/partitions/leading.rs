@@ -9,11 +9,15 @@ use core::time::Duration;
 use weir_model::{
     Nanos, NodeId, Term,
     message::Shared,
-    partition::{GateLease, GatePhase, HostGates, PARTITIONS, Partition, Row, Table, Version},
+    partition::{
+        Gap, GateLease, GatePhase, GateReport, Heritage, HostGates, PARTITIONS, Partition, Row,
+        Table, Version,
+    },
 };
 
 use super::{
-    gates::{GateView, Gates},
+    gates::{GateState, GateView, Gates},
+    heritage::{self, Offers},
     placement::Placement,
     rows,
 };
@@ -34,6 +38,10 @@ pub struct Partitions {
     /// The version of the table in which the placement last found nothing to improve.
     placed: Option<Version>,
     gates: Gates,
+    /// The tables of an earlier fleet, until this one has a table.
+    offers: Offers,
+    /// The end of the wait for further offers.
+    offers_due: Option<Nanos>,
 }
 
 impl Partitions {
@@ -47,6 +55,8 @@ impl Partitions {
             proposed: None,
             placed: None,
             gates: Gates::new(rules),
+            offers: Offers::default(),
+            offers_due: None,
         }
     }
 
@@ -90,9 +100,10 @@ impl Partitions {
             has_news |= self.gates.record_end(node, gate);
         }
         for report in host.reports.iter().filter(|one| one.gate.node == node) {
-            if !self.gates.record(report, is_drained, timing, now) {
+            if !self.catch_up(report) || !self.gates.record(report, is_drained, timing, now) {
                 continue;
             }
+            self.record_last_table(report);
             has_news |= report.phase == GatePhase::Leaving;
             // Before the term begins, a newer table may still arrive.
             let table = self.table.as_mut();
@@ -114,6 +125,44 @@ impl Partitions {
         has_news
     }
 
+    /// Applies a table of the earlier fleet that arrives late. Returns false if that has to wait. The gate must
+    /// not get this fleet's table meanwhile, or it would drop the counters that no row asks it for.
+    fn catch_up(&mut self, report: &GateReport) -> bool {
+        let both = self.table.as_mut().zip(report.last_table.as_deref());
+        let Some((table, earlier)) =
+            both.filter(|(table, earlier)| heritage::is_overlooked(earlier, table))
+        else {
+            return true;
+        };
+        if table.version.term != self.term || table.rows.iter().any(|(_, row)| row.is_moving) {
+            return false;
+        }
+        let named = table.rows.iter().flat_map(|(_, row)| row.gates());
+        let known = self.gates.all.values().map(|state| state.gate);
+        let joined: BTreeSet<_> = named.chain(known).map(|gate| gate.store).collect();
+        let sender = report.gate.store;
+        heritage::catch_up(table, earlier, sender, |store| joined.contains(&store));
+        true
+    }
+
+    /// Notes the table of a gate without a lease, if that may be of another fleet.
+    fn record_last_table(&mut self, report: &GateReport) {
+        let Some(last) = &report.last_table else {
+            return;
+        };
+        match &self.table {
+            Some(table) if table.is_of_fleet_of(last) => return,
+            None if last.rows.len() == self.row_count => {
+                self.offers.record(last, report.gate.store);
+            }
+            _ => {}
+        }
+        // Its version is no base for changes, even if it has the number of this term.
+        if let Some(state) = self.gates.all.get_mut(&report.gate.id) {
+            state.table = Version::default();
+        }
+    }
+
     /// Replaces failed owners, and improves the placement. `is_member` is true for the hosts of the roster.
     pub fn update(&mut self, is_member: impl Fn(NodeId) -> bool, timing: Timing, now: Nanos) {
         let census = self.gates.tick(timing, now);
@@ -122,6 +171,14 @@ impl Partitions {
         }
         let Some(table) = &mut self.table else {
             return;
+        };
+        self.offers = Offers::default();
+        let any_gate = self.gates.all.values().next();
+        let unix_s = any_gate.map_or(0, |state| state.unix_s(now));
+        let heritage = table.heritage;
+        let is_awaited = |gap: &Gap| {
+            gap.holders.iter().any(|&(node, _)| is_member(node))
+                || heritage::is_awaited(gap, heritage, unix_s)
         };
         let next = Version {
             change: table.version.change + 1,
@@ -138,7 +195,7 @@ impl Partitions {
         for (_, row) in &mut table.rows {
             let spare = || self.gates.all.get(&placement.as_mut()?.take_spare()?);
             let changed = rows::after_failure(row, &self.gates, spare, timing, now)
-                .or_else(|| rows::without_removed_hosts(row, &is_member));
+                .or_else(|| rows::without_abandoned_gaps(row, is_awaited));
             if let Some(changed) = changed {
                 *row = changed;
                 (row.version, has_changed) = (next, true);
@@ -170,15 +227,31 @@ impl Partitions {
         }
     }
 
-    /// Returns a table in which one gate owns everything.
-    fn first_table(&self, timing: Timing, now: Nanos) -> Option<Table> {
-        let mut all = self.gates.all.values();
-        let first = all.find(|state| state.is_reporting(timing, now) && !state.has_stopped());
-        let (owner, has_disk) = first.map(|state| (state.gate, state.has_disk))?;
+    /// Returns the continuation of the gates' table, or else a table in which one gate owns everything.
+    fn first_table(&mut self, timing: Timing, now: Nanos) -> Option<Table> {
+        let runs = |state: &&GateState| state.is_reporting(timing, now) && !state.has_stopped();
+        let has_table = |state: &GateState| state.table != Version::default();
+        if self.offers.best().is_some() || self.gates.all.values().any(has_table) {
+            // A gate that has kept running offers its table when its lease has ended.
+            let due = (self.offers_due).get_or_insert(now + timing.lease_expiry_wait());
+            if now < self.gates.inherited_end.max(*due) {
+                return None;
+            }
+        }
+        let first = self.gates.all.values().find(runs)?;
+        let (owner, has_disk) = (first.gate, first.has_disk);
+        let unix_s = first.unix_s(now);
+        self.gates.treat_as_new(now);
         let version = Version {
             term: self.term,
             change: 0,
         };
+        if let Some(earlier) = self.offers.best() {
+            let running = self.gates.all.values().filter(runs);
+            let by_file: BTreeMap<_, _> = running.map(|one| (one.gate.store, one.gate)).collect();
+            let holder = |store| by_file.get(&store).copied();
+            return Some(heritage::continued(earlier, version, holder, owner, unix_s));
+        }
         let row = |partition| (partition, rows::first(owner, version));
         Some(Table {
             version,
@@ -186,6 +259,7 @@ impl Partitions {
             gates: 1,
             has_successor: true,
             awaits_disks: !has_disk,
+            heritage: Heritage::default(),
             rows: Partition::all().take(self.row_count).map(row).collect(),
         })
     }

@@ -6,10 +6,12 @@
 //!   timestamp (`gates.rs`). Another gate is appointed once that lease or the process has ended (`rows.rs`).
 //! - **Copies** (14): a row names a backup only after its owner has reported the copy as complete, and drops it
 //!   only on the owner's report or for a complete replacement (`rows.rs`).
+//! - **New fleets** (18): a leader without a table continues the one in the gates' files (`heritage.rs`).
 //!
 //! `placement.rs` chooses the gates. Safety does not depend on its choices.
 
 mod gates;
+mod heritage;
 mod leading;
 mod placement;
 mod rows;

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use weir_model::{
-    Nanos, NodeId,
+    Nanos,
     partition::{Gap, Gate, GateId, MAX_GAPS, Replica, Row, RowEventKind, StoreId, Version},
 };
 
@@ -66,11 +66,7 @@ pub(super) fn after_failure<'g>(
     if backup.is_some_and(|backup| !is_gone(backup)) {
         return None;
     }
-    let holders: Vec<_> = [Some(row.owner), backup]
-        .into_iter()
-        .flatten()
-        .map(|gate| (gate.node, gate.store))
-        .collect();
+    let holders = row.holders();
     let is_holder = |state: &&GateState| holders.contains(&(state.gate.node, state.gate.store));
     let mut restarted = gates.all.values().filter(is_holder);
     if let Some(restarted) = restarted.clone().find(|state| state.is_live(timing, now)) {
@@ -82,25 +78,28 @@ pub(super) fn after_failure<'g>(
     }
     let spare = spare()?;
     let mut next = appointed(row, spare.gate);
-    next.gaps.push(Gap {
-        holders,
-        until_s: spare.unix_s(now),
-    });
-    if next.gaps.len() > MAX_GAPS {
-        let oldest = next.gaps.remove(0);
-        // No file has the counters of both. The hosts stay, so that an operator can remove them.
-        next.gaps[0]
-            .holders
-            .iter_mut()
-            .for_each(|(_, store)| *store = StoreId(0));
-        next.gaps[0].until_s = next.gaps[0].until_s.max(oldest.until_s);
-    }
+    let until_s = spare.unix_s(now);
+    add_gap(&mut next, Gap { holders, until_s });
     Some(next)
 }
 
-/// Returns the row without the gaps whose hosts an operator has removed; `None` if there is no such gap.
-pub(super) fn without_removed_hosts(row: &Row, is_member: impl Fn(NodeId) -> bool) -> Option<Row> {
-    let stays = |gap: &&Gap| gap.holders.iter().any(|&(node, _)| is_member(node));
+/// Adds the newest gap of a row.
+pub(super) fn add_gap(row: &mut Row, gap: Gap) {
+    row.gaps.push(gap);
+    if row.gaps.len() > MAX_GAPS {
+        let oldest = row.gaps.remove(0);
+        // No file has the counters of both. The hosts stay, so that an operator can remove them.
+        row.gaps[0]
+            .holders
+            .iter_mut()
+            .for_each(|(_, store)| *store = StoreId(0));
+        row.gaps[0].until_s = row.gaps[0].until_s.max(oldest.until_s);
+    }
+}
+
+/// Returns the row without the gaps that are no longer awaited; `None` if there is no such gap.
+pub(super) fn without_abandoned_gaps(row: &Row, is_awaited: impl Fn(&Gap) -> bool) -> Option<Row> {
+    let stays = |gap: &&Gap| is_awaited(gap);
     let is_changed = !row.is_moving && !row.gaps.iter().all(|gap| stays(&gap));
     is_changed.then(|| Row {
         gaps: row.gaps.iter().filter(stays).cloned().collect(),
@@ -122,10 +121,10 @@ pub(super) fn first(owner: Gate, version: Version) -> Row {
 }
 
 /// Returns the row with an owner that continues from its own counters, without a backup.
-fn appointed(row: &Row, owner: Gate) -> Row {
+pub(super) fn appointed(row: &Row, owner: Gate) -> Row {
     let gaps = row.gaps.iter().filter(|gap| !gap.is_closed_by(owner.store));
     Row {
-        epoch: row.epoch + 1,
+        epoch: row.epoch.wrapping_add(1),
         gaps: gaps.cloned().collect(),
         ..first(owner, row.version)
     }

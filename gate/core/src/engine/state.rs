@@ -5,6 +5,7 @@ use core::{net::SocketAddr, time::Duration};
 
 use weir_model::{
     NodeId,
+    message::Shared,
     partition::{self, GateId, GateLease, GatePhase, GateReport, Partition, StoreId},
 };
 
@@ -421,6 +422,13 @@ impl Engine {
     #[must_use]
     pub fn protocol_state(&self) -> impl core::fmt::Debug {
         (&self.ownership, &self.links)
+    }
+
+    /// Sets the table that the gate has found in its file. It grants nothing, and is only offered to the leader.
+    pub fn set_saved_table(&mut self, table: Option<Shared<partition::Table>>) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.saved_table = table;
+        }
     }
 
     /// Handles a message of the leader.

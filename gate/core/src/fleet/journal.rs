@@ -23,6 +23,8 @@ const MIN_ELASTIC_LIFETIME: Duration = Duration::from_secs(10);
 pub(super) struct Journal {
     next: BTreeMap<Key, (Counter, RecordKind)>,
     is_urgent: bool,
+    /// True if rows have changed since the last write, which the next one has to store also without records.
+    has_new_rows: bool,
     started: u64,
     started_at: Duration,
     finished: u64,
@@ -52,6 +54,15 @@ impl Journal {
         self.is_urgent = true;
     }
 
+    pub(super) const fn note_new_rows(&mut self) {
+        self.has_new_rows = true;
+    }
+
+    /// Makes the latest rows urgent, since the gate stops.
+    pub(super) const fn add_last_rows(&mut self) {
+        self.is_urgent |= self.has_new_rows;
+    }
+
     pub(super) const fn has_finished(&self, write: u64) -> bool {
         write <= self.finished
     }
@@ -68,7 +79,9 @@ impl Journal {
     /// Starts the next write, if one is due.
     pub(super) fn flush(&mut self, links: &mut Links, now: Time) {
         let is_due = self.is_urgent || now.monotonic >= self.started_at + LAZY_PERIOD;
-        if is_due && self.finished == self.started && !self.next.is_empty() {
+        let has_news = self.has_new_rows || !self.next.is_empty();
+        if is_due && self.finished == self.started && has_news {
+            self.has_new_rows = false;
             (self.is_urgent, self.started_at) = (false, now.monotonic);
             self.started += 1;
             let records = mem::take(&mut self.next).into_iter();

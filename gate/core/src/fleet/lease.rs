@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use weir_model::{
     Nanos,
+    message::Shared,
     partition::{GateLease, Partition, Table, Version},
 };
 
@@ -43,7 +44,11 @@ impl Lease {
             let length = lease.lease - lease.lease / SLOWNESS_DIVISOR;
             self.end = self.end.max(anchor.saturating_add(length));
         }
-        let Some(changes) = lease.changes.as_ref().filter(|_| lease.version != own) else {
+        // The table of a new fleet may have the version of this one.
+        let is_new = |changes: &&Shared<Table>| {
+            lease.version != own || (is_whole && !changes.is_of_fleet_of(&self.table))
+        };
+        let Some(changes) = lease.changes.as_ref().filter(is_new) else {
             return Vec::new();
         };
         let mut rows = core::mem::take(&mut self.table.rows);

@@ -5,6 +5,7 @@ use core::{net::SocketAddr, num::NonZeroU32, time::Duration};
 
 use weir_model::{
     Nanos, NodeId,
+    message::Shared,
     partition::{
         Gate, GateId, GateLease, GatePhase, GateReport, Partition, Row, RowEvent, StoreId, Table,
         Version,
@@ -48,6 +49,8 @@ pub(crate) struct Fleet {
     store: StoreId,
     pub(crate) phase: GatePhase,
     lease: Lease,
+    /// The table in the file, until the leader has sent one.
+    pub(crate) saved_table: Option<Shared<Table>>,
     roles: Vec<Role>,
     common: Common,
 }
@@ -58,6 +61,7 @@ impl Fleet {
             store,
             phase: GatePhase::Serving,
             lease: Lease::default(),
+            saved_table: None,
             roles: Vec::new(),
             common: Common {
                 journal: Journal::default(),
@@ -146,6 +150,10 @@ impl Fleet {
     ) {
         let is_first = self.lease.anchor.is_none();
         let changed = self.lease.accept(lease);
+        if !changed.is_empty() {
+            self.saved_table = None;
+            self.common.journal.note_new_rows();
+        }
         let missing = self.lease.table.rows.iter().skip(self.roles.len());
         self.roles
             .extend(missing.map(|&(partition, _)| Role::new(partition)));
@@ -258,6 +266,7 @@ impl Fleet {
     pub(crate) fn retire(&mut self, parts: EngineState<'_>) {
         self.phase = GatePhase::Retired;
         parts.links.outputs.push(Output::Report);
+        self.common.journal.add_last_rows();
         self.with_all(parts, |role, _, cx| role.save(cx));
     }
 
@@ -295,7 +304,17 @@ impl Fleet {
             phase: self.phase,
             has_disk: self.has_disk(),
             events,
+            last_table: self.last_table(now.monotonic),
         }
+    }
+
+    /// Rule 18, *new fleets*: returns the table for a leader that may have none.
+    fn last_table(&self, now: Duration) -> Option<Shared<Table>> {
+        if self.lease.holds(now) {
+            return None;
+        }
+        let received = self.table().cloned().map(Shared::new);
+        received.or_else(|| self.saved_table.clone())
     }
 
     fn with_role<T>(

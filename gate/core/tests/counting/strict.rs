@@ -89,7 +89,7 @@ impl Owner {
             for output in outputs {
                 match output {
                     Output::Store(records) => {
-                        self.file = records.last().copied();
+                        self.file = records.last().copied().or(self.file);
                         self.engine.stored(now);
                     }
                     Output::Decided(_, outcome) => decided = Some(*outcome),

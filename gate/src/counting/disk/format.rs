@@ -1,7 +1,8 @@
 //! The format of the file: a line that names it, then one frame for each write.
 //!
 //! A frame is a marker, the length of its content (4 bytes, little-endian), the first 8 bytes of the content's
-//! BLAKE3 hash, and a `weir.gate.v1.Batch`. A later record of a key replaces the earlier ones.
+//! BLAKE3 hash, and a `weir.gate.v1.Batch`. A later record of a key replaces the earlier ones, and so does a
+//! later partition table.
 //!
 //! The first frame states the length up to which writes have finished, and is overwritten after each write. So a
 //! file that was cut short differs from one whose last write was interrupted. Releases that do not know this frame
@@ -12,8 +13,8 @@ use std::{collections::BTreeMap, time::Duration};
 use prost::Message as _;
 use thiserror::Error;
 use weir_gate_core::{Key, Record};
-use weir_model::time::nanos_of;
-use weir_proto::gate::v1::Batch;
+use weir_model::{partition::Table, time::nanos_of};
+use weir_proto::{gate::v1::Batch, partitions::whole_table};
 
 use crate::counting::records::{decode_records, encode_records};
 
@@ -37,6 +38,8 @@ pub(super) enum Damage {
 pub(super) struct Content {
     /// The latest record of each key, unless it has expired.
     pub(super) records: Vec<Record>,
+    /// The latest partition table.
+    pub(super) table: Option<Table>,
     /// The length without a last write that did not finish.
     pub(super) length: u64,
     /// The length that the first frame states.
@@ -45,8 +48,8 @@ pub(super) struct Content {
 }
 
 /// Returns a whole file with one write.
-pub(super) fn file(records: &[Record], unix: Duration) -> Vec<u8> {
-    let frame = frame(records, unix);
+pub(super) fn file(records: &[Record], table: Option<&Table>, unix: Duration) -> Vec<u8> {
+    let frame = frame(records, table, unix);
     [start((start(0).len() + frame.len()) as u64), frame].concat()
 }
 
@@ -59,11 +62,12 @@ pub(super) fn start(length: u64) -> Vec<u8> {
     [HEADER, &frame_of(&batch)].concat()
 }
 
-pub(super) fn frame(records: &[Record], unix: Duration) -> Vec<u8> {
+pub(super) fn frame(records: &[Record], table: Option<&Table>, unix: Duration) -> Vec<u8> {
     frame_of(&Batch {
         unix_ns: nanos_of(unix),
         records: encode_records(records),
         length: None,
+        table: table.map(Into::into),
     })
 }
 
@@ -90,12 +94,14 @@ pub(super) fn read(bytes: &[u8], unix: Duration) -> Content {
     while let Some((frame, after)) = split_frame(rest)
         && let Ok(batch) = Batch::decode(frame)
         && let Ok(records) = decode_records(batch.records)
+        && let Ok(table) = batch.table.map(whole_table).transpose()
     {
         let written = Duration::from_nanos(batch.unix_ns);
         for record in records {
             latest.insert(record.key, record.aged(written, unix));
         }
         content.stated_length = content.stated_length.or(batch.length);
+        content.table = table.or(content.table);
         rest = after;
     }
     let records = latest.into_values();

@@ -38,6 +38,19 @@ pub(crate) async fn follow(directory: PathBuf, own: StoreId, hub: Arc<Hub>) {
     }
 }
 
+/// Deletes the file of a gate that stops, if another gate runs on this host: the next start must not prefer it to
+/// that gate's file. Otherwise it stays, since it has the seed of the keys.
+pub(crate) fn delete_if_replaced(file: &Path) -> io::Result<()> {
+    let directory = file.parent().ok_or(io::ErrorKind::NotFound)?;
+    for store in identities(directory)? {
+        let other = path_of(directory, store);
+        if other != file && open_locked(&other)?.is_none() {
+            return fs::remove_file(file);
+        }
+    }
+    Ok(())
+}
+
 fn visit(path: &Path, store: StoreId, hub: &Hub) -> io::Result<()> {
     let needs = hub.with_engine(|engine, now| {
         let table = engine.table().filter(|_| engine.has_lease(now))?;

@@ -9,12 +9,13 @@ use std::{
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
 use tracing::{error, warn};
 use weir_gate_core::{Key, Record, RecordKind};
-use weir_model::partition::StoreId;
+use weir_model::partition::{StoreId, Table};
 
 use super::format::{self, Content};
 
@@ -30,6 +31,9 @@ pub(crate) struct Store {
     pub(crate) id: StoreId,
     /// The files that were found damaged at the start.
     pub(crate) damaged: Vec<StoreId>,
+    /// The latest partition table, and whether the file has it.
+    table: Option<Arc<Table>>,
+    is_table_written: bool,
     directory: PathBuf,
     /// The locked file; `None` until the first write creates it.
     file: Option<File>,
@@ -48,6 +52,8 @@ impl Store {
         let mut store = Self {
             id: fresh,
             damaged: Vec::new(),
+            table: None,
+            is_table_written: true,
             directory: directory.to_owned(),
             file: None,
             length: OUTDATED,
@@ -76,6 +82,7 @@ impl Store {
                 continue;
             };
             (self.id, self.file) = (id, Some(file));
+            self.table = content.table.map(Arc::new);
             if content.stated_length.is_some() {
                 self.length = content.length;
             }
@@ -88,16 +95,31 @@ impl Store {
         path_of(&self.directory, self.id)
     }
 
+    pub(crate) const fn table(&self) -> Option<&Arc<Table>> {
+        self.table.as_ref()
+    }
+
+    /// Sets the partition table. The next write stores it, if it has changed.
+    pub(crate) fn set_table(&mut self, table: &Table) {
+        let is_same = |known: &Table| known.is_of_fleet_of(table) && known.version == table.version;
+        if !self.table.as_deref().is_some_and(is_same) {
+            self.table = Some(Arc::new(table.clone()));
+            self.is_table_written = false;
+        }
+    }
+
     /// Returns once the records are on the disk.
     pub(crate) fn write(&mut self, records: &[Record], unix: Duration) -> io::Result<()> {
         if let Some(reason) = &self.unreadable {
             return Err(io::Error::other(reason.clone()));
         }
         let file = self.open_at_length(unix)?;
-        let frame = format::frame(records, unix);
+        let table = self.table.as_deref().filter(|_| !self.is_table_written);
+        let frame = format::frame(records, table, unix);
         file.write_all_at(&frame, self.length)?;
         file.sync_data()?;
         self.length += frame.len() as u64;
+        self.is_table_written = true;
         self.remember_marks(records, unix);
         // The length follows the frame to the disk, or a power cut would look like damage.
         file.write_all_at(&format::start(self.length), 0)?;
@@ -142,7 +164,7 @@ impl Store {
         let mut records = content.records;
         records.retain(|one| one.kind != RecordKind::Mark);
         records.extend(self.marks.values().map(aged));
-        let bytes = format::file(&records, unix);
+        let bytes = format::file(&records, self.table.as_deref(), unix);
         fs::create_dir_all(&self.directory)?;
         self.length = OUTDATED;
         let mut locked = None;

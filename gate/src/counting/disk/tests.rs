@@ -65,7 +65,7 @@ fn the_latest_record_of_a_key_holds_until_it_expires() {
 #[test]
 fn a_torn_last_write_is_dropped_and_the_file_goes_on() {
     let (directory, first) = written(&[&[mark(1, 1)]]);
-    let second = format::frame(&[mark(1, 2)], NOW);
+    let second = format::frame(&[mark(1, 2)], None, NOW);
     for length in 0..second.len() {
         let torn = [&first, &second[..length]].concat();
         fs::write(directory.path().join(FILE), torn).unwrap();
@@ -96,7 +96,7 @@ fn a_changed_file_reads_as_damaged_or_has_all_its_marks() {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (mut frames, start) = (Vec::new(), format::start(0).len());
         for count in 0..rng.u64(1..6) {
-            frames.extend(format::frame(&[mark(rng.u64(..3), count)], NOW));
+            frames.extend(format::frame(&[mark(rng.u64(..3), count)], None, NOW));
         }
         let mut bytes = [format::start((start + frames.len()) as u64), frames].concat();
         let whole = format::read(&bytes, NOW);
@@ -128,7 +128,7 @@ fn a_file_that_is_cut_short_while_in_use_is_repaired() {
 #[test]
 fn a_file_without_a_stated_length_opens_and_gets_one() {
     let directory = tempfile::tempdir().unwrap();
-    let earlier = [HEADER, &format::frame(&[mark(1, 1)], NOW)].concat();
+    let earlier = [HEADER, &format::frame(&[mark(1, 1)], None, NOW)].concat();
     fs::write(directory.path().join(FILE), &earlier).unwrap();
     let (mut store, _) = Store::open(directory.path(), StoreId(2), NOW);
     store.write(&[], NOW).unwrap();

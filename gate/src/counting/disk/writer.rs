@@ -28,7 +28,10 @@ pub(crate) fn run(
             .with_engine(|engine, now| engine.set_has_disk(true, now));
     }
     loop {
-        write(&mut store, &writes.recv().ok()?, hub)?;
+        let records = writes.recv().ok()?;
+        hub.upgrade()?
+            .with_engine(|engine, _| engine.table().map(|table| store.set_table(table)));
+        write(&mut store, &records, hub)?;
         hub.upgrade()?.with_engine(|engine, now| engine.stored(now));
     }
 }

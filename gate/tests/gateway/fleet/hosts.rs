@@ -26,19 +26,25 @@ pub(super) fn gate_beside(node: &Node) -> Gate {
         .set_text("peers.listen", free_address())
 }
 
+/// Starts ZooKeeper and nodes, and applies a requests file.
+async fn nodes_with<const HOSTS: usize>(requests: &str) -> (ZooKeeperServer, [Node; HOSTS]) {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let nodes: [Node; HOSTS] = Node::fleet(&zookeeper.connect_string());
+    let file = nodes[0].path("edge.toml");
+    fs::write(&file, requests).unwrap();
+    let mut apply = nodes[0].weir(&["apply", file.to_str().unwrap()]);
+    until("the file is applied", async || {
+        apply.output().unwrap().status.success()
+    })
+    .await;
+    (zookeeper, nodes)
+}
+
 impl<const HOSTS: usize> Fleet<HOSTS> {
     /// Starts the hosts with these limits on one route. `change` may add settings to each gate.
     pub(super) async fn start(limits: &str, change: impl Fn(Gate) -> Gate) -> Self {
-        let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
-        let nodes: [Node; HOSTS] = Node::fleet(&zookeeper.connect_string());
         let backend = Backend::echo().await;
-        let file = nodes[0].path("edge.toml");
-        fs::write(&file, backend.requests(limits)).unwrap();
-        let mut apply = nodes[0].weir(&["apply", file.to_str().unwrap()]);
-        until("the file is applied", async || {
-            apply.output().unwrap().status.success()
-        })
-        .await;
+        let (zookeeper, nodes) = nodes_with(&backend.requests(limits)).await;
         let mut gates = nodes.each_ref().map(|node| change(gate_beside(node)));
         gates.iter_mut().for_each(Gate::spawn);
         for gate in &mut gates {
@@ -52,6 +58,22 @@ impl<const HOSTS: usize> Fleet<HOSTS> {
         };
         fleet.settled(0..HOSTS).await;
         fleet
+    }
+
+    /// Replaces ZooKeeper and the nodes by empty ones, and gives each stopped gate the node of the host before it.
+    pub(super) async fn begin_anew(self, limits: &str) -> Self {
+        drop((self.nodes, self._zookeeper));
+        let (zookeeper, nodes) = nodes_with(&self.backend.requests(limits)).await;
+        let mut sockets = nodes.each_ref().map(|node| node.path("gate.sock"));
+        sockets.rotate_right(1);
+        let mut sockets = sockets.iter();
+        let beside = |gate: Gate| gate.set_text("node.socket", sockets.next().unwrap().display());
+        Self {
+            gates: self.gates.map(beside),
+            nodes,
+            backend: self.backend,
+            _zookeeper: zookeeper,
+        }
     }
 
     /// Runs `weir --json` on a host, and returns its output. It must succeed.

@@ -154,3 +154,19 @@ async fn a_quota_survives_a_crash_during_a_reload() {
     ready(&mut fleet.gates[0]).await;
     assert_eq!(left(&fleet.gates[0]).await, 8);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_fleet_continues_the_quotas_in_the_files_of_its_gates() {
+    let limits = strict_quota(50);
+    let mut fleet = Fleet::<2>::start(&limits, |gate| gate).await;
+    left(&fleet.gates[0]).await;
+    fleet.stop(0, Signal::SIGTERM).await;
+    let before = left(&fleet.gates[1]).await;
+    fleet.stop(1, Signal::SIGTERM).await;
+    let mut fleet = fleet.begin_anew(&limits).await;
+    // This gate has handed its partitions over, so its count is outdated.
+    fleet.start_again(0).await;
+    assert_eq!(fleet.gates[0].get("/", &[]).await.status, 503);
+    fleet.start_again(1).await;
+    assert_eq!(left(&fleet.gates[0]).await, before - 1);
+}
