@@ -18,6 +18,8 @@ pub const PARTITIONS: usize = 256;
 pub const MAX_GAPS: usize = 4;
 /// Maximum number of running gates on a host. There are two while one replaces the other.
 pub const MAX_GATES_PER_HOST: usize = 4;
+/// Maximum number of gates in a table: an owner and two replicas in each row.
+pub const MAX_NAMED_GATES: usize = 3 * PARTITIONS;
 
 /// A 256th of all request keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -238,6 +240,8 @@ pub struct GateReport {
     pub events: Vec<RowEvent>,
     /// Its latest table, or the one in its file, while it has no lease. A leader without a table continues it.
     pub last_table: Option<Shared<Table>>,
+    /// The gates to which it has tried in vain to open a direct link: at most [`MAX_NAMED_GATES`], in order.
+    pub unreached: Vec<GateId>,
 }
 
 /// A gate's statement about one version of a row.
@@ -290,4 +294,6 @@ pub struct GateLease {
     pub base: Version,
     /// The changes after `base`; `None` if there are none.
     pub changes: Option<Shared<Table>>,
+    /// True if the gate is outside the largest group of gates that reach each other.
+    pub is_cut_off: bool,
 }

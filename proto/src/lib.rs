@@ -13,6 +13,7 @@ pub mod partitions;
 pub mod registration;
 mod socket;
 pub mod tallies;
+pub mod tunnel;
 
 pub use error::WireError;
 

@@ -12,8 +12,8 @@ use weir_model::{
     Nanos, NodeId, Term,
     partition::{
         Gap, Gate, GateId, GateLease, GatePhase, GateReport, Heritage, HostGates, MAX_GAPS,
-        MAX_GATES_PER_HOST, PARTITIONS, Partition, Replica, Row, RowEvent, RowEventKind, StoreId,
-        Table, Version,
+        MAX_GATES_PER_HOST, MAX_NAMED_GATES, PARTITIONS, Partition, Replica, Row, RowEvent,
+        RowEventKind, StoreId, Table, Version,
     },
     time::nanos_of,
 };
@@ -151,7 +151,7 @@ impl TryFrom<v1::Table> for Table {
     type Error = WireError;
 
     fn try_from(wire: v1::Table) -> Result<Self, WireError> {
-        let gates = list("table.gates", &wire.gates, 3 * PARTITIONS, Gate::try_from)?;
+        let gates = list("table.gates", &wire.gates, MAX_NAMED_GATES, Gate::try_from)?;
         let gate = |position: u32| required("table.gates", gates.get(position as usize).copied());
         let replica = |wire: v1::Replica| {
             let since = decode_version(wire.since);
@@ -284,6 +284,7 @@ impl From<&GateReport> for v1::GateReport {
             lacks_disk: !report.has_disk,
             events: events.collect(),
             last_table: report.last_table.as_deref().map(Into::into),
+            unreached: report.unreached.iter().map(|gate| gate.0).collect(),
         }
     }
 }
@@ -322,6 +323,12 @@ impl TryFrom<&v1::GateReport> for GateReport {
             has_disk: !wire.lacks_disk,
             events: events.into_iter().flatten().collect(),
             last_table: last_table.map(Arc::new),
+            unreached: list(
+                "report.unreached",
+                &wire.unreached,
+                MAX_NAMED_GATES,
+                |&id| Ok(GateId(id)),
+            )?,
         })
     }
 }
@@ -335,6 +342,7 @@ impl From<GateLease> for v1::GateLease {
             version: encode_version(lease.version),
             base: encode_version(lease.base),
             changes: lease.changes.as_deref().map(Into::into),
+            is_cut_off: lease.is_cut_off,
         }
     }
 }
@@ -354,6 +362,7 @@ impl TryFrom<v1::GateLease> for GateLease {
             version: decode_version(wire.version),
             base: decode_version(wire.base),
             changes: wire.changes.map(convert).transpose()?.map(Arc::new),
+            is_cut_off: wire.is_cut_off,
         })
     }
 }

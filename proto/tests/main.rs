@@ -3,4 +3,5 @@
 #![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
 
 mod coordination;
+mod partitions;
 mod stream;

@@ -1,10 +1,13 @@
 //! The client's side.
 
-use std::io;
+use std::{future::ready, io};
 
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::service_fn;
@@ -38,6 +41,42 @@ pub async fn connect(
     }
 }
 
+/// Like [`connect`], over a stream that is open already. The channel fails for good when the stream ends.
+///
+/// # Errors
+///
+/// If the stream ends, or the peer is not the `expected` one.
+pub async fn connect_over(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    endpoint: &Endpoint,
+    security: &Security,
+    expected: Expected,
+) -> Result<Channel, Error> {
+    let mut stream = Some(stream);
+    let mut take = move || {
+        stream
+            .take()
+            .ok_or(io::Error::from(io::ErrorKind::NotConnected))
+    };
+    match security.clone() {
+        Security::Plain => {
+            let connector = service_fn(move |_| ready(take().map(TokioIo::new)));
+            endpoint.connect_with_connector(connector).await
+        }
+        Security::Tls(credentials) => {
+            let connector = service_fn(move |_| {
+                let (stream, credentials) = (take(), credentials.clone());
+                async move {
+                    handshake(stream?, &credentials, expected)
+                        .await
+                        .map(TokioIo::new)
+                }
+            });
+            endpoint.connect_with_connector(connector).await
+        }
+    }
+}
+
 async fn secured(
     uri: &Uri,
     credentials: &Credentials,
@@ -48,7 +87,14 @@ async fn secured(
         .zip(uri.port_u16())
         .ok_or(io::ErrorKind::InvalidInput)?;
     let host = host.trim_matches(['[', ']']);
-    let stream = dial(host, port).await?;
+    handshake(dial(host, port).await?, credentials, expected).await
+}
+
+async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    credentials: &Credentials,
+    expected: Expected,
+) -> io::Result<TlsStream<S>> {
     let connector = credentials.connector(expected).map_err(io::Error::other)?;
     // Unused: the peer is verified by the node in its certificate.
     let name = ServerName::try_from("weir").map_err(io::Error::other)?;

@@ -29,7 +29,7 @@ pub use accept::{
     Bounds, Connection, HANDSHAKE_TIMEOUT, MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CERTIFICATE,
     MAX_HANDSHAKES_PER_ADDRESS, Peer, accept,
 };
-pub use connect::connect;
+pub use connect::{connect, connect_over};
 pub use credentials::{Credentials, TlsError, TlsFiles};
 pub use dial::{DialError, dial, first_of};
 pub use identity::{Expected, Identity, IdentityError, Role};

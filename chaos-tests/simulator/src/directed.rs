@@ -41,6 +41,7 @@ pub fn scenario(broken: Defect) -> Option<Scenario> {
             Some(keys::demand_grows_tenfold)
         }
         Defect::Gate(weir_gate_core::Mutation::OldCopyAccepted) => Some(gates::copy_arrives_late),
+        Defect::Gate(weir_gate_core::Mutation::ReachIgnored) => Some(gates::links_stay_cut),
         Defect::Gate(weir_gate_core::Mutation::WaitIgnored) => Some(gates::requests_outwait_owner),
         _ => None,
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use weir_gate_core::{Mutation, PARTITIONS, Verdict};
+use weir_model::Nanos;
 use weir_sim::{
     Defect, Settings, Summary, World,
     directed::scenario,
@@ -193,6 +194,55 @@ fn waiting_requests_stay_within_a_strict_rate_when_owner_and_backup_are_lost() {
         world.assert_kept();
         assert!(world.gates.oracle.latest[&Customer::of("strict wait", 0)].has_owner());
     }
+}
+
+#[test]
+fn partitions_move_to_the_largest_group_of_gates() {
+    let script = scenario(Defect::Gate(Mutation::ReachIgnored)).expect("the rule has a script");
+    (1..=4).for_each(|seed| script(seed, None).assert_kept());
+}
+
+/// Returns the hosts of the gates that the leader shows as cut off.
+fn cut_off(world: &World) -> Vec<usize> {
+    let host = world.leader().expect("a host leads");
+    let daemon = world.hosts[host].daemon.as_ref().expect("it runs");
+    let leader = daemon.member.leader().expect("it leads");
+    let now = Nanos(world.gate_time(host).monotonic.as_nanos() as u64);
+    let gates = leader.gates(now).into_iter();
+    let cut_off = gates.filter(|view| view.is_cut_off);
+    cut_off
+        .map(|view| world.index_of_node[&view.gate.node])
+        .collect()
+}
+
+#[test]
+fn a_gate_that_is_cut_off_hands_its_counts_over_and_returns_after_the_repair() {
+    let mut world = fleet(1, 3, PARTITIONS);
+    world.gates.requests_per_step = 0;
+    wait(&mut world, 1_000);
+    let customer = Customer::of("strict day", 0);
+    let (_, count) = ask(&mut world, customer, 1);
+    let host = world.gates.processes[&world.owners(0)[0]].host;
+    world.separate_gates(host, 0..3, Duration::from_secs(15));
+    time_until(&mut world, |world| {
+        let engine = &world.gates.processes[&world.gates.on(host)[0]].engine;
+        engine.statistics(world.gate_time(host)).partitions == 0
+    });
+    wait(&mut world, 3_000);
+    assert_eq!(cut_off(&world), [host]);
+    assert_eq!(ask(&mut world, customer, 1), (Verdict::Within, count + 1));
+    time_until(&mut world, |world| cut_off(world).is_empty());
+}
+
+#[test]
+fn partitions_come_to_rest_when_no_gate_reaches_another() {
+    let mut world = fleet(1, 3, PARTITIONS);
+    (0..3).for_each(|host| world.separate_gates(host, 0..3, LONG));
+    wait(&mut world, 15_000);
+    let moves = world.gates.oracle.tally.moves;
+    wait(&mut world, 10_000);
+    assert_eq!(world.gates.oracle.tally.moves, moves);
+    assert_eq!(cut_off(&world).len(), 2);
 }
 
 #[test]

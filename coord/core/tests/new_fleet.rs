@@ -83,6 +83,7 @@ impl Fleet {
             has_disk: true,
             events: Vec::new(),
             last_table: saved.map(Shared::new),
+            unreached: Vec::new(),
         });
     }
 

@@ -24,6 +24,7 @@ mod members;
 mod message;
 mod owners;
 mod peer;
+mod reach;
 mod recent;
 pub mod routing;
 mod rules;

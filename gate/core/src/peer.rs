@@ -42,6 +42,8 @@ pub(crate) struct Peer {
     /// The time of its last message, or of the start of the link.
     received_at: Duration,
     has_sent_message: bool,
+    /// True if the link leads through the nodes of both hosts.
+    pub(crate) is_tunnelled: bool,
     pending: BTreeMap<u64, Pending>,
     overdue: usize,
 }

@@ -29,11 +29,13 @@ pub enum Mutation {
     ShortFileTrusted,
     /// Rule 17: a lost bucket counts as empty, although requests may still wait for its tokens.
     WaitIgnored,
+    /// Rule 19: a gate does not report the gates that it cannot reach.
+    ReachIgnored,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::LeaseUnchecked,
         Self::OldIncarnationAccepted,
         Self::CountAfterHandOver,
@@ -46,6 +48,7 @@ impl Mutation {
         Self::GapIgnored,
         Self::ShortFileTrusted,
         Self::WaitIgnored,
+        Self::ReachIgnored,
     ];
 }
 

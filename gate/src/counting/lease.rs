@@ -17,7 +17,10 @@ use tonic::Status;
 use tracing::{info, warn};
 use uuid::Uuid;
 use weir_gate_core::TICK;
-use weir_model::{NodeId, partition::GateLease};
+use weir_model::{
+    NodeId,
+    partition::{Gate, GateLease},
+};
 use weir_proto::gate::{
     locked_byte, locks_beside,
     v1::{Introduction, leases_client::LeasesClient},
@@ -44,8 +47,10 @@ pub(crate) struct LeaseClient {
     pub(crate) listening: SocketAddr,
     /// Receives the seed in the table.
     pub(crate) seed: Arc<ArcSwap<Seed>>,
-    /// Receives the other gates in the table.
+    /// Receives the other gates to which this one needs links.
     pub(crate) gates: watch::Sender<Named>,
+    /// The unreached gates among those that it has received last.
+    pub(super) unreached: Vec<Gate>,
     pub(super) gap_log: GapLog,
 }
 
@@ -114,13 +119,21 @@ impl LeaseClient {
     fn accept(&mut self, lease: &GateLease) {
         self.hub.with_engine(|engine, now| {
             engine.accept_lease(lease, now);
-            if let Some(table) = engine.table().filter(|_| lease.changes.is_some()) {
+            let Some(table) = engine.table() else {
+                return;
+            };
+            if lease.changes.is_some() {
                 self.seed.store(Arc::new(Seed::of_fleet(table.seed)));
                 self.gap_log.note(table);
+            }
+            let unreached: Vec<_> = engine.unreached(now).collect();
+            if lease.changes.is_some() || unreached != self.unreached {
                 let gates = table.rows.iter().flat_map(|(_, row)| row.gates());
+                let gates = gates.chain(unreached.iter().copied());
                 let others = gates.filter(|gate| gate.id != self.hub.me());
                 self.gates
                     .send_replace(others.map(|gate| (gate.id, gate)).collect());
+                self.unreached = unreached;
             }
         });
     }

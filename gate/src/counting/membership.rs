@@ -139,6 +139,7 @@ impl Membership {
             listening: listener.local_addr().map_err(failed)?,
             seed: seed.clone(),
             gates,
+            unreached: Vec::new(),
             gap_log,
         };
         let links = Links::new(hub.clone(), greeting, settings.timeout);
@@ -147,7 +148,12 @@ impl Membership {
         tasks.spawn(tick(hub.clone()));
         tasks.spawn(client.run());
         tasks.spawn(orphans::follow(fleet.state_dir.clone(), own, hub.clone()));
-        tasks.spawn(named::run(links.clone(), security.clone(), named_gates));
+        tasks.spawn(named::run(
+            links.clone(),
+            security.clone(),
+            fleet.socket.clone(),
+            named_gates,
+        ));
         let starting = hub.clone();
         let accepting = Some(tasks.spawn(async move {
             // An earlier process may share the listener. Until this one accepts, its address leads there.

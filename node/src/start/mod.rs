@@ -40,7 +40,7 @@ use crate::{
     requests::LocalCopy,
     serve::{
         MAX_WAITING_REQUESTS,
-        gate::{GateRelay, Leases},
+        gate::{GateRelay, Leases, Tunnels},
         locks::{LockHost, LocksService},
     },
 };
@@ -138,6 +138,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
     let relay = GateRelay::default();
+    let tunnels = Tunnels::new(request_sender.clone(), security.clone());
     let tallies = PendingTallies::default();
     let judging =
         (copy.clone()).map(|copy| Judging::start(copy, tallies.clone(), security.clone()));
@@ -191,7 +192,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
                 request_sender.clone(),
                 security.clone(),
                 copy.clone(),
-                relay.clone(),
+                (relay.clone(), tunnels.clone()),
                 tallies.clone(),
             )?;
             tokio::spawn(expire_kept_locks(&zookeeper, weir_loader::now));
@@ -225,7 +226,7 @@ async fn run(config: NodeConfig, resources: OpenedResources) -> anyhow::Result<(
         daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
         if let Some((listener, locks)) = sockets.gates {
-            let leases = Leases::new(config.node.id, advertise, locks);
+            let leases = Leases::new(config.node.id, advertise, locks, tunnels);
             serve_gates(
                 listener,
                 &leases,

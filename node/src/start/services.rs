@@ -20,7 +20,7 @@ use crate::{
     serve::{
         RequestSender,
         admin::AdminService,
-        gate::{EndpointsService, ExperimentFeedService, GateRelay, Leases},
+        gate::{EndpointsService, ExperimentFeedService, GateRelay, Leases, Tunnels},
         http,
         locks::LocksService,
         offenders::OffendersService,
@@ -101,6 +101,7 @@ pub(super) fn serve_gates(
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let services = Server::builder()
         .add_service(leases.server())
+        .add_service(leases.tunnels().entrance())
         .add_service(relay.server())
         .add_service(TalliesService::server(tallies, copy.store().clone()))
         .add_service(EndpointsService::server(discovered))
@@ -159,7 +160,7 @@ pub(super) fn serve_fleet(
     request_sender: RequestSender,
     security: Security,
     copy: Option<LocalCopy>,
-    relay: GateRelay,
+    (relay, tunnels): (GateRelay, Tunnels),
     tallies: PendingTallies,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
@@ -172,6 +173,7 @@ pub(super) fn serve_fleet(
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(coordination)
             .add_optional_service(tallies)
+            .add_service(tunnels.exit())
             .add_service(QuestionsService::server(
                 relay,
                 request_sender.clone(),

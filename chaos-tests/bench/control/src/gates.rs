@@ -35,6 +35,7 @@ impl SimulatedGate {
             has_disk: true,
             events: Vec::new(),
             last_table: None,
+            unreached: Vec::new(),
         })
     }
 

@@ -58,3 +58,18 @@ pub(super) fn requests_outwait_owner(seed: u64, broken: Option<Defect>) -> World
     ask(&mut world, 8_200, 14_000, 1);
     world
 }
+
+/// Cuts an owner off from some or all of four other gates, as the seed says. Their nodes are not affected.
+pub(super) fn links_stay_cut(seed: u64, broken: Option<Defect>) -> World {
+    const HOSTS: usize = 5;
+    let mut world = fleet(seed, HOSTS, broken);
+    world.gates.requests_per_step = 2;
+    world.run_until_ms(10_000);
+    let owner = world.row(0).expect("the fleet has formed").owner;
+    let host = world.index_of_node[&owner.node];
+    let others = (1..HOSTS).skip(seed as usize % (HOSTS - 1));
+    let others = others.map(|distance| (host + distance) % HOSTS);
+    world.separate_gates(host, others, Duration::from_secs(60));
+    world.run_until_ms(24_000);
+    world
+}

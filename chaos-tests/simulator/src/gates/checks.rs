@@ -169,7 +169,14 @@ impl World {
     pub(super) fn observe_health(&mut self) {
         let is_active = |one: &&Process| !matches!(one.stage.0, Stage::Starting | Stage::Retired);
         let active: Vec<_> = self.gates.processes.values().filter(is_active).collect();
-        let are_fit = !active.is_empty() && active.iter().all(|one| self.is_fit(one, &active));
+        let pairs = active
+            .iter()
+            .flat_map(|one| active.iter().map(|other| (one.host, other.host)));
+        let are_otherwise_fit = !active.is_empty()
+            && active.iter().all(|one| self.is_fit(one))
+            && pairs.clone().all(|(from, to)| self.hosts_connect(from, to));
+        let are_fit =
+            are_otherwise_fit && pairs.clone().all(|(from, to)| self.gates_connect(from, to));
         let states: [_; USED_PARTITIONS] = std::array::from_fn(|partition| {
             let rows = active
                 .iter()
@@ -203,14 +210,15 @@ impl World {
                 history.gap_seen_at = self.now;
             }
         }
+        self.check_split(are_otherwise_fit);
         let calm_from = self.faults.calm_from_tick;
         if calm_from.is_some_and(|tick| self.oracle.steps == (tick + RECOVERY_TICKS) * 10) {
             self.check_gates_recovered();
         }
     }
 
-    /// Returns true if a gate runs, has its disk and a recent lease, and reaches all others.
-    fn is_fit(&self, process: &Process, all: &[&Process]) -> bool {
+    /// Returns true if a gate runs, and has its disk and a recent lease.
+    fn is_fit(&self, process: &Process) -> bool {
         let host = self.gates.hosts[process.host];
         let troubled_until = process
             .stopped_until
@@ -219,9 +227,6 @@ impl World {
         troubled_until <= self.now
             && self.now - process.leased_at <= MAX_LEASE_AGE
             && process.engine.has_lease(self.gate_time(process.host))
-            && all
-                .iter()
-                .all(|other| self.gates_connect(process.host, other.host))
     }
 
     /// Checks G8 long after the last fault: each partition has an owner, and lacks no counters that a gate has.

@@ -38,6 +38,19 @@ impl World {
         self.gates.cuts.push((from, to, self.now + duration));
     }
 
+    /// Cuts the gates of a host off from those of others, in both directions, as a firewall does.
+    pub fn separate_gates(
+        &mut self,
+        host: usize,
+        others: impl IntoIterator<Item = usize>,
+        duration: Duration,
+    ) {
+        for other in others {
+            self.cut_gates(host, other, duration);
+            self.cut_gates(other, host, duration);
+        }
+    }
+
     /// Kills all gates that a partition's row names.
     pub fn kill_row(&mut self, partition: usize, back_after: Duration) {
         let named = self.row(partition).into_iter().flat_map(|row| row.gates());
@@ -61,6 +74,9 @@ impl World {
     /// Draws the changes of one tick.
     pub(super) fn disturb_gates(&mut self) {
         let has_recovery = self.faults.calm_from_tick.is_some() && !self.settings.faults;
+        if has_recovery {
+            self.gates.cuts.clear();
+        }
         if self.gates.is_operated && !has_recovery {
             self.operate_gates();
         }
@@ -119,7 +135,8 @@ impl World {
         let most_ms = [50, 600, 4_000][rng.index(3)];
         let duration = rng.up_to_ms(most_ms);
         let until = self.now + duration;
-        match rng.below(27) {
+        let lasting = rng.up_to_ms(20_000);
+        match rng.below(29) {
             0..=5 => self.kill_gate(gate, duration),
             6..=8 => self.stop_gate(gate, duration),
             9..=11 => self.cut_gates(host, other, duration),
@@ -140,6 +157,8 @@ impl World {
                 self.delete_file(store);
             }
             21 => self.kill_row(other % USED_PARTITIONS, duration),
+            27 => self.separate_gates(host, [other], lasting),
+            28 => self.separate_gates(host, 0..self.gates.hosts.len(), lasting),
             24 => self.damage_file(store),
             25 | 26 => {
                 let partition = other % USED_PARTITIONS;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use weir_gate_core::{GateId, Message};
+use weir_gate_core::{Engine, GateId, Message};
 
 use super::state::{GateEvent, Link};
 use crate::world::World;
@@ -18,10 +18,24 @@ impl World {
     pub(super) fn gates_connect(&self, from: usize, to: usize) -> bool {
         let is_cut =
             |&(one, other, until): &(_, _, _)| (one, other) == (from, to) && self.now < until;
+        from == to || (self.hosts_connect(from, to) && !self.gates.cuts.iter().any(is_cut))
+    }
+
+    /// Returns true if the network carries messages from one host to another without delay.
+    pub(super) fn hosts_connect(&self, from: usize, to: usize) -> bool {
         from == to
             || (self.network.connects(from, to, self.now)
-                && self.network.extra_delay(to, self.now).is_none()
-                && !self.gates.cuts.iter().any(is_cut))
+                && self.network.extra_delay(to, self.now).is_none())
+    }
+
+    /// Returns true if a link carries messages now.
+    fn carries(&self, from: usize, to: usize, is_tunnelled: bool) -> bool {
+        let runs = |host: usize| self.hosts[host].daemon.is_some() && !self.is_paused(host);
+        if is_tunnelled {
+            self.hosts_connect(from, to) && runs(from) && runs(to)
+        } else {
+            self.gates_connect(from, to)
+        }
     }
 
     pub(super) fn peers_of(&self, gate: GateId) -> Vec<GateId> {
@@ -55,7 +69,9 @@ impl World {
     pub(super) fn deliver(&mut self, from: GateId, to: GateId) {
         let (now, host) = (self.now, self.gates.processes[&to].host);
         let link = self.gates.processes[&to].links.get(&from);
-        if link.is_none_or(|link| link.inbox.is_empty() || !self.gates_connect(link.host, host)) {
+        if link.is_none_or(|link| {
+            link.inbox.is_empty() || !self.carries(link.host, host, link.is_tunnelled)
+        }) {
             return;
         }
         while let Some(link) = self.gates.process(to).links.get_mut(&from)
@@ -94,7 +110,7 @@ impl World {
         }
     }
 
-    /// Dials the host of each gate that the table names, unless there is a link to that gate.
+    /// Dials the host of each gate that the table names or that is unreached, unless it has a direct link.
     pub(super) fn dial_named(&mut self, gate: GateId) {
         let process = &self.gates.processes[&gate];
         let rows = process
@@ -103,8 +119,14 @@ impl World {
             .into_iter()
             .flat_map(|table| &table.rows);
         let named = rows.flat_map(|(_, row)| row.gates());
-        let missing =
-            named.filter(|other| other.id != gate && !process.links.contains_key(&other.id));
+        let named = named.chain(process.engine.unreached(self.gate_time(process.host)));
+        let lacks_link = |other| {
+            process
+                .links
+                .get(&other)
+                .is_none_or(|link| link.is_tunnelled)
+        };
+        let missing = named.filter(|other| other.id != gate && lacks_link(other.id));
         let hosts: BTreeSet<_> = missing
             .map(|other| self.index_of_node[&other.node])
             .collect();
@@ -114,36 +136,55 @@ impl World {
         }
     }
 
-    /// Links a gate to one that accepts connections on a host.
+    /// Links a gate to one that accepts connections on a host: directly, or else through their nodes.
     pub(super) fn connect(&mut self, gate: GateId, host: usize) {
         let (now, own) = (self.now, self.gates.processes[&gate].host);
         let accepting = self
             .gates
             .matching(|peer| peer.host == host && peer.is_serving() && peer.stopped_until <= now);
         let chosen = accepting.get(self.gates.rng.index(accepting.len()));
-        let is_reached = self.gates_connect(own, host) && self.gates_connect(host, own);
-        let Some(&peer) = chosen.filter(|&&peer| peer != gate && is_reached) else {
+        let Some(&peer) = chosen.filter(|&&peer| peer != gate) else {
             return;
         };
-        // The gate with the lower number keeps a link that it has, and the other one follows its choice.
-        let (lower, higher) = (gate.min(peer), gate.max(peer));
-        if self.gates.processes[&lower].links.contains_key(&higher) {
+        let works = |is_tunnelled| {
+            self.carries(own, host, is_tunnelled) && self.carries(host, own, is_tunnelled)
+        };
+        let is_tunnelled = !works(false);
+        let process = &self.gates.processes[&gate];
+        let needs_tunnel = !process.links.contains_key(&peer)
+            && (process.engine.unreached(self.gate_time(own))).any(|one| one.id == peer);
+        if is_tunnelled && !(needs_tunnel && works(true)) {
             return;
         }
-        if self.gates.processes[&higher].links.contains_key(&lower) {
-            self.close_link(higher, lower);
+        // The gate with the lower number keeps a link that it has, and the other one follows its choice. Only a
+        // direct link replaces a tunnel.
+        let (lower, higher) = (gate.min(peer), gate.max(peer));
+        let kept = self.gates.processes[&lower].links.get(&higher);
+        if kept.is_some_and(|old| is_tunnelled || !old.is_tunnelled) {
+            return;
+        }
+        for (end, other) in [(higher, lower), (lower, higher)] {
+            if self.gates.processes[&end].links.contains_key(&other) {
+                self.close_link(end, other);
+            }
         }
         let number = self.gates.next_number();
         for (end, other, host) in [(gate, peer, host), (peer, gate, own)] {
             let link = Link {
                 number,
                 host,
+                is_tunnelled,
                 inbox: VecDeque::new(),
                 received_at: now,
             };
             self.gates.process(end).links.insert(other, link);
         }
-        self.with_engine(gate, |engine, now| engine.link(peer, now));
-        self.with_engine(peer, |engine, now| engine.link(gate, now));
+        let link = if is_tunnelled {
+            Engine::link_by_tunnel
+        } else {
+            Engine::link
+        };
+        self.with_engine(gate, |engine, now| link(engine, peer, now));
+        self.with_engine(peer, |engine, now| link(engine, gate, now));
     }
 }

@@ -4,14 +4,14 @@
 //! | --- | --- |
 //! | `state.rs` | processes, hosts and events |
 //! | `shell.rs` | the life of a process: start, tick, reports, leases, leave, end |
-//! | `links.rs` | ordered links that stall and break |
+//! | `links.rs` | ordered links that stall and break, and tunnels through the nodes |
 //! | `disk.rs` | files, with slow, failed and lost writes, and with damage |
 //! | `limits.rs`, `traffic.rs` | request limits, and their clients |
 //! | `faults.rs` | failures and planned changes |
 //! | `oracle.rs`, `accounts.rs` | the checks of answers |
-//! | `checks.rs`, `lineage.rs` | the checks of owners, files and committed tables |
+//! | `checks.rs`, `lineage.rs`, `split.rs` | the checks of owners, files and committed tables |
 //!
-//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G9 in `docs/protocol.md`.
+//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G10 in `docs/protocol.md`.
 
 mod accounts;
 mod checks;
@@ -22,5 +22,6 @@ mod lineage;
 mod links;
 pub mod oracle;
 mod shell;
+mod split;
 pub mod state;
 mod traffic;

@@ -16,6 +16,7 @@ use super::{
     accounts::Request,
     limits::{Customer, USED_PARTITIONS},
     oracle::RequestOracle,
+    split::Split,
 };
 use crate::{rng::Rng, settings::Settings};
 
@@ -56,6 +57,8 @@ pub(super) struct Link {
     pub(super) number: u64,
     /// The host of the other end.
     pub(super) host: usize,
+    /// True if it leads through the nodes of both hosts.
+    pub(super) is_tunnelled: bool,
     /// Messages with the time of their arrival; `None` is the end of the connection.
     pub(super) inbox: VecDeque<(Nanos, Option<Message>)>,
     pub(super) received_at: Nanos,
@@ -141,6 +144,8 @@ pub struct Gates {
     pub(super) files: BTreeMap<StoreId, File>,
     /// Pairs of hosts whose gates cannot reach each other, and the end of that.
     pub(crate) cuts: Vec<(usize, usize, Nanos)>,
+    /// The cuts and the gates that have not changed since a time, in which nothing else has failed.
+    pub(super) split: Option<(Split, Nanos)>,
     /// A generator of their own, so that the traffic of packets does not depend on gates.
     pub(super) rng: Rng,
     last_number: u64,
@@ -169,6 +174,7 @@ impl Gates {
             hosts: hosts.collect(),
             files: BTreeMap::new(),
             cuts: Vec::new(),
+            split: None,
             rng,
             last_number: 0,
         }

@@ -1,6 +1,6 @@
 //! The gates that report to the leader, and the ends of their leases.
 
-use alloc::collections::BTreeMap;
+use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
 use weir_model::{
@@ -31,6 +31,8 @@ pub(super) struct Gates {
     /// The end of the leases of earlier terms.
     pub(super) inherited_end: Nanos,
     window_start: Nanos,
+    /// True if a list of unreached gates has changed since the last tick.
+    has_new_reach: bool,
     pub(super) rules: Rules,
 }
 
@@ -47,7 +49,11 @@ pub(super) struct GateState {
     pub(super) phase: GatePhase,
     pub(super) has_disk: bool,
     /// True if its host was drained at the latest report.
-    is_drained: bool,
+    pub(super) is_drained: bool,
+    /// The gates to which it has no direct link.
+    pub(super) unreached: Vec<GateId>,
+    /// True if it is outside the largest group of gates that reach each other.
+    pub(super) is_cut_off: bool,
     /// True if it has received a message within the last lease. Otherwise it gets no lease: a gate that only sends
     /// would keep its partitions for ever.
     is_reached: bool,
@@ -80,7 +86,7 @@ pub(super) struct Census {
     pub(super) running: u32,
     /// True if some gate can take partitions.
     pub(super) has_successor: bool,
-    /// True if a standing or the loads have changed.
+    /// True if a standing, the loads or the links between gates have changed.
     pub(super) has_news: bool,
 }
 
@@ -95,6 +101,8 @@ pub struct GateView {
     pub is_live: bool,
     /// False while it cannot write its state directory.
     pub has_disk: bool,
+    /// True if it is outside the largest group of gates that reach each other, so that its partitions move there.
+    pub is_cut_off: bool,
     /// The number of partitions that it counts.
     pub partitions: u32,
     /// The number of partitions of which it is the backup.
@@ -111,6 +119,7 @@ impl GateView {
             phase: GatePhase::Serving,
             is_live: false,
             has_disk: true,
+            is_cut_off: false,
             partitions: 0,
             backups: 0,
             incomplete: 0,
@@ -155,6 +164,10 @@ impl Gates {
         state.phase = report.phase;
         state.has_disk = report.has_disk;
         state.is_drained = is_drained;
+        if state.unreached != report.unreached {
+            state.unreached.clone_from(&report.unreached);
+            self.has_new_reach = true;
+        }
         let since_answer = report.answered.map(|answered| report.at - answered);
         state.is_reached = since_answer.is_some_and(|since| since < timing.lease);
         true
@@ -211,6 +224,7 @@ impl Gates {
     pub(super) fn tick(&mut self, timing: Timing, now: Nanos) -> Census {
         let kept = timing.lease_expiry_wait() * 2;
         let (mut total, mut active, mut census) = (0, 0, Census::default());
+        census.has_news = core::mem::take(&mut self.has_new_reach);
         self.all.retain(|_, state| {
             total += u64::from(state.window_requests);
             active += u64::from(state.window_requests > 0);
@@ -247,6 +261,8 @@ impl GateState {
             phase: report.phase,
             has_disk: report.has_disk,
             is_drained: false,
+            unreached: Vec::new(),
+            is_cut_off: false,
             is_reached: false,
             has_ended: false,
             lease_end: Nanos::ZERO,
@@ -283,6 +299,7 @@ impl GateState {
             phase: self.phase,
             is_live: self.is_live(timing, now),
             has_disk: self.has_disk,
+            is_cut_off: self.is_cut_off,
             ..GateView::silent(self.gate)
         }
     }

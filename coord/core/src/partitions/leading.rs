@@ -17,6 +17,7 @@ use weir_model::{
 
 use super::{
     gates::{GateState, GateView, Gates},
+    groups,
     heritage::{self, Offers},
     placement::Placement,
     rows,
@@ -173,6 +174,9 @@ impl Partitions {
             return;
         };
         self.offers = Offers::default();
+        if census.has_news {
+            groups::mark_cut_off(&mut self.gates, table);
+        }
         let any_gate = self.gates.all.values().next();
         let unix_s = any_gate.map_or(0, |state| state.unix_s(now));
         let heritage = table.heritage;
@@ -313,6 +317,7 @@ impl Partitions {
                 version: table.version,
                 base,
                 changes,
+                is_cut_off: state.is_cut_off,
             };
             send(state.gate.node, lease);
         }

@@ -8,9 +8,11 @@
 //!   only on the owner's report or for a complete replacement (`rows.rs`).
 //! - **New fleets** (18): a leader without a table continues the one in the gates' files (`heritage.rs`).
 //!
-//! `placement.rs` chooses the gates. Safety does not depend on its choices.
+//! `placement.rs` chooses the gates, within the group that `groups.rs` finds (rule 19). Safety does not depend on
+//! their choices.
 
 mod gates;
+mod groups;
 mod heritage;
 mod leading;
 mod placement;

@@ -23,8 +23,9 @@ const MAX_BALANCING_COPIES: usize = 64;
 struct Candidate {
     gate: Gate,
     is_leaving: bool,
-    /// Its rank for placement: a disk counts first, then a host in service; `None` if it stops.
-    rank: Option<(bool, bool)>,
+    /// Its rank for placement: a disk counts first, then links to the other gates, then a host in service; `None` if
+    /// it stops.
+    rank: Option<(bool, bool, bool)>,
     load: u32,
     /// True if it should have partitions and copies.
     is_wanted: bool,
@@ -38,7 +39,7 @@ impl Candidate {
     /// Returns `None` unless the gate is live.
     fn new(state: &GateState) -> Option<Self> {
         let standing = state.standing?;
-        let rank = (standing.has_disk, !standing.is_drained);
+        let rank = (standing.has_disk, !state.is_cut_off, !standing.is_drained);
         Some(Self {
             gate: state.gate,
             is_leaving: standing.phase == GatePhase::Leaving,
@@ -64,8 +65,8 @@ impl Candidate {
 pub(super) struct Placement(Vec<Candidate>);
 
 impl Placement {
-    /// Divides the partitions between the gates that serve. Drained hosts and gates without a disk get some only
-    /// if there are no others.
+    /// Divides the partitions between the gates that serve. Drained hosts, and gates that are cut off or have no
+    /// disk, get some only if there are no others.
     pub(super) fn new(table: &Table, gates: &Gates) -> Self {
         let mut candidates = Vec::with_capacity(gates.all.len());
         candidates.extend(gates.all.values().filter_map(Candidate::new));

@@ -6,7 +6,7 @@ use core::{net::SocketAddr, time::Duration};
 use weir_model::{
     NodeId,
     message::Shared,
-    partition::{self, GateId, GateLease, GatePhase, GateReport, Partition, StoreId},
+    partition::{self, Gate, GateId, GateLease, GatePhase, GateReport, Partition, StoreId},
 };
 
 use super::ownership::Ownership;
@@ -20,7 +20,9 @@ use crate::{
     message::{Answer, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered},
     owners::Phase,
     peer::{Origin, Peer},
+    reach::Reach,
     recent::Recent,
+    rules::Mutation,
     slots::{HeldSlots, RENEWAL_PERIOD, Slot},
     table::Table,
     time::Time,
@@ -56,6 +58,7 @@ pub struct Statistics {
 pub struct Engine {
     pub(super) ownership: Ownership,
     pub(super) links: Links,
+    reach: Reach,
     pub(super) counts: Counts,
     /// The use of this server's shares, by decisions without an owner.
     pub(super) shares: Table,
@@ -73,6 +76,7 @@ impl Engine {
         Self {
             ownership: Ownership::Members(Members::new(me)),
             links: Links::new(me),
+            reach: Reach::default(),
             counts: Counts::new(max_keys),
             shares: Table::new(max_keys),
             recent: Recent::default(),
@@ -191,6 +195,14 @@ impl Engine {
         }
     }
 
+    /// Adds a link that leads through the nodes of both hosts. The other gate still counts as unreached.
+    pub fn link_by_tunnel(&mut self, member: GateId, now: Time) {
+        self.link(member, now);
+        if let Some(peer) = self.links.peers.get_mut(&member) {
+            peer.is_tunnelled = true;
+        }
+    }
+
     /// Removes a broken link. The server's open requests go to the next owners.
     pub fn unlink(&mut self, member: GateId, now: Time) {
         let Some(peer) = self.links.peers.remove(&member) else {
@@ -271,6 +283,12 @@ impl Engine {
         self.settle_owners(now);
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.tick(EngineState::new(&mut self.counts, &mut self.links, now));
+            if let Some(table) = fleet
+                .table()
+                .filter(|_| !fleet.breaks(Mutation::ReachIgnored))
+            {
+                self.reach.tick(table, &self.links, now.monotonic);
+            }
             self.complete_released(now);
         }
         self.counts.sweep(now);
@@ -411,7 +429,7 @@ impl Engine {
 impl Engine {
     /// Breaks a rule from now on.
     #[cfg(feature = "mutations")]
-    pub fn break_rule(&mut self, mutation: crate::rules::Mutation) {
+    pub fn break_rule(&mut self, mutation: Mutation) {
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.break_rule(mutation);
         }
@@ -454,12 +472,19 @@ impl Engine {
 
     /// Returns the report for the leader. Other gates reach this one, on the host `node`, at `address`.
     pub fn report(&mut self, node: NodeId, address: SocketAddr, now: Time) -> Option<GateReport> {
+        let unreached = self.unreached(now).map(|gate| gate.id).collect();
         let parts = EngineState::new(&mut self.counts, &mut self.links, now);
-        Some(
-            self.ownership
-                .fleet_mut()?
-                .report((node, address), self.statistics.charges, parts),
-        )
+        Some(self.ownership.fleet_mut()?.report(
+            (node, address),
+            self.statistics.charges,
+            unreached,
+            parts,
+        ))
+    }
+
+    /// Returns the gates to which direct links fail. They need a link through a tunnel, and further direct attempts.
+    pub fn unreached(&self, now: Time) -> impl Iterator<Item = Gate> {
+        self.reach.unreached(now.monotonic)
     }
 
     /// Records that the records of [`Output::Store`] are on the disk.

@@ -274,6 +274,7 @@ impl Fleet {
         &mut self,
         (node, address): (NodeId, SocketAddr),
         requests: u64,
+        unreached: Vec<GateId>,
         parts: EngineState<'_>,
     ) -> GateReport {
         let id = parts.links.me;
@@ -305,6 +306,7 @@ impl Fleet {
             has_disk: self.has_disk(),
             events,
             last_table: self.last_table(now.monotonic),
+            unreached,
         }
     }
 

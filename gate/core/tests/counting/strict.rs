@@ -77,6 +77,7 @@ impl Owner {
             version,
             base: Version::default(),
             changes: Some(Shared::new(table)),
+            is_cut_off: false,
         };
         self.engine.accept_lease(&lease, now);
     }

@@ -59,6 +59,7 @@ struct State {
 
 struct Link {
     number: u64,
+    is_tunnelled: bool,
     frames: mpsc::Sender<Frame>,
     /// The server's latest levels, and the time of their arrival.
     levels: (Vec<Level>, Duration),
@@ -159,6 +160,10 @@ impl Hub {
         self.lock().links.contains_key(&member)
     }
 
+    pub(super) fn is_linked_directly(&self, member: GateId) -> bool {
+        (self.lock().links.get(&member)).is_some_and(|link| !link.is_tunnelled)
+    }
+
     /// Sends this server's levels to all others. A full link loses them.
     pub(crate) fn publish_levels(&self, levels: &[Level]) {
         for link in self.lock().links.values() {
@@ -184,10 +189,18 @@ impl Hub {
     }
 
     /// Adds a link. If the member has one already, the server with the lower number keeps the old
-    /// link, and the other server follows its choice.
-    pub(super) fn link(&self, member: GateId, frames: mpsc::Sender<Frame>) -> Option<LinkId> {
+    /// link, and the other server follows its choice. Only a direct link replaces a tunnel.
+    pub(super) fn link(
+        &self,
+        member: GateId,
+        is_tunnelled: bool,
+        frames: mpsc::Sender<Frame>,
+    ) -> Option<LinkId> {
         self.change(|state, now| {
-            if state.is_closed || (self.me < member && state.links.contains_key(&member)) {
+            let is_kept = |old: &Link| is_tunnelled || !old.is_tunnelled;
+            if state.is_closed
+                || (self.me < member && state.links.get(&member).is_some_and(is_kept))
+            {
                 return None;
             }
             state.unlink(member, now);
@@ -199,11 +212,16 @@ impl Hub {
                 member,
                 Link {
                     number,
+                    is_tunnelled,
                     frames,
                     levels,
                 },
             );
-            state.engine.link(member, now);
+            if is_tunnelled {
+                state.engine.link_by_tunnel(member, now);
+            } else {
+                state.engine.link(member, now);
+            }
             Some(LinkId { member, number })
         })
     }

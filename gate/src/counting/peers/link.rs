@@ -3,7 +3,7 @@
 //! All frames that are queued when the connection's task runs leave in one write. So messages are
 //! batched under load, and none waits for a batch.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{fmt::Display, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::Map};
 use tokio::{
@@ -14,11 +14,11 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Request, Response, Status, Streaming,
-    transport::{Endpoint, Server},
+    transport::{Channel, Endpoint, Server},
 };
 use tracing::{error, info, warn};
 use weir_gate_core::GateId;
-use weir_model::NodeId;
+use weir_model::{NodeId, partition::Gate};
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     gate::v1::{
@@ -32,7 +32,7 @@ use weir_tls::{Bounds, Expected, Security, explain};
 
 use super::{
     hub::{Hub, LinkId},
-    wire,
+    tunnel, wire,
 };
 
 /// Maximum number of frames that wait for a link. A link with more is closed.
@@ -68,6 +68,14 @@ pub(crate) fn gate_id(number: u64, certified: Option<NodeId>) -> GateId {
     let material = [host.0.as_bytes().as_slice(), &number.to_le_bytes()].concat();
     let hash = blake3::derive_key("weir gate v1 identity of a run", &material);
     GateId(u64::from_le_bytes(std::array::from_fn(|index| hash[index])))
+}
+
+/// The path of a link.
+#[derive(Clone, Copy)]
+struct Way {
+    /// The address of the other end, for the log.
+    address: Option<SocketAddr>,
+    is_tunnelled: bool,
 }
 
 /// Opens and accepts links.
@@ -120,57 +128,97 @@ impl Links {
         host: Option<NodeId>,
         security: &Security,
     ) -> Result<GateId, String> {
-        let result = timeout(DIAL_TIMEOUT, self.open(address, host, security)).await;
-        result.unwrap_or_else(|_| Err(format!("no answer within {DIAL_TIMEOUT:?}")))
+        let connect = async {
+            let (endpoint, expected) = (endpoint(address)?, expected(host, security));
+            let channel = weir_tls::connect(&endpoint, security, expected).await;
+            channel.map_err(|error| explain(&error))
+        };
+        let certified = host.filter(|_| security.is_authenticated());
+        self.open(
+            connect,
+            certified,
+            Way {
+                address: Some(address),
+                is_tunnelled: false,
+            },
+        )
+        .await
+    }
+
+    /// Opens a link to a gate through the node at `socket`, and through that gate's node.
+    pub(super) async fn dial_by_tunnel(
+        &self,
+        gate: Gate,
+        socket: &Path,
+        security: &Security,
+    ) -> Result<GateId, String> {
+        let connect = async {
+            let stream = tunnel::open(socket, gate).await;
+            let stream = stream.map_err(|status| reason(&status))?;
+            let (endpoint, expected) =
+                (endpoint(gate.address)?, expected(Some(gate.node), security));
+            let channel = weir_tls::connect_over(stream, &endpoint, security, expected).await;
+            channel.map_err(|error| explain(&error))
+        };
+        let certified = security.is_authenticated().then_some(gate.node);
+        self.open(
+            connect,
+            certified,
+            Way {
+                address: Some(gate.address),
+                is_tunnelled: true,
+            },
+        )
+        .await
     }
 
     async fn open(
         &self,
-        address: SocketAddr,
-        host: Option<NodeId>,
-        security: &Security,
+        connect: impl Future<Output = Result<Channel, String>>,
+        certified: Option<NodeId>,
+        way: Way,
     ) -> Result<GateId, String> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|error| explain(&error))?
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES);
-        let host = host.filter(|_| security.is_authenticated());
-        let expected = host.map_or(Expected::AnyCertificate, Expected::Gate);
-        let channel = weir_tls::connect(&endpoint, security, expected).await;
-        let channel = channel.map_err(|error| explain(&error))?;
-        let mut client = PeersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        let (frames, outbound) = self.outbound();
+        let (frames, outbound) = self.outbound(way);
         let opened = async {
-            let mut inbound = client.link(outbound).await?.into_inner();
-            Ok((self.read_hello(&mut inbound, host).await?, inbound))
+            let client = PeersClient::new(connect.await?);
+            let mut client = client.max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let greeted = async {
+                let mut inbound = client.link(outbound).await?.into_inner();
+                Ok((self.read_hello(&mut inbound, certified).await?.0, inbound))
+            };
+            greeted.await.map_err(|status: Status| reason(&status))
         };
-        let (member, inbound) = opened.await.map_err(|status: Status| reason(&status))?;
-        tokio::spawn(self.clone().run(member, Some(address), frames, inbound));
+        let opened = timeout(DIAL_TIMEOUT, opened).await;
+        let (member, inbound) =
+            opened.map_err(|_| format!("no answer within {DIAL_TIMEOUT:?}"))??;
+        tokio::spawn(self.clone().run(member, way, frames, inbound));
         Ok(member)
     }
 
     /// Returns the queue of a new link, with this server's greeting in it.
-    fn outbound(&self) -> (mpsc::Sender<Frame>, ReceiverStream<Frame>) {
+    fn outbound(&self, way: Way) -> (mpsc::Sender<Frame>, ReceiverStream<Frame>) {
         let (frames, queue) = mpsc::channel(MAX_QUEUED_FRAMES);
         let kind = Some(Kind::Hello(Hello {
             member: self.greeting.number,
             seed_check: self.greeting.seed_check,
+            is_tunnelled: way.is_tunnelled,
         }));
         // The new queue has room.
         let _ = frames.try_send(Frame { kind });
         (frames, ReceiverStream::new(queue))
     }
 
+    /// Returns the other server, and whether it says that the link leads through a tunnel.
     async fn read_hello(
         &self,
         inbound: &mut Streaming<Frame>,
         certified: Option<NodeId>,
-    ) -> Result<GateId, Status> {
+    ) -> Result<(GateId, bool), Status> {
         let first = timeout(self.max_silence, inbound.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no Hello arrived"))??;
         match first.and_then(|frame| frame.kind) {
             Some(Kind::Hello(hello)) if hello.seed_check == self.greeting.seed_check => {
-                Ok(gate_id(hello.member, certified))
+                Ok((gate_id(hello.member, certified), hello.is_tunnelled))
             }
             Some(Kind::Hello(_)) => Err(Status::failed_precondition(
                 "the servers have different secrets; set the same WEIR_PEERS_SECRET on all that are in no fleet",
@@ -183,7 +231,7 @@ impl Links {
     async fn run(
         self,
         member: GateId,
-        address: Option<SocketAddr>,
+        way: Way,
         frames: mpsc::Sender<Frame>,
         mut inbound: Streaming<Frame>,
     ) {
@@ -198,11 +246,18 @@ impl Links {
             };
             first = Some(Ok(frame));
         }
-        let Some(link) = self.hub.link(member, frames) else {
+        let Some(link) = self.hub.link(member, way.is_tunnelled, frames) else {
             return;
         };
-        let address = address.map(tracing::field::display);
-        info!(address, "linked to a server");
+        let address = way.address.map(tracing::field::display);
+        if way.is_tunnelled {
+            warn!(
+                address,
+                "linked to a gate through the nodes, since it cannot be reached directly"
+            );
+        } else {
+            info!(address, "linked to a server");
+        }
         let ended = self
             .receive(link, tokio_stream::iter(first).chain(inbound))
             .await;
@@ -259,11 +314,28 @@ impl Peers for Links {
             .filter(|_| self.greeting.is_in_fleet)
             .and_then(|peer| peer.identity?.gate);
         let mut inbound = request.into_inner();
-        let member = self.read_hello(&mut inbound, certified).await?;
-        let (frames, outbound) = self.outbound();
-        tokio::spawn(self.clone().run(member, address, frames, inbound));
+        let (member, is_tunnelled) = self.read_hello(&mut inbound, certified).await?;
+        let way = Way {
+            address,
+            is_tunnelled,
+        };
+        let (frames, outbound) = self.outbound(way);
+        tokio::spawn(self.clone().run(member, way, frames, inbound));
         Ok(Response::new(outbound.map(Ok)))
     }
+}
+
+fn endpoint(address: impl Display) -> Result<Endpoint, String> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"));
+    Ok(endpoint
+        .map_err(|error| explain(&error))?
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES))
+}
+
+fn expected(host: Option<NodeId>, security: &Security) -> Expected {
+    let host = host.filter(|_| security.is_authenticated());
+    host.map_or(Expected::AnyCertificate, Expected::Gate)
 }
 
 /// Returns the message of a server's refusal, or the cause of a broken connection.

@@ -7,4 +7,5 @@ pub(crate) mod hub;
 pub(crate) mod link;
 pub(crate) mod listed;
 pub(crate) mod named;
+mod tunnel;
 mod wire;

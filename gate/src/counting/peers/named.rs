@@ -1,27 +1,34 @@
-//! Keeps a link to every gate that the partition table names.
+//! Keeps a link to every gate that the partition table names: a direct one, or else one through the nodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
     time::sleep,
 };
+use tracing::debug;
 use weir_model::partition::{Gate, GateId};
 use weir_tls::Security;
 
-use super::{failures::Failures, link::Links};
+use super::{failures::Failures, hub::Hub, link::Links};
 
 /// The pause between two checks of a link. It doubles after each failure.
 const MIN_PAUSE: Duration = Duration::from_millis(25);
 /// The longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(400);
 
-/// The other gates in the partition table.
+/// The other gates in the partition table, and earlier ones that only a tunnel reaches.
 pub(crate) type Named = BTreeMap<GateId, Gate>;
 
 /// Runs until the sender is gone. It closes no link: a gate that is no longer named still asks others.
-pub(crate) async fn run(links: Links, security: Security, mut named: watch::Receiver<Named>) {
+/// `socket` is that of the node.
+pub(crate) async fn run(
+    links: Links,
+    security: Security,
+    socket: PathBuf,
+    mut named: watch::Receiver<Named>,
+) {
     let mut tasks = JoinSet::new();
     let mut running: BTreeMap<GateId, AbortHandle> = BTreeMap::new();
     while named.changed().await.is_ok() {
@@ -31,19 +38,24 @@ pub(crate) async fn run(links: Links, security: Security, mut named: watch::Rece
         }
         while tasks.try_join_next().is_some() {}
         for (&id, &gate) in named.iter() {
-            let start = || tasks.spawn(keep(links.clone(), security.clone(), gate));
+            let start = || tasks.spawn(keep(links.clone(), security.clone(), socket.clone(), gate));
             running.entry(id).or_insert_with(start);
         }
     }
 }
 
-async fn keep(links: Links, security: Security, gate: Gate) {
+async fn keep(links: Links, security: Security, socket: PathBuf, gate: Gate) {
     let (mut failures, mut pause) = (Failures::default(), MIN_PAUSE);
     loop {
-        if links.hub().is_linked(gate.id) {
+        if links.hub().is_linked_directly(gate.id) {
             pause = MIN_PAUSE;
             sleep(MAX_PAUSE / 4).await;
             continue;
+        }
+        if needs_tunnel(links.hub(), gate.id)
+            && let Err(reason) = links.dial_by_tunnel(gate, &socket, &security).await
+        {
+            debug!(address = %gate.address, reason, "cannot reach a gate through the nodes");
         }
         let failure = links
             .dial(gate.address, Some(gate.node), &security)
@@ -56,4 +68,9 @@ async fn keep(links: Links, security: Security, gate: Gate) {
         sleep(pause).await;
         pause = MAX_PAUSE.min(pause * 2);
     }
+}
+
+fn needs_tunnel(hub: &Hub, gate: GateId) -> bool {
+    !hub.is_linked(gate)
+        && hub.with_engine(|engine, now| engine.unreached(now).any(|one| one.id == gate))
 }

@@ -43,9 +43,14 @@ async fn nodes_with<const HOSTS: usize>(requests: &str) -> (ZooKeeperServer, [No
 impl<const HOSTS: usize> Fleet<HOSTS> {
     /// Starts the hosts with these limits on one route. `change` may add settings to each gate.
     pub(super) async fn start(limits: &str, change: impl Fn(Gate) -> Gate) -> Self {
+        Self::start_with(limits, |gate, _| change(gate)).await
+    }
+
+    /// Like [`Fleet::start`], for settings that depend on the gate's node.
+    pub(super) async fn start_with(limits: &str, change: impl Fn(Gate, &Node) -> Gate) -> Self {
         let backend = Backend::echo().await;
         let (zookeeper, nodes) = nodes_with(&backend.requests(limits)).await;
-        let mut gates = nodes.each_ref().map(|node| change(gate_beside(node)));
+        let mut gates = nodes.each_ref().map(|node| change(gate_beside(node), node));
         gates.iter_mut().for_each(Gate::spawn);
         for gate in &mut gates {
             ready(gate).await;

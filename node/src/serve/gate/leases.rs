@@ -29,6 +29,8 @@ use weir_proto::{
     partitions::v1,
 };
 
+use super::Tunnels;
+
 /// Maximum number of leases that wait for a gate. Further ones are dropped; the next one replaces them.
 const MAX_WAITING_LEASES: usize = 8;
 /// Time limit for the first report of a stream.
@@ -49,6 +51,7 @@ struct Shared {
     advertise: String,
     /// The file in which each running gate locks a byte.
     locks: File,
+    tunnels: Tunnels,
     state: Mutex<State>,
 }
 
@@ -63,11 +66,12 @@ struct State {
 impl Leases {
     /// Creates the state of a host without gates. Other nodes reach the host at `advertise`.
     #[must_use]
-    pub fn new(node: NodeId, advertise: String, locks: File) -> Self {
+    pub fn new(node: NodeId, advertise: String, locks: File, tunnels: Tunnels) -> Self {
         Self(Arc::new(Shared {
             node,
             advertise,
             locks,
+            tunnels,
             state: Mutex::default(),
         }))
     }
@@ -76,6 +80,12 @@ impl Leases {
     #[must_use]
     pub fn server(&self) -> leases_server::LeasesServer<Self> {
         leases_server::LeasesServer::new(self.clone())
+    }
+
+    /// Returns the tunnels, which end at the gates that are attached here.
+    #[must_use]
+    pub fn tunnels(&self) -> &Tunnels {
+        &self.0.tunnels
     }
 
     /// Returns the news of the gates for the node's next report.
@@ -102,6 +112,7 @@ impl Leases {
             return;
         }
         info!(%address, "a gate has attached");
+        self.0.tunnels.gates().insert(gate, address);
         let was_locked = self.is_locked(gate) == Some(true);
         while let Some(report) = self.next(&mut reports).await
             && report.gate.id == gate
@@ -110,6 +121,9 @@ impl Leases {
         }
         (self.lock().streams).retain(|_, known| !known.same_channel(&outbox));
         drop(outbox);
+        if !self.lock().streams.contains_key(&gate) {
+            self.0.tunnels.gates().remove(&gate);
+        }
         if was_locked && self.is_released(gate).await {
             info!(%address, "a gate has ended");
             self.lock().news.record_end(gate, weir_loader::now());

@@ -4,8 +4,10 @@ mod endpoints;
 mod experiments;
 mod leases;
 mod relay;
+mod tunnels;
 
 pub use endpoints::EndpointsService;
 pub use experiments::ExperimentFeedService;
 pub use leases::Leases;
 pub use relay::GateRelay;
+pub use tunnels::{TunnelEntrance, TunnelExit, Tunnels};
