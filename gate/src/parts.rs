@@ -42,6 +42,11 @@ impl RunningGate {
 
     /// Returns the reason why the gate should get no requests now, if there is one.
     pub(crate) fn obstacle(&self) -> Option<&'static str> {
+        self.own_obstacle().or_else(|| self.counting.handicap())
+    }
+
+    /// Returns an obstacle that does not follow from a comparison with other gates.
+    fn own_obstacle(&self) -> Option<&'static str> {
         let ratelimit = self.ratelimit.as_ref();
         let obstacles = [
             (self.is_stopping.load(Relaxed), "the gate is stopping"),

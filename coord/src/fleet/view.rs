@@ -23,6 +23,12 @@ impl Fleet {
         self.member.leader()
     }
 
+    /// Returns true if this node was removed from the fleet.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.member.is_removed()
+    }
+
     /// Returns the members.
     #[must_use]
     pub fn members(&self) -> &[MemberRecord] {

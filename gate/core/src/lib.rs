@@ -25,6 +25,7 @@ mod message;
 mod owners;
 mod peer;
 mod reach;
+mod readiness;
 mod recent;
 pub mod routing;
 mod rules;
@@ -45,6 +46,7 @@ pub use message::{
     Replication,
 };
 pub use owners::{Phase, Row};
+pub use readiness::Handicap;
 pub use rules::Mutation;
 pub use slots::Slot;
 pub use time::{MAX_CLOCK_SKEW, TICK, Time};

@@ -65,10 +65,17 @@ impl Links {
     }
 
     /// Sends this server's phase and some rows to all others. They close a link that stays silent.
-    pub(crate) fn announce(&mut self, phase: Phase, rows: &[(Partition, Row)]) {
+    pub(crate) fn announce(&mut self, phase: Phase, has_lease: bool, rows: &[(Partition, Row)]) {
         for &to in self.peers.keys() {
             let rows = rows.to_vec();
-            (self.outputs).push(Output::Send(to, Message::Status { phase, rows }));
+            (self.outputs).push(Output::Send(
+                to,
+                Message::Status {
+                    phase,
+                    rows,
+                    has_lease,
+                },
+            ));
         }
     }
 

@@ -38,7 +38,14 @@ impl Members {
     /// Sends all rows on a new link.
     pub(crate) fn link(&self, member: GateId, links: &mut Links) {
         let (phase, rows) = (self.phase, self.owners.rows().collect());
-        links.send(member, Message::Status { phase, rows });
+        links.send(
+            member,
+            Message::Status {
+                phase,
+                rows,
+                has_lease: false,
+            },
+        );
     }
 
     pub(crate) fn unlink(&mut self, member: GateId) {
@@ -79,7 +86,7 @@ impl Members {
         self.owners.accept(partition, row);
         // Another move makes this row greater than any that this server has received.
         let row = self.owners.pass(partition, self.me);
-        links.announce(self.phase, &[(partition, row)]);
+        links.announce(self.phase, false, &[(partition, row)]);
     }
 
     /// Returns the epoch of a partition, whoever owns it.
@@ -131,7 +138,7 @@ impl Members {
             }
         }
         if !taken.is_empty() {
-            links.announce(self.phase, &taken);
+            links.announce(self.phase, false, &taken);
         }
         if self.moving.is_none()
             && let Some((partition, to)) = self.next_move()

@@ -26,6 +26,8 @@ pub enum Message {
         phase: Phase,
         /// Owners of partitions.
         rows: Vec<(Partition, Row)>,
+        /// True if the sender is a gate of a fleet, and has a lease.
+        has_lease: bool,
     },
     /// A charge for the owner. A server that is not the owner passes it on.
     Ask {

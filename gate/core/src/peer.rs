@@ -12,6 +12,8 @@ const MAX_PENDING: usize = 16_384;
 /// Time without a message after which a backup is replaced, and a server with an overdue answer gets no more
 /// requests.
 const MAX_SILENCE: Duration = Duration::from_millis(300);
+/// Time without a message after which the last status of a server no longer counts.
+const MAX_STATUS_AGE: Duration = Duration::from_millis(800);
 
 /// The receiver of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +46,8 @@ pub(crate) struct Peer {
     has_sent_message: bool,
     /// True if the link leads through the nodes of both hosts.
     pub(crate) is_tunnelled: bool,
+    /// True if its latest status has said that it has a lease.
+    pub(crate) had_lease: bool,
     pending: BTreeMap<u64, Pending>,
     overdue: usize,
 }
@@ -62,6 +66,11 @@ impl Peer {
 
     pub(crate) const fn has_sent_message(&self) -> bool {
         self.has_sent_message
+    }
+
+    /// Returns true if it has said recently that it has a lease.
+    pub(crate) fn has_lease(&self, now: Duration) -> bool {
+        self.had_lease && now <= self.received_at + MAX_STATUS_AGE
     }
 
     pub(crate) fn has_pending(&self) -> bool {

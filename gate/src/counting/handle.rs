@@ -12,7 +12,7 @@ use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
 };
-use weir_gate_core::{Charge, Key, Outcome, Verdict};
+use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict};
 use weir_proto::gate::v1::Level;
 
 use super::{
@@ -116,6 +116,23 @@ impl Counting {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         *self.0.membership.is_ready.borrow()
+    }
+
+    /// Returns the reason why this gate of a fleet serves worse than the others, if there is one.
+    #[must_use]
+    pub fn handicap(&self) -> Option<&'static str> {
+        if self.0.membership.is_removed.load(Ordering::Relaxed) {
+            return Some("its host was removed from the fleet");
+        }
+        let handicap = self.hub().with_engine(|engine, now| engine.handicap(now));
+        handicap.map(|handicap| match handicap {
+            Handicap::CutOff => {
+                "it is cut off from other gates; check the port of `[peers] listen`"
+            }
+            Handicap::WithoutLease => {
+                "it has no lease although other gates have one; check its node"
+            }
+        })
     }
 
     /// Returns the number of partitions whose owner this gate of a fleet cannot reach now.

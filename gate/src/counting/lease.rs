@@ -1,6 +1,13 @@
 //! Sends the gate's reports to its node, and applies the leases that come back.
 
-use std::{fs::File, net::SocketAddr, sync::Arc};
+use std::{
+    fs::File,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use arc_swap::ArcSwap;
 use nix::{
@@ -13,7 +20,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::{info, warn};
 use uuid::Uuid;
 use weir_gate_core::TICK;
@@ -51,6 +58,8 @@ pub(crate) struct LeaseClient {
     pub(crate) gates: watch::Sender<Named>,
     /// The unreached gates among those that it has received last.
     pub(super) unreached: Vec<Gate>,
+    /// Receives true while the node says that the host was removed.
+    pub(super) is_removed: Arc<AtomicBool>,
     pub(super) gap_log: GapLog,
 }
 
@@ -76,7 +85,10 @@ impl LeaseClient {
         let introduction = Introduction {
             certified_host: certified_host.unwrap_or_default(),
         };
-        let host = client.introduce(introduction).await?.into_inner();
+        let host = client.introduce(introduction).await;
+        let is_removed = matches!(&host, Err(status) if status.code() == Code::FailedPrecondition);
+        self.is_removed.store(is_removed, Relaxed);
+        let host = host?.into_inner();
         let node =
             NodeId(Uuid::from_slice(&host.node).map_err(|error| Status::from_error(error.into()))?);
         let address = self.address(&host.advertise).await?;

@@ -4,7 +4,7 @@ use std::{
     hash::{BuildHasher as _, RandomState},
     net::{Ipv6Addr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, mpsc},
+    sync::{Arc, atomic::AtomicBool, mpsc},
     thread,
     time::Duration,
 };
@@ -52,6 +52,8 @@ pub(super) struct Membership {
     pub(super) seed: Arc<ArcSwap<Seed>>,
     /// True from the time when the server first reached the owners.
     pub(super) is_ready: watch::Receiver<bool>,
+    /// True while the node says that the host was removed from the fleet.
+    pub(super) is_removed: Arc<AtomicBool>,
     /// The file of counters, in a fleet.
     pub(super) file: Option<PathBuf>,
     accepting: Option<AbortHandle>,
@@ -89,6 +91,7 @@ impl Membership {
             hub,
             seed: Arc::new(ArcSwap::from_pointee(seed)),
             is_ready: watch::channel(true).1,
+            is_removed: Arc::default(),
             file: None,
             accepting,
             _tasks: tasks,
@@ -132,6 +135,7 @@ impl Membership {
 
         let seed = Arc::new(ArcSwap::from_pointee(seed));
         let (gates, named_gates) = watch::channel(named::Named::new());
+        let is_removed = Arc::<AtomicBool>::default();
         let client = LeaseClient {
             hub: hub.clone(),
             settings: fleet.clone(),
@@ -140,6 +144,7 @@ impl Membership {
             seed: seed.clone(),
             gates,
             unreached: Vec::new(),
+            is_removed: is_removed.clone(),
             gap_log,
         };
         let links = Links::new(hub.clone(), greeting, settings.timeout);
@@ -165,6 +170,7 @@ impl Membership {
             hub,
             seed,
             is_ready,
+            is_removed,
             file,
             accepting,
             _tasks: tasks,

@@ -280,6 +280,9 @@ impl Daemon {
             let leader = fleet.leader().map(|_| fleet.zookeeper());
             experiments.tick(leader, self.enforcement.policy());
         }
+        if let Some((gates, fleet)) = self.gates.as_ref().zip(self.coordination.fleet()) {
+            gates.set_removed(fleet.is_removed());
+        }
         if let Some(mut report) = self.enforcement.report() {
             if let (FromNode::Report(report), Some(gates)) = (&mut report, &self.gates) {
                 report.gates = gates.take_news();

@@ -21,6 +21,7 @@ use crate::{
     owners::Phase,
     peer::{Origin, Peer},
     reach::Reach,
+    readiness::{Handicap, Readiness},
     recent::Recent,
     rules::Mutation,
     slots::{HeldSlots, RENEWAL_PERIOD, Slot},
@@ -59,6 +60,7 @@ pub struct Engine {
     pub(super) ownership: Ownership,
     pub(super) links: Links,
     reach: Reach,
+    readiness: Readiness,
     pub(super) counts: Counts,
     /// The use of this server's shares, by decisions without an owner.
     pub(super) shares: Table,
@@ -77,6 +79,7 @@ impl Engine {
             ownership: Ownership::Members(Members::new(me)),
             links: Links::new(me),
             reach: Reach::default(),
+            readiness: Readiness::default(),
             counts: Counts::new(max_keys),
             shares: Table::new(max_keys),
             recent: Recent::default(),
@@ -135,7 +138,8 @@ impl Engine {
                 _,
             ) => self.give_back(charge, block, hops, now),
             (Message::Slots { slots, hops }, _) => self.renew_slots(slots, hops, now),
-            (Message::Status { phase, rows }, Ownership::Members(members)) => {
+            (Message::Status { has_lease, .. }, Ownership::Fleet(_)) => peer.had_lease = has_lease,
+            (Message::Status { phase, rows, .. }, Ownership::Members(members)) => {
                 if members.accept_status(from, phase, &rows) {
                     self.settle_owners(now);
                 }
@@ -174,7 +178,7 @@ impl Engine {
                     EngineState::new(&mut self.counts, &mut self.links, now),
                 );
             }
-            (Message::Status { .. } | Message::Replication { .. } | Message::Recovered(_), _) => {}
+            (Message::Replication { .. } | Message::Recovered(_), _) => {}
         }
     }
 
@@ -186,7 +190,15 @@ impl Engine {
             Ownership::Members(members) => members.link(member, &mut self.links),
             Ownership::Fleet(fleet) => {
                 let (phase, rows) = (Phase::Active, Vec::new());
-                self.links.send(member, Message::Status { phase, rows });
+                let has_lease = fleet.has_lease(now.monotonic);
+                self.links.send(
+                    member,
+                    Message::Status {
+                        phase,
+                        rows,
+                        has_lease,
+                    },
+                );
                 fleet.link(
                     member,
                     EngineState::new(&mut self.counts, &mut self.links, now),
@@ -279,7 +291,9 @@ impl Engine {
             self.held_slots.renewed_at = now.monotonic;
             self.route_slots(self.held_slots.all.iter().copied().collect(), 0, now);
         }
-        self.links.announce(phase, &[]);
+        let has_lease = self.has_lease(now);
+        self.links.announce(phase, has_lease, &[]);
+        self.readiness.tick(has_lease, &self.links, now.monotonic);
         self.settle_owners(now);
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.tick(EngineState::new(&mut self.counts, &mut self.links, now));
@@ -458,6 +472,7 @@ impl Engine {
         else {
             return;
         };
+        self.readiness.is_cut_off = lease.is_cut_off;
         if fleet.table().is_none() {
             // Keys of the time before have another seed.
             Partition::all().for_each(|partition| self.counts.debts.clear(partition));
@@ -545,6 +560,12 @@ impl Engine {
     #[must_use]
     pub fn has_lease(&self, now: Time) -> bool {
         (self.ownership.fleet()).is_some_and(|fleet| fleet.has_lease(now.monotonic))
+    }
+
+    /// Returns the reason why this gate serves worse than the others, if there is one.
+    #[must_use]
+    pub fn handicap(&self, now: Time) -> Option<Handicap> {
+        self.readiness.handicap(self.has_lease(now), now.monotonic)
     }
 
     /// Returns false while writes fail.

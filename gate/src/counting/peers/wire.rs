@@ -22,7 +22,12 @@ use crate::counting::records::{
 
 pub(super) fn encode(message: Message) -> Frame {
     let kind = match message {
-        Message::Status { phase, rows } => Kind::Status(v1::Status {
+        Message::Status {
+            phase,
+            rows,
+            has_lease,
+        } => Kind::Status(v1::Status {
+            has_lease,
             phase: match phase {
                 Phase::Joining => v1::Phase::Joining,
                 Phase::Active => v1::Phase::Active,
@@ -88,6 +93,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
     Ok(Some(match frame.kind {
         None | Some(Kind::Hello(_) | Kind::Levels(_)) => return Ok(None),
         Some(Kind::Status(status)) => Message::Status {
+            has_lease: status.has_lease,
             phase: match status.phase() {
                 v1::Phase::Unspecified | v1::Phase::Joining => Phase::Joining,
                 v1::Phase::Active => Phase::Active,

@@ -16,7 +16,7 @@ use super::{
     hosts::Fleet,
     strict::{left, strict_quota},
 };
-use crate::gateway::support::{Gate, free_address, until};
+use crate::gateway::support::{Gate, free_address};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -108,10 +108,12 @@ async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes
     victim.send_replace(Some((apart.running()[0], ports.borrow()[host])));
     fleet.settled([(host + 1) % 3, (host + 2) % 3]).await;
     assert_eq!(left(other).await, before - 1);
+    assert_eq!(other.page("/readyz").await.status, 200);
+    let readiness = apart.page("/readyz").await;
+    assert!(
+        readiness.status == 503 && readiness.body.contains("cut off"),
+        "{readiness:?}"
+    );
     victim.send_replace(None);
-    until("it owns partitions again", async || {
-        apart.get("/", &[]).await;
-        apart.metric("weir_partitions_owned").await > 0.0
-    })
-    .await;
+    apart.metric_reaches("weir_gate_ready", 1.0).await;
 }

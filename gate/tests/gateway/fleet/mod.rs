@@ -6,6 +6,7 @@ mod figures;
 mod files;
 mod hosts;
 mod owners;
+mod readiness;
 mod rollout;
 mod strict;
 mod traffic;

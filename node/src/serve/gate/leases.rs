@@ -61,6 +61,7 @@ struct State {
     streams: BTreeMap<GateId, Outbox>,
     /// The foreign identity that was logged last.
     refused: Option<Vec<u8>>,
+    is_removed: bool,
 }
 
 impl Leases {
@@ -94,6 +95,11 @@ impl Leases {
         self.lock().news.take(weir_loader::now())
     }
 
+    /// Sets whether this host was removed from the fleet. Its gates are refused meanwhile, with that reason.
+    pub fn set_removed(&self, is_removed: bool) {
+        self.lock().is_removed = is_removed;
+    }
+
     /// Sends a lease to its gate, if that is attached and reads its stream.
     pub fn deliver(&self, lease: GateLease) {
         if let Some(outbox) = self.lock().streams.get(&lease.gate) {
@@ -116,6 +122,7 @@ impl Leases {
         let was_locked = self.is_locked(gate) == Some(true);
         while let Some(report) = self.next(&mut reports).await
             && report.gate.id == gate
+            && !self.lock().is_removed
         {
             self.lock().news.record(report);
         }
@@ -181,6 +188,11 @@ impl leases_server::Leases for Leases {
     type AttachStream = ReceiverStream<Result<v1::GateLease, Status>>;
 
     async fn introduce(&self, request: Request<Introduction>) -> Result<Response<Host>, Status> {
+        if self.lock().is_removed {
+            return Err(Status::failed_precondition(
+                "this host was removed from the fleet; restart weir-node to join again",
+            ));
+        }
         let (own, shown) = (self.0.node, request.into_inner().certified_host);
         if shown.is_empty() || shown == own.0.as_bytes() {
             return Ok(Response::new(Host {

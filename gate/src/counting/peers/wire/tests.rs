@@ -106,6 +106,7 @@ fn messages_survive_the_wire() {
         Message::Status {
             phase: Phase::Leaving,
             rows: vec![(Partition(255), ROW)],
+            has_lease: true,
         },
         Message::Ask { id: 1, ask },
         Message::Answer {
@@ -156,7 +157,10 @@ fn invalid_frames_are_refused_and_unknown_ones_ignored() {
         ..v1::Row::default()
     }];
     assert_eq!(
-        error(Kind::Status(v1::Status { phase: 0, rows })),
+        error(Kind::Status(v1::Status {
+            rows,
+            ..v1::Status::default()
+        })),
         "Row.partition is 256, expected at most 255"
     );
     assert_eq!(decode(Frame { kind: None }), Ok(None));

@@ -1,0 +1,42 @@
+//! The comparison of a gate with the others of its fleet, for load balancers.
+
+use core::time::Duration;
+
+use crate::links::Links;
+
+/// The time for which a gate may lack a lease that others have. Leases do not begin or end at the same moment.
+const MAX_LEASE_LAG: Duration = Duration::from_secs(1);
+
+/// The reason why a gate serves worse than the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handicap {
+    /// It is outside the largest group of gates that reach each other.
+    CutOff,
+    /// It has no lease, although another gate has one.
+    WithoutLease,
+}
+
+/// The facts of the latest lease and the latest tick.
+#[derive(Debug, Default)]
+pub(crate) struct Readiness {
+    pub(crate) is_cut_off: bool,
+    /// The time since which only other gates have had a lease.
+    lags_since: Option<Duration>,
+}
+
+impl Readiness {
+    pub(crate) fn tick(&mut self, has_lease: bool, links: &Links, now: Duration) {
+        let mut peers = links.peers.values();
+        let lags = !has_lease && peers.any(|peer| peer.has_lease(now));
+        self.lags_since = lags.then(|| self.lags_since.unwrap_or(now));
+    }
+
+    /// Returns `None` also while no gate has a lease, since no other gate would serve better then.
+    pub(crate) fn handicap(&self, has_lease: bool, now: Duration) -> Option<Handicap> {
+        if has_lease {
+            return self.is_cut_off.then_some(Handicap::CutOff);
+        }
+        let since = self.lags_since?;
+        (now >= since + MAX_LEASE_LAG).then_some(Handicap::WithoutLease)
+    }
+}
