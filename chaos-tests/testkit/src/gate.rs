@@ -30,6 +30,7 @@ impl GateLauncher {
         };
         launcher.set_text("http.listen", &http.to_string());
         launcher.set_text("admin.listen", &admin.to_string());
+        launcher.set_path("state_dir", &directory.join("state"));
         launcher.set_variable("XDG_RUNTIME_DIR", &directory.to_string_lossy());
         launcher
     }

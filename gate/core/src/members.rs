@@ -1,6 +1,6 @@
 //! The movement of partitions between servers without a leader.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use weir_model::partition::{GateId, Partition};
 
@@ -21,6 +21,8 @@ pub(crate) struct Members {
     me: GateId,
     pub(crate) phase: Phase,
     owners: Owners,
+    /// The servers with a link that are not active yet. They are about to take partitions.
+    joining: BTreeSet<GateId>,
     /// The hand-over that is not confirmed yet. One at a time leaves the link free for requests.
     moving: Option<(Partition, Row)>,
 }
@@ -31,12 +33,14 @@ impl Members {
             me,
             phase: Phase::Joining,
             owners: Owners::new(),
+            joining: BTreeSet::new(),
             moving: None,
         }
     }
 
     /// Sends all rows on a new link.
-    pub(crate) fn link(&self, member: GateId, links: &mut Links) {
+    pub(crate) fn link(&mut self, member: GateId, links: &mut Links) {
+        self.joining.insert(member);
         let (phase, rows) = (self.phase, self.owners.rows().collect());
         links.send(
             member,
@@ -49,6 +53,7 @@ impl Members {
     }
 
     pub(crate) fn unlink(&mut self, member: GateId) {
+        self.joining.remove(&member);
         self.owners.set_active(member, false);
         self.moving.take_if(|(_, row)| row.owner == member);
     }
@@ -58,9 +63,13 @@ impl Members {
         self.owners.set_active(self.me, phase == Phase::Active);
     }
 
-    /// Returns true if no other server can take a partition of this one.
+    /// Returns true if no other server can take a partition of this one, now or when it has joined.
     pub(crate) fn has_left(&self) -> bool {
-        self.phase == Phase::Leaving && self.moving.is_none() && self.next_move().is_none()
+        let awaits_taker = !self.joining.is_empty() && Partition::all().any(|one| self.owns(one));
+        self.phase == Phase::Leaving
+            && self.moving.is_none()
+            && self.next_move().is_none()
+            && !awaits_taker
     }
 
     /// Stores another server's status. Returns true if partitions may have to move.
@@ -77,6 +86,9 @@ impl Members {
             }
             self.moving
                 .take_if(|(moved, sent)| *moved == partition && row >= *sent);
+        }
+        if phase != Phase::Joining {
+            self.joining.remove(&from);
         }
         self.owners.set_active(from, phase == Phase::Active) || !rows.is_empty()
     }

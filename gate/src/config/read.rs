@@ -44,6 +44,7 @@ fn read(mut root: Table<'_>) -> Config {
     let state_dir = root.optional("state_dir").and_then(absolute_path);
     let mut config = Config {
         requests: root.optional("requests").and_then(absolute_path),
+        has_state_dir: state_dir.is_some(),
         state_dir: state_dir.unwrap_or_else(|| DEFAULT_STATE_DIR.into()),
         node_socket: DEFAULT_NODE_SOCKET.into(),
         http: Vec::new(),

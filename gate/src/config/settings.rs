@@ -23,6 +23,8 @@ pub struct Config {
     pub requests: Option<PathBuf>,
     /// The directory for counters that outlast the process.
     pub state_dir: PathBuf,
+    /// True if the file sets it.
+    pub has_state_dir: bool,
     /// The socket of this host's node.
     pub node_socket: PathBuf,
     /// The addresses for HTTP.

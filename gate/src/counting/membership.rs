@@ -14,7 +14,7 @@ use tokio::{
     net::TcpListener,
     sync::watch,
     task::{AbortHandle, JoinSet},
-    time::{MissedTickBehavior, interval, sleep},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::warn;
 use weir_gate_core::{Engine, GateId, Phase, TICK};
@@ -22,14 +22,14 @@ use weir_model::partition::StoreId;
 use weir_tls::{Credentials, Security, TlsFiles};
 
 use super::{
-    disk::{orphans, store::Store, writer},
+    disk::{alone::Keeper, orphans, store::Store, writer},
     gap_log::GapLog,
     lease::LeaseClient,
     peers::{
         addresses::Names,
         hub::{Hub, now},
         link::{Greeting, Links, gate_id},
-        listed, named,
+        listed, local, named,
     },
     seed::Seed,
     settings::{FleetSettings, Settings, StartError},
@@ -56,6 +56,8 @@ pub(super) struct Membership {
     pub(super) is_removed: Arc<AtomicBool>,
     /// The file of counters, in a fleet.
     pub(super) file: Option<PathBuf>,
+    /// The thread that writes the counters of a gate alone.
+    keeper: Option<Keeper>,
     accepting: Option<AbortHandle>,
     _tasks: JoinSet<()>,
 }
@@ -86,13 +88,23 @@ impl Membership {
             let joining = listed::join(settings, names, shared, (links, security), &mut tasks);
             accepting = Some(joining.await?);
         }
+        let directory = (settings.directory.as_deref()).filter(|_| settings.peers.is_empty());
+        if let Some(directory) = directory {
+            let links = Links::new(hub.clone(), greeting, settings.timeout);
+            if let Err(error) = local::join(directory, links, &mut tasks).await {
+                let directory = directory.display();
+                warn!(%directory, %error, "cannot create the socket for reloads; a reload can lose counts");
+            }
+        }
         hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
+        let keeper = directory.map(|directory| Keeper::start(directory, StoreId(me.0), &hub));
         Ok(Self {
             hub,
             seed: Arc::new(ArcSwap::from_pointee(seed)),
             is_ready: watch::channel(true).1,
             is_removed: Arc::default(),
             file: None,
+            keeper,
             accepting,
             _tasks: tasks,
         })
@@ -172,6 +184,7 @@ impl Membership {
             is_ready,
             is_removed,
             file,
+            keeper: None,
             accepting,
             _tasks: tasks,
         })
@@ -187,6 +200,11 @@ impl Membership {
         } else if hub.statistics().peers > 0 {
             sleep(LINGER).await;
             hub.wait_until(LINGER, Engine::has_left).await;
+        }
+        if let Some(keeper) = &self.keeper
+            && timeout(LEAVE_TIMEOUT, keeper.finish()).await.is_err()
+        {
+            warn!("the disk did not take the last counters in time");
         }
         hub.with_engine(Engine::retire);
         let is_written = |engine: &Engine, _| engine.is_stored() || !engine.has_disk();

@@ -26,6 +26,8 @@ pub struct Settings {
     pub listener: Option<Arc<TcpListener>>,
     /// The fleet whose leader names the owners, in place of `peers` and `secret`.
     pub fleet: Option<FleetSettings>,
+    /// The directory in which a server with neither peers nor a fleet keeps its counters. Default: none.
+    pub directory: Option<PathBuf>,
     /// Files for mutual TLS. Without them the servers talk in plain text.
     pub tls: Option<PeerTlsFiles>,
     /// The seed of all keys; equal on all servers.
@@ -43,6 +45,7 @@ impl Default for Settings {
             listen: None,
             listener: None,
             fleet: None,
+            directory: None,
             tls: None,
             secret: None,
             max_keys: DEFAULT_MAX_KEYS,

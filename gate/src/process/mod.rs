@@ -7,6 +7,7 @@ mod reload;
 mod requests_file;
 mod run;
 mod sockets;
+pub mod state_dir;
 pub mod system;
 mod systemd;
 

@@ -9,7 +9,7 @@ use std::{
 use weir_model::file::requests::Scope;
 use weir_tls::{Credentials, TlsFiles};
 
-use super::{requests_file::RequestsFile, system::read_checked};
+use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
     config::{self, Config},
     node::keys_file,
@@ -30,6 +30,8 @@ pub struct Arguments {
     pub listen: Option<SocketAddr>,
     /// The socket for `weir explain` and `weir limits reset`, if there is no fleet.
     pub socket: Option<PathBuf>,
+    /// The directory for the state of this user's programs. A gate with `requests` keeps its counters below it.
+    pub state_home: Option<PathBuf>,
     /// Also check the files of the rate limit service. A gate starts without them, and follows them.
     pub checks_all: bool,
 }
@@ -57,6 +59,12 @@ impl Plan {
             (None, None) => read_checked(config::DEFAULT_PATH.as_ref(), config::check, problems),
             (None, Some(_)) => config::check("").value,
         }?;
+        environment.counting.directory = match &arguments.requests {
+            Some(file) if !config.has_state_dir => {
+                (arguments.state_home).and_then(|home| state_dir::of_user(&home, file))
+            }
+            _ => state_dir::of_host_file(&config),
+        };
         config.requests = arguments.requests.or(config.requests);
         if let Some(address) = arguments.listen {
             config.http = vec![address];

@@ -124,6 +124,11 @@ async fn start_parts(
         state_dir: plan.config.state_dir.clone(),
         advertise: plan.config.advertise.clone(),
     });
+    if settings.fleet.is_none() && settings.peers.is_empty() && settings.directory.is_none() {
+        warn!(
+            "counting in memory, so a restart loses the counters; set XDG_STATE_HOME, HOME or `state_dir`"
+        );
+    }
     let counting = Counting::start(settings).await?;
     let ratelimit = match plan.config.ratelimit.clone() {
         Some(service) => {

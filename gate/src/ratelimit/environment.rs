@@ -223,6 +223,7 @@ fn counting(variables: &Variables) -> Result<counting::Settings> {
         }),
         listener: None,
         fleet: None,
+        directory: None,
         secret: variables.text("WEIR_PEERS_SECRET").map(str::to_owned),
         max_keys: max_keys.unwrap_or(defaults.max_keys),
         timeout: variables.interval("WEIR_PEERS_TIMEOUT", defaults.timeout)?,

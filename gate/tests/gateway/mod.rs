@@ -1,6 +1,7 @@
 //! Tests of the program `weir-gate`.
 
 mod admission;
+mod alone;
 mod fleet;
 mod host_file;
 mod operation;

@@ -87,7 +87,13 @@ impl<'a> Setup<'a> {
         let host =
             format!("http.listen = '127.0.0.1:{port}'\nadmin.listen = '127.0.0.1:{admin}'\n{host}");
         let mut gate = command(&self.programs.gate);
-        gate.arg("--config").arg(self.write("gate.toml", host)?);
+        let host = self.write("gate.toml", host)?;
+        // No run continues the counters of another.
+        gate.env(
+            "XDG_STATE_HOME",
+            host.with_file_name(format!("state-{admin}")),
+        );
+        gate.arg("--config").arg(host);
         gate.arg("--requests")
             .arg(self.write("edge.toml", requests)?);
         Ok(gate)

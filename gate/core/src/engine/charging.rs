@@ -50,7 +50,8 @@ impl Engine {
         let mut advance = None;
         let is_lent = !charge.is_strict
             || (self.ownership.fleet()).is_some_and(|fleet| fleet.breaks(Mutation::StrictBlocks));
-        if is_lent && !charge.limit.is_slots() {
+        // The processes of a gate alone ask each other for every hit: a block in a file would stay spent.
+        if is_lent && !charge.limit.is_slots() && !self.changes.is_tracked() {
             let epoch = self.ownership.epoch(charge.key.partition());
             let with_receipt = |outcome| Outcome {
                 receipt: deciding::receipt(charge, outcome, epoch, now),

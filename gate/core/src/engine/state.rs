@@ -9,7 +9,7 @@ use weir_model::{
     partition::{self, Gate, GateId, GateLease, GatePhase, GateReport, Partition, StoreId},
 };
 
-use super::ownership::Ownership;
+use super::{changes::Changes, ownership::Ownership};
 use crate::{
     counter::Counter,
     counts::Counts,
@@ -62,6 +62,7 @@ pub struct Engine {
     reach: Reach,
     readiness: Readiness,
     pub(super) counts: Counts,
+    pub(super) changes: Changes,
     /// The use of this server's shares, by decisions without an owner.
     pub(super) shares: Table,
     pub(super) recent: Recent,
@@ -81,6 +82,7 @@ impl Engine {
             reach: Reach::default(),
             readiness: Readiness::default(),
             counts: Counts::new(max_keys),
+            changes: Changes::default(),
             shares: Table::new(max_keys),
             recent: Recent::default(),
             held_slots: HeldSlots::default(),
@@ -397,10 +399,11 @@ impl Engine {
         }
     }
 
-    /// Notes a changed counter of an elastic limit for the next copy.
+    /// Notes a changed counter of an elastic limit for the next copy or write.
     pub(super) fn note_change(&mut self, key: Key) {
-        if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.note_change(key);
+        match self.ownership.fleet_mut() {
+            Some(fleet) => fleet.note_change(key),
+            None => self.changes.note(key),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weir_gate_core::{
-    Charge, Limit, Time,
+    Charge, GateId, Limit, Phase, Time,
     Verdict::{self, Over, TooManyKeys, Within},
 };
 
@@ -155,4 +155,14 @@ fn ticks_remove_expired_counters() {
         engine.statistics(at_ms(0)).keys
     });
     assert_eq!(keys, [3, 2, 1, 0]);
+}
+
+#[test]
+fn a_leaving_server_waits_for_one_that_is_joining() {
+    let (mut engine, now, other) = (single(10), at_ms(0), GateId(2));
+    engine.link(other, now);
+    engine.enter(Phase::Leaving, now);
+    assert!(!engine.has_left(now));
+    engine.unlink(other, now);
+    assert!(engine.has_left(now));
 }

@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use serde_json::json;
 use weir_gate::{
-    process::{Addresses, Arguments, Inheritance, Plan, run, system},
+    process::{Addresses, Arguments, Inheritance, Plan, run, state_dir, system},
     ratelimit::gate_from_environment,
 };
 use weir_model::file::host::socket_address;
@@ -100,6 +100,7 @@ fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
         requests: cli.requests,
         listen: cli.listen,
         socket: weir_proto::gate::socket_of_user(|name| env::var_os(name)),
+        state_home: state_dir::state_home(|name| env::var_os(name)),
         checks_all: cli.check,
     };
     let mut problems = Vec::new();

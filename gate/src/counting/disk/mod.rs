@@ -1,5 +1,6 @@
-//! The file in which a gate of a fleet keeps marks and quotas.
+//! The file in which a gate keeps marks and quotas.
 
+pub(crate) mod alone;
 mod format;
 pub(crate) mod orphans;
 pub(crate) mod store;

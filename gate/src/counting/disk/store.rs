@@ -46,11 +46,10 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Opens the newest intact file that no other gate has locked, and returns its records. Without one the store
-    /// is empty and has the identity `fresh`.
-    pub(crate) fn open(directory: &Path, fresh: StoreId, unix: Duration) -> (Self, Vec<Record>) {
-        let mut store = Self {
-            id: fresh,
+    /// Returns an empty store. The first write creates its file.
+    pub(super) fn new(directory: &Path, id: StoreId) -> Self {
+        Self {
+            id,
             damaged: Vec::new(),
             table: None,
             is_table_written: true,
@@ -60,7 +59,13 @@ impl Store {
             compacted_length: 0,
             marks: BTreeMap::new(),
             unreadable: None,
-        };
+        }
+    }
+
+    /// Opens the newest intact file that no other gate has locked, and returns its records. Without one the store
+    /// is empty and has the identity `fresh`.
+    pub(crate) fn open(directory: &Path, fresh: StoreId, unix: Duration) -> (Self, Vec<Record>) {
+        let mut store = Self::new(directory, fresh);
         let records = store.adopt_newest(unix).unwrap_or_else(|error| {
             store.unreadable = Some(format!(
                 "{error}, at the start; restart the gate after the repair"

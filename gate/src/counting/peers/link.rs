@@ -3,18 +3,19 @@
 //! All frames that are queued when the connection's task runs leave in one write. So messages are
 //! batched under load, and none waits for a batch.
 
-use std::{fmt::Display, net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{fmt::Display, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::Map};
 use tokio::{
-    net::TcpListener,
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, UnixListener, UnixStream},
     sync::mpsc,
     time::{MissedTickBehavior, interval, timeout},
 };
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream};
 use tonic::{
     Request, Response, Status, Streaming,
-    transport::{Channel, Endpoint, Server},
+    transport::{Channel, Endpoint, Server, server::Connected},
 };
 use tracing::{error, info, warn};
 use weir_gate_core::GateId;
@@ -102,16 +103,26 @@ impl Links {
 
     /// Accepts links from all servers, also from those that are not in this server's list yet.
     pub(crate) async fn serve(self, listener: TcpListener, security: Security) {
+        self.serve_all(weir_tls::accept(listener, security, Bounds::default()))
+            .await;
+    }
+
+    /// Accepts links from other processes of this gate.
+    pub(super) async fn serve_locally(self, listener: UnixListener) {
+        self.serve_all(UnixListenerStream::new(listener)).await;
+    }
+
+    async fn serve_all<C>(self, connections: impl futures::Stream<Item = io::Result<C>>)
+    where
+        C: AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
+    {
         let service = PeersServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let served = Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_concurrent_streams(1)
             .http2_keepalive_interval(Some(PING_INTERVAL))
-            .serve_with_incoming(
-                service,
-                weir_tls::accept(listener, security, Bounds::default()),
-            );
+            .serve_with_incoming(service, connections);
         if let Err(error) = served.await {
             error!(
                 reason = explain(&error),
@@ -167,6 +178,25 @@ impl Links {
             Way {
                 address: Some(gate.address),
                 is_tunnelled: true,
+            },
+        )
+        .await
+    }
+
+    /// Opens a link to another process of this gate.
+    pub(super) async fn dial_locally(&self, stream: UnixStream) -> Result<GateId, String> {
+        let connect = async {
+            let (endpoint, expected) = (endpoint("localhost")?, Expected::AnyCertificate);
+            let channel =
+                weir_tls::connect_over(stream, &endpoint, &Security::Plain, expected).await;
+            channel.map_err(|error| explain(&error))
+        };
+        self.open(
+            connect,
+            None,
+            Way {
+                address: None,
+                is_tunnelled: false,
             },
         )
         .await

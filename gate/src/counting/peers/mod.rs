@@ -6,6 +6,7 @@ mod failures;
 pub(crate) mod hub;
 pub(crate) mod link;
 pub(crate) mod listed;
+pub(crate) mod local;
 pub(crate) mod named;
 mod tunnel;
 mod wire;

@@ -20,9 +20,7 @@ pub(super) struct Fleet<const HOSTS: usize> {
 /// Prepares a gate beside a node.
 pub(super) fn gate_beside(node: &Node) -> Gate {
     let gate = Gate::new("").without("requests");
-    let state = gate.directory().join("state");
     gate.set_text("node.socket", node.path("gate.sock").display())
-        .set_text("state_dir", state.display())
         .set_text("peers.listen", free_address())
 }
 

@@ -1,0 +1,41 @@
+//! The directory in which a gate alone keeps its counters.
+
+use std::{
+    ffi::OsString,
+    os::unix::ffi::OsStrExt as _,
+    path::{self, Path, PathBuf},
+};
+
+use crate::config::Config;
+
+/// The number of hexadecimal digits in a name that stands for a requests file.
+const NAME_DIGITS: usize = 16;
+
+/// Returns the directory for a user's state, from that user's variables, as the XDG specification defines it.
+pub fn state_home(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
+    [("XDG_STATE_HOME", ""), ("HOME", ".local/state")]
+        .into_iter()
+        .filter_map(|(name, below)| Some(Path::new(&variable(name)?).join(below)))
+        .find(|directory| directory.is_absolute())
+}
+
+/// Returns the directory of a gate whose host file sets `state_dir`, or names the requests file. It lies below
+/// `state_dir`, apart from the files that the gate has as a part of a fleet.
+pub(super) fn of_host_file(config: &Config) -> Option<PathBuf> {
+    if config.has_state_dir {
+        return Some(config.state_dir.join("alone"));
+    }
+    let name = name_for(config.requests.as_ref()?)?;
+    Some(config.state_dir.join(format!("alone-{name}")))
+}
+
+/// Returns the directory of `weir gate FILE`.
+pub(super) fn of_user(state_home: &Path, requests: &Path) -> Option<PathBuf> {
+    Some(state_home.join("weir").join(name_for(requests)?))
+}
+
+/// Links are not resolved, since a new version of the file may be a new target of its link.
+fn name_for(requests: &Path) -> Option<String> {
+    let hash = blake3::hash(path::absolute(requests).ok()?.as_os_str().as_bytes());
+    Some(hash.to_hex()[..NAME_DIGITS].to_owned())
+}
