@@ -11,9 +11,9 @@ use prost::Message as _;
 use weir_model::{
     Nanos, NodeId, Term,
     partition::{
-        Gap, Gate, GateId, GateLease, GatePhase, GateReport, HostGates, MAX_GAPS,
-        MAX_GATES_PER_HOST, PARTITIONS, Partition, Replica, Row, RowEvent, RowEventKind, StoreId,
-        Table, Version,
+        Gap, Gate, GateId, GateLease, GatePhase, GateReport, Heritage, HostGates, MAX_GAPS,
+        MAX_GATES_PER_HOST, MAX_NAMED_GATES, PARTITIONS, Partition, Replica, Row, RowEvent,
+        RowEventKind, StoreId, Table, Version,
     },
     time::nanos_of,
 };
@@ -92,7 +92,11 @@ pub(crate) fn decode_gates(wire: Option<&v1::HostGates>) -> Result<HostGates, Wi
 }
 
 /// Converts a table whose rows are those of the first partitions, without a gap.
-pub(crate) fn whole_table(wire: v1::Table) -> Result<Table, WireError> {
+///
+/// # Errors
+///
+/// If it is no such table.
+pub fn whole_table(wire: v1::Table) -> Result<Table, WireError> {
     let table = Table::try_from(wire)?;
     let partitions = table.rows.iter().map(|&(partition, _)| partition);
     let is_whole = !table.rows.is_empty() && partitions.eq(Partition::all().take(table.rows.len()));
@@ -132,6 +136,11 @@ impl From<&Table> for v1::Table {
             gate_count: table.gates,
             has_successor: table.has_successor,
             awaits_disks: table.awaits_disks,
+            heritage: (table.heritage.since_s > 0).then(|| v1::Heritage {
+                since_s: table.heritage.since_s,
+                source_since_s: table.heritage.source.0,
+                source_version: encode_version(table.heritage.source.1),
+            }),
             rows: rows.collect(),
             gates,
         }
@@ -142,7 +151,7 @@ impl TryFrom<v1::Table> for Table {
     type Error = WireError;
 
     fn try_from(wire: v1::Table) -> Result<Self, WireError> {
-        let gates = list("table.gates", &wire.gates, 3 * PARTITIONS, Gate::try_from)?;
+        let gates = list("table.gates", &wire.gates, MAX_NAMED_GATES, Gate::try_from)?;
         let gate = |position: u32| required("table.gates", gates.get(position as usize).copied());
         let replica = |wire: v1::Replica| {
             let since = decode_version(wire.since);
@@ -166,6 +175,12 @@ impl TryFrom<v1::Table> for Table {
             gates: wire.gate_count,
             has_successor: wire.has_successor,
             awaits_disks: wire.awaits_disks,
+            heritage: wire
+                .heritage
+                .map_or_else(Heritage::default, |wire| Heritage {
+                    since_s: wire.since_s,
+                    source: (wire.source_since_s, decode_version(wire.source_version)),
+                }),
             rows,
         })
     }
@@ -268,6 +283,8 @@ impl From<&GateReport> for v1::GateReport {
             phase: phase.into(),
             lacks_disk: !report.has_disk,
             events: events.collect(),
+            last_table: report.last_table.as_deref().map(Into::into),
+            unreached: report.unreached.iter().map(|gate| gate.0).collect(),
         }
     }
 }
@@ -290,6 +307,7 @@ impl TryFrom<&v1::GateReport> for GateReport {
                 },
             }))
         })?;
+        let last_table = wire.last_table.clone().map(whole_table).transpose()?;
         Ok(Self {
             gate: required("report.gate", wire.gate.as_ref())?.try_into()?,
             at: Nanos(wire.at_ns),
@@ -304,6 +322,13 @@ impl TryFrom<&v1::GateReport> for GateReport {
             },
             has_disk: !wire.lacks_disk,
             events: events.into_iter().flatten().collect(),
+            last_table: last_table.map(Arc::new),
+            unreached: list(
+                "report.unreached",
+                &wire.unreached,
+                MAX_NAMED_GATES,
+                |&id| Ok(GateId(id)),
+            )?,
         })
     }
 }
@@ -317,6 +342,7 @@ impl From<GateLease> for v1::GateLease {
             version: encode_version(lease.version),
             base: encode_version(lease.base),
             changes: lease.changes.as_deref().map(Into::into),
+            is_cut_off: lease.is_cut_off,
         }
     }
 }
@@ -336,6 +362,7 @@ impl TryFrom<v1::GateLease> for GateLease {
             version: decode_version(wire.version),
             base: decode_version(wire.base),
             changes: wire.changes.map(convert).transpose()?.map(Arc::new),
+            is_cut_off: wire.is_cut_off,
         })
     }
 }

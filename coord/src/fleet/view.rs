@@ -52,6 +52,12 @@ impl Fleet {
         self.member.timing().lease
     }
 
+    /// Returns true if this node was removed from the fleet.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.member.is_removed()
+    }
+
     /// Returns the members.
     #[must_use]
     pub fn members(&self) -> &[MemberRecord] {

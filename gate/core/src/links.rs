@@ -29,8 +29,8 @@ pub enum Output {
     Send(GateId, Message),
     /// Pass an outcome to the caller that waits for it.
     Decided(Ticket, Outcome),
-    /// Append records to the file, and call `Engine::stored` once they are on the disk. A record replaces earlier
-    /// ones of its key. No other write is requested before that.
+    /// Append records to the file, with `Engine::table` if that has changed, and call `Engine::stored` once they are
+    /// on the disk. A record replaces earlier ones of its key. No other write is requested before that.
     Store(Vec<Record>),
     /// Send the next report now.
     Report,
@@ -65,10 +65,17 @@ impl Links {
     }
 
     /// Sends this server's phase and some rows to all others. They close a link that stays silent.
-    pub(crate) fn announce(&mut self, phase: Phase, rows: &[(Partition, Row)]) {
+    pub(crate) fn announce(&mut self, phase: Phase, has_lease: bool, rows: &[(Partition, Row)]) {
         for &to in self.peers.keys() {
             let rows = rows.to_vec();
-            (self.outputs).push(Output::Send(to, Message::Status { phase, rows }));
+            (self.outputs).push(Output::Send(
+                to,
+                Message::Status {
+                    phase,
+                    rows,
+                    has_lease,
+                },
+            ));
         }
     }
 

@@ -25,11 +25,17 @@ pub enum Mutation {
     NumbersRefill,
     /// Rule 17: an owner admits although it lacks counters.
     GapIgnored,
+    /// Rule 17: a file that was cut short counts as whole.
+    ShortFileTrusted,
+    /// Rule 17: a lost bucket counts as empty, although requests may still wait for its tokens.
+    WaitIgnored,
+    /// Rule 19: a gate does not report the gates that it cannot reach.
+    ReachIgnored,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 13] = [
         Self::LeaseUnchecked,
         Self::OldIncarnationAccepted,
         Self::CountAfterHandOver,
@@ -40,6 +46,9 @@ impl Mutation {
         Self::StrictBlocks,
         Self::NumbersRefill,
         Self::GapIgnored,
+        Self::ShortFileTrusted,
+        Self::WaitIgnored,
+        Self::ReachIgnored,
     ];
 }
 

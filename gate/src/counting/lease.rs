@@ -1,6 +1,13 @@
 //! Sends the gate's reports to its node, and applies the leases that come back.
 
-use std::{fs::File, net::SocketAddr, sync::Arc};
+use std::{
+    fs::File,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use arc_swap::ArcSwap;
 use nix::{
@@ -13,17 +20,21 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::{info, warn};
 use uuid::Uuid;
 use weir_gate_core::TICK;
-use weir_model::{NodeId, partition::GateLease};
+use weir_model::{
+    NodeId,
+    partition::{Gate, GateLease},
+};
 use weir_proto::gate::{
     locked_byte, locks_beside,
     v1::{Introduction, leases_client::LeasesClient},
 };
 
 use super::{
+    gap_log::GapLog,
     peers::{hub::Hub, named::Named},
     seed::Seed,
     settings::FleetSettings,
@@ -43,13 +54,18 @@ pub(crate) struct LeaseClient {
     pub(crate) listening: SocketAddr,
     /// Receives the seed in the table.
     pub(crate) seed: Arc<ArcSwap<Seed>>,
-    /// Receives the other gates in the table.
+    /// Receives the other gates to which this one needs links.
     pub(crate) gates: watch::Sender<Named>,
+    /// The unreached gates among those that it has received last.
+    pub(super) unreached: Vec<Gate>,
+    /// Receives true while the node says that the host was removed.
+    pub(super) is_removed: Arc<AtomicBool>,
+    pub(super) gap_log: GapLog,
 }
 
 impl LeaseClient {
     /// Attaches to the node again and again. Each reason of a failure is logged once.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let (mut logged, mut lock) = (String::new(), None);
         loop {
             if let Err(status) = self.attach(&mut lock, &mut logged).await
@@ -63,13 +79,16 @@ impl LeaseClient {
         }
     }
 
-    async fn attach(&self, lock: &mut Option<File>, logged: &mut String) -> Result<(), Status> {
+    async fn attach(&mut self, lock: &mut Option<File>, logged: &mut String) -> Result<(), Status> {
         let mut client = LeasesClient::new(connect(&self.settings.socket).await?);
         let certified_host = self.certified.map(|host| host.0.into_bytes().to_vec());
         let introduction = Introduction {
             certified_host: certified_host.unwrap_or_default(),
         };
-        let host = client.introduce(introduction).await?.into_inner();
+        let host = client.introduce(introduction).await;
+        let is_removed = matches!(&host, Err(status) if status.code() == Code::FailedPrecondition);
+        self.is_removed.store(is_removed, Relaxed);
+        let host = host?.into_inner();
         let node =
             NodeId(Uuid::from_slice(&host.node).map_err(|error| Status::from_error(error.into()))?);
         let address = self.address(&host.advertise).await?;
@@ -109,15 +128,24 @@ impl LeaseClient {
         }
     }
 
-    fn accept(&self, lease: &GateLease) {
+    fn accept(&mut self, lease: &GateLease) {
         self.hub.with_engine(|engine, now| {
             engine.accept_lease(lease, now);
-            if let Some(table) = engine.table().filter(|_| lease.changes.is_some()) {
+            let Some(table) = engine.table() else {
+                return;
+            };
+            if lease.changes.is_some() {
                 self.seed.store(Arc::new(Seed::of_fleet(table.seed)));
+                self.gap_log.note(table);
+            }
+            let unreached: Vec<_> = engine.unreached(now).collect();
+            if lease.changes.is_some() || unreached != self.unreached {
                 let gates = table.rows.iter().flat_map(|(_, row)| row.gates());
+                let gates = gates.chain(unreached.iter().copied());
                 let others = gates.filter(|gate| gate.id != self.hub.me());
                 self.gates
                     .send_replace(others.map(|gate| (gate.id, gate)).collect());
+                self.unreached = unreached;
             }
         });
     }

@@ -1,11 +1,10 @@
 //! A server's start among the others, and its leave: alone, with a list of peers, or in a fleet.
 
 use std::{
-    fs,
     hash::{BuildHasher as _, RandomState},
     net::{Ipv6Addr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, mpsc},
+    sync::{Arc, atomic::AtomicBool, mpsc},
     thread,
     time::Duration,
 };
@@ -15,7 +14,7 @@ use tokio::{
     net::TcpListener,
     sync::watch,
     task::{AbortHandle, JoinSet},
-    time::{MissedTickBehavior, interval, sleep},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::warn;
 use weir_gate_core::{Engine, GateId, Phase, TICK};
@@ -23,13 +22,14 @@ use weir_model::partition::StoreId;
 use weir_tls::{Credentials, Security, TlsFiles};
 
 use super::{
-    disk::{orphans, store::Store, writer},
+    disk::{alone::Keeper, orphans, store::Store, writer},
+    gap_log::GapLog,
     lease::LeaseClient,
     peers::{
         addresses::Names,
         hub::{Hub, now},
         link::{Greeting, Links, gate_id},
-        listed, named,
+        listed, local, named,
     },
     seed::Seed,
     settings::{FleetSettings, Settings, StartError},
@@ -52,8 +52,12 @@ pub(super) struct Membership {
     pub(super) seed: Arc<ArcSwap<Seed>>,
     /// True from the time when the server first reached the owners.
     pub(super) is_ready: watch::Receiver<bool>,
+    /// True while the node says that the host was removed from the fleet.
+    pub(super) is_removed: Arc<AtomicBool>,
     /// The file of counters, in a fleet.
     pub(super) file: Option<PathBuf>,
+    /// The thread that writes the counters of a gate alone.
+    keeper: Option<Keeper>,
     accepting: Option<AbortHandle>,
     _tasks: JoinSet<()>,
 }
@@ -84,12 +88,23 @@ impl Membership {
             let joining = listed::join(settings, names, shared, (links, security), &mut tasks);
             accepting = Some(joining.await?);
         }
+        let directory = (settings.directory.as_deref()).filter(|_| settings.peers.is_empty());
+        if let Some(directory) = directory {
+            let links = Links::new(hub.clone(), greeting, settings.timeout);
+            if let Err(error) = local::join(directory, links, &mut tasks).await {
+                let directory = directory.display();
+                warn!(%directory, %error, "cannot create the socket for reloads; a reload can lose counts");
+            }
+        }
         hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
+        let keeper = directory.map(|directory| Keeper::start(directory, StoreId(me.0), &hub));
         Ok(Self {
             hub,
             seed: Arc::new(ArcSwap::from_pointee(seed)),
             is_ready: watch::channel(true).1,
+            is_removed: Arc::default(),
             file: None,
+            keeper,
             accepting,
             _tasks: tasks,
         })
@@ -120,16 +135,19 @@ impl Membership {
         let me = gate_id(greeting.number, certified);
         let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
         let mut engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
+        engine.set_saved_table(store.table().cloned());
         // The first report has to be right about the disk.
         let has_disk = store.write(&[], now().unix).is_ok();
         engine.set_has_disk(has_disk, now());
         let (writes, requested) = mpsc::channel();
         let hub = Arc::new(Hub::new(me, engine, Some(writes)));
         let (own, file, weak) = (store.id, Some(store.path()), Arc::downgrade(&hub));
+        let gap_log = GapLog::new(store.damaged.clone(), store.table().map(|table| table.seed));
         thread::spawn(move || writer::run(store, has_disk, &requested, &weak));
 
         let seed = Arc::new(ArcSwap::from_pointee(seed));
         let (gates, named_gates) = watch::channel(named::Named::new());
+        let is_removed = Arc::<AtomicBool>::default();
         let client = LeaseClient {
             hub: hub.clone(),
             settings: fleet.clone(),
@@ -137,6 +155,9 @@ impl Membership {
             listening: listener.local_addr().map_err(failed)?,
             seed: seed.clone(),
             gates,
+            unreached: Vec::new(),
+            is_removed: is_removed.clone(),
+            gap_log,
         };
         let links = Links::new(hub.clone(), greeting, settings.timeout);
         let (ready, is_ready) = watch::channel(false);
@@ -144,7 +165,12 @@ impl Membership {
         tasks.spawn(tick(hub.clone()));
         tasks.spawn(client.run());
         tasks.spawn(orphans::follow(fleet.state_dir.clone(), own, hub.clone()));
-        tasks.spawn(named::run(links.clone(), security.clone(), named_gates));
+        tasks.spawn(named::run(
+            links.clone(),
+            security.clone(),
+            fleet.socket.clone(),
+            named_gates,
+        ));
         let starting = hub.clone();
         let accepting = Some(tasks.spawn(async move {
             // An earlier process may share the listener. Until this one accepts, its address leads there.
@@ -156,7 +182,9 @@ impl Membership {
             hub,
             seed,
             is_ready,
+            is_removed,
             file,
+            keeper: None,
             accepting,
             _tasks: tasks,
         })
@@ -173,14 +201,18 @@ impl Membership {
             sleep(LINGER).await;
             hub.wait_until(LINGER, Engine::has_left).await;
         }
+        if let Some(keeper) = &self.keeper
+            && timeout(LEAVE_TIMEOUT, keeper.finish()).await.is_err()
+        {
+            warn!("the disk did not take the last counters in time");
+        }
         hub.with_engine(Engine::retire);
         let is_written = |engine: &Engine, _| engine.is_stored() || !engine.has_disk();
         hub.wait_until(WRITE_TIMEOUT, is_written).await;
         if let Some(file) = &self.file
             && !hub.with_engine(|engine, _| engine.is_store_needed())
         {
-            // The next start must not prefer it to the file of a gate that has replaced this one.
-            let _ = fs::remove_file(file);
+            let _ = orphans::delete_if_replaced(file);
         }
     }
 }

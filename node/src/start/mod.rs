@@ -40,7 +40,7 @@ use crate::{
     requests::LocalCopy,
     serve::{
         MAX_WAITING_REQUESTS,
-        gate::{GateRelay, Leases},
+        gate::{GateRelay, Leases, Tunnels},
         locks::{LockHost, LocksService},
     },
     version::Commit,
@@ -140,6 +140,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
     let relay = GateRelay::default();
+    let tunnels = Tunnels::new(request_sender.clone(), security.clone());
     let tallies = PendingTallies::default();
     let judging =
         (copy.clone()).map(|copy| Judging::start(copy, tallies.clone(), security.clone()));
@@ -193,7 +194,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 request_sender.clone(),
                 security.clone(),
                 copy.clone(),
-                relay.clone(),
+                (relay.clone(), tunnels.clone()),
                 tallies.clone(),
             )?;
             let host = Host {
@@ -235,7 +236,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
         if let Some((listener, locks)) = sockets.gates {
-            let leases = Leases::new(config.node.id, advertise, locks);
+            let leases = Leases::new(config.node.id, advertise, locks, tunnels);
             serve_gates(
                 listener,
                 &leases,

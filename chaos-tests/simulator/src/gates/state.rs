@@ -8,13 +8,15 @@ use std::{
 use weir_gate_core::{Engine, GateId, Key, MAX_CLOCK_SKEW, Message, Receipt, Record, Ticket};
 use weir_model::{
     Nanos,
-    partition::{GateLease, StoreId},
+    message::Shared,
+    partition::{GateLease, StoreId, Table},
 };
 
 use super::{
     accounts::Request,
     limits::{Customer, USED_PARTITIONS},
     oracle::RequestOracle,
+    split::Split,
 };
 use crate::{rng::Rng, settings::Settings};
 
@@ -55,6 +57,8 @@ pub(super) struct Link {
     pub(super) number: u64,
     /// The host of the other end.
     pub(super) host: usize,
+    /// True if it leads through the nodes of both hosts.
+    pub(super) is_tunnelled: bool,
     /// Messages with the time of their arrival; `None` is the end of the connection.
     pub(super) inbox: VecDeque<(Nanos, Option<Message>)>,
     pub(super) received_at: Nanos,
@@ -100,6 +104,12 @@ pub(super) struct File {
     pub(super) records: BTreeMap<Key, (Record, Duration)>,
     /// The time of the last write; `None` if the file was deleted or never written.
     pub(super) modified: Option<Nanos>,
+    /// The partition table at the last write.
+    pub(super) table: Option<Shared<Table>>,
+    /// The records of all writes, oldest first, with the wall clock of each.
+    pub(super) log: Vec<(Record, Duration)>,
+    /// The number of them that are left, if the file was cut short.
+    pub(super) cut_at: Option<usize>,
 }
 
 /// The parts of a host that outlive its gates.
@@ -134,6 +144,8 @@ pub struct Gates {
     pub(super) files: BTreeMap<StoreId, File>,
     /// Pairs of hosts whose gates cannot reach each other, and the end of that.
     pub(crate) cuts: Vec<(usize, usize, Nanos)>,
+    /// The cuts and the gates that have not changed since a time, in which nothing else has failed.
+    pub(super) split: Option<(Split, Nanos)>,
     /// A generator of their own, so that the traffic of packets does not depend on gates.
     pub(super) rng: Rng,
     last_number: u64,
@@ -162,6 +174,7 @@ impl Gates {
             hosts: hosts.collect(),
             files: BTreeMap::new(),
             cuts: Vec::new(),
+            split: None,
             rng,
             last_number: 0,
         }

@@ -5,10 +5,11 @@ use core::{net::SocketAddr, time::Duration};
 
 use weir_model::{
     NodeId,
-    partition::{self, GateId, GateLease, GatePhase, GateReport, Partition, StoreId},
+    message::Shared,
+    partition::{self, Gate, GateId, GateLease, GatePhase, GateReport, Partition, StoreId},
 };
 
-use super::ownership::Ownership;
+use super::{changes::Changes, ownership::Ownership};
 use crate::{
     counter::Counter,
     counts::Counts,
@@ -19,7 +20,10 @@ use crate::{
     message::{Answer, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered},
     owners::Phase,
     peer::{Origin, Peer},
+    reach::Reach,
+    readiness::{Handicap, Readiness},
     recent::Recent,
+    rules::Mutation,
     slots::{HeldSlots, RENEWAL_PERIOD, Slot},
     table::Table,
     time::Time,
@@ -55,7 +59,10 @@ pub struct Statistics {
 pub struct Engine {
     pub(super) ownership: Ownership,
     pub(super) links: Links,
+    reach: Reach,
+    readiness: Readiness,
     pub(super) counts: Counts,
+    pub(super) changes: Changes,
     /// The use of this server's shares, by decisions without an owner.
     pub(super) shares: Table,
     pub(super) recent: Recent,
@@ -72,7 +79,10 @@ impl Engine {
         Self {
             ownership: Ownership::Members(Members::new(me)),
             links: Links::new(me),
+            reach: Reach::default(),
+            readiness: Readiness::default(),
             counts: Counts::new(max_keys),
+            changes: Changes::default(),
             shares: Table::new(max_keys),
             recent: Recent::default(),
             held_slots: HeldSlots::default(),
@@ -130,7 +140,8 @@ impl Engine {
                 _,
             ) => self.give_back(charge, block, hops, now),
             (Message::Slots { slots, hops }, _) => self.renew_slots(slots, hops, now),
-            (Message::Status { phase, rows }, Ownership::Members(members)) => {
+            (Message::Status { has_lease, .. }, Ownership::Fleet(_)) => peer.had_lease = has_lease,
+            (Message::Status { phase, rows, .. }, Ownership::Members(members)) => {
                 if members.accept_status(from, phase, &rows) {
                     self.settle_owners(now);
                 }
@@ -169,7 +180,7 @@ impl Engine {
                     EngineState::new(&mut self.counts, &mut self.links, now),
                 );
             }
-            (Message::Status { .. } | Message::Replication { .. } | Message::Recovered(_), _) => {}
+            (Message::Replication { .. } | Message::Recovered(_), _) => {}
         }
     }
 
@@ -181,12 +192,28 @@ impl Engine {
             Ownership::Members(members) => members.link(member, &mut self.links),
             Ownership::Fleet(fleet) => {
                 let (phase, rows) = (Phase::Active, Vec::new());
-                self.links.send(member, Message::Status { phase, rows });
+                let has_lease = fleet.has_lease(now.monotonic);
+                self.links.send(
+                    member,
+                    Message::Status {
+                        phase,
+                        rows,
+                        has_lease,
+                    },
+                );
                 fleet.link(
                     member,
                     EngineState::new(&mut self.counts, &mut self.links, now),
                 );
             }
+        }
+    }
+
+    /// Adds a link that leads through the nodes of both hosts. The other gate still counts as unreached.
+    pub fn link_by_tunnel(&mut self, member: GateId, now: Time) {
+        self.link(member, now);
+        if let Some(peer) = self.links.peers.get_mut(&member) {
+            peer.is_tunnelled = true;
         }
     }
 
@@ -266,10 +293,18 @@ impl Engine {
             self.held_slots.renewed_at = now.monotonic;
             self.route_slots(self.held_slots.all.iter().copied().collect(), 0, now);
         }
-        self.links.announce(phase, &[]);
+        let has_lease = self.has_lease(now);
+        self.links.announce(phase, has_lease, &[]);
+        self.readiness.tick(has_lease, &self.links, now.monotonic);
         self.settle_owners(now);
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.tick(EngineState::new(&mut self.counts, &mut self.links, now));
+            if let Some(table) = fleet
+                .table()
+                .filter(|_| !fleet.breaks(Mutation::ReachIgnored))
+            {
+                self.reach.tick(table, &self.links, now.monotonic);
+            }
             self.complete_released(now);
         }
         self.counts.sweep(now);
@@ -364,10 +399,11 @@ impl Engine {
         }
     }
 
-    /// Notes a changed counter of an elastic limit for the next copy.
+    /// Notes a changed counter of an elastic limit for the next copy or write.
     pub(super) fn note_change(&mut self, key: Key) {
-        if let Some(fleet) = self.ownership.fleet_mut() {
-            fleet.note_change(key);
+        match self.ownership.fleet_mut() {
+            Some(fleet) => fleet.note_change(key),
+            None => self.changes.note(key),
         }
     }
 
@@ -410,7 +446,7 @@ impl Engine {
 impl Engine {
     /// Breaks a rule from now on.
     #[cfg(feature = "mutations")]
-    pub fn break_rule(&mut self, mutation: crate::rules::Mutation) {
+    pub fn break_rule(&mut self, mutation: Mutation) {
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.break_rule(mutation);
         }
@@ -423,6 +459,13 @@ impl Engine {
         (&self.ownership, &self.links)
     }
 
+    /// Sets the table that the gate has found in its file. It grants nothing, and is only offered to the leader.
+    pub fn set_saved_table(&mut self, table: Option<Shared<partition::Table>>) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.saved_table = table;
+        }
+    }
+
     /// Handles a message of the leader.
     pub fn accept_lease(&mut self, lease: &GateLease, now: Time) {
         let Some(fleet) = self
@@ -432,6 +475,7 @@ impl Engine {
         else {
             return;
         };
+        self.readiness.is_cut_off = lease.is_cut_off;
         if fleet.table().is_none() {
             // Keys of the time before have another seed.
             Partition::all().for_each(|partition| self.counts.debts.clear(partition));
@@ -446,12 +490,19 @@ impl Engine {
 
     /// Returns the report for the leader. Other gates reach this one, on the host `node`, at `address`.
     pub fn report(&mut self, node: NodeId, address: SocketAddr, now: Time) -> Option<GateReport> {
+        let unreached = self.unreached(now).map(|gate| gate.id).collect();
         let parts = EngineState::new(&mut self.counts, &mut self.links, now);
-        Some(
-            self.ownership
-                .fleet_mut()?
-                .report((node, address), self.statistics.charges, parts),
-        )
+        Some(self.ownership.fleet_mut()?.report(
+            (node, address),
+            self.statistics.charges,
+            unreached,
+            parts,
+        ))
+    }
+
+    /// Returns the gates to which direct links fail. They need a link through a tunnel, and further direct attempts.
+    pub fn unreached(&self, now: Time) -> impl Iterator<Item = Gate> {
+        self.reach.unreached(now.monotonic)
     }
 
     /// Records that the records of [`Output::Store`] are on the disk.
@@ -512,6 +563,12 @@ impl Engine {
     #[must_use]
     pub fn has_lease(&self, now: Time) -> bool {
         (self.ownership.fleet()).is_some_and(|fleet| fleet.has_lease(now.monotonic))
+    }
+
+    /// Returns the reason why this gate serves worse than the others, if there is one.
+    #[must_use]
+    pub fn handicap(&self, now: Time) -> Option<Handicap> {
+        self.readiness.handicap(self.has_lease(now), now.monotonic)
     }
 
     /// Returns false while writes fail.

@@ -77,6 +77,7 @@ impl Owner {
             version,
             base: Version::default(),
             changes: Some(Shared::new(table)),
+            is_cut_off: false,
         };
         self.engine.accept_lease(&lease, now);
     }
@@ -89,7 +90,7 @@ impl Owner {
             for output in outputs {
                 match output {
                     Output::Store(records) => {
-                        self.file = records.last().copied();
+                        self.file = records.last().copied().or(self.file);
                         self.engine.stored(now);
                     }
                     Output::Decided(_, outcome) => decided = Some(*outcome),
@@ -114,6 +115,21 @@ fn strict(limit: Limit, hits: i64) -> Charge {
 fn quota(quota: u32) -> Limit {
     let seconds = NonZeroU64::new(10).expect("it is not zero");
     Limit::Quota { seconds, quota }
+}
+
+#[test]
+fn a_refund_gives_no_request_the_time_of_one_that_waits() {
+    let now = at_ms(0);
+    let mut owner = Owner::start(None, now);
+    let charge = Charge {
+        overdraft: 10,
+        max_overdraft: 10,
+        ..strict(bucket(10, 1), 1)
+    };
+    let [_, cancelled, waiting] = [(); 3].map(|()| owner.decide(charge, now));
+    owner.engine.refund(charge, cancelled.receipt, now);
+    let next = owner.decide(charge, now);
+    assert_eq!(next.reset, waiting.reset + Duration::from_millis(100));
 }
 
 proptest! {

@@ -13,10 +13,7 @@ use tracing::debug;
 use weir_gate_core::{Partition, Record};
 use weir_model::partition::{StoreId, Table};
 
-use super::{
-    format,
-    store::{identities, open_locked, path_of, read_all},
-};
+use super::store::{identities, open_locked, path_of, read_intact};
 use crate::counting::peers::hub::{Hub, now};
 
 /// The time between two looks at the directory.
@@ -41,6 +38,19 @@ pub(crate) async fn follow(directory: PathBuf, own: StoreId, hub: Arc<Hub>) {
     }
 }
 
+/// Deletes the file of a gate that stops, if another gate runs on this host: the next start must not prefer it to
+/// that gate's file. Otherwise it stays, since it has the seed of the keys.
+pub(crate) fn delete_if_replaced(file: &Path) -> io::Result<()> {
+    let directory = file.parent().ok_or(io::ErrorKind::NotFound)?;
+    for store in identities(directory)? {
+        let other = path_of(directory, store);
+        if other != file && open_locked(&other)?.is_none() {
+            return fs::remove_file(file);
+        }
+    }
+    Ok(())
+}
+
 fn visit(path: &Path, store: StoreId, hub: &Hub) -> io::Result<()> {
     let needs = hub.with_engine(|engine, now| {
         let table = engine.table().filter(|_| engine.has_lease(now))?;
@@ -62,7 +72,9 @@ fn visit(path: &Path, store: StoreId, hub: &Hub) -> io::Result<()> {
             let Some(file) = open_locked(path)? else {
                 return Ok(());
             };
-            let content = format::read(&read_all(&file)?, now().unix).map_err(io::Error::other)?;
+            let Some(content) = read_intact(&file, path, now().unix)? else {
+                return Ok(());
+            };
             for record in content.records {
                 partitions
                     .entry(record.key.partition())

@@ -1,10 +1,12 @@
 //! Gates of a real fleet: ZooKeeper, nodes without interfaces, and a gate beside each.
 
 mod arms;
+mod cut_off;
 mod figures;
 mod files;
 mod hosts;
 mod owners;
+mod readiness;
 mod rollout;
 mod strict;
 mod traffic;

@@ -42,7 +42,7 @@ pub(super) async fn spend_with_kills(
 }
 
 /// Returns the requests that a gate says are left, once it admits one.
-async fn left(gate: &Gate) -> usize {
+pub(super) async fn left(gate: &Gate) -> usize {
     let mut left = None;
     until("a request is admitted", async || {
         let reply = gate.get("/", &[]).await;
@@ -153,4 +153,20 @@ async fn a_quota_survives_a_crash_during_a_reload() {
     fleet.nodes[0].restart();
     ready(&mut fleet.gates[0]).await;
     assert_eq!(left(&fleet.gates[0]).await, 8);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_fleet_continues_the_quotas_in_the_files_of_its_gates() {
+    let limits = strict_quota(50);
+    let mut fleet = Fleet::<2>::start(&limits, |gate| gate).await;
+    left(&fleet.gates[0]).await;
+    fleet.stop(0, Signal::SIGTERM).await;
+    let before = left(&fleet.gates[1]).await;
+    fleet.stop(1, Signal::SIGTERM).await;
+    let mut fleet = fleet.begin_anew(&limits).await;
+    // This gate has handed its partitions over, so its count is outdated.
+    fleet.start_again(0).await;
+    assert_eq!(fleet.gates[0].get("/", &[]).await.status, 503);
+    fleet.start_again(1).await;
+    assert_eq!(left(&fleet.gates[0]).await, before - 1);
 }

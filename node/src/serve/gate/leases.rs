@@ -29,6 +29,8 @@ use weir_proto::{
     partitions::v1,
 };
 
+use super::Tunnels;
+
 /// Maximum number of leases that wait for a gate. Further ones are dropped; the next one replaces them.
 const MAX_WAITING_LEASES: usize = 8;
 /// Time limit for the first report of a stream.
@@ -49,6 +51,7 @@ struct Shared {
     advertise: String,
     /// The file in which each running gate locks a byte.
     locks: File,
+    tunnels: Tunnels,
     state: Mutex<State>,
 }
 
@@ -58,16 +61,18 @@ struct State {
     streams: BTreeMap<GateId, Outbox>,
     /// The foreign identity that was logged last.
     refused: Option<Vec<u8>>,
+    is_removed: bool,
 }
 
 impl Leases {
     /// Creates the state of a host without gates. Other nodes reach the host at `advertise`.
     #[must_use]
-    pub fn new(node: NodeId, advertise: String, locks: File) -> Self {
+    pub fn new(node: NodeId, advertise: String, locks: File, tunnels: Tunnels) -> Self {
         Self(Arc::new(Shared {
             node,
             advertise,
             locks,
+            tunnels,
             state: Mutex::default(),
         }))
     }
@@ -78,10 +83,21 @@ impl Leases {
         leases_server::LeasesServer::new(self.clone())
     }
 
+    /// Returns the tunnels, which end at the gates that are attached here.
+    #[must_use]
+    pub fn tunnels(&self) -> &Tunnels {
+        &self.0.tunnels
+    }
+
     /// Returns the news of the gates for the node's next report.
     #[must_use]
     pub fn take_news(&self) -> HostGates {
         self.lock().news.take(weir_loader::now())
+    }
+
+    /// Sets whether this host was removed from the fleet. Its gates are refused meanwhile, with that reason.
+    pub fn set_removed(&self, is_removed: bool) {
+        self.lock().is_removed = is_removed;
     }
 
     /// Sends a lease to its gate, if that is attached and reads its stream.
@@ -102,14 +118,19 @@ impl Leases {
             return;
         }
         info!(%address, "a gate has attached");
+        self.0.tunnels.gates().insert(gate, address);
         let was_locked = self.is_locked(gate) == Some(true);
         while let Some(report) = self.next(&mut reports).await
             && report.gate.id == gate
+            && !self.lock().is_removed
         {
             self.lock().news.record(report);
         }
         (self.lock().streams).retain(|_, known| !known.same_channel(&outbox));
         drop(outbox);
+        if !self.lock().streams.contains_key(&gate) {
+            self.0.tunnels.gates().remove(&gate);
+        }
         if was_locked && self.is_released(gate).await {
             info!(%address, "a gate has ended");
             self.lock().news.record_end(gate, weir_loader::now());
@@ -167,6 +188,11 @@ impl leases_server::Leases for Leases {
     type AttachStream = ReceiverStream<Result<v1::GateLease, Status>>;
 
     async fn introduce(&self, request: Request<Introduction>) -> Result<Response<Host>, Status> {
+        if self.lock().is_removed {
+            return Err(Status::failed_precondition(
+                "this host was removed from the fleet; restart weir-node to join again",
+            ));
+        }
         let (own, shown) = (self.0.node, request.into_inner().certified_host);
         if shown.is_empty() || shown == own.0.as_bytes() {
             return Ok(Response::new(Host {
