@@ -161,7 +161,7 @@ pub(crate) enum Command {
                       weir unlock reboot edge-3          for a host that does not come back\n  \
                       weir unlock reboot --after-boot    in a unit of every host")]
     Unlock(UnlockArguments),
-    /// Show the state of the fleet. Exits with 1 while a limit's guarantee is broken.
+    /// Show the state of the fleet. Exits with 1, and begins with cause and remedy, while the fleet does not work.
     #[command(after_help = "Example: weir --address http://edge-1:7946 status")]
     Status,
     /// List every limit, summed over the fleet.

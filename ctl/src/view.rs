@@ -8,6 +8,7 @@ mod limits;
 mod lists;
 mod nodes;
 mod overview;
+pub(crate) mod problems;
 mod requests;
 mod status;
 

@@ -293,6 +293,22 @@ tests:
               description: "Its grants have ended at least twice in 15 minutes. Each time it dropped nearly everything of its limits until the next grant, perhaps for less time than lies between two scrapes."
               runbook: "docs/runbook.md#a-host-falls-to-its-floors-again-and-again"
 
+  - name: "WeirRosterFull: two hosts wait for a place"
+    interval: 10s
+    input_series:
+      - { series: 'weir_waiting_hosts{fleet="eu",instance="a"}', values: "0x5 2x30" }
+      - { series: 'weir_waiting_hosts{fleet="eu",instance="b"}', values: "0x35" }
+    alert_rule_test:
+      - { eval_time: 1m50s, alertname: WeirRosterFull, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: WeirRosterFull
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu }
+            exp_annotations:
+              summary: "eu: 2 hosts cannot join"
+              description: "The fleet has max_members members, perhaps some that are gone. A host that waits admits nothing of strict limits, and its gate gets no lease."
+              runbook: "docs/runbook.md#the-roster-is-full"
+
   - name: "WeirSeveralLeaders: two fleets have one label; before, a take-over between two scrapes"
     interval: 10s
     input_series:

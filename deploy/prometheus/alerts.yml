@@ -65,6 +65,14 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.instance }} falls to its floors again and again"
           description: "Its grants have ended at least twice in 15 minutes. Each time it dropped nearly everything of its limits until the next grant, perhaps for less time than lies between two scrapes."
           runbook: "docs/runbook.md#a-host-falls-to-its-floors-again-and-again"
+      - alert: WeirRosterFull
+        expr: max by (fleet) (weir_waiting_hosts) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $value }} hosts cannot join"
+          description: "The fleet has max_members members, perhaps some that are gone. A host that waits admits nothing of strict limits, and its gate gets no lease."
+          runbook: "docs/runbook.md#the-roster-is-full"
       - alert: WeirSeveralLeaders
         expr: sum by (fleet) (weir_is_leader and weir_zookeeper_connected) > 1
         for: 2m

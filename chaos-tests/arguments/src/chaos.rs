@@ -40,6 +40,7 @@ pub const SCENARIOS: &[&str] = &[
     "no-descriptors",
     "full-ring",
     "clock-jump",
+    "hosts-replaced",
     "all-restarted",
     "two-hosts",
     "zookeeper-restored",

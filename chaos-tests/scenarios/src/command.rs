@@ -19,6 +19,16 @@ pub fn run(command: &mut Command) -> Result<String> {
     finished(command, output)
 }
 
+/// Like [`run`], for `weir status --json`, which fails with a complete report while the fleet has a problem.
+pub(crate) fn report(command: &mut Command) -> Result<String> {
+    let output = command.stdin(Stdio::null()).output();
+    let output = output.with_context(|| format!("cannot run {command:?}"))?;
+    match output.status.code() == Some(1) && output.stdout.starts_with(b"{") {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => finished(command, output),
+    }
+}
+
 /// Like [`run`], with `input` on standard input.
 pub fn run_with_input(command: &mut Command, input: &str) -> Result<String> {
     let mut child = command

@@ -155,6 +155,12 @@ impl Fleet {
                  member may still enforce; raise `max_members`, or remove members that are gone with \
                  `weir remove --powered-off` or `forget_after`"
             ),
+            Event::NoPlace { places, absent } => warn!(
+                max_members = places,
+                absent_members = absent,
+                "this host cannot join, since the roster is full; remove members that are gone for good with \
+                 `weir remove NODE --powered-off`, or raise `max_members`. `forget_after` removes them by itself"
+            ),
             Event::Forgetting(node) => {
                 warn!(%node, "a member has been silent for `forget_after`");
             }

@@ -58,6 +58,12 @@ impl Fleet {
         self.member.is_removed()
     }
 
+    /// Returns true if no leader commits, or this node reaches none.
+    #[must_use]
+    pub fn lacks_leader(&self, now: Nanos) -> bool {
+        self.member.lacks_leader(now)
+    }
+
     /// Returns the members.
     #[must_use]
     pub fn members(&self) -> &[MemberRecord] {

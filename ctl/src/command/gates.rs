@@ -75,6 +75,10 @@ impl Gates {
         }
     }
 
+    pub(super) const fn figures(&self) -> &Figures {
+        &self.figures
+    }
+
     pub(super) fn has_limits(&self) -> bool {
         !self.figures.limits.is_empty()
     }

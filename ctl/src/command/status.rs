@@ -9,11 +9,11 @@ use crate::{
     FAILED,
     cli::Cli,
     number::{for_each, short, span},
-    table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{HotSource, LimitStatus, ListProblems, Member, Status},
+    table::{Align, Cell, Table, Tone, output_has_colour, printable},
+    view::{HotSource, LimitStatus, ListProblems, Member, Status, problems},
 };
 
-/// Prints the state of the fleet. Fails while a guarantee is broken.
+/// Prints the state of the fleet. Fails while it has a problem.
 pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let reply = ask(cli, async |mut client| {
         client.status(v1::StatusRequest {}).await
@@ -29,7 +29,9 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     } else {
         Gates::default()
     };
-    let status = Status::from(reply);
+    let of_gates = problems::of_gates(&reply.members, gates.figures());
+    let mut status = Status::from(reply);
+    status.problems.extend(of_gates);
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
@@ -41,8 +43,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         gates.print_limits();
         gates.print_error();
     }
-    let is_kept = status.limits.iter().all(|limit| limit.promise_kept);
-    Ok(if is_kept {
+    Ok(if status.problems.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(FAILED)
@@ -51,6 +52,9 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
 
 fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> String {
     let mut text = String::new();
+    for problem in &status.problems {
+        text += &format!("{:<12} {}\n", "PROBLEM", printable(problem));
+    }
     for (title, line) in [
         (
             "answered by",
@@ -69,6 +73,7 @@ fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> 
     if !status.members.is_empty() {
         text += &format!("\n{}", members(&status.members, has_colour));
     }
+    text.extend(status.members.iter().filter_map(absence));
     for list in &status.lists {
         text += &list_problems(list);
     }
@@ -76,6 +81,20 @@ fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> 
         text += &format!("\n{}", limits(&status.limits, has_colour));
     }
     text
+}
+
+/// Returns the line about a silent member of a fleet with `forget_after`.
+fn absence(member: &Member) -> Option<String> {
+    let name = printable(&member.node.name);
+    match (member.forgotten_in_ms, member.never_forgotten.as_str()) {
+        (Some(left), _) => Some(format!("{name} will be forgotten in {}\n", span(left))),
+        (None, "") => None,
+        (None, reason) => Some(format!(
+            "{name} is never forgotten, since {}; if it is gone for good, run `weir remove {} --powered-off`\n",
+            printable(reason),
+            member.node.node
+        )),
+    }
 }
 
 fn list_problems(list: &ListProblems) -> String {

@@ -7,6 +7,7 @@ use super::{
     basic::{Key, Node, UNKNOWN},
     fleet::Trial,
     lists::ListProblems,
+    problems,
 };
 
 /// `weir status`.
@@ -25,6 +26,8 @@ pub(crate) struct Status {
     pub(crate) lists: Vec<ListProblems>,
     /// The interfaces of the answering node.
     pub(crate) interfaces: Vec<Interface>,
+    /// The reasons why the fleet does not work, each with its remedy.
+    pub(crate) problems: Vec<String>,
 }
 
 /// An interface of a node file.
@@ -57,6 +60,12 @@ pub(crate) struct Member {
     pub(crate) has_no_interfaces: bool,
     pub(crate) last_report_ms: Option<u64>,
     pub(crate) policy_version: u64,
+    /// The time until `forget_after` removes it; left out unless it is silent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) forgotten_in_ms: Option<u64>,
+    /// The reason why `forget_after` does not remove a silent member; left out otherwise.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) never_forgotten: String,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -90,6 +99,7 @@ impl From<v1::StatusReply> for Status {
     fn from(reply: v1::StatusReply) -> Self {
         Self {
             lists: ListProblems::among(&reply.members),
+            problems: problems::of_fleet(&reply),
             node: Node::of(reply.node),
             leader: reply.leader.map(|leader| Node::of(Some(leader))),
             term: reply.term,
@@ -129,6 +139,8 @@ impl From<v1::Member> for Member {
             has_no_interfaces: member.has_no_interfaces,
             last_report_ms: member.last_report_ms,
             policy_version: member.policy_version,
+            forgotten_in_ms: member.forgotten_in_ms,
+            never_forgotten: member.never_forgotten,
         }
     }
 }

@@ -34,6 +34,8 @@ impl Feed {
             on_floor: number == 17,
             has_no_interfaces: false,
             gate: None,
+            forgotten_in_ms: None,
+            never_forgotten: String::new(),
             last_report_ms: (number != 17).then_some(80),
             policy_version: 12,
             lists: Vec::new(),

@@ -417,6 +417,8 @@ fn status(
         on_floor: last_report_ms.is_none(),
         has_no_interfaces: false,
         gate: None,
+        forgotten_in_ms: None,
+        never_forgotten: String::new(),
         last_report_ms,
         policy_version: if last_report_ms.is_some() { 3 } else { 2 },
         lists: Vec::new(),

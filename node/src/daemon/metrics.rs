@@ -314,6 +314,11 @@ impl Snapshot {
             self.status.voters.len(),
         );
         text.gauge(
+            "weir_waiting_hosts",
+            "Hosts that cannot join, since the fleet has max_members members; 0 unless this node leads.",
+            self.status.waiting.len(),
+        );
+        text.gauge(
             "weir_clock_error_ratio",
             "Clock error while a time service corrects it: above 0 too fast, below 0 too slow, 0 if within 0.001.",
             self.clock_error,

@@ -7,7 +7,7 @@ use std::{
 
 use weir_coord_core::{
     follower::Grant,
-    leader::{GrantView, MemberView, ShareView},
+    leader::{Absence, GrantView, MemberView, ShareView},
     record::MemberRecord,
 };
 use weir_model::{
@@ -228,7 +228,25 @@ impl View<'_> {
             voters: self.voters(),
             trial: None,
             interfaces: Vec::new(),
+            lacks_leader: fleet.is_some_and(|fleet| fleet.lacks_leader(self.clock.steady())),
+            waiting: self.waiting(),
         }
+    }
+
+    /// Returns the hosts for which the roster has no place, if this node leads.
+    fn waiting(&self) -> Vec<v1::Node> {
+        let Some((fleet, leader)) = self
+            .coordination
+            .fleet()
+            .and_then(|one| Some((one, one.leader()?)))
+        else {
+            return Vec::new();
+        };
+        let records = fleet.live().iter().map(|live| &live.record);
+        let rejected = records.filter(|record| leader.rejects_join(record.node));
+        rejected
+            .map(|record| v1::Node::new(record.node, record.name.clone(), record.address.clone()))
+            .collect()
     }
 
     /// Returns the current term; 0 if ZooKeeper has not reported one. A host alone always has the same term.
@@ -273,17 +291,31 @@ impl View<'_> {
     }
 
     fn member(&self, member: &MemberView, gate: Option<v1::GateState>) -> v1::Member {
-        let node = member.record.node;
+        let (node, heard) = (member.record.node, member.report_age.unwrap_or_default());
         v1::Member {
             node: Some(self.node_of(member)),
             live: self.is_live(node, member.report_age),
             is_leader: node == self.node_info.node,
-            on_floor: member.limits.iter().any(|share| self.is_on_floor(share)),
+            on_floor: member
+                .limits
+                .iter()
+                .any(|share| self.is_on_floor(share, heard)),
             last_report_ms: member.report_age.map(millis),
             policy_version: member.policy.unwrap_or_default().0,
             lists: self.lists(&member.lists),
             has_no_interfaces: self.has_no_interfaces(node),
             gate,
+            forgotten_in_ms: match member.absence {
+                Some(Absence::ForgottenIn(left)) => Some(millis(left)),
+                _ => None,
+            },
+            never_forgotten: match member.absence {
+                Some(Absence::Unacknowledged) => "it has not acknowledged `forget_after`",
+                Some(Absence::KeepsLock) => "it keeps the slot of a lock",
+                Some(Absence::HasCounters) => "it has the last copy of some counters",
+                Some(Absence::ForgottenIn(_)) | None => "",
+            }
+            .to_owned(),
         }
     }
 
@@ -326,6 +358,8 @@ impl View<'_> {
             last_report_ms: None,
             has_no_interfaces: self.has_no_interfaces(member.node),
             gate: None,
+            forgotten_in_ms: None,
+            never_forgotten: String::new(),
             policy_version: if is_this {
                 self.enforcement.policy_version().0
             } else {
@@ -364,12 +398,13 @@ impl View<'_> {
                 .is_some_and(|fleet| fleet.live().iter().any(|live| live.record.node == node))
     }
 
-    fn is_on_floor(&self, share: &ShareView) -> bool {
+    /// Returns true if the lease in a report that is as old as `heard` has ended.
+    fn is_on_floor(&self, share: &ShareView, heard: Duration) -> bool {
         let strict = self
             .policy()
             .limit(share.limit)
             .is_some_and(|limit| limit.is_leased());
-        strict && (share.held.lease_left.is_zero() || is_endless(share.held.lease_left))
+        strict && (share.held.lease_left <= heard || is_endless(share.held.lease_left))
     }
 
     /// Returns the number of strict limits for which this host is on its floor.
@@ -524,12 +559,13 @@ impl View<'_> {
     ) -> v1::NodeLimit {
         let is_leased = limit.is_leased();
         let left = share.held.lease_left.saturating_sub(heard);
-        let on_floor = self.is_on_floor(share);
-        // The remaining budget of other limits follows from the policy.
-        let held = if is_leased {
-            share.held.amount
-        } else {
-            limit.floor
+        let on_floor = self.is_on_floor(share, heard);
+        // Reports are of different moments, but the shares of one proposal add up. The remaining budget of other
+        // limits follows from the policy.
+        let held = match (is_leased, on_floor) {
+            (true, false) => share.granted,
+            (true, true) => share.held.amount.min(share.envelope),
+            (false, _) => limit.floor,
         };
         let per_second = |rate| limit.scale.tokens_per_second(rate);
         v1::NodeLimit {

@@ -64,9 +64,10 @@ impl<'a> Cluster<'a> {
     }
 
     fn status(&self) -> Result<FleetStatus> {
+        let words = |node| ["exec", "-T", node, "weir", "status", "--json"];
         let answers = NODES
             .iter()
-            .map(|node| self.exec(node, &["weir", "status", "--json"]));
+            .map(|node| command::report(self.compose().args(words(*node))));
         let answer = answers.filter_map(Result::ok).next();
         let answer = answer.context("no daemon answered")?;
         Ok(serde_json::from_str(&answer)?)

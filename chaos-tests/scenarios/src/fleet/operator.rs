@@ -166,7 +166,7 @@ impl Operator {
 
     /// Returns the fleet's status from a host's daemon.
     pub(crate) fn status(&self, host: usize) -> Result<FleetStatus> {
-        let text = self.ask(host, |weir| weir.arg("status"))?;
+        let text = command::report(self.weir_within(ANSWER_WITHIN_SECONDS, host).arg("status"))?;
         serde_json::from_str(&text)
             .with_context(|| format!("cannot parse the output of `weir status`: {text}"))
     }
@@ -217,12 +217,16 @@ impl Operator {
         host: usize,
         arguments: impl FnOnce(&mut Command) -> &mut Command,
     ) -> Result<String> {
+        command::run(arguments(&mut self.weir_within(seconds, host)))
+    }
+
+    fn weir_within(&self, seconds: &str, host: usize) -> Command {
         let (weir, mut limited) = (self.weir(host), Command::new("timeout"));
         limited
             .arg(seconds)
             .arg(weir.get_program())
             .args(weir.get_args());
-        command::run(arguments(&mut limited))
+        limited
     }
 }
 

@@ -76,6 +76,7 @@ impl Declared {
                 timed.extend(quotas::without_refusal(&statuses));
             }
         }
+        findings.extend(testbed.check_roster());
         findings.extend(timed.into_iter().map(|one| Finding { judged, ..one }));
         if !findings.iter().all(Finding::is_met) {
             let logs = directory.join(format!("logs-{}", clock::this_bin()));

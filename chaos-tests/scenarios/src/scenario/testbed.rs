@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 
 use super::{quotas::Quotas, recovery, resource_counts::ResourceCounts};
 use crate::{
+    clock,
     finding::Finding,
     fleet::{
         Fleet, Plan, Setup, Timing,
@@ -49,6 +50,8 @@ pub(crate) struct Needs {
     pub keys: bool,
     /// The strict quota of each customer, if the hosts run gates.
     pub quota: Option<u64>,
+    /// `forget_after`, if the fleet forgets members. It then has places for those that wait for their removal.
+    pub forget_after: Option<Duration>,
     pub broken_rule: Option<String>,
     /// Daemon to begin with, if it is not this build's.
     pub former_daemon: Option<PathBuf>,
@@ -64,6 +67,7 @@ impl Needs {
         flows: 0,
         keys: false,
         quota: None,
+        forget_after: None,
         broken_rule: None,
         former_daemon: None,
     };
@@ -135,6 +139,21 @@ impl Testbed {
         self.needs.broken_rule.is_none().then(check).transpose()
     }
 
+    /// Waits until replaced hosts were forgotten, and compares the roster with the running hosts.
+    pub(super) fn check_roster(&self) -> Option<Finding> {
+        let hosts = self.needs.hosts as f64;
+        let members = || Some(self.fleet.operator.status_of_any().ok()?.members.len() as f64);
+        let is_over = || members().filter(|members| *members == hosts);
+        let left = clock::wait_for("the removals", 2 * self.needs.forget_after?, is_over);
+        let left = left.ok().or_else(members);
+        Some(Finding::new(
+            "members at the end",
+            left,
+            (hosts, hosts),
+            "members",
+        ))
+    }
+
     /// Returns the maximum resources of the fleet.
     pub(crate) fn traces(&self) -> ResourceCounts {
         let plan = &self.fleet.plan;
@@ -186,7 +205,14 @@ fn limits_file(needs: &Needs) -> String {
             FLOOR * 100.0,
         )
     };
-    let head = format!("version = 1\n\n[fleet]\nmax_members = {}\n", needs.hosts);
+    let head = match needs.forget_after {
+        None => format!("version = 1\n\n[fleet]\nmax_members = {}\n", needs.hosts),
+        Some(time) => format!(
+            "version = 1\n\n[fleet]\nmax_members = {}\nforget_after = \"{}s\"\n",
+            3 * needs.hosts,
+            time.as_secs()
+        ),
+    };
     let keyed = |(key, promise): (&KeyedLimit, &str)| {
         format!(
             "\n[[limit]]\nname  = \"{promise}-sources\"\nproto = \"udp\"\nports = [{}, {}]\n\

@@ -131,6 +131,13 @@ pub enum Event {
     },
     /// A node is not admitted, since the fleet has `max_members` members.
     FleetIsFull(MemberRecord),
+    /// This node waits for a place in the roster.
+    NoPlace {
+        /// The value of `max_members`.
+        places: u32,
+        /// The number of members whose daemons do not run.
+        absent: usize,
+    },
     /// A member is removed, since it has been silent for `forget_after`.
     Forgetting(NodeId),
     /// This node was removed from the fleet.

@@ -76,6 +76,7 @@ pub struct Member {
     /// Members to remove, and the time until which the leader of a new term is asked again.
     pub(super) removals: BTreeMap<NodeId, Nanos>,
     pub(super) is_fullness_logged: bool,
+    is_wait_logged: bool,
     /// The hosts that keep slots of locks.
     lock_keepers: BTreeSet<NodeId>,
     pub(super) outputs: VecDeque<Output>,
@@ -112,6 +113,7 @@ impl Member {
             term_claims: TermClaims::default(),
             removals: BTreeMap::new(),
             is_fullness_logged: false,
+            is_wait_logged: false,
             lock_keepers: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
@@ -143,6 +145,7 @@ impl Member {
         }
         self.drive_leader(Input::Tick(work), now);
         self.advance_trial(now);
+        self.log_if_waiting();
         self.follow();
     }
 
@@ -295,6 +298,30 @@ impl Member {
     #[must_use]
     pub fn is_removed(&self) -> bool {
         self.membership == Membership::Removed
+    }
+
+    /// Returns true if this node has received no commit for longer than a change of the leader takes.
+    #[must_use]
+    pub fn lacks_leader(&self, now: Nanos) -> bool {
+        let timeout = self.config.timing.step_down_timeout();
+        self.last_commit.is_none_or(|at| now - at > timeout)
+    }
+
+    /// Logs once that this node waits for a place in a full roster.
+    fn log_if_waiting(&mut self) {
+        let members = &self.roster.members;
+        let places = self.policies.active().1.fleet.max_members;
+        let is_waiting = self.registration.is_some()
+            && self.membership == Membership::Candidate
+            && self.policies.active().0 > PolicyVersion(0)
+            && members.iter().all(|one| one.node != self.config.node)
+            && usize::try_from(places).is_ok_and(|places| members.len() >= places);
+        if is_waiting && !self.is_wait_logged {
+            let runs = |node| self.live.iter().any(|live| live.record.node == node);
+            let absent = members.iter().filter(|one| !runs(one.node)).count();
+            self.log(Event::NoPlace { places, absent });
+        }
+        self.is_wait_logged = is_waiting;
     }
 
     /// Returns the newest term that was read from ZooKeeper.

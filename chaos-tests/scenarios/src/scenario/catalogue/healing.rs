@@ -14,7 +14,16 @@ use crate::{
 /// A quota that outlasts the requests of a minute.
 const QUOTA: u64 = 300;
 
+/// Number of hosts that an autoscaler replaces, and the time between two of them.
+const REPLACEMENTS: u64 = 30;
+const REPLACED_EVERY_MS: u64 = 9_000;
+
 pub(super) const SCENARIOS: &[Scenario] = &[
+    long(
+        "hosts-replaced",
+        "An autoscaler replaces 30 hosts, half of them without a shutdown.",
+        |_| replacements(),
+    ),
     Scenario {
         name: "all-restarted",
         story: "All hosts stop and start together, in any order.",
@@ -84,6 +93,21 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         },
     ),
 ];
+
+fn replacements() -> Declared {
+    let mut script = flood(2_000 + REPLACEMENTS * REPLACED_EVERY_MS);
+    for turn in 0..REPLACEMENTS {
+        let fault = Fault::Replaced {
+            who: TargetHost::Host(turn as usize % Needs::ORDINARY.hosts),
+            is_orderly: turn % 2 == 1,
+        };
+        script = script.fault(ms(2_000 + turn * REPLACED_EVERY_MS), ms(1_000), fault);
+    }
+    let mut declared = with_gates(script, vec![UTILISED]);
+    declared.needs.quota = Some(5 * QUOTA);
+    declared.needs.forget_after = Some(ms(20_000));
+    declared
+}
 
 fn with_gates(script: Script, expects: Vec<Expect>) -> Declared {
     Declared {
