@@ -93,7 +93,8 @@ impl World {
         let (saved, term) = machine.saved();
         let saved = saved.cloned();
         member.remember_term(term);
-        if let Some(saved) = &saved {
+        // The first policy is on every disk from the start. A real host saves a term before any policy.
+        if let Some(saved) = saved.as_ref().filter(|_| term.0 > 0) {
             member.remember_policy(saved.version, saved.policy.clone());
         }
         if let Some(memory) = machine.memory() {

@@ -146,3 +146,21 @@ fn a_member_is_removed_after_it_gave_up_its_unleased_share() {
     world.ticks(100);
     assert_eq!(world.asked.first(), Some(&Command::Remove(id(ONLY))));
 }
+
+/// `weir remove` returns when the roster lacks the member, which may be before the result of the write.
+#[test]
+fn a_member_is_not_shown_once_the_roster_lacks_it() {
+    let mut world = World::new(OTHER, vec![member(ONLY), member(OTHER)]);
+    world.ticks(30);
+    let remove = Input::Remove {
+        node: id(ONLY),
+        is_powered_off: false,
+    };
+    world.leader.handle(remove, world.now);
+    world.ticks(10);
+    assert_eq!(world.asked.first(), Some(&Command::Remove(id(ONLY))));
+    assert_eq!(world.leader.view(world.now).len(), 2);
+    let roster = Input::Members(vec![member(OTHER)]);
+    world.leader.handle(roster, world.now);
+    assert_eq!(world.leader.view(world.now).len(), 1);
+}

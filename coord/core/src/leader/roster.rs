@@ -308,6 +308,9 @@ impl Leader {
     /// Handles the roster. The reserved floors in it count for members that are new to this leader.
     /// For the others this leader has newer values, since only the leader writes the roster.
     pub(super) fn set_members(&mut self, records: Vec<MemberRecord>, now: Nanos) {
+        for (node, removal) in &mut self.roster.removals {
+            removal.is_unlisted = records.iter().all(|record| record.node != *node);
+        }
         // Members are removed after all records are known, because the last member stays.
         let without_power = records.iter().filter(|record| record.is_powered_off);
         let without_power: Vec<NodeId> = without_power.map(|record| record.node).collect();

@@ -52,9 +52,13 @@ impl Leader {
 
     /// Returns the state of every member.
     pub fn view(&self, now: Nanos) -> Vec<MemberView> {
-        self.roster
-            .members
-            .values()
+        let is_listed = |member: &&Member| {
+            let removal = self.roster.removals.get(&member.record.node);
+            removal.is_none_or(|removal| !removal.is_unlisted)
+        };
+        let members = self.roster.members.values();
+        members
+            .filter(is_listed)
             .map(|member| MemberView {
                 record: member.record.clone(),
                 report_age: member.last_report.map(|last| now - last.at),

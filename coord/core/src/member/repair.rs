@@ -189,10 +189,6 @@ impl Member {
             }
             self.term = Some(saved.term);
         }
-        if self.at_least == Term(0) {
-            // Without the voters under which a policy was used, its budgets may be granted already.
-            self.policies.drop_saved();
-        }
         self.data_loss
             .bare_term
             .take_if(|bare| *bare <= record.term);

@@ -16,6 +16,8 @@ pub(crate) struct Removal {
     pub(crate) is_forgotten: bool,
     /// True while the roster is being written.
     pub(crate) is_asked: bool,
+    /// True if a listing of the roster lacks it already. The result of the write comes later.
+    pub(crate) is_unlisted: bool,
     /// The first proposal that withdraws its unleased share. All later ones do so too.
     pub(crate) proposed_in: Option<Generation>,
 }
@@ -149,6 +151,7 @@ impl Roster {
                 is_powered_off: false,
                 is_forgotten: false,
                 is_asked: false,
+                is_unlisted: false,
                 proposed_in: None,
             });
             removal.is_powered_off |= is_powered_off;
