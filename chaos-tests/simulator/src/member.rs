@@ -110,7 +110,9 @@ impl World {
                 Request::StorePartitions(table)
             }
             // No change is on trial.
-            MemberRequest::RollBack(_) | MemberRequest::NoteTrial(_) => return,
+            MemberRequest::RollBack(_)
+            | MemberRequest::Confirm(_)
+            | MemberRequest::NoteTrial(_) => return,
         };
         self.send_request(host, request);
     }

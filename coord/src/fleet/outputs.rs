@@ -65,7 +65,10 @@ impl Fleet {
                 zookeeper.resign();
                 Ok(())
             }
-            Request::Activate(..) | Request::RollBack(_) | Request::NoteTrial(_) => {
+            Request::Activate(..)
+            | Request::RollBack(_)
+            | Request::Confirm(_)
+            | Request::NoteTrial(_) => {
                 self.change_policy(request);
                 return;
             }
@@ -89,6 +92,7 @@ impl Fleet {
             let done = match request {
                 Request::Activate(version, places) => zookeeper.activate(version, places).await,
                 Request::RollBack(version) => zookeeper.expire(version).await,
+                Request::Confirm(version) => zookeeper.confirm(Some(version), None).await,
                 Request::NoteTrial(trial) => zookeeper.note(trial).await,
                 _ => return,
             };

@@ -82,6 +82,8 @@ pub enum Request {
     Resign,
     /// Return to the policy before this one, whose trial has ended. Repeated until it is done.
     RollBack(PolicyVersion),
+    /// End the trial of a version that was confirmed before ZooKeeper lost data. Repeated until it is done.
+    Confirm(PolicyVersion),
     /// Store the remaining time of a trial.
     NoteTrial(Trial),
     /// Store the partition table. The shell repeats the write until it succeeds or a newer table follows.

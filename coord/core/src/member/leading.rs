@@ -197,6 +197,7 @@ impl Member {
             | Request::Activate(..)
             | Request::Resign
             | Request::RollBack(_)
+            | Request::Confirm(_)
             | Request::StorePartitions(_)
             | Request::NoteTrial(_) => {}
         }

@@ -18,6 +18,8 @@ pub(super) struct Policies {
     recorded: Option<PolicyVersion>,
     next: Option<(PolicyVersion, Policy)>,
     trial: Option<Countdown>,
+    /// The latest version whose trial has ended. An older copy of ZooKeeper may still have that trial.
+    ended_trial: Option<PolicyVersion>,
     /// Time of the last change of `active` or `trial`.
     changed_at: Nanos,
 }
@@ -72,12 +74,30 @@ impl Policies {
 
     pub(super) fn set_trial(&mut self, trial: Option<Trial>, now: Nanos) {
         self.changed_at = now;
+        if trial.is_none() {
+            self.ended_trial = self.trial.map(|one| one.version()).or(self.ended_trial);
+        }
+        let trial = trial.map(|trial| match self.is_confirmed(trial.version) {
+            true => Trial {
+                left_ms: 0,
+                ..trial
+            },
+            false => trial,
+        });
         self.trial = trial.map(|trial| Countdown::read(trial, self.trial, now));
+    }
+
+    /// A rollback is another version, so a version that outlives its trial was confirmed.
+    fn is_confirmed(&self, version: PolicyVersion) -> bool {
+        self.ended_trial == Some(version) && self.active.0 == version && self.next.is_none()
     }
 
     /// Returns the request that is due for the trial.
     pub(super) fn poll_trial(&mut self, now: Nanos) -> Option<Request> {
         Some(match self.trial.as_mut()?.poll(now)? {
+            TrialAction::RollBack(version) if self.is_confirmed(version) => {
+                Request::Confirm(version)
+            }
             TrialAction::RollBack(version) => Request::RollBack(version),
             TrialAction::Note(trial) => Request::NoteTrial(trial),
         })
@@ -94,5 +114,27 @@ impl Policies {
         };
         let has_changed = now - self.changed_at < pause;
         self.trial.is_some() || self.next.as_ref().is_some_and(is_full) || has_changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_confirmed_change_stays_if_an_older_copy_still_has_its_trial() {
+        let (version, now) = (PolicyVersion(2), Nanos::ZERO);
+        let trial = Some(Trial {
+            version,
+            fallback: PolicyVersion(1),
+            left_ms: 0,
+        });
+        let mut policies = Policies::default();
+        policies.set_active(version, Policy::default(), now);
+        policies.set_trial(trial, now);
+        assert_eq!(policies.poll_trial(now), Some(Request::RollBack(version)));
+        policies.set_trial(None, now);
+        policies.set_trial(trial, now);
+        assert_eq!(policies.poll_trial(now), Some(Request::Confirm(version)));
     }
 }
