@@ -322,3 +322,28 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn forget_after_needs_no_limit_and_a_release_that_reads_it() {
+    let text = |time: &str| format!("version = 1\n[fleet]\nforget_after = {time}\n");
+    let checked = file::check(&text("\"1h\""));
+    assert_eq!(checked.problems, []);
+    assert_eq!(checked.need.as_ref().map(|need| need.level), Some(4));
+    let hour = Duration::from_secs(3_600);
+    assert_eq!(
+        checked.into_result().unwrap().fleet.forget_after,
+        Some(hour)
+    );
+    let alone = file::Scope::OneHost.parse(&text("\"1h\"")).unwrap();
+    assert_eq!(alone.fleet.forget_after, None);
+    for (time, reason) in [
+        ("\"0s\"", "at least 10 leases"),
+        ("\"400day\"", "above 365 days"),
+        ("3600", "write \"3600s\""),
+        ("\"soon\"", "is not a duration"),
+    ] {
+        let problems = file::parse(&text(time)).unwrap_err();
+        let said: String = problems.iter().map(ToString::to_string).collect();
+        assert!(said.contains(reason), "{time}: {said}");
+    }
+}

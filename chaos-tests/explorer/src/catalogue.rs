@@ -176,10 +176,10 @@ pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
     },
     Scope {
         name: "forgets",
-        about: "one of four falls silent, is forgotten after a lease, and may join again; every fault",
+        about: "one of four falls silent, is forgotten after two leases, and may join again; every fault",
         hosts: 4,
         members: 4,
-        steps: 9,
+        steps: 11,
         forgets_in: &[0],
         joins: true,
         ..EVERYTHING
@@ -190,7 +190,7 @@ pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
         initial_state: InitialState::PolicyReady,
         hosts: 4,
         members: 4,
-        steps: 9,
+        steps: 11,
         policies: &[terms(6, 1), terms(6, 1), terms(6, 1)],
         forgets_in: &[1],
         joins: true,

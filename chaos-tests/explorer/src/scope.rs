@@ -99,7 +99,7 @@ pub struct Scope {
     pub shifts: u8,
     /// The limit in the first policy and in its successors.
     pub policies: &'static [Terms],
-    /// Indices of the policies with `forget_after`, which is one lease.
+    /// Indices of the policies with `forget_after`, which is two leases.
     pub forgets_in: &'static [u8],
     /// Maximum number of members that are removed, running or powered off for good.
     pub removals: u8,
@@ -226,7 +226,7 @@ impl Scope {
         Policy {
             fleet: FleetSettings {
                 max_members: self.hosts.into(),
-                forget_after: self.forgets_in.contains(&index).then_some(TIMING.lease),
+                forget_after: self.forgets_in.contains(&index).then_some(2 * TIMING.lease),
                 ..FleetSettings::default()
             },
             limits: vec![self.limit(self.policies[usize::from(index)])].into(),

@@ -424,6 +424,8 @@ fn status(
         lists: Vec::new(),
     };
     v1::StatusReply {
+        lacks_leader: false,
+        waiting: Vec::new(),
         node: host1.clone(),
         leader: host2.clone(),
         term: 4,

@@ -91,6 +91,7 @@ impl Programs {
             bpffs: _,
             mode: _,
             policy: _,
+            membership_end: _,
         } = options;
         // This hash only tells versions apart; nobody but root can write here.
         let mut hasher = DefaultHasher::new();

@@ -301,7 +301,7 @@ pub(super) fn change_list(before: &Policy, after: &Policy) -> Vec<v1::LimitChang
 #[cfg(test)]
 mod tests {
     use weir_coord_core::record::LiveRecord;
-    use weir_model::{Incarnation, NodeId, policy::MIN_LEASES_TO_FORGET};
+    use weir_model::{Incarnation, NodeId};
 
     use super::*;
 

@@ -12,7 +12,7 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use weir_model::{Nanos, NodeId, PolicyVersion, Term};
+use weir_model::{Nanos, NodeId, PolicyVersion};
 
 use super::{
     interface::{Event, HostUpdate, Leadership, Output, Recollection},

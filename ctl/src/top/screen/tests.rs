@@ -83,6 +83,8 @@ pub(in crate::top) fn fleet() -> Overview {
         limit("quiet", 0.0),
     ];
     let member = |number: usize| Member {
+        forgotten_in_ms: None,
+        never_forgotten: String::new(),
         node: node(number),
         live: number != 3,
         is_leader: number == 2,

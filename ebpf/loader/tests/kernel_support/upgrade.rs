@@ -84,6 +84,7 @@ impl Build {
                 key_slots: self.key_slots,
             },
             policy: options.policy.clone(),
+            membership_end: options.membership_end,
         };
         let loaded = other::load(&options).map(Loaded::Other);
         loaded.map_err(|error| error.to_string())
@@ -215,6 +216,7 @@ pub fn be_started(policy: Policy) {
         other::kill_after(other::Step::ALL[index]);
     }
     let options = LoadOptions {
+        membership_end: weir_model::Nanos::NEVER,
         interfaces: words[1].split('+').map(str::to_owned).collect(),
         group: "test".to_owned(),
         bpffs: words[0].into(),

@@ -280,6 +280,66 @@ fn non_members_enforce_no_unleased_share() {
     });
 }
 
+/// Guarantee 1, rule 19: the leader gives the share of a forgotten host to another one.
+#[test]
+fn the_kernel_ends_a_membership_lease_that_no_commit_renews() {
+    on_host(|directory, mut enforcement| {
+        let text = |rate: u32| {
+            format!(
+                "version = 1\n[fleet]\nmax_members = 2\n[[limit]]\nname = \"sources\"\nper = {{}}\n\
+                 promise = \"strict\"\nto = [\"198.18.1.0/24\"]\nrate = \"{rate}k packets/s\"\n\
+                 [[limit]]\nname = \"elastic\"\nper = {{}}\nto = [\"198.18.2.0/24\"]\nrate = \"400k packets/s\"\n"
+            )
+        };
+        let passes = |enforcement: &Enforcement, network: u8| {
+            let frame = udp_to([198, 18, network, 1]);
+            enforcement.dataplane().unwrap().run_frame(&frame).unwrap()
+        };
+        let offer = |enforcement: &mut Enforcement, generation, membership| {
+            let ToNode::Propose(propose) = propose(generation, LONG_LEASE) else {
+                unreachable!("it returns a proposal");
+            };
+            let policy = enforcement.policy_version();
+            let propose = Propose {
+                policy,
+                membership,
+                ..propose
+            };
+            let mut holds = false;
+            enforcement.receive(ToNode::Propose(propose), |answer| {
+                holds |= matches!(answer, FromNode::Ack(ack) if ack.holds);
+            });
+            assert!(holds, "generation {generation}");
+        };
+        activate(&mut enforcement, PolicyVersion(1), &text(400));
+        become_member(&mut enforcement);
+        start_incarnation(&mut enforcement, 1);
+        offer(&mut enforcement, 1, Some(LONG_LEASE));
+        assert!(passes(&enforcement, 1));
+
+        // A prepared policy gets the end too.
+        prepare(&mut enforcement, PolicyVersion(2), &text(500));
+        offer(&mut enforcement, 2, Some(Duration::ZERO));
+        assert!(!passes(&enforcement, 1) && passes(&enforcement, 2));
+        activate(&mut enforcement, PolicyVersion(2), &text(500));
+        assert!(!passes(&enforcement, 1));
+
+        let state_file = StateFile::open(&directory.join("state"), NODE, "test").unwrap();
+        assert!(state_file.membership_end() <= weir_loader::now());
+        let mut enforcement = Enforcement::new(NODE, enforcement.host.dataplane, state_file);
+        assert!(!passes(&enforcement, 1), "a restart renews nothing");
+        start_incarnation(&mut enforcement, 3);
+        offer(&mut enforcement, 3, None);
+        assert!(!passes(&enforcement, 1), "not before the commit");
+        let commit = Commit {
+            may_stop: false,
+            position: position(3),
+        };
+        enforcement.receive(ToNode::Commit(commit), |_| {});
+        assert!(passes(&enforcement, 1));
+    });
+}
+
 const fn position(generation: u64) -> ProposalId {
     ProposalId {
         term: Term(1),
