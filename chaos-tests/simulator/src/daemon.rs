@@ -286,7 +286,7 @@ impl World {
                     version: String::new(),
                     weight: self.hosts[*host].weight,
                     boot_id: String::new(),
-                    reads: 0,
+                    reads: weir_model::policy::FORGETTING_LEVEL,
                 },
                 incarnation: *incarnation,
             },

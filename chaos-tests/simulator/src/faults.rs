@@ -43,8 +43,10 @@ pub struct Faults {
 pub const RECOVERY_TICKS: u64 =
     ((3 * TIMING.lease.as_millis() + SESSION_TIMEOUT.as_millis()) / TIMING.tick.as_millis()) as u64;
 
-/// Fault-free ticks that follow every run with faults.
-pub const CALM_TICKS: u64 = RECOVERY_TICKS + 10;
+/// The same for a fleet whose reports are more than its leader can handle in each tick.
+pub const OVERLOADED_RECOVERY_TICKS: u64 = 200;
+/// Ticks at the end of a run in which the recovered fleet is checked.
+pub const CHECKED_TICKS: u64 = 10;
 
 /// Values of `rarity`; the seed of a run chooses one.
 pub const RARITIES: [u64; 5] = [1, 4, 12, 40, 120];

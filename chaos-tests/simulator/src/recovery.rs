@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use weir_model::Nanos;
 
-use crate::{faults::RECOVERY_TICKS, host::Daemon, limit::FINEST, settings::TIMING, world::World};
+use crate::{host::Daemon, limit::FINEST, settings::TIMING, world::World};
 
 /// Maximum number of ticks with a quarter of the budget idle after a recovery. Budget that moves between
 /// hosts is unused for an instant.
 const MAX_IDLE_TICKS: u64 = 5;
 
 impl World {
-    /// Repairs all faults, and injects no more. The check of the recovery follows after [`RECOVERY_TICKS`].
+    /// Repairs all faults, and injects no more. The check of the recovery follows later.
     pub fn repair_faults(&mut self) {
         let now = self.now;
         self.note(|| "faults are repaired".to_owned());
@@ -31,7 +31,7 @@ impl World {
     /// Checks that the fleet works again: a leader commits, every member follows it, and the budget is used.
     pub(super) fn check_recovery(&mut self, tick: u64) {
         let calm_from = self.faults.calm_from_tick;
-        if calm_from.is_none_or(|ceased| tick < ceased + RECOVERY_TICKS) {
+        if calm_from.is_none_or(|ceased| tick < ceased + self.settings.recovery_ticks()) {
             return;
         }
         let mut daemons = self.hosts.iter().filter_map(|host| host.daemon.as_ref());

@@ -5,7 +5,11 @@ use std::time::Duration;
 use weir_coord_core::timing::Timing;
 use weir_model::Nanos;
 
-use crate::{load::Pattern, mutation::Defect};
+use crate::{
+    faults::{OVERLOADED_RECOVERY_TICKS, RECOVERY_TICKS},
+    load::Pattern,
+    mutation::Defect,
+};
 
 /// Timing of the protocol.
 pub const TIMING: Timing = Timing::DEFAULT;
@@ -71,6 +75,16 @@ impl Settings {
             has_room_later: false,
             work_per_report: Duration::ZERO,
             logs: false,
+        }
+    }
+
+    /// Returns the ticks without faults after which the fleet has to work again. An overloaded leader has to
+    /// handle its queue of old reports first.
+    #[must_use]
+    pub const fn recovery_ticks(&self) -> u64 {
+        match self.work_per_report.is_zero() {
+            true => RECOVERY_TICKS,
+            false => OVERLOADED_RECOVERY_TICKS,
         }
     }
 

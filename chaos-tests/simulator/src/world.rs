@@ -14,7 +14,7 @@ use weir_model::{
 };
 
 use crate::{
-    faults::{CALM_TICKS, Faults, RARITIES},
+    faults::{CHECKED_TICKS, Faults, RARITIES},
     gates::state::{GateEvent, Gates},
     host::{Host, Work},
     kernel::Clock,
@@ -287,7 +287,7 @@ impl World {
     pub fn recover(&mut self) {
         if self.oracle.violation.is_none() {
             self.repair_faults();
-            self.run_for_ticks(CALM_TICKS);
+            self.run_for_ticks(self.settings.recovery_ticks() + CHECKED_TICKS);
         }
     }
 

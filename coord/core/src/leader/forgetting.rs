@@ -127,8 +127,9 @@ impl Leader {
         let rest = (member.membership_end - now).max(self.timing.lease);
         let longest_step = self.forget_after().unwrap_or_default() / RECORDS_PER_ABSENCE;
         let step = ((now - member.heard_at) / 2).max(self.timing.lease * LEASES_BEFORE_RECORD);
-        match recorded.saturating_sub(rest) >= step.min(longest_step.max(self.timing.lease)) {
-            true => rest,
+        let is_due = recorded.saturating_sub(rest) >= step.min(longest_step.max(self.timing.lease));
+        match is_due || rest == self.timing.lease {
+            true => rest.min(recorded),
             false => recorded,
         }
     }
