@@ -48,7 +48,17 @@ impl Leader {
         let has_leaver = voters
             .iter()
             .any(|one| is_removed(one) || (self.leaves(*one) && !is_dismissed(one)));
-        let wanted = choose_voters(&ready, &kept);
+        let mut wanted = choose_voters(&ready, &kept);
+        if wanted.len() == 1 && voters.len() > 1 {
+            // Another member may have died since its answer, and the fleet would not survive that choice.
+            let answer =
+                |(node, member): &&(NodeId, &Member)| (*node == self.node, member.acknowledged);
+            let surest = staying
+                .iter()
+                .filter(|(node, _)| ready.contains(node))
+                .max_by_key(answer);
+            wanted = surest.map_or(wanted, |(node, _)| Vec::from([*node]));
+        }
         // Silence alone never reduces a fleet to one voter, whose loss it would not survive.
         let is_too_few = wanted.len() == 1 && voters.len() > 1 && !has_leaver;
         if wanted == voters || wanted.is_empty() || is_too_few {
