@@ -71,7 +71,10 @@ impl World {
             Decision::Now(outcome) => self.answer_client(gate, request, outcome),
             Decision::Later(ticket) => {
                 self.gates.process(gate).waiting.insert(ticket, request);
-                let patience = if self.settings.faults {
+                // Slow writes and messages are still on their way in the tick in which faults cease.
+                let calm_from = self.faults.calm_from_tick;
+                let is_slow = calm_from.is_some_and(|tick| self.oracle.steps <= (tick + 1) * 10);
+                let patience = if self.settings.faults || is_slow {
                     PATIENCE_WITH_FAULTS
                 } else {
                     PATIENCE
