@@ -5,5 +5,6 @@ mod calm;
 mod gates;
 mod keys;
 mod recovery;
+mod regions;
 mod rough;
 mod traps;

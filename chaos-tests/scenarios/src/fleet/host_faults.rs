@@ -5,7 +5,7 @@ use std::{process::Command, time::Duration};
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 
-use super::{plan::INTERFACE, running::Fleet};
+use super::running::Fleet;
 use crate::{clock, command, process};
 
 /// Default limit of a daemon's open descriptors.
@@ -60,14 +60,15 @@ impl Fleet {
         command::run(&mut detach).map(drop)
     }
 
-    /// Starts the daemon of a powered-off host. The link comes up after the program is attached, in the order
-    /// of a real boot.
+    /// Starts the daemon of a powered-off host. The link comes up after the daemon has reported that it
+    /// enforces, in the order of a real boot. The program is attached before its limits are active.
     pub fn boot(&mut self, host: usize) -> Result<()> {
+        let starts = |fleet: &Self| Some(fleet.log(host).ok()?.matches(" enforcing ").count());
+        let before = starts(self);
         self.start(host)?;
-        let site = &self.plan.hosts[host];
-        let what = format!("the program on {}", site.name);
+        let what = format!("the limits on {}", self.plan.hosts[host].name);
         clock::wait_for(&what, ATTACHED_WITHIN, || {
-            site.namespace.has_xdp(INTERFACE).then_some(())
+            (starts(self) > before).then_some(())
         })
         .with_context(|| self.logs())?;
         self.link(host, true)?;

@@ -1,0 +1,42 @@
+//! One fleet whose hosts are far apart. The runbook has the figures that this test prints.
+
+use std::time::Duration;
+
+use weir_sim::{Pattern, Settings, World};
+
+const SEEDS: u64 = 10;
+
+/// Returns a fleet of five with this round trip between any two hosts, and to ZooKeeper.
+fn fleet(seed: u64, pattern: Pattern, round_trip: Duration) -> World {
+    let mut world = World::new(Settings {
+        pattern: Some(pattern),
+        ..Settings::calm(seed, 5, 0)
+    });
+    world.network.latency = Some(round_trip / 2);
+    world.zookeeper.latency = round_trip;
+    world
+}
+
+#[test]
+fn a_fleet_over_100_ms_moves_its_budget_later_and_outlives_its_leader() {
+    for round_trip in [1, 100].map(Duration::from_millis) {
+        let (mut ticks, mut gap_ms) = (Vec::new(), 0);
+        for seed in 1..=SEEDS {
+            let mut world = fleet(seed, Pattern::Moving, round_trip);
+            world.run_until_ms(30_000);
+            ticks.append(&mut world.oracle.figures.convergence_ticks);
+            let leader = world.leader().expect("a host leads");
+            world.kill(leader, true, Duration::from_secs(60));
+            world.run_until_ms(35_000);
+            world.assert_kept();
+            assert!(world.has_grant((leader + 1) % 5), "seed {seed}");
+            gap_ms = gap_ms.max(world.oracle.figures.commit_gap_ms);
+        }
+        ticks.sort_unstable();
+        let (median, most) = (ticks[ticks.len() / 2], ticks[ticks.len() - 1]);
+        println!(
+            "{round_trip:?}: shares follow in {median} ticks, at most {most}; a take-over takes {gap_ms} ms"
+        );
+        assert!(most <= 10 && gap_ms < 1_800, "{round_trip:?}");
+    }
+}
