@@ -22,7 +22,7 @@ fn a_fleet_over_100_ms_moves_its_budget_later_and_outlives_its_leader() {
     for round_trip in [1, 100].map(Duration::from_millis) {
         let (mut ticks, mut gap_ms) = (Vec::new(), 0);
         for seed in 1..=SEEDS {
-            let mut world = fleet(seed, Pattern::Moving, round_trip);
+            let mut world = fleet(seed, Pattern::Skewed, round_trip);
             world.run_until_ms(30_000);
             ticks.append(&mut world.oracle.figures.convergence_ticks);
             let leader = world.leader().expect("a host leads");
