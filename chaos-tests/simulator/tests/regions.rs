@@ -26,7 +26,7 @@ fn a_fleet_over_100_ms_moves_its_budget_later_and_outlives_its_leader() {
             world.run_until_ms(30_000);
             ticks.append(&mut world.oracle.figures.convergence_ticks);
             let leader = world.leader().expect("a host leads");
-            world.kill(leader, true, Duration::from_secs(60));
+            world.kill(leader, false, Duration::from_secs(60));
             world.run_until_ms(35_000);
             world.assert_kept();
             assert!(world.has_grant((leader + 1) % 5), "seed {seed}");

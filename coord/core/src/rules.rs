@@ -94,9 +94,9 @@ pub enum Mutation {
     IncompleteBackupNamed,
     /// Rule 14: the partition tables that come with promises are ignored.
     TableUnread,
-    /// Rule 19: a silent member is forgotten before its membership lease has ended.
+    /// Rule 21: a silent member is forgotten before its membership lease has ended.
     ForgetBeforeWait,
-    /// Rule 19: the roster records a membership lease that the member has not acknowledged.
+    /// Rule 21: the roster records a membership lease that the member has not acknowledged.
     ForgetUnacknowledged,
 }
 

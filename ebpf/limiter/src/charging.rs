@@ -97,7 +97,7 @@ fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Optio
         if one.is_hot {
             one.by_lease = !one.refused_by_lease;
         }
-        // Rule 19, *forget*: afterwards the leader gives this host's floors and shares to others.
+        // Rule 21, *forget*: afterwards the leader gives this host's floors and shares to others.
         if now > one.open_until_ns {
             cold_path();
             one.verdict = Verdict::Closed;

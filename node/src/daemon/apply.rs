@@ -67,6 +67,11 @@ impl Daemon {
             Ok(trial) => trial,
             Err(status) => return drop(reply_to.send(Reply::Refused(status))),
         };
+        // The leader may be one of the daemons that cannot read the document.
+        let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
+        if let Err(reason) = check_readers(readers, need.as_ref()) {
+            return drop(reply_to.send(Reply::Refused(Status::failed_precondition(reason))));
+        }
         if let Some(leader) = self.remote_leader() {
             let _ = reply_to.send(Reply::NotLeader(leader));
             return;
@@ -81,8 +86,6 @@ impl Daemon {
         }
         let fits = self.check_member_capacity(&policy);
         let fits = fits.and_then(|()| self.check_forget_after(&policy));
-        let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
-        let fits = fits.and_then(|()| check_readers(readers, need.as_ref()));
         if let Err(reason) = fits {
             let _ = reply_to.send(Reply::Refused(Status::failed_precondition(reason)));
             return;

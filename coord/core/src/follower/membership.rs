@@ -1,4 +1,4 @@
-//! Rule 19, *forget*, the node's part: with `forget_after`, floors and unleased share end with a long lease.
+//! Rule 21, *forget*, the node's part: with `forget_after`, floors and unleased share end with a long lease.
 //!
 //! As with grants, the node shortens that lease at a proposal, before it acknowledges, and renews it from the
 //! anchor with a commit.

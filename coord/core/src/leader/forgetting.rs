@@ -1,4 +1,4 @@
-//! Rule 19, *forget*: the leader removes a member whose membership lease has ended.
+//! Rule 21, *forget*: the leader removes a member whose membership lease has ended.
 //!
 //! With `forget_after`, a member's floors and unleased share end unless commits renew them. The roster records
 //! the length of that lease, and no proposal carries a longer one:

@@ -1,4 +1,4 @@
-//! Rule 18, *repair*: ZooKeeper was restored from an older copy, or came back empty.
+//! Rule 20, *repair*: ZooKeeper was restored from an older copy, or came back empty.
 //!
 //! A node accepts no `term` and no roster that is older than one it has read. The older voters may know
 //! nothing of the present leases, and the older roster lacks floors that hosts spend. Instead a take-over writes

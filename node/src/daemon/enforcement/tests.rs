@@ -280,7 +280,7 @@ fn non_members_enforce_no_unleased_share() {
     });
 }
 
-/// Guarantee 1, rule 19: the leader gives the share of a forgotten host to another one.
+/// Guarantee 1, rule 21: the leader gives the share of a forgotten host to another one.
 #[test]
 fn the_kernel_ends_a_membership_lease_that_no_commit_renews() {
     on_host(|directory, mut enforcement| {
