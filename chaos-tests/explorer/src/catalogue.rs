@@ -176,7 +176,8 @@ pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
     },
     Scope {
         name: "forgets",
-        about: "one of four falls silent, is forgotten after two leases, and may join again; every fault",
+        about: "one of four is silent, is forgotten after two leases, and may join again; every fault",
+        initial_state: InitialState::Silent,
         hosts: 4,
         members: 4,
         steps: 11,
@@ -186,8 +187,8 @@ pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
     },
     Scope {
         name: "forgets later",
-        about: "a policy adds `forget_after`, and the next one drops it; one of four may miss both",
-        initial_state: InitialState::PolicyReady,
+        about: "a policy adds `forget_after`, and the next one drops it; one of four has missed the key",
+        initial_state: InitialState::Silent,
         hosts: 4,
         members: 4,
         steps: 11,

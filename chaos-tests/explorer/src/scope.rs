@@ -10,6 +10,9 @@ use weir_model::{
 
 /// Steps until a fleet has settled; demand is known after two reports.
 pub const SETTLING: u8 = 3;
+/// Steps without a report in [`InitialState::Silent`]: one less than `forget_after`. Random steps are hardly ever
+/// silent for so long.
+pub const SILENT_STEPS: u8 = 5;
 /// Maximum number of hosts in a scope.
 pub const MAX_HOSTS: usize = 4;
 /// Maximum number of terms in a scope.
@@ -39,6 +42,8 @@ pub enum InitialState {
     /// All but the last host have answered a proposal of the first leader. Then they have promised the second
     /// leader's term, which has started.
     Deposed,
+    /// The last host has been silent for [`SILENT_STEPS`]. It has missed the second policy, if there is one.
+    Silent,
 }
 
 /// Settings of the limit in one policy.

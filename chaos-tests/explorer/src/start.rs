@@ -2,7 +2,7 @@
 
 use crate::{
     action::Action,
-    scope::{InitialState, SETTLING},
+    scope::{InitialState, SETTLING, SILENT_STEPS},
     store::{NetworkMessage, Outcome, Part, Store},
     world::World,
 };
@@ -46,6 +46,9 @@ pub fn settled(store: &mut Store) -> World {
         perform(&mut world, Action::PrepareLead(0), store);
         rounds(&mut world, store);
     }
+    if bounds.initial_state == InitialState::Silent {
+        silence_last(&mut world, store);
+    }
     store.scope = bounds.clone();
     if bounds.initial_state == InitialState::Deposed {
         store.scope.late_answers = true;
@@ -53,6 +56,24 @@ pub fn settled(store: &mut Store) -> World {
         store.scope = bounds;
     }
     world
+}
+
+/// Continues without the last member.
+fn silence_last(world: &mut World, store: &mut Store) {
+    store.scope.members -= 1;
+    store.scope.steps = SILENT_STEPS;
+    for step in 0..SILENT_STEPS {
+        perform(world, Action::Time, store);
+        if step == 0 && store.scope.policies.len() > 1 {
+            perform(world, Action::Publish, store);
+            for host in 0..store.scope.members {
+                perform(world, Action::PrepareHost(host), store);
+            }
+            perform(world, Action::PrepareLead(0), store);
+        }
+        rounds(world, store);
+        deliver(world, true, store);
+    }
 }
 
 /// Starts the second leader after the voters have accepted the first one's renewals. One host has not

@@ -181,7 +181,9 @@ mod tests {
             };
             for seed in 0..50 {
                 let Declared { needs, script, .. } = declare(seed);
-                assert!(script.length < ms(40_000), "{}", scenario.name);
+                // Only the thirty replacements, which need `forget_after`, may take minutes.
+                let longest = needs.forget_after.map_or(ms(40_000), |_| ms(300_000));
+                assert!(script.length < longest, "{}", scenario.name);
                 for (time, action) in &script.actions {
                     assert!(*time < script.length, "{} {action:?}", scenario.name);
                     if let Action::Shape { rates, .. } = action {
