@@ -107,6 +107,10 @@ impl Host for Running<'_> {
         self.0.membership_end
     }
 
+    fn enforced_membership_end(&self) -> Nanos {
+        self.0.membership_end
+    }
+
     fn set_membership_end(&mut self, end: Nanos) {
         self.0.membership_end = end;
     }

@@ -267,6 +267,10 @@ impl host::Host for Machine {
         self.membership_end.max(self.disk.state().membership_end)
     }
 
+    fn enforced_membership_end(&self) -> Nanos {
+        self.membership_end
+    }
+
     fn set_membership_end(&mut self, end: Nanos) {
         if self.is_out_of_memory() {
             return;

@@ -138,6 +138,8 @@ pub struct Follower {
     /// The end of the host's membership lease, and the latest end that the latest proposal allows.
     membership_end: Nanos,
     membership_bound: Nanos,
+    /// The end in the kernel, which may be earlier than the saved one.
+    enforced_membership_end: Nanos,
     register: Register,
     abstains_until: Nanos,
     pace: Pace,
@@ -195,6 +197,7 @@ impl Follower {
             uses_unleased_share: None,
             membership_end: Nanos::NEVER,
             membership_bound: Nanos::NEVER,
+            enforced_membership_end: Nanos::NEVER,
             register: Register::default(),
             abstains_until: config.abstains_until,
             pace: Pace::default(),

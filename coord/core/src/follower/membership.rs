@@ -16,9 +16,10 @@ const EARLY_DIVISOR: u32 = 10;
 const RENEWAL_DIVISOR: u32 = 32;
 
 impl Follower {
-    /// Records the end of the membership lease that the host has now.
-    pub const fn set_membership_end(&mut self, end: Nanos) {
+    /// Records the end of the membership lease that the host has now, and the one that its kernel enforces.
+    pub const fn set_membership_end(&mut self, end: Nanos, enforced: Nanos) {
         self.membership_end = end;
+        self.enforced_membership_end = enforced;
     }
 
     pub(super) fn shorten_membership(&mut self, propose: &Propose, now: Nanos) {
@@ -40,7 +41,8 @@ impl Follower {
         let has_rows = !committed.rows.is_empty() || self.held.is_empty();
         let end = end_of(committed.membership, committed.anchor.at);
         let step = committed.membership.unwrap_or_default() / RENEWAL_DIVISOR;
-        (has_rows && end - self.membership_end > step).then_some(Command::SetMembershipEnd(end))
+        let is_due = end - self.enforced_membership_end > step;
+        (has_rows && is_due).then_some(Command::SetMembershipEnd(end))
     }
 }
 

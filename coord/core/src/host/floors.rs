@@ -40,7 +40,7 @@ impl HostLimits {
     pub(super) fn set_membership_end(&mut self, end: Nanos, host: &mut impl Host) {
         host.set_membership_end(end);
         if let Some(follower) = &mut self.follower {
-            follower.set_membership_end(host.membership_end());
+            follower.set_membership_end(host.membership_end(), host.enforced_membership_end());
         }
     }
 

@@ -94,6 +94,10 @@ pub trait Host {
     /// saved lease, unless its end is [`Nanos::NEVER`].
     fn membership_end(&self) -> Nanos;
 
+    /// Returns the end that the kernel enforces. It is the earlier one after a failed write, or the loss of the
+    /// state file.
+    fn enforced_membership_end(&self) -> Nanos;
+
     /// Changes that end in the kernel, and then on disk. If it is earlier than [`Host::membership_end`], neither
     /// becomes later. A failure shows in that value.
     fn set_membership_end(&mut self, end: Nanos);

@@ -137,7 +137,7 @@ impl HostLimits {
         let held = self.held(host);
         let mut follower = Follower::new(config, self.policy_version(), held, self.rules);
         follower.restore_hot_keys(host.hot_keys());
-        follower.set_membership_end(host.membership_end());
+        follower.set_membership_end(host.membership_end(), host.enforced_membership_end());
         if let Some(prepared) = self.rollout.prepared() {
             follower.prepare_policy(prepared.version);
         }

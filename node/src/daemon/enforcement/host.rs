@@ -328,6 +328,11 @@ impl Host for LocalHost {
             .max(self.state_file.membership_end())
     }
 
+    fn enforced_membership_end(&self) -> Nanos {
+        let in_kernel = self.dataplane.as_ref().map(Dataplane::membership_end);
+        in_kernel.unwrap_or_else(|| self.state_file.membership_end())
+    }
+
     fn set_membership_end(&mut self, end: Nanos) {
         let is_earlier = end < self.membership_end();
         let changed = |before: Nanos| if is_earlier { before.min(end) } else { end };
