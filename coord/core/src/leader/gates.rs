@@ -31,6 +31,10 @@ impl Leader {
 
     /// Changes rows, unless this leader's own pause may be the reason why leases have ended.
     pub(super) fn update_partitions(&mut self, now: Nanos) {
+        // Rule 18, *new fleets*: a node that stays out of this term may have the table that ZooKeeper has lost.
+        if self.partitions.awaits_nodes(self.timing, now) && !self.roster.have_all_reported() {
+            return;
+        }
         let is_committing = now - self.proposals.productive_at <= self.timing.step_down_timeout();
         if self.campaign.is_none() && is_committing && !self.voters.is_empty() {
             let members = &self.roster.members;

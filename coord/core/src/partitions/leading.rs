@@ -27,6 +27,9 @@ use crate::{
     timing::{Timing, lease_expiry_wait_for},
 };
 
+/// The leases after W for which the first table waits for registered nodes. Then it is made without them.
+const FURTHER_LEASES: u32 = 2;
+
 /// The table, and the gates that report to this leader. A fleet has no table before its first gate.
 #[derive(Clone, Debug, Hash)]
 pub struct Partitions {
@@ -146,13 +149,19 @@ impl Partitions {
         true
     }
 
-    /// Notes the table of a gate without a lease, if that may be of another fleet.
+    /// Notes the table of a gate without a lease, if that is of another fleet or the term has not begun.
     fn record_last_table(&mut self, report: &GateReport) {
         let Some(last) = &report.last_table else {
             return;
         };
         match &self.table {
-            Some(table) if table.is_of_fleet_of(last) => return,
+            Some(table) if table.is_of_fleet_of(last) => {
+                // Gates have only committed tables. Restarted voters and a restored ZooKeeper may lack the last one.
+                if table.version.term < self.term && last.version.term < self.term {
+                    self.adopt(last);
+                }
+                return;
+            }
             None if last.rows.len() == self.row_count => {
                 self.offers.record(last, report.gate.store);
             }
@@ -162,6 +171,11 @@ impl Partitions {
         if let Some(state) = self.gates.all.get_mut(&report.gate.id) {
             state.table = Version::default();
         }
+    }
+
+    /// Returns true if there is no table, and the nodes of an earlier fleet still have time to repair ZooKeeper.
+    pub(crate) fn awaits_nodes(&self, timing: Timing, now: Nanos) -> bool {
+        self.table.is_none() && now < self.gates.inherited_end + timing.lease * FURTHER_LEASES
     }
 
     /// Replaces failed owners, and improves the placement. `is_member` is true for the hosts of the roster.
