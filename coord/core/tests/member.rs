@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use weir_coord_core::{
     candidacy::QueuePosition,
-    member::{HostUpdate, Inherited, Member, MemberConfig, Output, Request},
+    member::{
+        HostUpdate, Inherited, Leadership, Member, MemberConfig, Output, Recollection, Request,
+        VoterAnswer,
+    },
     record::{PolicyRecord, Roster, TermRecord},
     rules::Rules,
 };
@@ -151,4 +154,63 @@ fn a_removed_node_gives_way_to_the_next_candidate() {
         times += sent.len();
     }
     assert_eq!(times, 2, "once in a lease");
+}
+
+#[test]
+fn a_late_proposal_does_not_hide_a_removal() {
+    let mut node = registered(1);
+    let _ = node.set_roster(roster(1, &[1, 2]), BEGINNING);
+    node.record_leader_message(&proposal(2, Duration::ZERO), BEGINNING);
+    node.record_leader_message(&proposal(1, TIMING.lease), BEGINNING);
+    let _ = node.set_roster(roster(2, &[2]), BEGINNING);
+    assert!(node.is_removed());
+}
+
+/// Rule 18: the only voter of term 1 has followed term 2, whose record it had not read when ZooKeeper lost it.
+#[test]
+fn a_former_voter_leaves_the_repair_to_the_leader_of_a_later_term() {
+    let mut node = registered(1);
+    node.set_connected(true);
+    let known = TermRecord {
+        voters: vec![id(1)],
+        ..term(1, 1)
+    };
+    let _ = node.set_term(known, BEGINNING);
+    node.record_leader_message(&proposal(2, TIMING.lease), BEGINNING);
+    let _ = node.set_term(TermRecord::NO_LEADER, BEGINNING);
+    let answer = VoterAnswer {
+        voter: id(2),
+        term: Term(1),
+        suspects: false,
+        newest: None,
+        leadership: Some(Leadership::Missing(Recollection {
+            voters_since: None,
+            term: Term(2),
+            roster_version: None,
+        })),
+    };
+    let mut repairs = |ticks: std::ops::Range<u32>, answer: Option<&VoterAnswer>| {
+        for now in ticks.map(|tick| BEGINNING + TIMING.tick * tick) {
+            if let Some(answer) = answer {
+                node.record_answer(answer.clone(), now);
+            }
+            node.tick(Duration::ZERO, now);
+        }
+        let requests = requests(&mut node);
+        requests
+            .iter()
+            .any(|one| matches!(one, Request::TakeOver(_)))
+    };
+    assert!(!repairs(0..30, Some(&answer)));
+    assert!(repairs(30..60, None), "that leader is gone");
+}
+
+/// Returns a proposal of node 2 in a term.
+fn proposal(term: u64, lease: Duration) -> ToNode {
+    let mut message = withdrawal();
+    if let ToNode::Propose(propose) = &mut message {
+        propose.position.term = Term(term);
+        propose.lease = lease;
+    }
+    message
 }

@@ -17,6 +17,13 @@ impl Leader {
         }
     }
 
+    /// Sets the nodes that have to report before a first table is made.
+    pub(crate) fn set_awaited_nodes(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        let before = &self.roster.awaited;
+        let has_reported = |node| (node, before.get(&node) == Some(&true));
+        self.roster.awaited = nodes.map(has_reported).collect();
+    }
+
     /// Returns the gates of the fleet.
     #[must_use]
     pub fn gates(&self, now: Nanos) -> Vec<GateView> {
@@ -32,7 +39,10 @@ impl Leader {
     /// Changes rows, unless this leader's own pause may be the reason why leases have ended.
     pub(super) fn update_partitions(&mut self, now: Nanos) {
         // Rule 18, *new fleets*: a node that stays out of this term may have the table that ZooKeeper has lost.
-        if self.partitions.awaits_nodes(self.timing, now) && !self.roster.have_all_reported() {
+        let mut reports = self.roster.awaited.values();
+        if self.partitions.awaits_nodes(self.timing, now)
+            && !reports.all(|has_reported| *has_reported)
+        {
             return;
         }
         let is_committing = now - self.proposals.productive_at <= self.timing.step_down_timeout();

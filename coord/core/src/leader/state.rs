@@ -263,6 +263,9 @@ impl Leader {
         self.roster
             .record_restart(report.node, report.timestamp.incarnation);
         self.request_promise(report.node);
+        if let Some(has_reported) = self.roster.awaited.get_mut(&report.node) {
+            *has_reported = true;
+        }
         if self.is_forgetting(report.node) {
             return;
         }

@@ -79,6 +79,25 @@ impl DataLoss {
         has_majority_in_each(&known.voter_sets(), &agreeing)
     }
 
+    /// Returns true if a node has answered that it has newer records than `own`, or follows a later term.
+    pub(super) fn is_ahead(
+        &self,
+        node: NodeId,
+        own: Recollection,
+        timing: Timing,
+        now: Nanos,
+    ) -> bool {
+        let ahead = self.voters_with(timing, now, |answer| match answer.leadership {
+            Some(Leadership::Missing(other)) => other.is_after(own),
+            Some(Leadership::Commits) => answer
+                .newest
+                .as_ref()
+                .is_some_and(|newest| newest.term > own.term),
+            None => false,
+        });
+        ahead.contains(&node)
+    }
+
     /// Returns true if the leader that ZooKeeper names commits with a majority of its voters.
     pub(super) fn is_stored_term_led(
         &self,

@@ -73,6 +73,7 @@ impl Member {
         }
         leader.set_live(&self.live);
         self.leader = Some(leader);
+        self.update_awaited_nodes();
         self.outputs.push_back(Output::AcceptNodes(true));
         self.follow();
         if let Some((version, policy)) = self.policies.next().cloned() {

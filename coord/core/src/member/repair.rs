@@ -95,7 +95,9 @@ impl Member {
             return;
         }
         let is_newest = self.term.as_ref().is_some_and(|known| {
+            let is_ahead = |leader| self.data_loss.is_ahead(leader, own, timing, now);
             (self.data_loss).is_newest(self.config.node, known, own, timing, now)
+                && !self.unread_leader().is_some_and(is_ahead)
         });
         // A new host may have begun a fleet in an empty ZooKeeper. It has no limits, so it grants nothing.
         let has_limits = self.policies.recorded() > Some(PolicyVersion(0));
@@ -147,14 +149,21 @@ impl Member {
         self.request_term(None, None, Some(repair));
     }
 
-    /// Asks the voters of the known and of the stored term.
+    /// Returns the sender of a term whose record this node has not read. That term may have other voters.
+    fn unread_leader(&self) -> Option<NodeId> {
+        let (position, leader) = self.newest_message?;
+        (position.term > self.term.as_ref()?.term).then_some(leader)
+    }
+
+    /// Asks the voters of the known and of the stored term, and the leader of a later one.
     fn ask_about_loss(&mut self) {
         let Some(known) = &self.term else {
             return;
         };
         let records = [known].into_iter().chain(&self.data_loss.older_term);
         let sets: Vec<_> = records.flat_map(TermRecord::voter_sets).collect();
-        let voters: BTreeSet<NodeId> = sets.into_iter().flatten().collect();
+        let mut voters: BTreeSet<NodeId> = sets.into_iter().flatten().collect();
+        voters.extend(self.unread_leader());
         self.ask(voters, known.term);
     }
 
@@ -169,6 +178,7 @@ impl Member {
         });
         self.at_least = stored.term;
         self.term = None;
+        self.newest_message = None;
         self.policies.drop_saved();
         self.leader_search = Default::default();
         self.candidacy.forget_term();

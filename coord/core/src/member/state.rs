@@ -7,7 +7,10 @@ use alloc::{
 };
 use core::time::Duration;
 
-use weir_model::{Incarnation, Nanos, NodeId, Policy, PolicyVersion, Term, message::ToNode};
+use weir_model::{
+    Generation, Incarnation, Nanos, NodeId, Policy, PolicyVersion, Term,
+    message::{ProposalId, ToNode},
+};
 
 use super::{
     data_loss::DataLoss,
@@ -47,6 +50,8 @@ pub struct Member {
     pub(super) at_least: Term,
     pub(super) roster: Roster,
     pub(super) live: Vec<LiveNode>,
+    /// The registered nodes that have left the roster. A removed node sends no reports.
+    departed: BTreeSet<NodeId>,
     pub(super) registration: Option<Incarnation>,
     pub(super) membership: Membership,
     pub(super) is_connected: bool,
@@ -61,6 +66,8 @@ pub struct Member {
     pub(super) last_commit: Option<Nanos>,
     /// True if the latest proposal left this node nothing, as it does before a removal.
     is_being_removed: bool,
+    /// The position and the leader of the newest message that names one. A campaign has generation 0.
+    pub(super) newest_message: Option<(ProposalId, NodeId)>,
     /// The policy of the latest proposal.
     pub(super) proposed_policy: PolicyVersion,
     /// The start of an orderly stop.
@@ -93,6 +100,7 @@ impl Member {
             at_least: Term(0),
             roster: Roster::default(),
             live: Vec::new(),
+            departed: BTreeSet::new(),
             registration: None,
             membership: Membership::default(),
             is_connected: false,
@@ -103,6 +111,7 @@ impl Member {
             followed: None,
             last_commit: None,
             is_being_removed: false,
+            newest_message: None,
             proposed_policy: PolicyVersion(0),
             stop_began: None,
             dismissed_in: None,
@@ -226,7 +235,13 @@ impl Member {
         let mut members = roster.members.iter();
         let own = members.find(|member| member.node == self.config.node);
         let own = own.cloned();
-        self.roster = roster;
+        let before = core::mem::replace(&mut self.roster, roster);
+        self.departed
+            .extend(before.members.iter().map(|member| member.node));
+        for member in &self.roster.members {
+            self.departed.remove(&member.node);
+        }
+        self.update_awaited_nodes();
         self.drive_leader(Input::Members(self.roster.members.clone()), now);
         self.registration?;
         self.membership = match (&own, self.membership) {
@@ -250,6 +265,16 @@ impl Member {
             leader.set_live(&live);
         }
         self.live = live;
+        self.update_awaited_nodes();
+    }
+
+    /// Tells the leader which nodes may belong to a fleet that ZooKeeper has lost.
+    pub(super) fn update_awaited_nodes(&mut self) {
+        let registered = self.live.iter().map(|live| live.record.node);
+        (self.departed).retain(|node| registered.clone().any(|one| one == *node));
+        if let Some(leader) = &mut self.leader {
+            leader.set_awaited_nodes(registered.filter(|node| !self.departed.contains(node)));
+        }
     }
 
     /// Sets the hosts that keep slots of locks. They are never forgotten.
@@ -274,7 +299,9 @@ impl Member {
         let term = match message {
             ToNode::Propose(propose) => {
                 self.period = propose.period;
-                self.is_being_removed = propose.lease.is_zero();
+                if self.note_message(propose.position, propose.leader) {
+                    self.is_being_removed = propose.lease.is_zero();
+                }
                 self.proposed_policy = propose.policy;
                 propose.position.term
             }
@@ -288,10 +315,28 @@ impl Member {
                 }
                 commit.position.term
             }
-            ToNode::CampaignRequest(request) => request.term,
+            ToNode::CampaignRequest(request) => {
+                let position = ProposalId {
+                    term: request.term,
+                    generation: Generation(0),
+                };
+                self.note_message(position, request.leader);
+                request.term
+            }
             ToNode::Lease(_) => return,
         };
         self.candidacy.record_message(term, now);
+    }
+
+    /// Notes a leader's message. Returns false if a newer one has arrived before it.
+    fn note_message(&mut self, position: ProposalId, leader: NodeId) -> bool {
+        let is_late = self.newest_message.is_some_and(|(newest, sender)| {
+            position.term < newest.term || (position < newest && leader == sender)
+        });
+        if !is_late {
+            self.newest_message = Some((position, leader));
+        }
+        !is_late
     }
 
     /// Returns true if this node was removed from the fleet. It takes no part before its daemon restarts.

@@ -1,9 +1,6 @@
 //! The members, and the nodes that are joining or leaving.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId, policy::FORGETTING_LEVEL};
@@ -64,8 +61,8 @@ pub(crate) struct Roster {
     pub(crate) removals: BTreeMap<NodeId, Removal>,
     /// Members removed in this term. An outdated listing of the roster does not restore them.
     pub(crate) removed: BTreeMap<NodeId, RemovedMember>,
-    /// The registered nodes.
-    registered: Vec<NodeId>,
+    /// The nodes for which a first partition table waits, and for each whether it has reported in this term.
+    pub(crate) awaited: BTreeMap<NodeId, bool>,
     /// Members and registered nodes whose latest registration in this term had no interfaces.
     pub(crate) without_interfaces: BTreeSet<NodeId>,
     /// Members whose latest registration in this term was of a release without `forget_after`.
@@ -77,7 +74,6 @@ pub(crate) struct Roster {
 impl Roster {
     /// Records which of the registered nodes have interfaces.
     pub(crate) fn set_live(&mut self, live: &[LiveNode]) {
-        self.registered = live.iter().map(|live| live.record.node).collect();
         let members = &mut self.members;
         self.without_interfaces
             .retain(|node| members.contains_key(node));
@@ -96,12 +92,6 @@ impl Roster {
                 member.needs_review.0 = true;
             }
         }
-    }
-
-    /// Returns true if every registered node is a member that has reported in this term.
-    pub(crate) fn have_all_reported(&self) -> bool {
-        let mut members = self.registered.iter().map(|node| self.members.get(node));
-        members.all(|member| member.is_some_and(|member| member.last_report.is_some()))
     }
 
     /// Returns the floor of a limit that the roster should reserve for a node.
