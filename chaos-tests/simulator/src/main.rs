@@ -284,7 +284,7 @@ fn show(summary: &Summary, outcomes: &[Outcome], begun: Instant) {
     let gates = summary.requests;
     eprintln!(
         "{} requests judged: {} when healthy, {} without an owner, {} refused in gaps; {} appointments, {} moves; \
-         partitions excused: {} by a lost table, {} by a removal",
+         partitions excused: {} by a lost table, {} by a removal, {} by a second fleet",
         gates.requests,
         gates.requests_when_healthy,
         gates.requests_without_owner,
@@ -293,6 +293,7 @@ fn show(summary: &Summary, outcomes: &[Outcome], begun: Instant) {
         gates.moves,
         gates.excused_by_lost_table,
         gates.excused_by_removal,
+        gates.excused_by_second_fleet,
     );
     for pattern in Pattern::ALL {
         let of_pattern = outcomes.iter().filter(|outcome| outcome.pattern == pattern);

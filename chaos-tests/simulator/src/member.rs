@@ -63,6 +63,7 @@ impl World {
             Output::Send { to, message } => {
                 if let ToNode::Propose(propose) = &message {
                     self.oracle.record_policy(&self.policies, propose.policy);
+                    self.check_second_fleet(host, propose);
                 }
                 if let Some(to) = self.host_of(to) {
                     self.send(host, to, &Message::Down(Box::new(message)));
@@ -166,12 +167,9 @@ impl World {
     }
 
     pub(super) fn begin_term(&mut self, host: usize, record: TermRecord, inherited: Inherited) {
-        if let Some(table) = &inherited.partitions {
-            self.gates
-                .oracle
-                .lineage
-                .record_received(record.term, table.version);
-        }
+        let table = inherited.partitions.as_ref().map(|table| table.version);
+        let lineage = &mut self.gates.oracle.lineage;
+        lineage.record_take_over(record.term, table, self.now);
         self.drive(host, |daemon, now| {
             daemon.pending_take_over = None;
             daemon.member.begin_term(record, inherited, now);
@@ -211,6 +209,9 @@ impl World {
                 .oracle
                 .lineage
                 .record_received(term, table.version);
+        }
+        if let FromNode::Report(report) = &message {
+            self.note_offered_tables(host, report);
         }
         let deposes = match &message {
             FromNode::Report(report) => report.promised > term,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use weir_coord_core::voters::has_majority_in_each;
 use weir_model::Nanos;
 
 use crate::{host::Daemon, limit::FINEST, settings::TIMING, world::World};
@@ -25,6 +26,22 @@ impl World {
             self.resume(host);
             self.hurry_stop(host);
             self.boot(host);
+        }
+        self.repair_gates();
+        self.declare_destroyed_voters();
+    }
+
+    /// Declares destroyed voters powered off if a voter set has no majority without them, as an operator has to.
+    fn declare_destroyed_voters(&mut self) {
+        let existing = self.hosts.iter().map(|host| host.id).collect();
+        let mut sets = self.zookeeper.term.voter_sets();
+        sets.retain(|set| !has_majority_in_each(std::slice::from_ref(set), &existing));
+        for node in sets.into_iter().flatten() {
+            if self.host_of(node).is_none() && self.zookeeper.power_off(node) {
+                self.note(|| format!("{node} is declared powered off"));
+                self.gates.oracle.lineage.removed.insert(node);
+                self.notify_watchers();
+            }
         }
     }
 

@@ -329,6 +329,17 @@ impl World {
         }));
     }
 
+    /// Makes the scheduled events that meet a condition due now.
+    pub(crate) fn hasten_events(&mut self, is_due: impl Fn(Nanos, &Event) -> bool) {
+        let mut events = std::mem::take(&mut self.queue).into_vec();
+        for Reverse(scheduled) in &mut events {
+            if is_due(scheduled.at, &scheduled.event) {
+                scheduled.at = self.now;
+            }
+        }
+        self.queue = events.into();
+    }
+
     /// Adds a line to the event log, if it is kept.
     pub fn note(&mut self, line: impl FnOnce() -> String) {
         if self.settings.logs {

@@ -7,7 +7,7 @@ use weir_model::Nanos;
 use weir_sim::{
     Defect, Settings, Summary, World,
     directed::scenario,
-    gates::{limits::Customer, oracle::Tally},
+    gates::{limits::Customer, oracle::Tally, state::Gates},
     mutations::find_defect,
     play_all,
 };
@@ -252,4 +252,60 @@ fn every_broken_rule_of_gates_is_found() {
         println!("{}: {found}", broken.name());
         assert!(found.violation.what.starts_with('G'), "{broken:?}: {found}");
     }
+}
+
+/// The old nodes have registered, but are paused before they repair ZooKeeper.
+#[test]
+fn a_new_host_makes_no_table_in_an_empty_zookeeper_while_old_nodes_are_registered() {
+    let mut world = fleet(1, 3, 4);
+    let seed = world.gates.oracle.table.as_ref().map(|table| table.seed);
+    world.lose_zookeeper_data(true, Duration::from_secs(2));
+    world.replace(0);
+    world.kill(1, false, LONG);
+    world.kill(2, false, LONG);
+    time_until(&mut world, |world| world.leads(0));
+    world.boot(1);
+    world.boot(2);
+    wait(&mut world, 50);
+    world.pause(1, Duration::from_secs(3));
+    world.pause(2, Duration::from_secs(3));
+    wait(&mut world, 15_000);
+    assert_eq!(world.gates.oracle.tally.excused_by_second_fleet, 0);
+    let mut gates = world.gates.processes.values();
+    assert!(gates.all(|gate| gate.engine.table().map(|table| table.seed) == seed));
+}
+
+#[test]
+fn the_gates_table_replaces_that_of_an_old_copy_after_all_voters_have_restarted() {
+    let mut world = fleet(1, 3, 4);
+    world.gates.requests_per_step = 0;
+    wait(&mut world, 1_000);
+    world.back_up_zookeeper();
+    world.kill_row(0, Duration::from_millis(100));
+    wait(&mut world, 5_000);
+    world.lose_zookeeper_data(false, Duration::from_secs(2));
+    for host in 0..3 {
+        world.kill(host, false, Duration::from_secs(3));
+    }
+    wait(&mut world, 15_000);
+    assert_eq!(world.gates.oracle.tally.excused_by_lost_table, 0);
+    assert_eq!(world.owners(0).len(), 1);
+}
+
+#[test]
+fn a_removed_node_that_still_runs_does_not_delay_the_first_table() {
+    let mut world = World::new(Settings::calm(1, 4, 600));
+    wait(&mut world, 8_000);
+    let leader = world.leader().expect("the fleet has formed");
+    world.removals.insert((leader + 1) % 4, false);
+    time_until(&mut world, |world| world.removals.is_empty());
+    let term = world.zookeeper.term.term;
+    world.pause(leader, Duration::from_secs(2));
+    time_until(&mut world, |world| world.zookeeper.term.term > term);
+    world.gates = Gates::new(&Settings {
+        gates: 4,
+        ..world.settings.clone()
+    });
+    (world.gates.requests_per_step, world.gates.is_operated) = (0, false);
+    assert!(time_until(&mut world, |world| world.row(0).is_some()) < 3_000);
 }

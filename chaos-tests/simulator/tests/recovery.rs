@@ -246,3 +246,27 @@ fn a_host_that_has_missed_the_key_is_never_forgotten() {
     );
     world.assert_kept();
 }
+
+/// The kernel keeps the end of the membership lease, while the empty state file says that it never ends.
+#[test]
+fn a_host_that_lost_its_state_file_is_not_closed_after_the_key_was_removed() {
+    let mut world = forgetting_fleet(1);
+    let host = (world.leader().expect("the fleet has formed") + 1) % 3;
+    world.write_policy();
+    run_for(&mut world, 2_000);
+    world.kill(host, false, Duration::from_secs(3));
+    world.hosts[host].machine.disk.lose();
+    world.write_policy();
+    run_for(&mut world, 12_000);
+    assert_granted(&mut world, &[0, 1, 2], 1_000);
+    assert_recovers(world);
+}
+
+#[test]
+fn the_operator_declares_destroyed_voters_that_a_majority_needs() {
+    let mut world = fleet(1, 3);
+    world.replace(0);
+    world.replace(1);
+    run_for(&mut world, 5_000);
+    assert_recovers(world);
+}

@@ -19,6 +19,11 @@ const MAX_LEASE_AGE: Duration = Duration::from_millis(450);
 /// The time after a commit from which a gate without its row has lost the message.
 const MAX_ROW_DELAY: Duration = Duration::from_millis(20);
 
+/// Returns true if a gate takes requests.
+fn is_active(process: &&Process) -> bool {
+    !matches!(process.stage.0, Stage::Starting | Stage::Retired)
+}
+
 impl World {
     /// Returns the gates that count a partition now.
     #[must_use]
@@ -41,7 +46,11 @@ impl World {
     /// Checks G1: at most one gate counts a partition.
     pub(super) fn check_owners(&mut self) {
         for partition in 0..USED_PARTITIONS {
-            let owners = self.owners(partition);
+            let mut owners = self.owners(partition);
+            owners.retain(|gate| {
+                let table = self.gates.processes[gate].engine.table();
+                table.is_none_or(|table| !self.gates.oracle.lineage.is_of_second_fleet(table))
+            });
             if owners.len() > 1 {
                 self.oracle
                     .report_violation("G1", format!("{owners:?} count partition {partition}"));
@@ -109,6 +118,11 @@ impl World {
             return;
         }
         let before = self.gates.oracle.table.replace(table.clone());
+        let lineage = &self.gates.oracle.lineage;
+        let before = before.filter(|before| {
+            before.is_of_fleet_of(table)
+                || !(lineage.is_of_second_fleet(before) || lineage.is_of_second_fleet(table))
+        });
         for (partition, (_, row)) in table.rows.iter().enumerate().take(USED_PARTITIONS) {
             let old = before.as_ref().and_then(|table| table.rows.get(partition));
             if let Some((_, old)) = old.filter(|(_, old)| old != row) {
@@ -167,8 +181,9 @@ impl World {
 
     /// Notes which partitions have all that their requests need, and checks that the faults' end brings this.
     pub(super) fn observe_health(&mut self) {
-        let is_active = |one: &&Process| !matches!(one.stage.0, Stage::Starting | Stage::Retired);
+        self.note_starts_apart();
         let active: Vec<_> = self.gates.processes.values().filter(is_active).collect();
+        let apart_at = active.iter().map(|one| one.started_apart_at).max();
         let pairs = active
             .iter()
             .flat_map(|one| active.iter().map(|other| (one.host, other.host)));
@@ -194,15 +209,17 @@ impl World {
                     committed == row || (is_recent && committed.epoch == row.epoch)
                 }) && row.gates().all(|gate| runs(gate.id))
             };
+            let is_shut_out = |row: &Row| active.iter().any(|one| self.is_shut_out(one, row));
             (
-                are_fit && rows.clone().all(is_current),
+                are_fit && rows.clone().all(|row| is_current(row) && !is_shut_out(row)),
                 rows.clone().any(|row| !row.gaps.is_empty()),
             )
         });
         let oracle = &mut self.gates.oracle;
         for (history, (is_healthy, has_gap)) in oracle.histories.iter_mut().zip(states) {
             if is_healthy {
-                history.healthy_since.get_or_insert(self.now);
+                let since = history.healthy_since.unwrap_or(self.now);
+                history.healthy_since = apart_at.max(Some(since));
             } else if !oracle.is_undisturbed {
                 history.healthy_since = None;
             }
@@ -215,6 +232,39 @@ impl World {
         if calm_from.is_some_and(|tick| self.oracle.steps == (tick + RECOVERY_TICKS) * 10) {
             self.check_gates_recovered();
         }
+    }
+
+    /// Notes the starting gates that are cut off. Their cut counts against health once they serve.
+    fn note_starts_apart(&mut self) {
+        let apart = self.gates.matching(|one| {
+            let mut active = self.gates.processes.values().filter(is_active);
+            let is_apart = |other: &Process| {
+                !self.gates_connect(one.host, other.host)
+                    || !self.gates_connect(other.host, one.host)
+            };
+            one.stage.0 == Stage::Starting && active.any(is_apart)
+        });
+        for gate in apart {
+            self.gates.process(gate).started_apart_at = self.now;
+        }
+    }
+
+    /// Returns true if a gate has no link to a stopping owner, and neither of them can open one. A stopping gate
+    /// accepts no link, and opens links only to the gates that the table names.
+    fn is_shut_out(&self, process: &Process, row: &Row) -> bool {
+        let owner = self.gates.processes.get(&row.owner.id);
+        owner.is_some_and(|owner| {
+            let rows = owner
+                .engine
+                .table()
+                .into_iter()
+                .flat_map(|table| &table.rows);
+            let mut named = rows.flat_map(|(_, row)| row.gates());
+            !owner.is_serving()
+                && owner.store != process.store
+                && !process.links.contains_key(&row.owner.id)
+                && !(process.is_serving() && named.any(|gate| gate.store == process.store))
+        })
     }
 
     /// Returns true if a gate runs, and has its disk and a recent lease.

@@ -1,12 +1,15 @@
 //! Failures of gates, and planned changes. Those of hosts, nodes and the network are in `injection.rs`.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use weir_gate_core::GateId;
 use weir_model::{Nanos, partition::StoreId};
 
-use super::{limits::USED_PARTITIONS, state::Process};
-use crate::world::World;
+use super::{
+    limits::USED_PARTITIONS,
+    state::{GateEvent, Process},
+};
+use crate::world::{Event, World};
 
 /// The fewest gates of which one can restart without a refusal, and leave each partition a backup.
 const MIN_GATES_FOR_RESTART: usize = 3;
@@ -71,12 +74,32 @@ impl World {
         }
     }
 
+    /// Ends the faults of gates, of their disks and of their links.
+    pub(crate) fn repair_gates(&mut self) {
+        let now = self.now;
+        self.gates.cuts.clear();
+        for host in &mut self.gates.hosts {
+            host.starts_at = host.starts_at.min(now);
+            host.disk_fails_until = host.disk_fails_until.min(now);
+            host.disk_stalls_until = host.disk_stalls_until.min(now);
+        }
+        let mut stopped = BTreeMap::new();
+        for (&gate, process) in &mut self.gates.processes {
+            stopped.insert(gate, process.stopped_until);
+            process.stopped_until = process.stopped_until.min(now);
+        }
+        // These events wait for the end of a fault.
+        self.hasten_events(|at, event| match event {
+            Event::Gate { gate, event } => {
+                matches!(event, GateEvent::Write) || stopped.get(gate).is_some_and(|&end| at <= end)
+            }
+            _ => false,
+        });
+    }
+
     /// Draws the changes of one tick.
     pub(super) fn disturb_gates(&mut self) {
         let has_recovery = self.faults.calm_from_tick.is_some() && !self.settings.faults;
-        if has_recovery {
-            self.gates.cuts.clear();
-        }
         if self.gates.is_operated && !has_recovery {
             self.operate_gates();
         }

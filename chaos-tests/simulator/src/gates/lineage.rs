@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_model::{NodeId, Term, partition::Version};
+use weir_model::{
+    Nanos, NodeId, Term,
+    partition::{Table, Version},
+};
 
 /// The tables that leaders have received, and the daemons that have stored them.
 #[derive(Debug, Default)]
@@ -11,12 +14,30 @@ pub(crate) struct Lineage {
     received: BTreeMap<Term, Version>,
     /// The newest table that each daemon, given by host and number, has received as a voter.
     stored: BTreeMap<(usize, u64), Version>,
+    /// The time at which each term's leader took over.
+    pub(super) taken_over_at: BTreeMap<Term, Nanos>,
+    /// The seeds and origins of the tables that were made beside the fleet's own, in an empty ZooKeeper.
+    pub(super) second_fleets: BTreeSet<([u64; 2], u64)>,
     /// The hosts that an operator has removed at some time.
     pub(crate) removed: BTreeSet<NodeId>,
 }
 
 impl Lineage {
-    /// Records a table that a new leader receives from ZooKeeper or with a promise.
+    /// Records the table in ZooKeeper at the start of a term. A repair may use the number of a term that never began.
+    pub(crate) fn record_take_over(&mut self, term: Term, table: Option<Version>, now: Nanos) {
+        self.received.insert(term, table.unwrap_or_default());
+        self.taken_over_at.insert(term, now);
+    }
+
+    /// Records the table that a gate offers to a new leader. A leader without a table makes all rows anew.
+    pub(crate) fn record_offered(&mut self, term: Term, table: Version) {
+        let has_table = self.received.get(&term) > Some(&Version::default());
+        if has_table && table.term < term {
+            self.record_received(term, table);
+        }
+    }
+
+    /// Records a table that a new leader receives with a promise.
     pub(crate) fn record_received(&mut self, term: Term, table: Version) {
         let newest = self.received.entry(term).or_default();
         *newest = table.max(*newest);
@@ -25,6 +46,10 @@ impl Lineage {
     pub(crate) fn record_stored(&mut self, host: usize, daemon: u64, table: Version) {
         let newest = self.stored.entry((host, daemon)).or_default();
         *newest = table.max(*newest);
+    }
+
+    pub(super) fn is_of_second_fleet(&self, table: &Table) -> bool {
+        (self.second_fleets).contains(&(table.seed, table.heritage.since_s))
     }
 
     /// Returns true if the leaders up to that of `table` had the means to keep `change`.

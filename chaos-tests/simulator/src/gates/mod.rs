@@ -9,7 +9,7 @@
 //! | `limits.rs`, `traffic.rs` | request limits, and their clients |
 //! | `faults.rs`, `churn.rs` | failures and planned changes |
 //! | `oracle.rs`, `accounts.rs` | the checks of answers |
-//! | `checks.rs`, `lineage.rs`, `split.rs` | the checks of owners, files and committed tables |
+//! | `checks.rs`, `lineage.rs`, `second_fleet.rs`, `split.rs` | the checks of owners, files and committed tables |
 //!
 //! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G10 in `docs/protocol.md`.
 
@@ -22,6 +22,7 @@ pub mod limits;
 mod lineage;
 mod links;
 pub mod oracle;
+mod second_fleet;
 mod shell;
 mod split;
 pub mod state;

@@ -58,6 +58,8 @@ pub struct Tally {
     pub excused_by_lost_table: u64,
     /// Partitions whose counts were not judged after an operator removed the only hosts with their counters.
     pub excused_by_removal: u64,
+    /// Partitions whose counts were not judged after a host began a second fleet in an empty ZooKeeper (exception 7).
+    pub excused_by_second_fleet: u64,
 }
 
 impl Add for Tally {
@@ -73,6 +75,7 @@ impl Add for Tally {
             moves: self.moves + other.moves,
             excused_by_lost_table: self.excused_by_lost_table + other.excused_by_lost_table,
             excused_by_removal: self.excused_by_removal + other.excused_by_removal,
+            excused_by_second_fleet: self.excused_by_second_fleet + other.excused_by_second_fleet,
         }
     }
 }

@@ -61,6 +61,7 @@ impl World {
             stopped_until: Nanos::ZERO,
             is_lowered: false,
             leased_at: Nanos::ZERO,
+            started_apart_at: Nanos::ZERO,
             leases: Vec::new(),
             links: BTreeMap::new(),
             writes: VecDeque::new(),

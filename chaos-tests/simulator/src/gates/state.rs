@@ -78,6 +78,8 @@ pub struct Process {
     /// True if it has read the file with the smaller numbers.
     pub(crate) is_lowered: bool,
     pub(super) leased_at: Nanos,
+    /// The last time at which it was starting, and cut off from a gate that had started.
+    pub(super) started_apart_at: Nanos,
     /// Leases that arrived while it was stopped.
     pub(super) leases: Vec<GateLease>,
     pub(super) links: BTreeMap<GateId, Link>,
