@@ -18,7 +18,14 @@ impl World {
         }
         // The operator's statement that a host is powered off is written to ZooKeeper alone.
         let is_declared = self.removals.values().any(|is_powered_off| *is_powered_off);
-        if self.is_remembered() && !is_declared && self.rng.one_in(150 * self.faults.rarity.min(4))
+        // A second fleet that repairs a further loss outranks an old one whose voters have never changed.
+        let stored = &self.zookeeper.term;
+        let has_second_fleet =
+            self.lost_term.is_some() && stored.leader.is_some() && stored.policy.0 == 0;
+        if self.is_remembered()
+            && !is_declared
+            && self.rng.one_in(150 * self.faults.rarity.min(4))
+            && !has_second_fleet
         {
             let is_empty = self.rng.one_in(2);
             let outage = MIN_OUTAGE + self.rng.up_to_ms(3_000);

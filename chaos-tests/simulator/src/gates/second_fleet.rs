@@ -25,7 +25,8 @@ impl World {
         }
         let daemon = |host: usize| self.hosts[host].daemon.as_ref();
         let live = daemon(host).into_iter().flat_map(|one| one.member.live());
-        let mut registered = live.filter_map(|live| daemon(self.host_of(live.record.node)?));
+        let others = live.filter(|live| live.record.node != propose.leader);
+        let mut registered = others.filter_map(|live| daemon(self.host_of(live.record.node)?));
         let taken_over_at = oracle.lineage.taken_over_at.get(&propose.position.term);
         let is_early =
             taken_over_at.is_some_and(|&at| self.now - at < TIMING.lease * AWAITED_LEASES);

@@ -39,9 +39,15 @@ impl Leader {
     /// Changes rows, unless this leader's own pause may be the reason why leases have ended.
     pub(super) fn update_partitions(&mut self, now: Nanos) {
         // Rule 18, *new fleets*: a node that stays out of this term may have the table that ZooKeeper has lost.
-        let mut reports = self.roster.awaited.values();
-        if self.partitions.awaits_nodes(self.timing, now)
-            && !reports.all(|has_reported| *has_reported)
+        // Such a node makes no repair once this fleet has a policy.
+        let may_be_second =
+            self.policies.version.0 == 0 && self.partitions.awaits_nodes(self.timing, now);
+        if may_be_second
+            && self
+                .roster
+                .awaited
+                .values()
+                .any(|has_reported| !has_reported)
         {
             return;
         }

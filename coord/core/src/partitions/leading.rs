@@ -154,14 +154,17 @@ impl Partitions {
         let Some(last) = &report.last_table else {
             return;
         };
+        // Gates have only committed tables. Restarted voters and a restored ZooKeeper may lack the last one.
+        let is_continuation = self
+            .table
+            .as_ref()
+            .is_some_and(|table| table.seed == last.seed && table.position() < last.position());
+        if is_continuation && last.version.term < self.term {
+            // The table of a term that has begun has a later version.
+            self.adopt(last);
+        }
         match &self.table {
-            Some(table) if table.is_of_fleet_of(last) => {
-                // Gates have only committed tables. Restarted voters and a restored ZooKeeper may lack the last one.
-                if table.version.term < self.term && last.version.term < self.term {
-                    self.adopt(last);
-                }
-                return;
-            }
+            Some(table) if table.is_of_fleet_of(last) => return,
             None if last.rows.len() == self.row_count => {
                 self.offers.record(last, report.gate.store);
             }
