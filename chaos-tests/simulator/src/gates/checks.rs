@@ -260,10 +260,10 @@ impl World {
                 .into_iter()
                 .flat_map(|table| &table.rows);
             let mut named = rows.flat_map(|(_, row)| row.gates());
-            !owner.is_serving()
-                && owner.store != process.store
-                && !process.links.contains_key(&row.owner.id)
-                && !(process.is_serving() && named.any(|gate| gate.store == process.store))
+            let is_linked =
+                owner.store == process.store || process.links.contains_key(&row.owner.id);
+            let is_dialled = process.is_serving() && named.any(|gate| gate.store == process.store);
+            !(owner.is_serving() || is_linked || is_dialled)
         })
     }
 

@@ -236,8 +236,11 @@ impl Member {
         let own = members.find(|member| member.node == self.config.node);
         let own = own.cloned();
         let before = core::mem::replace(&mut self.roster, roster);
-        self.departed
-            .extend(before.members.iter().map(|member| member.node));
+        // A lower version shows a loss of data, not a removal.
+        if before.version < self.roster.version {
+            self.departed
+                .extend(before.members.iter().map(|member| member.node));
+        }
         for member in &self.roster.members {
             self.departed.remove(&member.node);
         }
