@@ -18,11 +18,19 @@ impl World {
         }
         // The operator's statement that a host is powered off is written to ZooKeeper alone.
         let is_declared = self.removals.values().any(|is_powered_off| *is_powered_off);
-        if self.is_remembered() && !is_declared && self.rng.one_in(150 * self.faults.rarity.min(4))
+        // A second fleet that repairs a further loss outranks an old one whose voters have never changed.
+        let stored = &self.zookeeper.term;
+        let has_second_fleet =
+            self.lost_term.is_some() && stored.leader.is_some() && stored.policy.0 == 0;
+        if self.is_remembered()
+            && !is_declared
+            && self.rng.one_in(150 * self.faults.rarity.min(4))
+            && !has_second_fleet
         {
             let is_empty = self.rng.one_in(2);
             let outage = MIN_OUTAGE + self.rng.up_to_ms(3_000);
-            self.lose_zookeeper_data(is_empty || self.is_copy_viable(), outage);
+            let is_excluded = self.is_copy_viable() || self.is_copy_ahead();
+            self.lose_zookeeper_data(is_empty || is_excluded, outage);
         }
     }
 
@@ -42,6 +50,17 @@ impl World {
             let unaware = self.hosts.iter().filter(is_unaware).map(|host| host.id);
             since != newest.voters_since
                 && has_majority_in_each(&copy.term.voter_sets(), &unaware.collect())
+        })
+    }
+
+    /// Returns true if an earlier loss has set the roster's version back below that of the copy. A node that reads
+    /// the copy's roster before its `term` would accept it as a newer one.
+    fn is_copy_ahead(&self) -> bool {
+        let newest = self.lost_term.as_ref().unwrap_or(&self.zookeeper.term);
+        self.backup.as_ref().is_some_and(|copy| {
+            copy.losses < self.zookeeper.losses
+                && copy.roster.version >= newest.roster_version
+                && copy.roster != self.zookeeper.roster
         })
     }
 

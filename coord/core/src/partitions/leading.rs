@@ -27,6 +27,9 @@ use crate::{
     timing::{Timing, lease_expiry_wait_for},
 };
 
+/// The leases after W for which the first table waits for registered nodes. Then it is made without them.
+const FURTHER_LEASES: u32 = 2;
+
 /// The table, and the gates that report to this leader. A fleet has no table before its first gate.
 #[derive(Clone, Debug, Hash)]
 pub struct Partitions {
@@ -146,11 +149,20 @@ impl Partitions {
         true
     }
 
-    /// Notes the table of a gate without a lease, if that may be of another fleet.
+    /// Notes the table of a gate without a lease, if that is of another fleet or the term has not begun.
     fn record_last_table(&mut self, report: &GateReport) {
         let Some(last) = &report.last_table else {
             return;
         };
+        // Gates have only committed tables. Restarted voters and a restored ZooKeeper may lack the last one.
+        let is_continuation = self
+            .table
+            .as_ref()
+            .is_some_and(|table| table.seed == last.seed && table.position() < last.position());
+        if is_continuation && last.version.term < self.term {
+            // The table of a term that has begun has a later version.
+            self.adopt(last);
+        }
         match &self.table {
             Some(table) if table.is_of_fleet_of(last) => return,
             None if last.rows.len() == self.row_count => {
@@ -162,6 +174,11 @@ impl Partitions {
         if let Some(state) = self.gates.all.get_mut(&report.gate.id) {
             state.table = Version::default();
         }
+    }
+
+    /// Returns true if there is no table, and the nodes of an earlier fleet still have time to repair ZooKeeper.
+    pub(crate) fn awaits_nodes(&self, timing: Timing, now: Nanos) -> bool {
+        self.table.is_none() && now < self.gates.inherited_end + timing.lease * FURTHER_LEASES
     }
 
     /// Replaces failed owners, and improves the placement. `is_member` is true for the hosts of the roster.

@@ -61,6 +61,8 @@ pub(crate) struct Roster {
     pub(crate) removals: BTreeMap<NodeId, Removal>,
     /// Members removed in this term. An outdated listing of the roster does not restore them.
     pub(crate) removed: BTreeMap<NodeId, RemovedMember>,
+    /// The nodes for which a first partition table waits, and for each whether it has reported in this term.
+    pub(crate) awaited: BTreeMap<NodeId, bool>,
     /// Members and registered nodes whose latest registration in this term had no interfaces.
     pub(crate) without_interfaces: BTreeSet<NodeId>,
     /// Members whose latest registration in this term was of a release without `forget_after`.
