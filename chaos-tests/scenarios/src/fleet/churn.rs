@@ -6,9 +6,11 @@ use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 use weir_reference::rng::Rng;
 
-use super::running::Fleet;
+use super::{NetworkFault, NetworkFaultKind, running::Fleet};
 use crate::clock;
 
+/// Time for a new host to join and get its grants.
+const READY_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum delay between hosts that stop or start together.
 const MAX_SPREAD_MS: u64 = 300;
 
@@ -25,8 +27,23 @@ impl Fleet {
         gate.map_or(Ok(()), |gate| gate.end(signal))
     }
 
-    /// Gives a host without power a new identity and an empty disk.
-    pub(crate) fn renew(&mut self, host: usize) -> Result<()> {
+    /// Boots a host without power with a new identity and an empty disk. It has no limits at first, so it gets the
+    /// flood only when it is ready, as from a load balancer.
+    pub(crate) fn boot_successor(&mut self, host: usize) -> Result<()> {
+        self.renew(host)?;
+        let held = self.network.add_faults(vec![NetworkFault {
+            from: Vec::new(),
+            to: vec![self.plan.hosts[host].v4()],
+            how: NetworkFaultKind::HoldFlood,
+        }])?;
+        self.boot(host)?;
+        let is_ready = || self.has_grants(host).then_some(());
+        clock::wait_for("a new host to be ready", READY_WITHIN, is_ready)
+            .with_context(|| self.logs())?;
+        self.network.remove_faults(held)
+    }
+
+    fn renew(&mut self, host: usize) -> Result<()> {
         let (daemon, site) = (&self.daemons[host], &self.plan.hosts[host]);
         fs::remove_dir_all(daemon.state())?;
         if let Some(gate) = self.gates.get(host) {

@@ -31,6 +31,8 @@ pub(crate) enum NetworkFaultKind {
     Lose(u8),
     /// Drops all packets from and to this TCP port.
     ClosePort(u16),
+    /// Drops the flood, from any source.
+    HoldFlood,
     /// Duplicates this percentage of packets.
     Repeat(u8),
     /// Resets the connections of this share of TCP segments, in parts of ten thousand.
@@ -91,7 +93,9 @@ fn rules<'a>(faults: impl Iterator<Item = &'a NetworkFault>) -> String {
     );
     let mut all: Vec<&NetworkFault> = faults.collect();
     all.sort_by_key(|disturbance| match disturbance.how {
-        NetworkFaultKind::Lose(_) | NetworkFaultKind::ClosePort(_) => 0,
+        NetworkFaultKind::Lose(_)
+        | NetworkFaultKind::ClosePort(_)
+        | NetworkFaultKind::HoldFlood => 0,
         NetworkFaultKind::Reset(_) => 1,
         NetworkFaultKind::Repeat(_) => 2,
     });
@@ -104,6 +108,10 @@ fn rules<'a>(faults: impl Iterator<Item = &'a NetworkFault>) -> String {
                     "  ip saddr {from} ip daddr {} {share}drop\n",
                     set(to)
                 ));
+            }
+            NetworkFaultKind::HoldFlood => {
+                let (to, port) = (set(to), super::plan::LIMITED_PORT);
+                text.push_str(&format!("  ip daddr {to} udp dport {port} drop\n"));
             }
             NetworkFaultKind::ClosePort(port) => {
                 for end in ["sport", "dport"] {

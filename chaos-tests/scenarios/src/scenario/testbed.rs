@@ -195,6 +195,8 @@ pub(super) fn packets() -> Result<Packets> {
 }
 
 fn limits_file(needs: &Needs) -> String {
+    // The floors of several absent members stay unused until they are forgotten.
+    let floor = needs.forget_after.map_or(FLOOR, |_| FLOOR / 4.0);
     let limit = |name: &str, proto: &str, port: u16, rate: f64| {
         format!(
             "\n[[limit]]\nname  = \"{name}\"\nproto = \"{proto}\"\nports = [{port}]\n\
@@ -202,7 +204,7 @@ fn limits_file(needs: &Needs) -> String {
              promise = \"strict\"\n",
             rate as u64,
             (rate * BURST_SECONDS) as u64,
-            FLOOR * 100.0,
+            floor * 100.0,
         )
     };
     let head = match needs.forget_after {

@@ -187,10 +187,7 @@ impl FaultInjector {
                 Fault::Paused(_) => fleet.resume(host)?,
                 Fault::LinkDown(_) => fleet.link(host, true)?,
                 Fault::PoweredOff(_) | Fault::ShutDown(_) => fleet.boot(host)?,
-                Fault::Replaced { .. } => {
-                    fleet.renew(host)?;
-                    fleet.boot(host)?;
-                }
+                Fault::Replaced { .. } => fleet.boot_successor(host)?,
                 Fault::StateCut(_) => fleet.start_with_gate(host)?,
                 Fault::Rebooted(_) => {
                     fleet.boot(host)?;
