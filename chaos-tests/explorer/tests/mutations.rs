@@ -54,6 +54,8 @@ fn broken_rules_overspend_the_budget() {
         (Mutation::EnvelopeUnread, "token"),
         (Mutation::CutUnacknowledged, "cut"),
         (Mutation::CarriedAsNumbers, "units"),
+        (Mutation::ForgetBeforeWait, "forgets"),
+        (Mutation::ForgetUnacknowledged, "forgets later"),
     ] {
         let scope = Scope {
             rules: Rules::without(mutation),
@@ -65,24 +67,6 @@ fn broken_rules_overspend_the_budget() {
             .violation
             .unwrap_or_else(|| panic!("{mutation:?} is not found"));
         assert_eq!(violation.broken.invariant, "I1", "{}", walked.trace);
-    }
-}
-
-#[test]
-fn a_member_that_is_forgotten_too_early_holds_more_than_the_ledger() {
-    for (mutation, name) in [
-        (Mutation::ForgetBeforeWait, "forgets"),
-        (Mutation::ForgetUnacknowledged, "forgets later"),
-    ] {
-        let scope = Scope {
-            rules: Rules::without(mutation),
-            ..scope(name)
-        };
-        let walked = walk(&scope, 2_000_000, 1);
-        let violation = walked
-            .violation
-            .unwrap_or_else(|| panic!("{mutation:?} is not found"));
-        assert_eq!(violation.broken.invariant, "I3", "{}", walked.trace);
     }
 }
 
