@@ -209,9 +209,8 @@ impl World {
                     committed == row || (is_recent && committed.epoch == row.epoch)
                 }) && row.gates().all(|gate| runs(gate.id))
             };
-            let is_shut_out = |row: &Row| active.iter().any(|one| self.is_shut_out(one, row));
             (
-                are_fit && rows.clone().all(|row| is_current(row) && !is_shut_out(row)),
+                are_fit && rows.clone().all(is_current),
                 rows.clone().any(|row| !row.gaps.is_empty()),
             )
         });
@@ -247,24 +246,6 @@ impl World {
         for gate in apart {
             self.gates.process(gate).started_apart_at = self.now;
         }
-    }
-
-    /// Returns true if a gate has no link to a stopping owner, and neither of them can open one. A stopping gate
-    /// accepts no link, and opens links only to the gates that the table names.
-    fn is_shut_out(&self, process: &Process, row: &Row) -> bool {
-        let owner = self.gates.processes.get(&row.owner.id);
-        owner.is_some_and(|owner| {
-            let rows = owner
-                .engine
-                .table()
-                .into_iter()
-                .flat_map(|table| &table.rows);
-            let mut named = rows.flat_map(|(_, row)| row.gates());
-            let is_linked =
-                owner.store == process.store || process.links.contains_key(&row.owner.id);
-            let is_dialled = process.is_serving() && named.any(|gate| gate.store == process.store);
-            !(owner.is_serving() || is_linked || is_dialled)
-        })
     }
 
     /// Returns true if a gate runs, and has its disk and a recent lease.

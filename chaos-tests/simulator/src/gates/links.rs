@@ -7,7 +7,7 @@ use std::{
 
 use weir_gate_core::{Engine, GateId, Message};
 
-use super::state::{GateEvent, Link};
+use super::state::{GateEvent, Link, Stage};
 use crate::world::World;
 
 /// The time without a message after which a gate closes a link.
@@ -139,9 +139,9 @@ impl World {
     /// Links a gate to one that accepts connections on a host: directly, or else through their nodes.
     pub(super) fn connect(&mut self, gate: GateId, host: usize) {
         let (now, own) = (self.now, self.gates.processes[&gate].host);
-        let accepting = self
-            .gates
-            .matching(|peer| peer.host == host && peer.is_serving() && peer.stopped_until <= now);
+        let accepting = self.gates.matching(|peer| {
+            peer.host == host && peer.stage.0 != Stage::Starting && peer.stopped_until <= now
+        });
         let chosen = accepting.get(self.gates.rng.index(accepting.len()));
         let Some(&peer) = chosen.filter(|&&peer| peer != gate) else {
             return;
