@@ -262,7 +262,11 @@ impl World {
             daemon.member.set_live(live);
             daemon.member.set_queue_position(queue_position, now);
         });
-        self.handle_term(host, record);
+        self.handle_term(host, record.clone());
+        // The shell reports no roster before the term that was stored with it.
+        if (self.daemon(host)).is_none_or(|daemon| daemon.reported_term != Some(record)) {
+            return;
+        }
         let update = self.drive(host, |daemon, now| daemon.member.set_roster(roster, now));
         if let Some(update) = update.flatten() {
             self.update_host(host, update);

@@ -29,8 +29,7 @@ impl World {
         {
             let is_empty = self.rng.one_in(2);
             let outage = MIN_OUTAGE + self.rng.up_to_ms(3_000);
-            let is_excluded = self.is_copy_viable() || self.is_copy_ahead();
-            self.lose_zookeeper_data(is_empty || is_excluded, outage);
+            self.lose_zookeeper_data(is_empty || self.is_copy_viable(), outage);
         }
     }
 
@@ -50,17 +49,6 @@ impl World {
             let unaware = self.hosts.iter().filter(is_unaware).map(|host| host.id);
             since != newest.voters_since
                 && has_majority_in_each(&copy.term.voter_sets(), &unaware.collect())
-        })
-    }
-
-    /// Returns true if an earlier loss has set the roster's version back below that of the copy. A node that reads
-    /// the copy's roster before its `term` would accept it as a newer one.
-    fn is_copy_ahead(&self) -> bool {
-        let newest = self.lost_term.as_ref().unwrap_or(&self.zookeeper.term);
-        self.backup.as_ref().is_some_and(|copy| {
-            copy.losses < self.zookeeper.losses
-                && copy.roster.version >= newest.roster_version
-                && copy.roster != self.zookeeper.roster
         })
     }
 

@@ -106,7 +106,7 @@ pub struct ZooKeeper {
     /// Number of the latest transaction, which goes back with a loss of data.
     transaction: u64,
     /// Number of such losses.
-    pub(crate) losses: u64,
+    losses: u64,
     /// Active policy.
     pub in_force: PolicyRecord,
     /// Newest written policy.

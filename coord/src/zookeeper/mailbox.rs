@@ -7,7 +7,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::event::{Event, Refusal};
+use super::event::{Event, Kind, Refusal};
 
 /// Maximum number of unread answers. At the bound, commands wait until one is read.
 pub const ANSWERS_MAX: usize = 64;
@@ -56,13 +56,17 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Adds a state event, which replaces an unread one of its kind.
+    /// Adds a state event, which replaces an unread one of its kind. The term before an unread roster stays.
     pub(super) fn publish(&self, event: Event) {
         let kind = event.kind();
         debug_assert!(kind.is_some(), "an answer must not be replaced: {event:?}");
         let mut queue = self.shared.queue();
         if !queue.closed {
-            queue.events.retain(|older| older.kind() != kind);
+            let needed = queue
+                .term_before_roster()
+                .filter(|_| kind == Some(Kind::Term));
+            let mut indices = 0..;
+            (queue.events).retain(|older| indices.next() == needed || older.kind() != kind);
             queue.events.push_back(event);
             self.shared.arrived.notify_one();
         }
@@ -127,6 +131,15 @@ struct Queue {
     closed: bool,
 }
 
+impl Queue {
+    /// Returns the index of the last term before the roster.
+    fn term_before_roster(&self) -> Option<usize> {
+        let is_of = |kind| move |event: &Event| event.kind() == Some(kind);
+        let roster = self.events.iter().position(is_of(Kind::Members))?;
+        self.events.range(..roster).rposition(is_of(Kind::Term))
+    }
+}
+
 impl Shared {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
@@ -135,7 +148,7 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
-    use weir_coord_core::record::StoreOutcome;
+    use weir_coord_core::record::{Roster, StoreOutcome, TermRecord};
     use weir_model::{Incarnation, NodeId, Term};
 
     use super::*;
@@ -172,6 +185,20 @@ mod tests {
             read,
             [removed(1), registered(2), removed(2), Event::Disconnected]
         );
+    }
+
+    #[tokio::test]
+    async fn an_unread_roster_keeps_the_last_term_before_it() {
+        let term = |version| Event::Term {
+            record: TermRecord::NO_LEADER,
+            version,
+        };
+        let roster = || Event::Members(Roster::default());
+        let (outbox, _events) = mailbox();
+        for event in [term(1), roster(), term(2), roster(), term(3), term(4)] {
+            outbox.publish(event);
+        }
+        assert_eq!(outbox.shared.queue().events, [term(2), roster(), term(4)]);
     }
 
     #[tokio::test]

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, convert::Infallible};
 
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use weir_coord_core::record::{
     LiveNode, LiveRecord, MemberRecord, PolicyRecord, Roster, TermRecord,
 };
@@ -22,13 +23,34 @@ use super::{
     retries::Retries,
 };
 
-/// Reports the content of `term`. Without it this host cannot lead.
-pub(super) async fn term(mut session: Session) -> Infallible {
+/// Reports the content of `term`, without which this host cannot lead, and that of `roster`.
+///
+/// Each roster follows a `term` that was read after it. The roster of an old copy of ZooKeeper may have a higher
+/// version than the present one, and then only its `term` shows that it is old (rule 20).
+pub(super) async fn term_and_roster(session: Session) -> Infallible {
+    let (sender, rosters) = watch::channel(None);
+    tokio::select! {
+        never = report_term(session.clone(), rosters) => never,
+        never = read_roster(session, &sender) => never,
+    }
+}
+
+async fn report_term(
+    mut session: Session,
+    mut rosters: watch::Receiver<Option<Roster>>,
+) -> Infallible {
     let mut last = None;
+    let mut last_roster = None;
     let mut refused = false;
     let mut retries = Retries::default();
     loop {
-        let (found, watcher) = match term_once(&session).await {
+        let roster = rosters.borrow_and_update().clone();
+        let roster = roster.filter(|roster| last_roster.as_ref() != Some(roster));
+        let read = async {
+            let (found, watcher) = term_once(&session).await?;
+            Ok((found, watcher, unless_lost(&session, roster).await?))
+        };
+        let (found, watcher, roster) = match read.await {
             Ok(read) => read,
             Err(error) => {
                 retries.failed(&mut session, path::TERM, &error).await;
@@ -55,8 +77,25 @@ pub(super) async fn term(mut session: Session) -> Infallible {
                 }
             }
         }
-        session.changed(watcher).await;
+        if let Some(roster) = roster {
+            last_roster = Some(roster.clone());
+            session.outbox.publish(Event::Members(roster));
+        }
+        tokio::select! {
+            () = session.changed(watcher) => {}
+            _ = rosters.changed() => {}
+        }
     }
+}
+
+/// Returns a roster, unless ZooKeeper has gone back to an earlier version since it was read.
+async fn unless_lost(session: &Session, roster: Option<Roster>) -> Result<Option<Roster>, Error> {
+    let Some(roster) = roster else {
+        return Ok(None);
+    };
+    let stored = session.client.check_stat(path::ROSTER).await?;
+    let is_current = stored.is_some_and(|stored| stored.cversion >= roster.version);
+    Ok(is_current.then_some(roster))
 }
 
 type Found = Result<(TermRecord, i32), Refusal>;
@@ -87,19 +126,14 @@ async fn term_once(session: &Session) -> Result<(Found, OneshotWatcher), Error> 
     }
 }
 
-/// Reports the content of `roster`.
-pub(super) async fn roster(mut session: Session) -> Infallible {
-    let mut last = None;
+async fn read_roster(mut session: Session, rosters: &watch::Sender<Option<Roster>>) -> Infallible {
     let mut retries = Retries::default();
     loop {
         match children::<MemberRecord>(&session, path::ROSTER).await {
             Ok((version, found, watcher)) => {
                 retries.succeeded(&session);
                 let roster = roster_of(version, found.into_iter().map(|(record, _)| record));
-                if last.as_ref() != Some(&roster) {
-                    last = Some(roster.clone());
-                    session.outbox.publish(Event::Members(roster));
-                }
+                rosters.send_replace(Some(roster));
                 session.changed(watcher).await;
             }
             Err(error) => retries.failed(&mut session, path::ROSTER, &error).await,

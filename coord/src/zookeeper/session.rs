@@ -202,8 +202,7 @@ impl Sessions {
             self.outbox.publish(Event::Registered { incarnation });
             tokio::select! {
                 () = registration::keep(session.clone(), incarnation) => {}
-                never = mirror::term(session.clone()) => match never {},
-                never = mirror::roster(session.clone()) => match never {},
+                never = mirror::term_and_roster(session.clone()) => match never {},
                 never = mirror::live(session.clone()) => match never {},
                 never = mirror::policy(session.clone(), last_policy) => match never {},
                 never = mirror::trial(session.clone()) => match never {},
