@@ -103,16 +103,19 @@ impl Host for Running<'_> {
 
     fn save_membership(&mut self, _: bool) {}
 
-    fn membership_end(&self) -> Nanos {
+    fn saved_membership_end(&self) -> Nanos {
         self.0.membership_end
     }
+
+    fn save_membership_end(&mut self, _: Nanos) {}
 
     fn enforced_membership_end(&self) -> Nanos {
         self.0.membership_end
     }
 
-    fn set_membership_end(&mut self, end: Nanos) {
+    fn enforce_membership_end(&mut self, end: Nanos) -> bool {
         self.0.membership_end = end;
+        true
     }
 
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {

@@ -263,23 +263,25 @@ impl host::Host for Machine {
         }
     }
 
-    fn membership_end(&self) -> Nanos {
-        self.membership_end.max(self.disk.state().membership_end)
+    fn saved_membership_end(&self) -> Nanos {
+        self.disk.state().membership_end
+    }
+
+    fn save_membership_end(&mut self, end: Nanos) {
+        self.disk
+            .try_save(self.now, |state| state.membership_end = end);
     }
 
     fn enforced_membership_end(&self) -> Nanos {
         self.membership_end
     }
 
-    fn set_membership_end(&mut self, end: Nanos) {
+    fn enforce_membership_end(&mut self, end: Nanos) -> bool {
         if self.is_out_of_memory() {
-            return;
+            return false;
         }
-        let is_earlier = end < host::Host::membership_end(self);
-        let change = |before: &mut Nanos| *before = if is_earlier { end.min(*before) } else { end };
-        change(&mut self.membership_end);
-        self.disk
-            .try_save(self.now, |state| change(&mut state.membership_end));
+        self.membership_end = end;
+        true
     }
 
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {

@@ -37,8 +37,13 @@ impl HostLimits {
         self.change_membership(is_member, host, now);
     }
 
+    /// Changes the end in the kernel, and then on disk. A shorter lease makes neither of them later.
     pub(super) fn set_membership_end(&mut self, end: Nanos, host: &mut impl Host) {
-        host.set_membership_end(end);
+        let is_earlier = end < host.membership_end();
+        let changed = |before: Nanos| if is_earlier { before.min(end) } else { end };
+        if host.enforce_membership_end(changed(host.enforced_membership_end())) {
+            host.save_membership_end(changed(host.saved_membership_end()));
+        }
         if let Some(follower) = &mut self.follower {
             follower.set_membership_end(host.membership_end(), host.enforced_membership_end());
         }

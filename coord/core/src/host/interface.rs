@@ -90,17 +90,24 @@ pub trait Host {
     /// Saves whether this host is a member. A reboot resets the saved value, even if this call then fails.
     fn save_membership(&mut self, is_member: bool);
 
-    /// Returns the end of the membership lease: the later one of the kernel's and the saved one. A reboot ends a
-    /// saved lease, unless its end is [`Nanos::NEVER`].
-    fn membership_end(&self) -> Nanos;
+    /// Returns the saved end of the membership lease. A reboot ends the lease, unless its end is [`Nanos::NEVER`].
+    fn saved_membership_end(&self) -> Nanos;
 
-    /// Returns the end that the kernel enforces. It is the earlier one after a failed write, or the loss of the
+    /// Saves that end. A failure shows in the saved value.
+    fn save_membership_end(&mut self, end: Nanos);
+
+    /// Returns the end that the kernel enforces. It is before the saved one after a failed write, or the loss of the
     /// state file.
     fn enforced_membership_end(&self) -> Nanos;
 
-    /// Changes that end in the kernel, and then on disk. If it is earlier than [`Host::membership_end`], neither
-    /// becomes later. A failure shows in that value.
-    fn set_membership_end(&mut self, end: Nanos);
+    /// Changes the end in the kernel. Returns false if that fails.
+    fn enforce_membership_end(&mut self, end: Nanos) -> bool;
+
+    /// Returns the later one of both ends.
+    fn membership_end(&self) -> Nanos {
+        self.enforced_membership_end()
+            .max(self.saved_membership_end())
+    }
 
     /// Returns the saved floors.
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor>;

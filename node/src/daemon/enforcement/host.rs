@@ -321,11 +321,12 @@ impl Host for LocalHost {
         }
     }
 
-    fn membership_end(&self) -> Nanos {
-        let in_kernel = self.dataplane.as_ref().map(Dataplane::membership_end);
-        in_kernel
-            .unwrap_or_default()
-            .max(self.state_file.membership_end())
+    fn saved_membership_end(&self) -> Nanos {
+        self.state_file.membership_end()
+    }
+
+    fn save_membership_end(&mut self, end: Nanos) {
+        self.state_file.set_membership_end(end);
     }
 
     fn enforced_membership_end(&self) -> Nanos {
@@ -333,16 +334,14 @@ impl Host for LocalHost {
         in_kernel.unwrap_or_else(|| self.state_file.membership_end())
     }
 
-    fn set_membership_end(&mut self, end: Nanos) {
-        let is_earlier = end < self.membership_end();
-        let changed = |before: Nanos| if is_earlier { before.min(end) } else { end };
+    fn enforce_membership_end(&mut self, end: Nanos) -> bool {
         if let Some(dataplane) = &mut self.dataplane
-            && let Err(error) = dataplane.set_membership_end(changed(dataplane.membership_end()))
+            && let Err(error) = dataplane.set_membership_end(end)
         {
-            return error!(%error, "could not change the end of the membership lease; will retry");
+            error!(%error, "could not change the end of the membership lease; will retry");
+            return false;
         }
-        let saved = changed(self.state_file.membership_end());
-        self.state_file.set_membership_end(saved);
+        true
     }
 
     fn saved_floors(&self) -> &BTreeMap<LimitId, SavedFloor> {
