@@ -18,6 +18,7 @@ pub mod figures;
 pub mod hot;
 pub mod identity;
 pub mod message;
+pub mod names;
 pub mod partition;
 pub mod policy;
 pub mod prefetch;

@@ -1,10 +1,7 @@
 //! The reasons why a fleet does not work, each in one line with its remedy.
 
-use weir_model::figures::Figures;
+use weir_model::{figures::Figures, names::join_names};
 use weir_proto::admin::v1;
-
-/// Maximum number of names in a line.
-const MAX_NAMES: usize = 5;
 
 /// Returns the problems of leader, roster and packet limits, the worst first.
 pub(super) fn of_fleet(status: &v1::StatusReply) -> Vec<String> {
@@ -48,7 +45,7 @@ pub(crate) fn of_gates(members: &[v1::Member], figures: &Figures) -> Option<Stri
         .limits
         .iter()
         .filter(|(_, limit)| limit.undecided.rate > 0.0);
-    let undecided = names(undecided.map(|(name, _)| name.as_str()))?;
+    let undecided = join_names(undecided.map(|(name, _)| name.as_str()))?;
     Some(format!(
         "the gates could not decide requests under {undecided} in the last seconds; check their states below, \
          and that they reach each other on port 7947"
@@ -66,7 +63,7 @@ fn missing_leader(status: &v1::StatusReply) -> String {
             .is_some_and(|one| one.live)
     };
     let gone: Vec<_> = status.voters.iter().filter(|one| !runs(one)).collect();
-    let cause = match (&status.zookeeper, names(gone.iter().map(|one| one.name.as_str()))) {
+    let cause = match (&status.zookeeper, join_names(gone.iter().map(|one| one.name.as_str()))) {
         (Some(zookeeper), _) if !zookeeper.obstacle.is_empty() => zookeeper.obstacle.clone(),
         (Some(zookeeper), _) if !zookeeper.connected => format!(
             "ZooKeeper ({}) does not answer this host; bring it back",
@@ -85,7 +82,7 @@ fn missing_leader(status: &v1::StatusReply) -> String {
 }
 
 fn broken_promise(limit: &v1::LimitStatus) -> String {
-    let pending = names(limit.pending.iter().map(|node| node.name.as_str()));
+    let pending = join_names(limit.pending.iter().map(|node| node.name.as_str()));
     let cause = match (limit.nodes_failing_open, pending) {
         (1.., _) => "hosts without a grant admit everything, as `on_expiry` says; reconnect them to a leader".to_owned(),
         (0, Some(pending)) => format!("{pending} may still spend more; start them, or remove them"),
@@ -95,10 +92,10 @@ fn broken_promise(limit: &v1::LimitStatus) -> String {
 }
 
 fn full_roster(status: &v1::StatusReply) -> String {
-    let waiting = names(status.waiting.iter().map(|node| node.name.as_str()));
+    let waiting = join_names(status.waiting.iter().map(|node| node.name.as_str()));
     let gone = status.members.iter().filter(|member| !member.live);
     let gone = gone.filter_map(|member| Some(member.node.as_ref()?.name.as_str()));
-    let remedy = match names(gone) {
+    let remedy = match join_names(gone) {
         Some(gone) => format!(
             "if {gone} will not return, run `weir remove NODE --powered-off`, or raise `max_members`; \
              `forget_after` removes such members by itself"
@@ -109,17 +106,6 @@ fn full_roster(status: &v1::StatusReply) -> String {
         "the roster is full, so {} cannot join: {remedy}",
         waiting.unwrap_or_default()
     )
-}
-
-/// Returns the first names as a list; `None` if there are none.
-fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
-    let all: Vec<&str> = all.collect();
-    let (first, rest) = all.split_at(all.len().min(MAX_NAMES));
-    match (first.join(", "), rest.len()) {
-        _ if all.is_empty() => None,
-        (first, 0) => Some(first),
-        (first, more) => Some(format!("{first} and {more} more")),
-    }
 }
 
 #[cfg(test)]

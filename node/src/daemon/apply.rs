@@ -15,6 +15,7 @@ use weir_model::{
     Policy, PolicyVersion,
     change::changes,
     file::{self, Draft, NamedList, Severity},
+    names::join_names,
     policy::MIN_LEASES_TO_FORGET,
 };
 use weir_proto::admin::v1;
@@ -28,9 +29,7 @@ use crate::{
     experiments::Follower,
     serve::{
         Reply, author,
-        versions::{
-            change_to_proto, join_names, lost_buckets, policy_status, rollout_warning, trial_time,
-        },
+        versions::{change_to_proto, lost_buckets, policy_status, rollout_warning, trial_time},
     },
 };
 
@@ -126,7 +125,7 @@ impl Daemon {
         let fleet = self.coordination.fleet()?;
         let runs = |node| fleet.live().iter().any(|live| live.record.node == node);
         let absent = fleet.members().iter().filter(|member| !runs(member.node));
-        let names = join_names(absent.map(|member| member.name.clone()).collect())?;
+        let names = join_names(absent.map(|member| member.name.as_str()))?;
         Some(format!(
             "older versions of Weir cannot read {}; {names} do not run now, and keep their last limits if they return with one",
             need.what

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_model::requests::{
-    Allowance, ApiKey, Auth, Credential, EntryChange, Per, RequestLimit, Requests, Route, Window,
+use weir_model::{
+    names::join_names,
+    requests::{
+        Allowance, ApiKey, Auth, Credential, EntryChange, Per, RequestLimit, Requests, Route,
+        Window,
+    },
 };
 use weir_proto::admin::v1::StateLoss;
-
-use crate::serve::versions::join_names;
 
 /// A document with its entries by name.
 struct Indexed<'r> {
@@ -192,7 +194,7 @@ fn clients_with_another_period(before: &RequestLimit, after: &RequestLimit) -> O
         Some(plan) => format!("the plan {plan:?}"),
         None => "clients without a plan".to_owned(),
     };
-    join_names(changed.map(name).collect())
+    join_names(changed.map(name))
 }
 
 const fn period(allowance: Allowance) -> Option<Window> {

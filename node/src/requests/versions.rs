@@ -8,6 +8,7 @@ use weir_coord::zookeeper::{PolicyError, Publication, StoredRequests};
 use weir_model::{
     PolicyVersion,
     file::{Severity, requests::LEVEL},
+    names::join_names,
     requests::{EntryChange, Requests, changes},
 };
 use weir_proto::admin::v1;
@@ -19,8 +20,7 @@ use super::{
 use crate::serve::{
     author,
     versions::{
-        change_to_proto, check_rollback, entry_to_proto, join_names, policy_status,
-        rollout_warning, trial_time,
+        change_to_proto, check_rollback, entry_to_proto, policy_status, rollout_warning, trial_time,
     },
 };
 
@@ -175,14 +175,14 @@ impl LocalCopy {
         let (live, members) = self.store.hosts().await.map_err(status)?;
         let old = live.iter().filter(|record| record.reads < level);
         let old = old.map(|record| format!("{} (version {})", record.name, record.version));
-        if let Some(names) = join_names(old.collect()) {
+        if let Some(names) = join_names(old) {
             return Err(Status::failed_precondition(format!(
                 "{names} cannot {what}; upgrade Weir there first"
             )));
         }
         let members = members.into_iter();
         let absent = members.filter(|member| live.iter().all(|record| record.node != member.node));
-        let names = join_names(absent.map(|member| member.name).collect());
+        let names = join_names(absent.map(|member| member.name));
         Ok(names.map(|names| {
             format!("not running, and without this document until they return: {names}")
         }))

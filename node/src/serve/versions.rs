@@ -9,8 +9,6 @@ use weir_proto::admin::v1;
 
 use super::author;
 
-/// Maximum number of hosts that an error message lists.
-const MAX_LISTED_NAMES: usize = 8;
 /// Shortest and longest time for a trial.
 const TRIAL_TIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(86_400);
 
@@ -24,16 +22,6 @@ pub(crate) fn trial_time(confirm_within_ms: Option<u64>) -> Result<Option<Durati
         ))),
         trial => Ok(trial),
     }
-}
-
-/// Joins the first names; `None` if there are none.
-pub(crate) fn join_names(names: Vec<String>) -> Option<String> {
-    let more = match names.len().saturating_sub(MAX_LISTED_NAMES) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    let first = names[..names.len().min(MAX_LISTED_NAMES)].join(", ");
-    (!names.is_empty()).then(|| first + &more)
 }
 
 /// Converts an error of the store.
