@@ -41,6 +41,23 @@ pub fn replace_with(
         .inspect_err(|_| drop(fs::remove_file(&aside)))
 }
 
+/// Creates a file, which only its owner may read. A crash may leave a part of it, but not after a success.
+///
+/// # Errors
+///
+/// The error of the file system; [`io::ErrorKind::AlreadyExists`] if the name is taken.
+pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut options = File::options();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(PRIVATE)
+        .open(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    sync_directory_of(path)
+}
+
 /// The first half of [`replace`], for a caller that reserves space or has yet to decide. An existing file keeps
 /// the space that it has.
 ///
@@ -58,6 +75,10 @@ pub fn write_aside(aside: &Path, bytes: &[u8]) -> io::Result<()> {
 /// The error of the file system. The file has the old or the new content then.
 pub fn put_in_place(aside: &Path, path: &Path) -> io::Result<()> {
     fs::rename(aside, path)?;
+    sync_directory_of(path)
+}
+
+fn sync_directory_of(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| *parent != Path::new(""));
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }

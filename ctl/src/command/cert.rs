@@ -1,9 +1,8 @@
 //! `weir cert`: a development authority and its certificates.
 
 use std::{
-    fs::{self, DirBuilder, OpenOptions},
-    io::{ErrorKind, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -21,8 +20,6 @@ use super::print_json;
 use crate::cli::{Cert, CertCa, CertNode, Cli, Signing};
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// Mode of new files: keys and certificates.
-const FILE_MODE: u32 = 0o600;
 /// Mode of a new directory.
 const DIRECTORY_MODE: u32 = 0o700;
 const AUTHORITY_CERTIFICATE: &str = "ca.pem";
@@ -127,20 +124,7 @@ fn write_both(certificate: (&Path, &str), key: (&Path, &str)) -> anyhow::Result<
         );
     }
     for (path, text) in [key, certificate] {
-        let mut options = OpenOptions::new();
-        let opened = options
-            .write(true)
-            .create_new(true)
-            .mode(FILE_MODE)
-            .open(path);
-        let mut file = match opened {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                bail!("{} exists and is not overwritten", path.display())
-            }
-            opened => opened.with_context(|| path.display().to_string())?,
-        };
-        file.write_all(text.as_bytes())
-            .with_context(|| path.display().to_string())?;
+        weir_durable::create(path, text.as_bytes()).with_context(|| path.display().to_string())?;
     }
     Ok(())
 }
