@@ -79,8 +79,11 @@ fn worst(kind: &Finding, runs: &[Vec<Finding>]) -> Finding {
         if kind.what == figure::RECOVERY {
             return percentile_99(values);
         }
-        // Returns the distance beyond the bar.
-        let beyond = |value: &f64| (least - value).max(value - most);
+        // Returns the distance beyond the bar. A value that is near a lower end of zero is a good one.
+        let beyond = |value: &f64| match least == 0.0 && *value >= 0.0 {
+            true => value - most,
+            false => (least - value).max(value - most),
+        };
         values
             .into_iter()
             .max_by(|a, b| beyond(a).total_cmp(&beyond(b)))
