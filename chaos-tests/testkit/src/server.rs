@@ -173,6 +173,17 @@ impl ZooKeeperServer {
         self.wait_until_ready(&said)
     }
 
+    /// Like [`ZooKeeperServer::restart`], but without its data.
+    ///
+    /// # Errors
+    ///
+    /// See [`ZooKeeperServer::start`].
+    pub fn restart_empty(&mut self) -> io::Result<()> {
+        self.kill();
+        fs::remove_dir_all(self.directory.path().join("data"))?;
+        self.restart()
+    }
+
     /// Kills the server at once, as a crash would.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {

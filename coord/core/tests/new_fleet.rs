@@ -174,3 +174,19 @@ fn a_gate_that_has_kept_running_gets_the_whole_table_although_its_term_is_the_sa
     assert_eq!(fleet.state(), (SEED, 1, vec![]));
     assert_eq!(fleet.leases[0].base, Version::default());
 }
+
+#[test]
+fn a_missing_file_is_needed_only_while_a_strict_limit_counts_its_requests() {
+    let mut fleet = Fleet::new();
+    fleet.start(1, Some(earlier(5, 9, 2)));
+    fleet.run(3);
+    fleet.reports[0].unix_s += 600;
+    fleet.run(1);
+    let is_needed = |number, seconds| {
+        let span = Duration::from_secs(seconds);
+        (fleet.leader).needs_files_of(gate(number).node, span, fleet.now)
+    };
+    let missing = [0, 500, 600].map(|seconds| is_needed(EARLIER + 2, seconds));
+    assert_eq!(missing, [false, false, true]);
+    assert_eq!([0, 1].map(|seconds| is_needed(1, seconds)), [false, true]);
+}

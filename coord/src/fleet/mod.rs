@@ -94,6 +94,7 @@ pub struct Fleet {
     obstacles: Obstacles,
     roster: watch::Sender<Vec<MemberRecord>>,
     lock_keepers: watch::Sender<BTreeSet<NodeId>>,
+    strict_span: watch::Sender<Duration>,
     take_over_trace: Option<TakeOverTrace>,
     /// The latest failure of a take-over, which is logged once.
     failure: Option<TakeOverFailure>,
@@ -151,6 +152,7 @@ impl Fleet {
             obstacles: Obstacles::default(),
             roster: watch::Sender::new(Vec::new()),
             lock_keepers: watch::Sender::default(),
+            strict_span: watch::Sender::new(Duration::MAX),
             take_over_trace: None,
             failure: None,
         }
@@ -182,6 +184,12 @@ impl Fleet {
     #[must_use]
     pub fn lock_keepers(&self) -> watch::Sender<BTreeSet<NodeId>> {
         self.lock_keepers.clone()
+    }
+
+    /// Returns the sender for the longest time for which a request counts against a strict limit.
+    #[must_use]
+    pub fn strict_span(&self) -> watch::Sender<Duration> {
+        self.strict_span.clone()
     }
 
     /// Begins an orderly stop.
@@ -254,6 +262,7 @@ impl Fleet {
             self.member.record_answer(answer, now);
         }
         self.member.set_lock_keepers(&self.lock_keepers.borrow());
+        self.member.set_strict_span(*self.strict_span.borrow());
         self.member.tick(work, now);
         if self.member.term().is_some() {
             let suspicion = self.streams.suspicion();

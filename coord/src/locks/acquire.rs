@@ -20,7 +20,8 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Acquired {
     pub(super) contender: Contender,
     pub(super) place: String,
-    pub(super) fence: u64,
+    /// The number of the transaction that created it.
+    pub(super) transaction: u64,
 }
 
 impl Lock {
@@ -98,11 +99,11 @@ impl Lock {
     pub(super) async fn enter(&self, directory: String, recipe: Recipe) -> Result<Acquired, Error> {
         self.make_containers(&directory).await?;
         let contender = Contender::new(self.client.clone(), directory, recipe);
-        let (place, fence) = contender.enter(&self.acls, self.holder.as_bytes()).await?;
+        let (place, transaction) = contender.enter(&self.acls, self.holder.as_bytes()).await?;
         Ok(Acquired {
             contender,
             place,
-            fence,
+            transaction,
         })
     }
 }

@@ -36,6 +36,7 @@ pub struct Locks {
     acls: Acls<'static>,
     sessions: watch::Receiver<Option<Client>>,
     clock: fn() -> Nanos,
+    highest_fence: watch::Sender<u64>,
 }
 
 impl Locks {
@@ -61,7 +62,15 @@ impl Locks {
             acls: settings.readable_acls(),
             sessions: keep_session(settings, "locks"),
             clock,
+            highest_fence: watch::Sender::default(),
         }
+    }
+
+    /// Sets the highest fence that this host has given out. New fences are above it, and are sent to it.
+    #[must_use]
+    pub fn with_highest_fence(mut self, highest_fence: watch::Sender<u64>) -> Self {
+        self.highest_fence = highest_fence;
+        self
     }
 
     /// Returns a request for a lock, by its name or absolute path. Await it to take the lock.
@@ -375,11 +384,17 @@ impl Take<'_> {
         {
             return unless_gone(Held::of_kept(lock, place, slots, Nanos::ZERO).await);
         }
+        let highest = &self.locks.highest_fence;
+        let earlier = *highest.borrow();
         let Some(acquired) = unless_gone(lock.acquire(slots, deadline).await)? else {
             return Ok(None);
         };
         let acquired = acquired.ok_or(LockFailure::Busy)?;
-        let ((stored, _), has_leases) = tokio::try_join!(lock.stored_slots(), lock.has_leases())?;
+        let base = lock.fence_base();
+        let fence = base.fence_above(acquired.transaction, earlier);
+        let ((stored, _), has_leases, fence) =
+            tokio::try_join!(lock.stored_slots(), lock.has_leases(), fence)?;
+        highest.send_modify(|highest| *highest = fence.max(*highest));
         if stored != slots {
             return Ok(None);
         }
@@ -387,7 +402,7 @@ impl Take<'_> {
             acquired.contender.withdraw().await;
             return Err(LockFailure::Semaphore);
         }
-        unless_gone(Held::begin(lock, acquired, slots).await)
+        unless_gone(Held::begin(lock, acquired, slots, fence).await)
     }
 }
 

@@ -12,12 +12,12 @@ use super::{
     beat::{Beat, Lifetime, prove},
     failure::{KEPT_MAX, LockFailure, Lost},
     kept::{Countdown, KeptRecord, keeper_of, renamed},
-    lock::{Lock, REVOKED, children, commit, data_with_fence, holder_and_fence},
+    lock::{Lock, REVOKED, children, commit, data_with_fence},
     name::{kept_directory, split},
 };
 use crate::zookeeper::{
     member_path,
-    queue::{Contender, Recipe, fencing, retried},
+    queue::{Contender, Recipe, retried},
 };
 
 /// The terms on which a host keeps a slot.
@@ -49,7 +49,12 @@ pub struct Held {
 
 impl Held {
     /// Proves that an acquired place exists, and begins its beat.
-    pub(super) async fn begin(lock: Lock, acquired: Acquired, slots: u32) -> Result<Self, Error> {
+    pub(super) async fn begin(
+        lock: Lock,
+        acquired: Acquired,
+        slots: u32,
+        fence: u64,
+    ) -> Result<Self, Error> {
         let place = acquired.place;
         let proof = || async {
             let proved_at = (lock.clock)();
@@ -61,7 +66,7 @@ impl Held {
             lock,
             place,
             slots,
-            fence: acquired.fence,
+            fence,
             contender: Some(acquired.contender),
             turn: None,
         })
@@ -75,12 +80,13 @@ impl Held {
         end: Nanos,
     ) -> Result<Self, Error> {
         let (data, stat) = retried(|| lock.client.get_data(&place)).await?;
+        let fence = lock.fence_of(&data, &stat).await?;
         Ok(Self {
             beat: Beat::start(&lock, &place, Lifetime::Until(end), false),
             lock,
             place,
             slots,
-            fence: holder_and_fence(&data).1.unwrap_or_else(|| fencing(&stat)),
+            fence,
             contender: None,
             turn: None,
         })
@@ -109,7 +115,7 @@ impl Held {
         }
         let replace = || async {
             let (data, stat) = lock.client.get_data(place).await?;
-            let fence = holder_and_fence(&data).1.unwrap_or_else(|| fencing(&stat));
+            let fence = lock.fence_of(&data, &stat).await?;
             let is_revoked = data == REVOKED;
             let data = match is_revoked {
                 true => data,

@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use weir_model::Nanos;
-use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriter};
+use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriter, Stat};
 
-use super::name::{LockName, is_within, split};
-use crate::zookeeper::queue::retried;
+use super::{
+    fences::FenceBase,
+    name::{LockName, is_within, split},
+};
+use crate::zookeeper::queue::{fencing, retried};
 
 /// The data with which Curator asks a holder to let go.
 pub(super) const REVOKED: &[u8] = b"__REVOKE__";
@@ -29,6 +32,18 @@ pub(super) struct Lock {
 }
 
 impl Lock {
+    pub(super) fn fence_base(&self) -> FenceBase<'_> {
+        FenceBase::new(&self.client, &self.name.fleet, self.acls)
+    }
+
+    /// Returns the fence of a place with this data.
+    pub(super) async fn fence_of(&self, data: &[u8], stat: &Stat) -> Result<u64, Error> {
+        match holder_and_fence(data).1 {
+            Some(fence) => Ok(fence),
+            None => self.fence_base().fence(fencing(stat)).await,
+        }
+    }
+
     /// Creates a directory and its missing parents. ZooKeeper removes them when they have been empty for a
     /// while. Outside the fleet they get their parent's ACL, so that other programs can use them.
     pub(super) async fn make_containers(&self, path: &str) -> Result<(), Error> {

@@ -13,8 +13,10 @@ const SLOTS: &str = "lock-slots";
 const KEPT: &str = "kept-locks";
 const COMMANDS: &str = "kept-commands";
 const DONE: &str = "done-jobs";
-/// The directories that name holders, which a backup leaves out.
-pub(crate) const HOLDER_DIRECTORIES: [&str; 3] = [NAMED, KEPT, COMMANDS];
+/// The znode with the base of all fences.
+pub(super) const FENCE_BASE: &str = "fence-base";
+/// The znodes that describe holders, which a backup leaves out.
+pub(crate) const HOLDER_ZNODES: [&str; 4] = [NAMED, KEPT, COMMANDS, FENCE_BASE];
 /// The znodes of the servers themselves.
 const SERVERS: &str = "/zookeeper";
 

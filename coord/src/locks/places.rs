@@ -11,7 +11,7 @@ use super::{
 };
 use crate::zookeeper::{
     live_path,
-    queue::{Recipe, fencing, retried},
+    queue::{Recipe, retried},
 };
 
 /// The longest text about a holder that is shown, in characters.
@@ -103,7 +103,7 @@ impl Lock {
             Err(Error::NoNode) => return Ok(None),
             Err(error) => return Err(error),
         };
-        let (mut holder, fence) = holder_and_fence(&data);
+        let (mut holder, _) = holder_and_fence(&data);
         let is_revoked = data == REVOKED;
         if is_revoked {
             "unknown, asked to let go".clone_into(&mut holder);
@@ -122,7 +122,7 @@ impl Lock {
             holds,
             is_revoked,
             since_ms: stat.ctime,
-            fence: fence.unwrap_or_else(|| fencing(&stat)),
+            fence: self.fence_of(&data, &stat).await?,
             kept,
         }))
     }

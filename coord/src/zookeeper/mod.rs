@@ -78,7 +78,7 @@ pub use settings::{
 
 pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
 pub(crate) use outcome::{FailureLog, explain, is_definite_no};
-pub(crate) use path::{live as live_path, member as member_path};
+pub(crate) use path::{LOCKS as INTERNAL_LOCKS, live as live_path, member as member_path};
 pub(crate) use plain_session::keep_session;
 
 use document_cache::DocumentCache;
@@ -436,6 +436,11 @@ impl ZooKeeperHandle {
     /// Returns access to the session for other tasks. It does not keep the shell running.
     pub(crate) fn session(&self) -> SharedSession {
         SharedSession(self.link.clone())
+    }
+
+    /// Returns the ACL for new znodes of the fleet.
+    pub(crate) const fn acls(&self) -> Acls<'static> {
+        self.acls
     }
 
     async fn ask<T>(

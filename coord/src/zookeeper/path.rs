@@ -12,7 +12,7 @@ pub(super) const EXPERIMENTS: &str = "/experiments";
 /// The reports and counts of experiments. Created with the first one.
 pub(super) const EXPERIMENT_RESULTS: &str = "/experiment-results";
 pub(super) const LIVE: &str = "/live";
-pub(super) const LOCKS: &str = "/locks";
+pub(crate) const LOCKS: &str = "/locks";
 /// Created with the first gate of a fleet.
 pub(super) const PARTITIONS: &str = "/partitions";
 pub(super) const POLICY: &str = "/policy";

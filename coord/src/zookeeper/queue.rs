@@ -263,5 +263,10 @@ async fn pause(error: Error) -> Result<(), Error> {
 
 /// Returns the fencing number of a znode: the transaction that created it.
 pub(crate) fn fencing(stat: &zookeeper_client::Stat) -> u64 {
-    u64::try_from(stat.czxid).expect("a znode outside a multi has a transaction id")
+    transaction_number(stat.czxid)
+}
+
+/// Converts a transaction id of a znode.
+pub(crate) fn transaction_number(zxid: i64) -> u64 {
+    u64::try_from(zxid).expect("a znode outside a multi has a transaction id")
 }

@@ -23,7 +23,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{
     runtime::{self, Runtime},
-    sync::{mpsc, oneshot},
+    sync::{mpsc, oneshot, watch},
 };
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
@@ -77,6 +77,7 @@ impl Fleet {
             node: id_of_machine(name),
             name: name.to_owned(),
             paths: vec!["/app/locks".to_owned()],
+            highest_fence: watch::Sender::default(),
         };
         fs::create_dir_all(self.file(name)).expect("a directory");
         let local = UnixListener::bind(self.file(name).join("locks.sock")).expect("a socket");

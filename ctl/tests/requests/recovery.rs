@@ -95,3 +95,47 @@ fn a_running_node_stores_lost_experiments_keys_and_confirmations_again() {
     assert_eq!(customers(&node), ["acme", "other"]);
     assert_eq!(state(), json!("running"));
 }
+
+#[test]
+fn a_failed_write_of_the_saved_keys_is_repeated() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let node = lone_node(&zookeeper, "");
+    let file = node.path("state/requests.json");
+    fs::create_dir(&file).unwrap();
+    with_file(&node, "apply -", &document(service(), "1")).text();
+    wait_until("the write has failed", || {
+        node.log().contains("cannot save the requests document")
+    });
+    fs::remove_dir(&file).unwrap();
+    wait_until("the file is written", || file.is_file());
+}
+
+#[test]
+fn fences_of_locks_grow_across_a_loss_of_data() {
+    let mut zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let mut nodes: [Node; 2] = Node::fleet(&zookeeper.connect_string());
+    let fence = |node: &Node| -> u64 {
+        let printed = weir(node, "lock job -- printenv WEIR_LOCK_FENCE").text();
+        printed.trim().parse().unwrap()
+    };
+    // The new server does not reach these transaction numbers during the test.
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    (0..300).for_each(|_| znodes.write("/locks", b""));
+    let before = fence(&nodes[0]);
+    wait_until("the fence is saved", || {
+        nodes[0].path("state/fence").exists()
+    });
+
+    nodes.iter_mut().for_each(Node::kill);
+    zookeeper.restart_empty().unwrap();
+    nodes.iter_mut().for_each(Node::restart);
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    wait_until("the fences are raised", || {
+        znodes.read("/fence-base").is_some()
+    });
+    let after = [fence(&nodes[1]), fence(&nodes[0])];
+    assert!(
+        before < after[0] && after[0] < after[1],
+        "{before} {after:?}"
+    );
+}

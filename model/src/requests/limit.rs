@@ -9,6 +9,8 @@ use core::{
 
 use super::route::Route;
 
+const LONGEST_MONTH: Duration = Duration::from_secs(31 * 86_400);
+
 /// A limit on requests, or on a number in their answers.
 ///
 /// Elastic limits are exceeded by at most 10 %. So the file's `excess` may be 10 % or more, and
@@ -53,6 +55,33 @@ impl RequestLimit {
     pub fn allowance_for(&self, plan: Option<&str>) -> Option<Allowance> {
         let of_plan = plan.and_then(|plan| self.plans.get(plan));
         of_plan.copied().unwrap_or(Some(self.allowance))
+    }
+
+    /// Returns the longest time for which an admitted request counts against later ones.
+    #[must_use]
+    pub fn span(&self) -> Duration {
+        let span = |allowance: &Allowance| match *allowance {
+            Allowance::Rate {
+                seconds,
+                tokens,
+                burst,
+            } => {
+                let periods = u64::from(burst.div_ceil(tokens.get()));
+                let refill = Duration::from_secs(seconds.get().saturating_mul(periods));
+                refill.saturating_add(self.wait.unwrap_or_default())
+            }
+            Allowance::Quota {
+                window: Window::Seconds(seconds),
+                ..
+            } => Duration::from_secs(seconds.get()),
+            Allowance::Quota {
+                window: Window::CalendarMonth,
+                ..
+            } => LONGEST_MONTH,
+            Allowance::Concurrent { .. } => Duration::ZERO,
+        };
+        let of_plans = self.plans.values().flatten().map(span);
+        of_plans.fold(span(&self.allowance), Duration::max)
     }
 
     /// Formats the numbers of the limit or of a plan as in a file, such as `20 requests/s`.

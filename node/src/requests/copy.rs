@@ -1,11 +1,11 @@
 //! This host's copy of the document and the keys: from its disk first, then from ZooKeeper.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
-use tokio::{sync::watch, task::spawn_blocking};
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tracing::{error, info};
 use weir_coord::zookeeper::{KeySet, RequestsStore, StoredRequests};
-use weir_coord_core::trial::Countdown;
+use weir_coord_core::trial::{Countdown, Trial};
 use weir_model::{
     experiment::Record,
     file::{
@@ -16,6 +16,9 @@ use weir_model::{
 };
 
 use super::saved::SavedFile;
+
+/// The pause before a failed write is repeated.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A version of the document, with its meaning.
 #[derive(Debug)]
@@ -48,6 +51,10 @@ pub fn services_of(document: &Option<Arc<RequestsDocument>>) -> &[Service] {
 pub struct LocalCopy {
     pub(super) store: RequestsStore,
     fleet: Arc<str>,
+    /// The text in force, which this version of Weir may be unable to read.
+    pub(super) texts: Latest<StoredRequests>,
+    /// Receives a value after each read of the text from ZooKeeper.
+    pub(super) trials: watch::Receiver<Option<Trial>>,
     /// The last document that this version of Weir could read.
     pub(super) document: Latest<RequestsDocument>,
     pub(super) keys: Latest<KeySet>,
@@ -70,6 +77,8 @@ impl LocalCopy {
         let copy = Self {
             store: store.clone(),
             fleet: fleet.into(),
+            texts: texts.clone(),
+            trials: trials.clone(),
             document,
             keys,
             experiments,
@@ -150,13 +159,30 @@ async fn parse_each(
     }
 }
 
+/// Saves each change. A failed write is repeated, since the old file may have a key that is revoked.
 async fn save_each(mut copy: LocalCopy, file: SavedFile) {
+    let mut has_failed = false;
     while copy.changed().await {
         let document = copy.document.borrow_and_update().clone();
         let keys = copy.keys.borrow_and_update().clone();
-        if let Some((document, keys)) = document.zip(keys) {
-            let file = file.clone();
-            let _ended = spawn_blocking(move || file.write(&document.stored, &keys)).await;
+        let Some((document, keys)) = document.zip(keys) else {
+            continue;
+        };
+        let (path, file) = (file.path(), file.clone());
+        let saved = spawn_blocking(move || file.write(&document.stored, &keys)).await;
+        let saved = saved.unwrap_or_else(|error| Err(error.into()));
+        let path = path.display();
+        match &saved {
+            Ok(()) if has_failed => info!(%path, "saved the requests document and the API keys"),
+            Err(error) if !has_failed => {
+                error!(%error, %path, "cannot save the requests document and the API keys; will retry");
+            }
+            _ => {}
+        }
+        has_failed = saved.is_err();
+        if has_failed {
+            sleep(RETRY_PAUSE).await;
+            copy.keys.mark_changed();
         }
     }
 }

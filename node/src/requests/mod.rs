@@ -6,9 +6,11 @@ mod feed;
 mod losses;
 mod saved;
 mod service;
+mod strict_span;
 mod versions;
 
 pub use copy::{DocumentWatch, LocalCopy, RecordsWatch, RequestsDocument, services_of};
 pub use feed::FeedService;
 pub use service::RequestsService;
+pub use strict_span::follow_strict_span;
 pub(crate) use versions::status;

@@ -39,7 +39,7 @@ impl SavedFile {
 
     /// Returns the content, unless the file is missing, malformed or another fleet's.
     pub(super) fn read(&self) -> Option<(StoredRequests, KeySet)> {
-        let path = self.directory.join(FILE);
+        let path = self.path();
         let read =
             fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Content<'_>>(&bytes)?));
         match read {
@@ -58,18 +58,18 @@ impl SavedFile {
         None
     }
 
-    /// Replaces the file. After a failure the old one stays until the next change.
-    pub(super) fn write(&self, document: &StoredRequests, keys: &KeySet) {
+    pub(super) fn path(&self) -> PathBuf {
+        self.directory.join(FILE)
+    }
+
+    /// Replaces the file. After a failure the old one stays.
+    pub(super) fn write(&self, document: &StoredRequests, keys: &KeySet) -> io::Result<()> {
         let content = Content {
             fleet: Cow::Borrowed(&self.fleet),
             document: Cow::Borrowed(document),
             keys: Cow::Borrowed(&keys.keys),
             keys_revision: keys.revision,
         };
-        let path = self.directory.join(FILE);
-        let replace = || weir_durable::replace(&path, &serde_json::to_vec(&content)?);
-        if let Err(error) = replace() {
-            error!(%error, path = %path.display(), "cannot save the requests document and the API keys");
-        }
+        weir_durable::replace(&self.path(), &serde_json::to_vec(&content)?)
     }
 }

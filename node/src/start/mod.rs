@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use weir_coord::{
     fleet::{Fleet, Host},
     grpc::Streams,
-    locks::expire_kept_locks,
+    locks::{expire_kept_locks, keep_fences_growing},
     zookeeper,
 };
 use weir_coord_core::{record::LiveRecord, timing::Timing};
@@ -37,11 +37,11 @@ use crate::{
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, Ticks},
     judging::{Judging, PendingTallies},
     privileges::Unprivileged,
-    requests::LocalCopy,
+    requests::{LocalCopy, follow_strict_span},
     serve::{
         MAX_WAITING_REQUESTS,
         gate::{GateRelay, Leases, Tunnels},
-        locks::{LockHost, LocksService},
+        locks::{LockHost, LocksService, keep_highest_fence},
     },
     version::Commit,
 };
@@ -151,12 +151,16 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         copy.clone(),
         relay.clone(),
     )?;
-    let locks = ensemble.clone().map(|zookeeper| {
+    let locks = ensemble.clone().zip(session.as_ref());
+    let locks = locks.map(|(zookeeper, (session, _))| {
+        let highest_fence = keep_highest_fence(&config.state_dir);
+        tokio::spawn(keep_fences_growing(session, highest_fence.subscribe()));
         let settings = LockHost {
             zookeeper,
             node: config.node.id,
             name: config.node.name.clone(),
             paths: config.locks.paths.clone(),
+            highest_fence,
         };
         LocksService::new(settings, request_sender.clone())
     });
@@ -210,6 +214,9 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 weir_loader::now,
                 keepers,
             ));
+            if let Some(copy) = copy.clone() {
+                tokio::spawn(follow_strict_span(copy, fleet.strict_span()));
+            }
             fleet.remember_term(known_term);
             if let Some(memory) = memory {
                 fleet.remember(memory);

@@ -31,7 +31,7 @@ pub enum Absence {
     Unacknowledged,
     /// It stays, since its removal would free the slot of a lock.
     KeepsLock,
-    /// It stays, since no running gate has counters that are in its files.
+    /// It stays, since no running gate has the counters of strict limits that may be in its files.
     HasCounters,
 }
 
@@ -39,6 +39,11 @@ impl Leader {
     /// Sets the hosts that keep slots of locks; `None` while they are unknown, and nobody may be forgotten.
     pub fn set_lock_keepers(&mut self, keepers: Option<&BTreeSet<NodeId>>) {
         self.roster.lock_keepers = keepers.cloned();
+    }
+
+    /// Sets the longest time for which a request counts against a strict limit. It has no bound at first.
+    pub const fn set_strict_span(&mut self, span: Duration) {
+        self.roster.strict_span = Some(span);
     }
 
     /// Returns true if a member is being removed because of its silence.
@@ -159,7 +164,11 @@ impl Leader {
             Absence::Unacknowledged
         } else if keepers.is_some_and(|keepers| keepers.contains(&node)) {
             Absence::KeepsLock
-        } else if self.partitions.needs_files_of(node) {
+        } else if self.partitions.needs_files_of(
+            node,
+            self.roster.strict_span.unwrap_or(Duration::MAX),
+            now,
+        ) {
             Absence::HasCounters
         } else {
             Absence::ForgottenIn(member.membership_end - now)

@@ -86,6 +86,7 @@ pub struct Member {
     is_wait_logged: bool,
     /// The hosts that keep slots of locks.
     lock_keepers: BTreeSet<NodeId>,
+    strict_span: Duration,
     pub(super) outputs: VecDeque<Output>,
 }
 
@@ -124,6 +125,7 @@ impl Member {
             is_fullness_logged: false,
             is_wait_logged: false,
             lock_keepers: BTreeSet::new(),
+            strict_span: Duration::MAX,
             outputs: VecDeque::new(),
         }
     }
@@ -151,6 +153,7 @@ impl Member {
         self.repeat_removals(now);
         if let Some(leader) = &mut self.leader {
             leader.set_lock_keepers(self.is_connected.then_some(&self.lock_keepers));
+            leader.set_strict_span(self.strict_span);
         }
         self.drive_leader(Input::Tick(work), now);
         self.advance_trial(now);
@@ -283,6 +286,12 @@ impl Member {
     /// Sets the hosts that keep slots of locks. They are never forgotten.
     pub fn set_lock_keepers(&mut self, keepers: &BTreeSet<NodeId>) {
         self.lock_keepers.clone_from(keepers);
+    }
+
+    /// Sets the longest time for which a request counts against a strict limit. A host with the last copy of
+    /// younger counters is not forgotten.
+    pub const fn set_strict_span(&mut self, span: Duration) {
+        self.strict_span = span;
     }
 
     /// Sets the position of this node's candidacy in the queue.

@@ -128,6 +128,12 @@ impl GateView {
 }
 
 impl Gates {
+    /// Returns the wall clock of some gate, in seconds since the Unix epoch; 0 if there is no gate.
+    pub(super) fn unix_s(&self, now: Nanos) -> u64 {
+        let any_gate = self.all.values().next();
+        any_gate.map_or(0, |state| state.unix_s(now))
+    }
+
     pub(super) fn new(rules: Rules) -> Self {
         Self {
             rules,

@@ -1,7 +1,7 @@
 //! Rule 18, *new fleets*: a leader without a table continues the one in the gates' files.
 //!
-//! That table has the seed of the keys, and names the files that have each partition's counters. Its versions and
-//! hosts may mean nothing in this fleet, so every row is made anew.
+//! The gates' table has the seed of the keys, and names the files that have each partition's counters. Its versions
+//! and hosts may mean nothing in this fleet, so every row is made anew.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -29,6 +29,8 @@ use crate::{
 
 /// The leases after W for which the first table waits for registered nodes. Then it is made without them.
 const FURTHER_LEASES: u32 = 2;
+/// More than the wall clocks of the gates may differ.
+const CLOCK_MARGIN: Duration = Duration::from_secs(10);
 
 /// The table, and the gates that report to this leader. A fleet has no table before its first gate.
 #[derive(Clone, Debug, Hash)]
@@ -194,8 +196,7 @@ impl Partitions {
         if census.has_news {
             groups::mark_cut_off(&mut self.gates, table);
         }
-        let any_gate = self.gates.all.values().next();
-        let unix_s = any_gate.map_or(0, |state| state.unix_s(now));
+        let unix_s = self.gates.unix_s(now);
         let heritage = table.heritage;
         let is_awaited = |gap: &Gap| {
             gap.holders.iter().any(|&(node, _)| is_member(node))
@@ -353,14 +354,21 @@ impl Partitions {
         awaited
     }
 
-    /// Returns true if a host may have counters in its files that no other gate has taken over.
+    /// Returns true if a host may have counters of strict limits in its files that no other gate has taken over.
+    /// Such counters matter for `strict_span`.
     #[must_use]
-    pub fn needs_files_of(&self, node: NodeId) -> bool {
+    pub fn needs_files_of(&self, node: NodeId, strict_span: Duration, now: Nanos) -> bool {
+        let unix_s = self.gates.unix_s(now);
+        let is_needed = |gap: &Gap| {
+            let age = Duration::from_secs(unix_s.saturating_sub(gap.until_s));
+            age <= strict_span.saturating_add(CLOCK_MARGIN)
+                && gap.holders.iter().any(|&(holder, _)| holder == node)
+        };
         let mut rows = self.table.iter().flat_map(|table| &table.rows);
-        rows.any(|(_, row)| {
-            let mut holders = row.gaps.iter().flat_map(|gap| &gap.holders);
-            holders.any(|&(holder, _)| holder == node) || row.gates().any(|gate| gate.node == node)
-        })
+        !strict_span.is_zero()
+            && rows.any(|(_, row)| {
+                row.gaps.iter().any(is_needed) || row.gates().any(|gate| gate.node == node)
+            })
     }
 
     /// Returns the gates that run or own partitions.

@@ -10,7 +10,7 @@ use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 
 use super::contents::Contents;
 use crate::{
-    locks::HOLDER_DIRECTORIES,
+    locks::HOLDER_ZNODES,
     zookeeper::{
         path,
         policy::{self, HISTORY_MAX, PolicyError, unread},
@@ -36,7 +36,7 @@ const MAX_ATTEMPTS: usize = 3;
 /// Returns true if a path has no place in a backup.
 pub(super) fn is_left_out(path: &str) -> bool {
     let top = path.split('/').nth(1).unwrap_or_default();
-    LEFT_OUT.iter().any(|one| one[1..] == *top) || HOLDER_DIRECTORIES.contains(&top)
+    LEFT_OUT.iter().any(|one| one[1..] == *top) || HOLDER_ZNODES.contains(&top)
 }
 
 impl RequestsStore {

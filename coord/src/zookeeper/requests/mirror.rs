@@ -32,12 +32,12 @@ impl RequestsStore {
             match self.follow_document(known.as_deref(), confirmed).await {
                 Ok((state, found)) => {
                     confirmed = state.trial.is_none().then_some(state.version);
-                    trial.send_replace(state.trial);
                     let is_first = known.is_none() && found.version > PolicyVersion(0);
                     if is_first || known.is_some_and(|known| *known != found) {
                         note(&found);
                         document.send_replace(Some(Arc::new(found)));
                     }
+                    trial.send_replace(state.trial);
                 }
                 Err(error) => changes.failed(error.to_string()).await,
             }

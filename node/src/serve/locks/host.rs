@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use tokio::sync::watch;
 use tonic::Status;
 use weir_coord::{
     locks::{LockFailure, Locks},
@@ -22,6 +23,8 @@ pub struct LockHost {
     pub name: String,
     /// Directories in which other programs lock too.
     pub paths: Vec<String>,
+    /// The highest fence that this host has given out.
+    pub highest_fence: watch::Sender<u64>,
 }
 
 /// The service. Its ZooKeeper session begins with the first request: most hosts never use locks.
@@ -52,6 +55,7 @@ impl LocksService {
                 &host.paths,
                 weir_loader::now,
             )
+            .with_highest_fence(host.highest_fence.clone())
         })
     }
 }

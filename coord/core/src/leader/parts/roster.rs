@@ -69,6 +69,8 @@ pub(crate) struct Roster {
     pub(crate) too_old_to_forget: BTreeSet<NodeId>,
     /// The hosts that keep slots of locks; `None` while they are unknown.
     pub(crate) lock_keepers: Option<BTreeSet<NodeId>>,
+    /// The longest time for which a request counts against a strict limit; `None` while it is unknown.
+    pub(crate) strict_span: Option<Duration>,
 }
 
 impl Roster {
