@@ -152,6 +152,11 @@ impl Counting {
         all
     }
 
+    /// Leaves new links to another process that shares the listener.
+    pub(crate) fn stop_accepting(&self) {
+        self.0.membership.stop_accepting();
+    }
+
     /// Hands all counters to the other servers, or else writes them to the disk. Later charges go to the others.
     pub async fn shutdown(&self) {
         self.0.membership.leave().await;

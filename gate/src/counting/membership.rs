@@ -190,13 +190,17 @@ impl Membership {
         })
     }
 
+    /// Accepts no further links. Those that exist stay.
+    pub(super) fn stop_accepting(&self) {
+        self.accepting.iter().for_each(AbortHandle::abort);
+    }
+
     /// Hands all partitions over. The server still asks the other owners afterwards.
     pub(super) async fn leave(&self) {
         let hub = &self.hub;
-        let stop_accepting = || self.accepting.iter().for_each(AbortHandle::abort);
         // The table of a fleet names this gate as an owner until the end, so new gates need a link to it.
         if self.file.is_none() {
-            stop_accepting();
+            self.stop_accepting();
         }
         hub.with_engine(|engine, now| engine.enter(Phase::Leaving, now));
         if !hub.wait_until(LEAVE_TIMEOUT, Engine::has_left).await {
@@ -213,8 +217,6 @@ impl Membership {
         hub.with_engine(Engine::retire);
         let is_written = |engine: &Engine, _| engine.is_stored() || !engine.has_disk();
         hub.wait_until(WRITE_TIMEOUT, is_written).await;
-        // A successor may share the listener.
-        stop_accepting();
         if let Some(file) = &self.file
             && !hub.with_engine(|engine, _| engine.is_store_needed())
         {

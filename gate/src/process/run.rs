@@ -81,6 +81,7 @@ async fn serve(
     };
     let started = started.map(|ready| ready.and_then(|()| clients.start(ports, &plan, &parts)));
     if !matches!(started, Some(Ok(()))) {
+        parts.counting.stop_accepting();
         parts.counting.shutdown().await;
         return started.unwrap_or(Ok(()));
     }
@@ -95,6 +96,7 @@ async fn serve(
     let drain = plan.config.proxy.bounds.drain + DRAIN_MARGIN;
     if serve_until_replaced(&inheritance, &parts, &mut signals).await {
         drop(inheritance);
+        parts.counting.stop_accepting();
         tokio::join!(
             operators.drain(drain),
             clients.drain(drain),

@@ -139,8 +139,12 @@ impl World {
     /// Links a gate to one that accepts connections on a host: directly, or else through their nodes.
     pub(super) fn connect(&mut self, gate: GateId, host: usize) {
         let (now, own) = (self.now, self.gates.processes[&gate].host);
+        // A gate that is stopping accepts links, unless it has a successor.
+        let has_successor =
+            (self.gates.processes.values()).any(|one| one.host == host && one.is_serving());
         let accepting = self.gates.matching(|peer| {
-            peer.host == host && peer.stage.0 != Stage::Starting && peer.stopped_until <= now
+            let accepts = peer.is_serving() || !(has_successor || peer.stage.0 == Stage::Starting);
+            peer.host == host && accepts && peer.stopped_until <= now
         });
         let chosen = accepting.get(self.gates.rng.index(accepting.len()));
         let Some(&peer) = chosen.filter(|&&peer| peer != gate) else {
