@@ -80,7 +80,9 @@ pub(crate) enum ClientError {
     #[error("{0}; no change was confirmed, try again in a moment")]
     Unavailable(String),
     /// The daemon accepted the connection, but did not answer.
-    #[error("the daemon did not answer in time; it may hang, and may still perform the request")]
+    #[error(
+        "the daemon did not answer in time; it may hang or wait for ZooKeeper, and may still perform the request"
+    )]
     TimedOut,
     /// The active policy is not the expected one.
     #[error("{0}; check the version in force, then apply again")]

@@ -3,13 +3,21 @@
 //! The new content is written to a file beside the old one and synced. Then that file is renamed, and the directory
 //! is synced. So a crash leaves the old content or the new one, and the old one never returns after a success.
 
+mod latest;
+
 use std::{
     fs::{self, File},
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
     process,
+    time::Duration,
 };
+
+pub use latest::save_each;
+
+/// The age from which a file of [`replace`] that has not got its name is that of a killed process.
+const LEFT_OVER_AFTER: Duration = Duration::from_secs(600);
 
 /// The mode of a file that only its owner may read.
 const PRIVATE: u32 = 0o600;
@@ -39,6 +47,22 @@ pub fn replace_with(
     write(&aside, PRIVATE, bytes, prepare)
         .and_then(|()| put_in_place(&aside, path))
         .inspect_err(|_| drop(fs::remove_file(&aside)))
+}
+
+/// Deletes the files that processes have left in a directory when they were killed during [`replace`].
+pub fn remove_leftovers(directory: &Path) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let parts = name
+            .to_str()
+            .and_then(|name| name.strip_suffix(".next")?.rsplit_once('.'));
+        let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+        if parts.is_some_and(|(_, pid)| pid.parse::<u32>().is_ok()) && age() > Some(LEFT_OVER_AFTER)
+        {
+            // The file stays for the next start.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
 /// Creates a file, which only its owner may read. A crash may leave a part of it, but not after a success.
@@ -100,7 +124,7 @@ fn write(
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt as _;
+    use std::{os::unix::fs::MetadataExt as _, time::SystemTime};
 
     use super::*;
 
@@ -113,6 +137,22 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"old");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, PRIVATE);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn only_old_files_of_interrupted_replacements_are_leftovers() {
+        let directory = tempfile::tempdir().unwrap();
+        let names = ["keys.12.next", "keys.13.next", "node.json.next", "keys.12"];
+        let paths = names.map(|name| directory.path().join(name));
+        for path in &paths {
+            File::create(path)
+                .unwrap()
+                .set_modified(SystemTime::UNIX_EPOCH)
+                .unwrap();
+        }
+        fs::write(&paths[1], "in use").unwrap();
+        remove_leftovers(directory.path());
+        assert_eq!(paths.map(|path| path.exists()), [false, true, true, true]);
     }
 
     #[test]

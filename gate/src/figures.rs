@@ -128,5 +128,6 @@ fn limit(declared: &RequestLimit, counted: &LimitFigures) -> Limit {
         admitted: Count::of(counted.admitted + counted.delayed),
         refused: Count::of(counted.refused),
         undecided: Count::of(counted.too_many_keys + counted.unavailable),
+        too_many_keys: Count::of(counted.too_many_keys),
     }
 }

@@ -9,6 +9,8 @@ use tokio::{task::spawn_blocking, time::sleep};
 use weir_model::{exposition::Exposition, figures::Figures};
 use weir_proto::gate::v1::FiguresQuestion;
 
+use weir_model::figures::NO_DOCUMENT;
+
 use crate::{
     counting::{self, Counting},
     experiments::Live,
@@ -56,7 +58,7 @@ impl RunningGate {
             ),
             (
                 self.serves_http && self.gateway.policy_version().is_none(),
-                "no requests document has arrived from the node",
+                NO_DOCUMENT,
             ),
             (
                 ratelimit.is_some_and(|service| !service.has_limits()),

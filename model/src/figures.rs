@@ -6,6 +6,9 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
+/// The [problem](Gate::problem) of a gateway without a requests document.
+pub const NO_DOCUMENT: &str = "no requests document has arrived from the node";
+
 /// The figures of one gate, or the sums of several.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -72,6 +75,8 @@ pub struct Limit {
     pub refused: Count,
     /// The requests that it has refused without a count: no owner, no disk, or too many keys.
     pub undecided: Count,
+    /// The part of `undecided` for which the owner had no room.
+    pub too_many_keys: Count,
 }
 
 /// A route.
@@ -135,6 +140,7 @@ impl Figures {
             sum.admitted.add(limit.admitted);
             sum.refused.add(limit.refused);
             sum.undecided.add(limit.undecided);
+            sum.too_many_keys.add(limit.too_many_keys);
         });
         merge(&mut self.routes, other.routes, |sum, route| {
             sum.forwarded.add(route.forwarded);
@@ -158,6 +164,10 @@ impl Figures {
             set(&mut limit.admitted, before.map(|limit| limit.admitted));
             set(&mut limit.refused, before.map(|limit| limit.refused));
             set(&mut limit.undecided, before.map(|limit| limit.undecided));
+            set(
+                &mut limit.too_many_keys,
+                before.map(|limit| limit.too_many_keys),
+            );
         }
         for (name, route) in &mut self.routes {
             let before = before.routes.get(name);

@@ -146,3 +146,29 @@ impl v1::Mode {
         }
     }
 }
+
+impl v1::GateState {
+    /// Returns the worst problem that the leader has found.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        if self.awaited > 0 {
+            let count = self.awaited;
+            Some(format!(
+                "{count} partitions wait for its counters; start its gate with the earlier state directory. If that is lost or \
+                 damaged, `weir remove` each such host, and the quotas of these partitions begin anew"
+            ))
+        } else if !self.live {
+            Some("it does not report to the leader".to_owned())
+        } else if self.lacks_disk {
+            Some(
+                "it cannot write its state directory; strict limits refuse the keys that it owns"
+                    .to_owned(),
+            )
+        } else {
+            let count = self.incomplete;
+            (count > 0).then(|| {
+            format!("{count} partitions lack counters; strict quotas refuse until their earlier gates run again")
+        })
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! Builds the daemon of another commit, for the benchmark that compares it with this build.
+//! Builds the programs of another commit, to compare them with this build or to upgrade from them.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -32,8 +32,8 @@ pub(crate) fn commit(arguments: &[OsString]) -> Option<OsString> {
 }
 
 /// Returns the daemon of a commit, which is built once. It has its own target directory, because cargo would
-/// confuse its sources with those of the workspace.
-pub(crate) fn daemon(commit: impl AsRef<OsStr>) -> Result<PathBuf> {
+/// confuse its sources with those of the workspace. With `needs_gate`, the gate lies beside it if the commit has one.
+pub(crate) fn daemon(commit: impl AsRef<OsStr>, needs_gate: bool) -> Result<PathBuf> {
     let commit = commit.as_ref();
     let id = full_id(commit)?;
     let directory = shell::beside("against")?;
@@ -42,7 +42,12 @@ pub(crate) fn daemon(commit: impl AsRef<OsStr>) -> Result<PathBuf> {
     // Another run may build another commit at the same time. The lock is released when its process exits.
     let lock = File::create(directory.join("lock"))?;
     lock.lock()?;
-    if daemon.is_file() {
+    let mut git = shell::command("git");
+    let gate = shell::output(git.args(["ls-tree", "--name-only", &id, "gate"]))?;
+    let mut programs = vec!["weir-node"];
+    programs.extend((needs_gate && !gate.is_empty()).then_some("weir-gate"));
+    let path_of = |program: &str| directory.join(format!("{program}-{id}"));
+    if programs.iter().all(|program| path_of(program).is_file()) {
         return Ok(daemon);
     }
     let begun = std::time::Instant::now();
@@ -61,11 +66,14 @@ pub(crate) fn daemon(commit: impl AsRef<OsStr>) -> Result<PathBuf> {
     let mut tar = Command::new("tar");
     shell::run(tar.arg("-xmf").arg(&archive).arg("-C").arg(&sources))?;
     let build = directory.join("build");
-    let mut cargo = shell::cargo("build --package weir-node --target-dir");
-    shell::run(cargo.arg(&build).current_dir(&sources))?;
-    let partial = directory.join("weir-node.partial");
-    fs::copy(build.join("debug/weir-node"), &partial)?;
-    fs::rename(&partial, &daemon)?;
+    let mut cargo = shell::cargo("build --target-dir");
+    cargo.arg(&build).current_dir(&sources);
+    shell::run(cargo.args(programs.iter().flat_map(|program| ["--package", program])))?;
+    for program in programs {
+        let partial = directory.join("program.partial");
+        fs::copy(build.join("debug").join(program), &partial)?;
+        fs::rename(&partial, path_of(program))?;
+    }
     output::success(&format!(
         "built {} ({:.1} s)",
         commit.display(),

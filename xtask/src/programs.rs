@@ -45,7 +45,10 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
     if program == "weir-bench" {
         exit_on_wrong_usage(program, &arguments)?;
     }
-    let former_daemon = former_commit.map(against::daemon).transpose()?;
+    let is_chaos = words.first() == Some(&"chaos");
+    let former_daemon = former_commit
+        .map(|commit| against::daemon(commit, is_chaos))
+        .transpose()?;
     match words[..] {
         ["documents", ..] => {
             build(&[])?;
@@ -70,7 +73,7 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
                 )?;
                 keep_broken_daemon()?;
             }
-            let gate = (words.first() == Some(&"chaos")).then_some("weir-gate");
+            let gate = is_chaos.then_some("weir-gate");
             let packages = [program, "weir-node", "weir"].into_iter().chain(gate);
             build(&packages.collect::<Vec<_>>())?;
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weir_coord_core::voters::has_majority_in_each;
-use weir_model::Nanos;
+use weir_model::{Amount, Nanos};
 
 use crate::{host::Daemon, limit::FINEST, settings::TIMING, world::World};
 
@@ -90,14 +90,24 @@ impl World {
             ));
         }
         if !self.is_in_roster(host) {
-            // The floors of replaced hosts may leave no room after a cut.
-            let mut members = self.zookeeper.roster.members.iter();
-            let has_absent = members.any(|member| self.host_of(member.node).is_none());
-            let has_room = !leading.rejects_join(state.id) && !has_absent;
+            let has_room = !leading.rejects_join(state.id) && self.has_room_for_floors();
             return has_room.then(|| format!("{host} is not admitted"));
         }
         let is_leaving = self.removals.contains_key(&host);
         (!self.has_grant(host) && !is_leaving).then(|| format!("{host} has no grant"))
+    }
+
+    /// Returns false if the recorded floors leave no room for those of another host. After a cut, replaced hosts keep
+    /// larger floors than the policy gives.
+    fn has_room_for_floors(&self) -> bool {
+        let policy = self.policies.of(self.zookeeper.in_force.version);
+        let members = &self.zookeeper.roster.members;
+        let mut leased = policy.limits.iter().filter(|limit| limit.is_leased());
+        leased.all(|limit| {
+            let floors = members.iter().map(|member| member.floor(limit));
+            let needed = floors.fold(limit.floor, Amount::saturating_add);
+            needed.rate <= limit.budget.rate && needed.burst <= limit.budget.burst
+        })
     }
 
     /// Returns true if a host holds a lease for the first limit.

@@ -168,6 +168,28 @@ fn a_failed_owner_is_replaced_in_time_and_loses_no_hit() {
     }
 }
 
+/// The nodes report the ends one after the other. A backup that is appointed meanwhile would have the only copy.
+#[test]
+fn gates_that_are_killed_together_both_keep_their_copy() {
+    for seed in 1..=10 {
+        let mut world = fleet(seed, 3, 4);
+        wait(&mut world, seed * 10);
+        let holders =
+            |world: &World| Vec::from_iter((0..4).map(|one| world.row(one).unwrap().holders()));
+        let before = holders(&world);
+        for gate in Vec::from_iter(world.gates.processes.keys().copied()) {
+            world.kill_gate(gate, LONG);
+        }
+        wait(&mut world, 500);
+        for (before, after) in before.iter().zip(holders(&world)) {
+            assert!(
+                after.len() >= before.len().min(2),
+                "seed {seed}: {before:?}, then {after:?}"
+            );
+        }
+    }
+}
+
 #[test]
 fn a_power_cut_of_all_hosts_costs_a_strict_quota_one_step_at_most() {
     let mut world = fleet(1, 3, 4);

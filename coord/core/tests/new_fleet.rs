@@ -5,7 +5,11 @@ use std::{
     time::Duration,
 };
 
-use weir_coord_core::{partitions::Partitions, rules::Rules, timing::Timing};
+use weir_coord_core::{
+    partitions::{Partitions, StrictSince},
+    rules::Rules,
+    timing::Timing,
+};
 use weir_model::{
     Nanos, NodeId, Term,
     message::Shared,
@@ -180,13 +184,23 @@ fn a_missing_file_is_needed_only_while_a_strict_limit_counts_its_requests() {
     let mut fleet = Fleet::new();
     fleet.start(1, Some(earlier(5, 9, 2)));
     fleet.run(3);
-    fleet.reports[0].unix_s += 600;
-    fleet.run(1);
-    let is_needed = |number, seconds| {
-        let span = Duration::from_secs(seconds);
-        (fleet.leader).needs_files_of(gate(number).node, span, fleet.now)
-    };
-    let missing = [0, 500, 600].map(|seconds| is_needed(EARLIER + 2, seconds));
-    assert_eq!(missing, [false, false, true]);
-    assert_eq!([0, 1].map(|seconds| is_needed(1, seconds)), [false, true]);
+    let until_s = fleet.reports[0].unix_s;
+    let (missing, owner) = (gate(EARLIER + 2).node, gate(1).node);
+    for (since, is_missing_needed, is_owner_needed) in [
+        (StrictSince::UNKNOWN, true, true),
+        (StrictSince(until_s), true, true),
+        (StrictSince(until_s + 60), false, true),
+        (StrictSince::NO_STRICT_LIMIT, false, false),
+    ] {
+        let is_needed = |node| fleet.leader.needs_files_of(node, since);
+        assert_eq!(
+            [is_needed(missing), is_needed(owner)],
+            [is_missing_needed, is_owner_needed]
+        );
+        let blocking = fleet.leader.blocking_hosts(since, TIMING, fleet.now);
+        assert_eq!(
+            Vec::from_iter(blocking),
+            Vec::from_iter(is_missing_needed.then_some(missing))
+        );
+    }
 }

@@ -18,6 +18,7 @@ use weir_coord_core::{
     candidacy::QueuePosition,
     leader::Input,
     member::{HostUpdate, Inherited, Member, MemberConfig, Memory},
+    partitions::StrictSince,
     record::{MemberRecord, TermRecord},
     timing::Timing,
 };
@@ -93,8 +94,8 @@ pub struct Fleet {
     connection: Connection,
     obstacles: Obstacles,
     roster: watch::Sender<Vec<MemberRecord>>,
-    lock_keepers: watch::Sender<BTreeSet<NodeId>>,
-    strict_span: watch::Sender<Duration>,
+    lock_keepers: watch::Sender<Option<BTreeSet<NodeId>>>,
+    strict_since: watch::Sender<StrictSince>,
     take_over_trace: Option<TakeOverTrace>,
     /// The latest failure of a take-over, which is logged once.
     failure: Option<TakeOverFailure>,
@@ -152,7 +153,7 @@ impl Fleet {
             obstacles: Obstacles::default(),
             roster: watch::Sender::new(Vec::new()),
             lock_keepers: watch::Sender::default(),
-            strict_span: watch::Sender::new(Duration::MAX),
+            strict_since: watch::Sender::default(),
             take_over_trace: None,
             failure: None,
         }
@@ -180,16 +181,17 @@ impl Fleet {
         self.updates.pop_front()
     }
 
-    /// Returns the sender for the hosts that keep slots of locks. A leader does not forget them.
+    /// Returns the sender for the hosts that keep slots of locks. A leader does not forget them, nor any
+    /// host while they are unknown.
     #[must_use]
-    pub fn lock_keepers(&self) -> watch::Sender<BTreeSet<NodeId>> {
+    pub fn lock_keepers(&self) -> watch::Sender<Option<BTreeSet<NodeId>>> {
         self.lock_keepers.clone()
     }
 
-    /// Returns the sender for the longest time for which a request counts against a strict limit.
+    /// Returns the sender for the time since which strict limits need their counters.
     #[must_use]
-    pub fn strict_span(&self) -> watch::Sender<Duration> {
-        self.strict_span.clone()
+    pub fn strict_since(&self) -> watch::Sender<StrictSince> {
+        self.strict_since.clone()
     }
 
     /// Begins an orderly stop.
@@ -261,8 +263,9 @@ impl Fleet {
         while let Some(answer) = self.inquiry.poll() {
             self.member.record_answer(answer, now);
         }
-        self.member.set_lock_keepers(&self.lock_keepers.borrow());
-        self.member.set_strict_span(*self.strict_span.borrow());
+        self.member
+            .set_lock_keepers(self.lock_keepers.borrow().as_ref());
+        self.member.set_strict_since(*self.strict_since.borrow());
         self.member.tick(work, now);
         if self.member.term().is_some() {
             let suspicion = self.streams.suspicion();

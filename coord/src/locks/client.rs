@@ -11,6 +11,7 @@ use zookeeper_client::{Acls, Client, Error};
 
 use super::{
     failure::{LockFailure, SLOTS_MAX},
+    fences,
     held::Held,
     lock::{Lock, REVOKED, children},
     name::{Directories, LockName},
@@ -66,7 +67,7 @@ impl Locks {
         }
     }
 
-    /// Sets the highest fence that this host has given out. New fences are above it, and are sent to it.
+    /// Sets the highest fence that this host has seen. New fences are above it, and are sent to it.
     #[must_use]
     pub fn with_highest_fence(mut self, highest_fence: watch::Sender<u64>) -> Self {
         self.highest_fence = highest_fence;
@@ -394,7 +395,7 @@ impl Take<'_> {
         let fence = base.fence_above(acquired.transaction, earlier);
         let ((stored, _), has_leases, fence) =
             tokio::try_join!(lock.stored_slots(), lock.has_leases(), fence)?;
-        highest.send_modify(|highest| *highest = fence.max(*highest));
+        fences::note(highest, fence);
         if stored != slots {
             return Ok(None);
         }

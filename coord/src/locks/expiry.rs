@@ -29,11 +29,11 @@ const STEPS: u64 = 10;
 
 /// Frees kept slots until the node's ZooKeeper shell ends. `clock` also counts the time in which the host
 /// sleeps. The task costs nothing but one watch while no slot is kept. It sends the hosts that keep slots to
-/// `keepers`.
+/// `keepers`, and `None` if it cannot read them.
 pub fn expire_kept_locks(
     zookeeper: &ZooKeeperHandle,
     clock: fn() -> Nanos,
-    keepers: watch::Sender<BTreeSet<NodeId>>,
+    keepers: watch::Sender<Option<BTreeSet<NodeId>>>,
 ) -> impl Future<Output = ()> + use<> {
     let mut session = zookeeper.session();
     async move {
@@ -65,13 +65,14 @@ struct Expiry {
     /// The fleet's root.
     fleet: String,
     clock: fn() -> Nanos,
-    keepers: watch::Sender<BTreeSet<NodeId>>,
+    keepers: watch::Sender<Option<BTreeSet<NodeId>>>,
 }
 
 impl Expiry {
     async fn run(&self, ends: &mut Ends) -> Infallible {
         loop {
             if let Err(error) = self.check_all(ends).await {
+                self.keepers.send_replace(None);
                 tracing::debug!(%error, "could not read the kept locks; will retry");
             }
             sleep(PERIOD).await;
@@ -91,7 +92,7 @@ impl Expiry {
                 },
                 Err(error) => return Err(error),
             };
-            self.keepers.send_replace(BTreeSet::new());
+            self.keepers.send_replace(Some(BTreeSet::new()));
             watcher.changed().await;
         };
         // Concurrent requests may have exceeded the bound a little.
@@ -110,7 +111,7 @@ impl Expiry {
                 keepers.insert(record.keeper);
             }
         }
-        self.keepers.send_replace(keepers);
+        self.keepers.send_replace(Some(keepers));
         for (record, version) in records {
             let lock = record.lock.clone();
             // Usually another node was faster.

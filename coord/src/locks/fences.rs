@@ -1,24 +1,32 @@
 //! Fences that also grow across a loss of ZooKeeper's data.
 //!
 //! A fence is the number of the transaction that created a place, plus a *base*. Transaction numbers go back when
-//! ZooKeeper is restored or emptied. So each host remembers the highest fence that it has given out, and raises the
-//! base if new fences would not be above it. The base is zero, and has no znode, until that happens.
+//! ZooKeeper is restored or emptied. So each host stores the highest fence that it has seen, and raises the base if
+//! new fences would not be above it. The base is zero, and has no znode, until that happens.
+
+use std::{convert::Infallible, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 use super::name::FENCE_BASE;
 use crate::zookeeper::{
-    INTERNAL_LOCKS, RETRY_PAUSE, ZooKeeperHandle,
+    FailureLog, INTERNAL_LOCKS, LIVE, ZooKeeperHandle, explain,
     queue::{retried, transaction_number},
 };
 
-/// The distance of a raised base from the highest fence of one host. It covers the fences of hosts that are gone,
-/// over 256 elections in ZooKeeper.
+/// The amount by which a raised base exceeds this host's highest fence, since other hosts may have seen higher ones.
+/// It equals the transaction numbers of 256 elections in ZooKeeper.
 const MARGIN: u64 = 1 << 40;
+/// The highest fence in a file. Users compare fences as signed numbers, and later ones need room.
+pub const MAX_SAVED_FENCE: u64 = 1 << 62;
+/// The pause between two reads of the present fences.
+const PERIOD: Duration = Duration::from_secs(10);
+/// The pause after a failure.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The znode with the base.
-pub(super) struct FenceBase<'c> {
+pub(crate) struct FenceBase<'c> {
     client: &'c Client,
     path: String,
     acls: Acls<'static>,
@@ -26,7 +34,7 @@ pub(super) struct FenceBase<'c> {
 
 impl<'c> FenceBase<'c> {
     /// `fleet` is the fleet's root as seen by `client`.
-    pub(super) fn new(client: &'c Client, fleet: &str, acls: Acls<'static>) -> Self {
+    pub(crate) fn new(client: &'c Client, fleet: &str, acls: Acls<'static>) -> Self {
         let path = format!("{fleet}/{FENCE_BASE}");
         Self { client, path, acls }
     }
@@ -54,6 +62,33 @@ impl<'c> FenceBase<'c> {
                 Err(Error::BadVersion | Error::NodeExists) => {}
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Returns a fence above all that were given out, and above `earlier`. The client's root has to be the fleet's.
+    pub(crate) async fn next_above(&self, earlier: u64) -> Result<u64, Error> {
+        // Only a write tells the present transaction number. This znode has no data, and no watch on it.
+        let written = retried(|| self.client.set_data(INTERNAL_LOCKS, b"", None)).await?;
+        self.fence_above(transaction_number(written.mzxid), earlier)
+            .await
+    }
+
+    /// Raises the base whenever ZooKeeper has gone back behind `highest`. The client's root has to be the fleet's.
+    async fn follow(&self, highest: &watch::Sender<u64>) -> Result<Infallible, Error> {
+        let mut checked_base = None;
+        loop {
+            let earlier = *highest.borrow();
+            // Within one connection, fences go back only if somebody deletes the base.
+            if earlier > 0 && checked_base != Some(self.read().await?.0) {
+                self.next_above(earlier).await?;
+            }
+            let (base, _) = self.read().await?;
+            checked_base = Some(base);
+            // The last change of the running daemons came after all locks of those that have left.
+            let live = retried(|| self.client.check_stat(LIVE)).await?;
+            let changed = transaction_number(live.ok_or(Error::NoNode)?.pzxid);
+            note(highest, base.saturating_add(changed));
+            sleep(PERIOD).await;
         }
     }
 
@@ -85,35 +120,39 @@ impl<'c> FenceBase<'c> {
     }
 }
 
-/// Checks after each connection of the node that new fences are above `highest`, so that this also holds for other
-/// hosts. It runs until the node's ZooKeeper shell ends, and sends no request while `highest` is zero.
+/// Notes a fence that was given out, or could have been.
+pub(super) fn note(highest: &watch::Sender<u64>, fence: u64) {
+    highest.send_if_modified(|highest| fence > std::mem::replace(highest, fence.max(*highest)));
+}
+
+/// Keeps the new fences of all hosts above `highest`, and `highest` above the fences of hosts that have left. It runs
+/// until the node's ZooKeeper shell ends.
 pub fn keep_fences_growing(
     zookeeper: &ZooKeeperHandle,
-    highest: watch::Receiver<u64>,
+    highest: watch::Sender<u64>,
 ) -> impl Future<Output = ()> + use<> {
     let (mut session, acls) = (zookeeper.session(), zookeeper.acls());
     async move {
+        let mut failures = FailureLog::default();
         while let Some(client) = session.client().await {
-            let earlier = *highest.borrow();
-            let check = async {
-                // An empty ZooKeeper has no fleet at first.
-                while earlier > 0 && raise(&client, acls, earlier).await.is_err() {
+            let base = FenceBase::new(&client, "", acls);
+            let work = async {
+                loop {
+                    let Err(error) = base.follow(&highest).await;
+                    // An empty ZooKeeper has no fleet at first.
+                    if error != Error::NoNode && failures.is_new(explain(&error)) {
+                        tracing::warn!(
+                            error = explain(&error),
+                            "cannot check the fences of locks; will retry"
+                        );
+                    }
                     sleep(RETRY_PAUSE).await;
                 }
-                std::future::pending().await
             };
             tokio::select! {
                 () = session.changed() => {}
-                () = check => {}
+                () = work => {}
             }
         }
     }
-}
-
-async fn raise(client: &Client, acls: Acls<'static>, earlier: u64) -> Result<(), Error> {
-    // Only a write tells the present transaction number. This znode has no data, and no watch on it.
-    let written = client.set_data(INTERNAL_LOCKS, b"", None).await?;
-    let base = FenceBase::new(client, "", acls);
-    let transaction = transaction_number(written.mzxid);
-    base.fence_above(transaction, earlier).await.map(drop)
 }

@@ -78,7 +78,7 @@ pub use settings::{
 
 pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
 pub(crate) use outcome::{FailureLog, explain, is_definite_no};
-pub(crate) use path::{LOCKS as INTERNAL_LOCKS, live as live_path, member as member_path};
+pub(crate) use path::{LIVE, LOCKS as INTERNAL_LOCKS, live as live_path, member as member_path};
 pub(crate) use plain_session::keep_session;
 
 use document_cache::DocumentCache;

@@ -11,7 +11,7 @@ pub(super) const ENVELOPE: &str = "/envelope";
 pub(super) const EXPERIMENTS: &str = "/experiments";
 /// The reports and counts of experiments. Created with the first one.
 pub(super) const EXPERIMENT_RESULTS: &str = "/experiment-results";
-pub(super) const LIVE: &str = "/live";
+pub(crate) const LIVE: &str = "/live";
 pub(crate) const LOCKS: &str = "/locks";
 /// Created with the first gate of a fleet.
 pub(super) const PARTITIONS: &str = "/partitions";

@@ -169,9 +169,12 @@ async fn nodes_know_the_hosts_that_keep_slots() {
     let locks = locks(&server.connect_string(), "one");
     keep(&locks, &terms(7)).await;
     until("the keeper is known", async || {
-        keepers.borrow().iter().eq([&id(7)])
+        *keepers.borrow() == Some([id(7)].into())
     })
     .await;
     assert_eq!(locks.give_back(NAME, id(7)).await, Ok(true));
-    until("it keeps nothing", async || keepers.borrow().is_empty()).await;
+    until("it keeps nothing", async || {
+        *keepers.borrow() == Some([].into())
+    })
+    .await;
 }

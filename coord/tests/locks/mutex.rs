@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use weir_coord::locks::{LockFailure, Lost};
 use weir_testkit::{Ensemble, Fault, Options, Proxy, ZooKeeperServer};
 use zookeeper_client::{Acl, Acls, Client, CreateMode, Permission};
@@ -188,4 +189,19 @@ async fn a_shared_directory_has_the_acl_of_its_parent() {
     let listed = locks.list(None).await.expect("a list");
     let names: Vec<&str> = listed.iter().map(|lock| lock.name.as_str()).collect();
     assert_eq!(names, ["/app/locks/job"]);
+}
+
+#[tokio::test]
+async fn a_host_raises_the_fences_of_all_above_the_highest_that_it_has_seen() {
+    const SEEN: u64 = 1 << 50;
+    let server = initialised().await;
+    let highest = watch::Sender::new(SEEN);
+    let witness = locks(&server.connect_string(), "witness").with_highest_fence(highest.clone());
+    let other = locks(&server.connect_string(), "other");
+    let held = taken(&witness).await;
+    let first = held.fence();
+    assert!(first > SEEN && *highest.borrow() == first, "{first}");
+    assert_eq!(places(&other).await[0].fence, first);
+    held.release().await;
+    assert!(taken(&other).await.fence() > first);
 }

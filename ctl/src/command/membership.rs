@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, print_json};
+use super::{ask, print_json, requests_version};
 use crate::{
     cli::{Cli, Drain, Remove},
     view::{Drained, Node, Removed},
@@ -46,6 +46,11 @@ pub(super) fn remove(cli: &Cli, arguments: &Remove) -> anyhow::Result<ExitCode> 
         print_json(&removed)?;
     } else {
         println!("{} was removed from the fleet", removed.node.name);
+        if arguments.powered_off && requests_version(cli).is_some() {
+            eprintln!(
+                "note: strict quotas begin anew for the keys whose counters only removed hosts had"
+            );
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

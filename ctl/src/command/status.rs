@@ -19,7 +19,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         client.status(v1::StatusRequest {}).await
     })?;
     let has_gates = reply.members.iter().any(|member| member.gate.is_some());
-    // Only a leader knows which members have gates.
+    // Only a leader's reply lists the members' gates.
     let is_from_leader = reply
         .members
         .iter()
@@ -29,7 +29,9 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     } else {
         Gates::default()
     };
-    let of_gates = problems::of_gates(&reply.members, gates.figures());
+    // Without a leader, the gates' problems only follow from that.
+    let of_gates =
+        problems::of_gates(&reply.members, gates.figures()).filter(|_| !reply.lacks_leader);
     let mut status = Status::from(reply);
     status.problems.extend(of_gates);
     if cli.json {
@@ -90,7 +92,7 @@ fn absence(member: &Member) -> Option<String> {
         (Some(left), _) => Some(format!("{name} will be forgotten in {}\n", span(left))),
         (None, "") => None,
         (None, reason) => Some(format!(
-            "{name} is never forgotten, since {}; if it is gone for good, run `weir remove {} --powered-off`\n",
+            "{name} is not forgotten, since {}; if it is gone for good, run `weir remove {} --powered-off`\n",
             printable(reason),
             member.node.node
         )),
@@ -228,6 +230,7 @@ fn members(members: &[Member], has_colour: bool) -> Table {
             match member.on_floor {
                 true => Cell::new("floor", Tone::Bad),
                 false if member.has_no_interfaces => "none".into(),
+                false if !member.live => Cell::missing(),
                 false => "granted".into(),
             },
             member.policy_version.to_string().into(),

@@ -1,6 +1,9 @@
 //! The reasons why a fleet does not work, each in one line with its remedy.
 
-use weir_model::{figures::Figures, names::join_names};
+use weir_model::{
+    figures::{Count, Figures, Gate, Limit, NO_DOCUMENT},
+    names::join_names,
+};
 use weir_proto::admin::v1;
 
 /// Returns the problems of leader, roster and packet limits, the worst first.
@@ -16,39 +19,42 @@ pub(super) fn of_fleet(status: &v1::StatusReply) -> Vec<String> {
 
 /// Returns the reason why request limits refuse requests that are within their numbers.
 pub(crate) fn of_gates(members: &[v1::Member], figures: &Figures) -> Option<String> {
-    let is_blocking = |gate: &v1::GateState| {
-        gate.awaited > 0 || (gate.partitions > 0 && (!gate.live || gate.lacks_disk))
-    };
-    let blocking = members
-        .iter()
-        .filter(|one| one.gate.as_ref().is_some_and(is_blocking));
-    let cause = blocking
-        .filter_map(|member| member.node.as_ref())
-        .find_map(|node| {
-            let gate = figures.gates.iter().find(|gate| gate.node == node.name)?;
-            Some(format!(
-                "the gate of {}: {}",
-                node.name,
-                gate.problem.as_ref()?
-            ))
-        });
-    // A gate that does not run sends no figures, so the limits may be unknown.
-    let mut limits = figures.limits.values();
-    if let Some(cause) = cause
-        && (figures.limits.is_empty() || limits.any(|limit| limit.promise == "strict"))
-    {
+    let blocking = members.iter().find_map(|member| {
+        let gate = member
+            .gate
+            .as_ref()
+            .filter(|gate| gate.blocks_strict_limits)?;
+        Some((&member.node.as_ref()?.name, gate.problem()?))
+    });
+    if let Some((host, cause)) = blocking {
         return Some(format!(
-            "strict request limits refuse requests because of {cause}"
+            "strict request limits refuse requests because of the gate of {host}: {cause}"
         ));
     }
-    let undecided = figures
-        .limits
-        .iter()
-        .filter(|(_, limit)| limit.undecided.rate > 0.0);
-    let undecided = join_names(undecided.map(|(name, _)| name.as_str()))?;
+    let lacks_document = |gate: &&Gate| gate.problem.as_deref() == Some(NO_DOCUMENT);
+    let empty = figures.gates.iter().filter(lacks_document);
+    if let Some(hosts) = join_names(empty.map(|gate| gate.node.as_str())) {
+        return Some(format!(
+            "the gates of {hosts} have no requests file, and refuse all requests; run `weir apply FILE` or \
+             `weir restore FILE`"
+        ));
+    }
+    let limits_with = |count: fn(&Limit) -> Count| {
+        let limits = figures
+            .limits
+            .iter()
+            .filter(|(_, limit)| count(limit).rate > 0.0);
+        join_names(limits.map(|(name, _)| name.as_str()))
+    };
+    if let Some(full) = limits_with(|limit| limit.too_many_keys) {
+        return Some(format!(
+            "the gates have no room for further keys of {full}, and refuse their requests; raise WEIR_MAX_KEYS"
+        ));
+    }
+    let undecided = limits_with(|limit| limit.undecided)?;
     Some(format!(
-        "the gates could not decide requests under {undecided} in the last seconds; check their states below, \
-         and that they reach each other on port 7947"
+        "the gates could not decide requests under {undecided} in the last seconds; unless a host has just \
+         failed, check their states below, and that they reach each other on port 7947"
     ))
 }
 
@@ -110,10 +116,7 @@ fn full_roster(status: &v1::StatusReply) -> String {
 
 #[cfg(test)]
 mod tests {
-    use weir_model::{
-        NodeId,
-        figures::{Gate, Limit},
-    };
+    use weir_model::NodeId;
 
     use super::*;
 
@@ -168,14 +171,14 @@ mod tests {
 
     #[test]
     fn a_full_roster_names_both_remedies() {
-        let waiting = (4..=10).map(node).collect();
+        let waiting = (4..=13).map(node).collect();
         let line = of_fleet(&v1::StatusReply {
             waiting,
             ..fleet(2)
         })
         .remove(0);
         for part in [
-            "edge-8 and 2 more cannot join",
+            "edge-11 and 2 more cannot join",
             "if edge-3 will",
             "weir remove",
             "max_members",
@@ -185,30 +188,59 @@ mod tests {
     }
 
     #[test]
-    fn missing_counters_matter_only_for_strict_limits() {
-        let mut members = fleet(2).members;
-        members[2].gate = Some(v1::GateState {
-            awaited: 7,
-            ..v1::GateState::default()
-        });
-        let problem = |promise: &str| {
+    fn a_blocking_gate_is_named_also_without_figures() {
+        let problem = |blocks_strict_limits| {
+            let mut members = fleet(2).members;
+            members[2].gate = Some(v1::GateState {
+                awaited: 7,
+                blocks_strict_limits,
+                ..v1::GateState::default()
+            });
+            of_gates(&members, &Figures::default())
+        };
+        assert!(problem(true).is_some_and(|line| line.contains("edge-3: 7 partitions wait")));
+        assert_eq!(problem(false), None);
+    }
+
+    #[test]
+    fn gates_without_a_requests_file_are_a_problem() {
+        let gates = vec![Gate {
+            node: "edge-1".to_owned(),
+            problem: Some(NO_DOCUMENT.to_owned()),
+            ..Gate::default()
+        }];
+        let line = of_gates(
+            &[],
+            &Figures {
+                gates,
+                ..Figures::default()
+            },
+        );
+        assert!(line.is_some_and(|line| line.contains("edge-1") && line.contains("weir apply")));
+    }
+
+    #[test]
+    fn undecided_requests_are_explained_by_their_cause() {
+        let problem = |rate| {
             let limit = Limit {
-                promise: promise.to_owned(),
+                undecided: Count {
+                    total: 9,
+                    rate: 1.0,
+                },
+                too_many_keys: Count { total: 5, rate },
                 ..Limit::default()
             };
-            let gate = Gate {
-                node: "edge-3".to_owned(),
-                problem: Some("start it".to_owned()),
-                ..Gate::default()
-            };
-            let figures = Figures {
-                gates: vec![gate],
-                limits: [("monthly".to_owned(), limit)].into(),
-                ..Figures::default()
-            };
-            of_gates(&members, &figures)
+            let limits = [("monthly".to_owned(), limit)].into();
+            of_gates(
+                &[],
+                &Figures {
+                    limits,
+                    ..Figures::default()
+                },
+            )
+            .unwrap()
         };
-        assert!(problem("strict").is_some_and(|line| line.ends_with("edge-3: start it")));
-        assert_eq!(problem("elastic"), None);
+        assert!(problem(1.0).contains("WEIR_MAX_KEYS"));
+        assert!(problem(0.0).contains("port 7947"));
     }
 }

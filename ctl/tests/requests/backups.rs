@@ -54,6 +54,15 @@ fn a_new_fleet_gets_everything_but_the_hosts_of_the_old_one() {
         znodes.read("/partitions").is_some()
     });
 
+    znodes.create(&[("/fence-base", "7000000000")]);
+    let fence = |node| {
+        weir(node, "lock job -- printenv WEIR_LOCK_FENCE")
+            .text()
+            .trim()
+            .parse::<u64>()
+            .unwrap()
+    };
+    let last_fence = fence(&old);
     let file = old.path("backup.json");
     fs::write(&file, "an earlier backup").unwrap();
     let [backup, restore] =
@@ -85,6 +94,7 @@ fn a_new_fleet_gets_everything_but_the_hosts_of_the_old_one() {
     );
     assert_eq!(history(&new, "requests"), history(&old, "requests"));
     assert_eq!(versions(&new, "packets"), [3, 2, 1]);
+    assert!(fence(&new) > last_fence && last_fence > 7_000_000_000);
     assert_eq!(
         with_file(&new, "diff - --json", &limits(3)).json()["changes"],
         json!([])
@@ -112,18 +122,25 @@ fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let node = lone_node(&zookeeper, "");
     let service = service();
+    let with_quota = |mark: &str| {
+        let limit =
+            "[[limit]]\nname = \"all\"\nroutes = [\"closed\"]\nquota = \"1000000 requests/month\"";
+        format!("{}{limit}\npromise = \"strict\"\n", document(service, mark))
+    };
     let gate = Gate::beside(&node);
     for rate in 1..=2 {
         with_file(&node, "apply -", &limits(rate)).text();
-        with_file(&node, "apply -", &document(service, &rate.to_string())).text();
+        with_file(&node, "apply -", &with_quota(&rate.to_string())).text();
     }
     let [kept, revoked] = ["kept", "revoked"].map(|customer| add_key(&node, customer));
     let backup = weir(&node, "backup -").text();
-    with_file(&node, "apply -", &document(service, "3")).text();
+    with_file(&node, "apply -", &with_quota("3")).text();
     weir(&node, "key revoke partners revoked").text();
     let added = add_key(&node, "added");
     gate.answers("/closed", &added, "200 added");
     gate.answers("/open", "", "200 3");
+    let left = || Client::connect(gate.http).unwrap().left("/closed", &kept);
+    let (before, mut admitted) = (left(), 0);
 
     Znodes::below(&zookeeper.connect_string(), "/weir").delete(&["/test"]);
     let restored = thread::scope(|scope| {
@@ -133,6 +150,7 @@ fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
             let is_last = restore.is_finished();
             let answers = [&kept, &added, &revoked].map(|key| client.get("/closed", key).unwrap());
             assert_eq!(answers, ["200 kept", "200 added", "401"]);
+            admitted += 2;
             if is_last {
                 return restore.join().unwrap();
             }
@@ -146,6 +164,7 @@ fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
             "partners/revoked",
         ],
     );
+    assert_eq!(left(), before - admitted - 1);
     assert_eq!(versions(&node, "requests"), [3, 2, 1]);
     assert_eq!(versions(&node, "packets"), [2, 1]);
     assert!(history(&node, "packets")[0]["author"].is_object());

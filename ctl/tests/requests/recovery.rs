@@ -123,7 +123,8 @@ fn fences_of_locks_grow_across_a_loss_of_data() {
     (0..300).for_each(|_| znodes.write("/locks", b""));
     let before = fence(&nodes[0]);
     wait_until("the fence is saved", || {
-        nodes[0].path("state/fence").exists()
+        let saved = fs::read_to_string(nodes[0].path("state/fence")).unwrap_or_default();
+        saved.trim().parse().is_ok_and(|saved: u64| saved >= before)
     });
 
     nodes.iter_mut().for_each(Node::kill);

@@ -131,6 +131,15 @@ impl Client {
         Connection::open(gate, Duration::from_secs(30)).map(Self)
     }
 
+    /// Sends a request, and returns the number of those that its limit has left.
+    pub(crate) fn left(&mut self, path: &str, key: &str) -> u64 {
+        let response = self.0.get(path, &format!("x-api-key: {key}\r\n")).unwrap();
+        let mut fields = response.header("ratelimit").unwrap().split(';');
+        fields
+            .find_map(|field| field.strip_prefix("r=")?.parse().ok())
+            .unwrap()
+    }
+
     /// Returns the status and the mark, such as `200 first`.
     pub(crate) fn get(&mut self, path: &str, key: &str) -> io::Result<String> {
         let response = self.0.get(path, &format!("x-api-key: {key}\r\n"))?;

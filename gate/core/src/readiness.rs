@@ -22,6 +22,7 @@ pub(crate) struct Readiness {
     pub(crate) is_cut_off: bool,
     /// The time since which only other gates have had a lease.
     lags_since: Option<Duration>,
+    has_direct_link: bool,
 }
 
 impl Readiness {
@@ -29,14 +30,16 @@ impl Readiness {
         let mut peers = links.peers.values();
         let lags = !has_lease && peers.any(|peer| peer.has_lease(now));
         self.lags_since = lags.then(|| self.lags_since.unwrap_or(now));
+        self.has_direct_link = links.peers.values().any(|peer| !peer.is_tunnelled);
     }
 
     /// Returns `None` also while no gate has a lease, since no other gate would serve better then.
     pub(crate) fn handicap(&self, has_lease: bool, now: Duration) -> Option<Handicap> {
-        if has_lease {
-            return self.is_cut_off.then_some(Handicap::CutOff);
+        // Without a lease, only a link can show that the cut has ended.
+        if self.is_cut_off && (has_lease || !self.has_direct_link) {
+            return Some(Handicap::CutOff);
         }
-        let since = self.lags_since?;
+        let since = self.lags_since.filter(|_| !has_lease)?;
         (now >= since + MAX_LEASE_LAG).then_some(Handicap::WithoutLease)
     }
 }

@@ -2,6 +2,8 @@
 
 use core::{num::NonZeroU64, time::Duration};
 
+use weir_model::time::month_of;
+
 use crate::limit::Limit;
 
 const DAY_S: u64 = 86_400;
@@ -57,29 +59,6 @@ impl Window {
             other
         }
     }
-}
-
-/// Returns the first day of the month that contains a day, and that of the next month. Days count from 1970.
-///
-/// Years begin in March here, so that a leap day is the last of its year. See Howard Hinnant, "chrono-Compatible
-/// Low-Level Date Algorithms".
-fn month_of(day: u64) -> (u64, u64) {
-    const DAYS_BEFORE_1970: u64 = 719_468;
-    const DAYS_IN_400_YEARS: u64 = 146_097;
-    let first_day = |month: u64| {
-        let year = month / 12;
-        year * 365 + year / 4 - year / 100 + year / 400 + (153 * (month % 12) + 2) / 5
-    };
-    let day = day + DAYS_BEFORE_1970;
-    // The mean length of months finds this month or a neighbour.
-    let mut month = day * 400 * 12 / DAYS_IN_400_YEARS + 1;
-    while first_day(month) > day {
-        month -= 1;
-    }
-    (
-        first_day(month) - DAYS_BEFORE_1970,
-        first_day(month + 1) - DAYS_BEFORE_1970,
-    )
 }
 
 #[cfg(test)]

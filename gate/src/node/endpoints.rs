@@ -11,10 +11,10 @@ use std::{
 use prost::Message as _;
 use tokio::{sync::watch, time::sleep};
 use tracing::debug;
+use weir_durable::save_each;
 use weir_model::requests::{Endpoint, Scheme};
 use weir_proto::gate::v1::{self, endpoints_client::EndpointsClient};
 
-use super::copies::save_each;
 use crate::{
     node_socket::{RECONNECT_PAUSE, connect},
     proxy::Gateway,
@@ -40,7 +40,12 @@ pub fn follow(
     follower.apply(v1::EndpointChanges::decode(&*saved).unwrap_or_default());
     async move {
         // A slow disk does not delay changes.
-        tokio::spawn(save_each(follower.all.subscribe(), file, "the endpoints"));
+        tokio::spawn(save_each(
+            follower.all.subscribe(),
+            |all| Ok(all.encode_to_vec()),
+            file,
+            "the endpoints",
+        ));
         loop {
             if let Err(error) = follower.receive(&socket).await {
                 debug!(%error, "the node sends no endpoints; keeping the present ones");

@@ -17,10 +17,11 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 use tracing::{error, info, warn};
+use weir_durable::save_each;
 use weir_model::file::requests::{self, Scope};
 use weir_proto::gate::v1::{FeedDocument, FeedRequest, FeedUpdate, feed_client::FeedClient};
 
-use super::{copies::save_each, keys_file};
+use super::keys_file;
 use crate::{
     node_socket::{RECONNECT_PAUSE, connect},
     proxy::Gateway,
@@ -39,6 +40,7 @@ pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> In
     let file = state_dir.join(FILE);
     tokio::spawn(save_each(
         changes,
+        |update| Ok(update.encode_to_vec()),
         file.clone(),
         "the document and the keys",
     ));

@@ -1,6 +1,5 @@
 //! The gate's side of the socket of its node.
 
-mod copies;
 pub mod endpoints;
 pub(crate) mod experiments;
 pub mod feed;

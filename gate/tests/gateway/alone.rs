@@ -57,6 +57,17 @@ async fn counters_survive_a_stop_and_a_kill() {
     until("the count is written", async || sizes(&directory) != before).await;
     start_again(&mut gate).await;
     assert_eq!(counted(&gate).await, 3);
+    gate.signal(Signal::SIGTERM);
+    gate.ended().await;
+    for entry in fs::read_dir(&directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_file() {
+            fs::write(&path, &fs::read(&path).unwrap()[..20]).unwrap();
+        }
+    }
+    start_again(&mut gate).await;
+    gate.logs("it is cut short after 20 bytes").await;
+    assert_eq!(counted(&gate).await, 1);
 }
 
 #[tokio::test]

@@ -8,8 +8,9 @@ use core::{
 };
 
 use super::route::Route;
+use crate::time::month_of;
 
-const LONGEST_MONTH: Duration = Duration::from_secs(31 * 86_400);
+const DAY_S: u64 = 86_400;
 
 /// A limit on requests, or on a number in their answers.
 ///
@@ -57,31 +58,27 @@ impl RequestLimit {
         of_plan.copied().unwrap_or(Some(self.allowance))
     }
 
-    /// Returns the longest time for which an admitted request counts against later ones.
+    /// Returns the time of the earliest request that may still count at `now_s`. Both are seconds since the Unix epoch.
     #[must_use]
-    pub fn span(&self) -> Duration {
-        let span = |allowance: &Allowance| match *allowance {
+    pub fn counts_since_s(&self, now_s: u64) -> u64 {
+        let since_s = |allowance: &Allowance| match *allowance {
             Allowance::Rate {
                 seconds,
                 tokens,
                 burst,
             } => {
                 let periods = u64::from(burst.div_ceil(tokens.get()));
-                let refill = Duration::from_secs(seconds.get().saturating_mul(periods));
-                refill.saturating_add(self.wait.unwrap_or_default())
+                let wait_s = self.wait.map_or(0, |wait| wait.as_secs() + 1);
+                now_s.saturating_sub(seconds.get().saturating_mul(periods).saturating_add(wait_s))
             }
-            Allowance::Quota {
-                window: Window::Seconds(seconds),
-                ..
-            } => Duration::from_secs(seconds.get()),
-            Allowance::Quota {
-                window: Window::CalendarMonth,
-                ..
-            } => LONGEST_MONTH,
-            Allowance::Concurrent { .. } => Duration::ZERO,
+            Allowance::Quota { window, .. } => match window {
+                Window::Seconds(seconds) => now_s - now_s % seconds,
+                Window::CalendarMonth => month_of(now_s / DAY_S).0 * DAY_S,
+            },
+            Allowance::Concurrent { .. } => now_s,
         };
-        let of_plans = self.plans.values().flatten().map(span);
-        of_plans.fold(span(&self.allowance), Duration::max)
+        let of_plans = self.plans.values().flatten().map(since_s);
+        of_plans.fold(since_s(&self.allowance), u64::min)
     }
 
     /// Formats the numbers of the limit or of a plan as in a file, such as `20 requests/s`.

@@ -1,6 +1,9 @@
 //! The coordinator of this host: a fleet on ZooKeeper, or the embedded leader of a host alone.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use weir_coord::{embedded::Embedded, fleet::Fleet};
 use weir_coord_core::{
@@ -47,6 +50,8 @@ pub struct LeaderView {
     pub gates: Vec<GateView>,
     /// The hosts whose files have missing counters, and the number of partitions that lack them.
     pub awaited_hosts: BTreeMap<NodeId, u32>,
+    /// The hosts because of which strict limits refuse requests.
+    pub blocking_hosts: BTreeSet<NodeId>,
 }
 
 impl LeaderView {
@@ -64,6 +69,9 @@ impl LeaderView {
         for (&node, &partitions) in &self.awaited_hosts {
             states.entry(node).or_default().awaited = partitions;
         }
+        for &node in &self.blocking_hosts {
+            states.entry(node).or_default().blocks_strict_limits = true;
+        }
         states
     }
 }
@@ -79,6 +87,7 @@ impl Coordination {
                 hot: leader.hot_key_traffic().collect(),
                 gates: leader.gates(now),
                 awaited_hosts: leader.awaited_hosts(),
+                blocking_hosts: leader.blocking_hosts(now),
             }),
             Self::Embedded { embedded, .. } => embedded.as_ref().map(|embedded| LeaderView {
                 term: embedded.leader().term(),
@@ -87,6 +96,7 @@ impl Coordination {
                 hot: embedded.leader().hot_key_traffic().collect(),
                 gates: Vec::new(),
                 awaited_hosts: BTreeMap::new(),
+                blocking_hosts: BTreeSet::new(),
             }),
         }
     }

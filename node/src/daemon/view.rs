@@ -1,7 +1,7 @@
 //! The daemon's state as replies for operators.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     time::Duration,
 };
 
@@ -130,6 +130,7 @@ impl View<'_> {
             term: Term(0),
             gates: Vec::new(),
             awaited_hosts: BTreeMap::new(),
+            blocking_hosts: BTreeSet::new(),
             members: vec![MemberView {
                 record,
                 report_age: Some(Duration::ZERO),

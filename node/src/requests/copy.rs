@@ -1,8 +1,8 @@
 //! This host's copy of the document and the keys: from its disk first, then from ZooKeeper.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc};
 
-use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+use tokio::{sync::watch, task::spawn_blocking};
 use tracing::{error, info};
 use weir_coord::zookeeper::{KeySet, RequestsStore, StoredRequests};
 use weir_coord_core::trial::{Countdown, Trial};
@@ -16,9 +16,6 @@ use weir_model::{
 };
 
 use super::saved::SavedFile;
-
-/// The pause before a failed write is repeated.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A version of the document, with its meaning.
 #[derive(Debug)]
@@ -159,30 +156,13 @@ async fn parse_each(
     }
 }
 
-/// Saves each change. A failed write is repeated, since the old file may have a key that is revoked.
 async fn save_each(mut copy: LocalCopy, file: SavedFile) {
-    let mut has_failed = false;
+    let save = file.start_saving();
     while copy.changed().await {
         let document = copy.document.borrow_and_update().clone();
         let keys = copy.keys.borrow_and_update().clone();
-        let Some((document, keys)) = document.zip(keys) else {
-            continue;
-        };
-        let (path, file) = (file.path(), file.clone());
-        let saved = spawn_blocking(move || file.write(&document.stored, &keys)).await;
-        let saved = saved.unwrap_or_else(|error| Err(error.into()));
-        let path = path.display();
-        match &saved {
-            Ok(()) if has_failed => info!(%path, "saved the requests document and the API keys"),
-            Err(error) if !has_failed => {
-                error!(%error, %path, "cannot save the requests document and the API keys; will retry");
-            }
-            _ => {}
-        }
-        has_failed = saved.is_err();
-        if has_failed {
-            sleep(RETRY_PAUSE).await;
-            copy.keys.mark_changed();
+        if let Some((document, keys)) = document.zip(keys) {
+            save(document.stored.clone(), keys);
         }
     }
 }

@@ -6,11 +6,11 @@ mod feed;
 mod losses;
 mod saved;
 mod service;
-mod strict_span;
+mod strict_since;
 mod versions;
 
 pub use copy::{DocumentWatch, LocalCopy, RecordsWatch, RequestsDocument, services_of};
 pub use feed::FeedService;
 pub use service::RequestsService;
-pub use strict_span::follow_strict_span;
+pub use strict_since::follow_strict_since;
 pub(crate) use versions::status;

@@ -4,9 +4,11 @@ use std::{
     borrow::Cow,
     fs, io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tracing::error;
 use weir_coord::zookeeper::{KeySet, Revision, StoredRequests};
 use weir_model::requests::ApiKey;
@@ -23,7 +25,6 @@ struct Content<'c> {
 }
 
 /// The file in the state directory.
-#[derive(Clone)]
 pub(super) struct SavedFile {
     directory: PathBuf,
     fleet: String,
@@ -39,7 +40,7 @@ impl SavedFile {
 
     /// Returns the content, unless the file is missing, malformed or another fleet's.
     pub(super) fn read(&self) -> Option<(StoredRequests, KeySet)> {
-        let path = self.path();
+        let path = self.directory.join(FILE);
         let read =
             fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Content<'_>>(&bytes)?));
         match read {
@@ -58,18 +59,27 @@ impl SavedFile {
         None
     }
 
-    pub(super) fn path(&self) -> PathBuf {
-        self.directory.join(FILE)
+    /// Returns a function that replaces the file in the background.
+    pub(super) fn start_saving(self) -> impl Fn(Arc<StoredRequests>, Arc<KeySet>) {
+        let (sender, contents) = watch::channel(None);
+        let what = "the requests document and the API keys";
+        let path = self.directory.join(FILE);
+        tokio::spawn(weir_durable::save_each(
+            contents,
+            |parts| encode(parts.as_ref()),
+            path,
+            what,
+        ));
+        move |document, keys| drop(sender.send_replace(Some((self.fleet.clone(), document, keys))))
     }
+}
 
-    /// Replaces the file. After a failure the old one stays.
-    pub(super) fn write(&self, document: &StoredRequests, keys: &KeySet) -> io::Result<()> {
-        let content = Content {
-            fleet: Cow::Borrowed(&self.fleet),
-            document: Cow::Borrowed(document),
-            keys: Cow::Borrowed(&keys.keys),
-            keys_revision: keys.revision,
-        };
-        weir_durable::replace(&self.path(), &serde_json::to_vec(&content)?)
-    }
+fn encode(parts: Option<&(String, Arc<StoredRequests>, Arc<KeySet>)>) -> io::Result<Vec<u8>> {
+    let (fleet, document, keys) = parts.ok_or(io::ErrorKind::InvalidInput)?;
+    Ok(serde_json::to_vec(&Content {
+        fleet: Cow::Borrowed(fleet),
+        document: Cow::Borrowed(document),
+        keys: Cow::Borrowed(&keys.keys),
+        keys_revision: keys.revision,
+    })?)
 }

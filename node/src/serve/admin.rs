@@ -182,7 +182,7 @@ async fn connect_to_leader(
     is_forwarded: bool,
 ) -> Result<AdminClient<Channel>, Status> {
     if is_forwarded {
-        return Err(Status::unavailable("the leader is changing; try again"));
+        return Err(Status::unavailable("the leader is changing"));
     }
     let channel = channel_to(*node, address, security)
         .await

@@ -28,7 +28,13 @@ pub(crate) async fn of_fleet(
     // Only a leader has the gates of all members.
     let is_from_leader = members.iter().any(|one| one.last_report_ms.is_some());
     members.retain(|member| member.gate.is_some() || member.live && !is_from_leader);
-    members.sort_by_key(|member| member.gate.as_ref().and_then(problem).is_none());
+    members.sort_by_key(|member| {
+        member
+            .gate
+            .as_ref()
+            .and_then(v1::GateState::problem)
+            .is_none()
+    });
     let mut figures = Figures {
         gates_left_out: members.len().saturating_sub(MAX_ASKED),
         ..Figures::default()
@@ -66,7 +72,7 @@ async fn of_member(member: v1::Member, security: Security, question: FiguresQues
         gate.node.clone_from(&node.name);
         if let Some(state) = &member.gate {
             (gate.partitions, gate.backups) = (state.partitions, state.backups);
-            gate.problem = problem(state).or(gate.problem.take());
+            gate.problem = state.problem().or(gate.problem.take());
         }
     }
     figures
@@ -82,26 +88,4 @@ async fn ask(
     let kind = Some(Kind::Figures(question));
     let reply = client.ask(forwarded_request(GateQuestion { kind })).await?;
     serde_json::from_str(&reply.get_ref().json).map_err(|error| Status::internal(error.to_string()))
-}
-
-/// Returns the worst problem that the leader has found.
-fn problem(gate: &v1::GateState) -> Option<String> {
-    if gate.awaited > 0 {
-        let count = gate.awaited;
-        Some(format!(
-            "{count} partitions wait for its counters; start its gate with the earlier state directory"
-        ))
-    } else if !gate.live {
-        Some("it does not report to the leader".to_owned())
-    } else if gate.lacks_disk {
-        Some(
-            "it cannot write its state directory; strict limits refuse the keys that it owns"
-                .to_owned(),
-        )
-    } else {
-        let count = gate.incomplete;
-        (count > 0).then(|| {
-            format!("{count} partitions lack counters; strict quotas refuse until their earlier gates run again")
-        })
-    }
 }

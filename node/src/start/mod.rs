@@ -37,7 +37,7 @@ use crate::{
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, Ticks},
     judging::{Judging, PendingTallies},
     privileges::Unprivileged,
-    requests::{LocalCopy, follow_strict_span},
+    requests::{LocalCopy, follow_strict_since},
     serve::{
         MAX_WAITING_REQUESTS,
         gate::{GateRelay, Leases, Tunnels},
@@ -137,6 +137,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         )),
         _ => None,
     };
+    weir_durable::remove_leftovers(&config.state_dir);
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
     let relay = GateRelay::default();
@@ -154,7 +155,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     let locks = ensemble.clone().zip(session.as_ref());
     let locks = locks.map(|(zookeeper, (session, _))| {
         let highest_fence = keep_highest_fence(&config.state_dir);
-        tokio::spawn(keep_fences_growing(session, highest_fence.subscribe()));
+        tokio::spawn(keep_fences_growing(session, highest_fence.clone()));
         let settings = LockHost {
             zookeeper,
             node: config.node.id,
@@ -215,7 +216,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 keepers,
             ));
             if let Some(copy) = copy.clone() {
-                tokio::spawn(follow_strict_span(copy, fleet.strict_span()));
+                tokio::spawn(follow_strict_since(copy, fleet.strict_since()));
             }
             fleet.remember_term(known_term);
             if let Some(memory) = memory {

@@ -34,6 +34,7 @@ pub(crate) async fn status() -> v1::StatusReply {
                 backups: partitions,
                 incomplete: 0,
                 awaited: 0,
+                blocks_strict_limits: false,
             }),
             ..v1::Member::default()
         });

@@ -137,13 +137,11 @@ fn build(setup: Setup) -> Result<Fleet> {
 }
 
 fn start_gates(fleet: &mut Fleet) -> Result<()> {
-    let program = fleet.operator.daemon().with_file_name("weir-gate");
     for (site, daemon) in fleet.plan.hosts.iter().zip(&fleet.daemons) {
-        let mut gate = Gate::configure(&program, daemon.directory(), site, &fleet.plan.clients[0])?;
-        gate.start(site)?;
+        let gate = Gate::configure(daemon.directory(), site, &fleet.plan.clients[0])?;
         fleet.gates.push(gate);
     }
-    Ok(())
+    (0..fleet.gates.len()).try_for_each(|host| fleet.start_gate(host))
 }
 
 fn require_root() -> Result<()> {

@@ -1,6 +1,11 @@
 //! Hosts that come and go, and lose their state.
 
-use std::{fs, path::Path, thread, time::Duration};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
@@ -17,8 +22,10 @@ const MAX_SPREAD_MS: u64 = 300;
 impl Fleet {
     /// Starts the gate of a host, if the fleet has gates.
     pub(super) fn start_gate(&mut self, host: usize) -> Result<()> {
+        let former = self.daemons[host].former.as_deref();
+        let program = gate_beside(former.unwrap_or(self.operator.daemon()));
         let gate = self.gates.get_mut(host);
-        gate.map_or(Ok(()), |gate| gate.start(&self.plan.hosts[host]))
+        gate.map_or(Ok(()), |gate| gate.start(&program, &self.plan.hosts[host]))
     }
 
     /// Ends the gate of a host, if the fleet has gates.
@@ -91,24 +98,33 @@ impl Fleet {
         self.start_gate(host)
     }
 
-    /// Kills daemon and gate of a host, and cuts each file in their state directories to half its length.
-    pub(crate) fn cut_state(&mut self, host: usize) -> Result<()> {
+    /// Kills daemon and gate of a host, and damages each file in their state directories.
+    pub(crate) fn damage_state(
+        &mut self,
+        host: usize,
+        damage: fn(&Path) -> io::Result<()>,
+    ) -> Result<()> {
         self.end_gate(host, Signal::SIGKILL)?;
         self.kill(host)?;
-        cut_files(&self.daemons[host].state())?;
+        for_each_file(&self.daemons[host].state(), damage)?;
         let gate = self.gates.get(host);
-        gate.map_or(Ok(()), |gate| cut_files(&gate.state()))
+        gate.map_or(Ok(()), |gate| for_each_file(&gate.state(), damage))
     }
 }
 
-fn cut_files(directory: &Path) -> Result<()> {
+/// Returns the program `weir-gate` of the same build as a daemon, whose name may end with a commit.
+fn gate_beside(daemon: &Path) -> PathBuf {
+    let name = daemon.file_name().unwrap_or_default().to_string_lossy();
+    daemon.with_file_name(name.replacen("weir-node", "weir-gate", 1))
+}
+
+fn for_each_file(directory: &Path, change: fn(&Path) -> io::Result<()>) -> Result<()> {
     for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let path = entry?.path();
         if path.is_dir() {
-            cut_files(&path)?;
+            for_each_file(&path, change)?;
         } else if path.is_file() {
-            let file = fs::OpenOptions::new().write(true).open(&path)?;
-            file.set_len(file.metadata()?.len() / 2)?;
+            change(&path)?;
         }
     }
     Ok(())

@@ -23,7 +23,6 @@ const STOPPED_WITHIN: Duration = Duration::from_secs(20);
 /// A host's gate: its files, and its process while it runs.
 #[derive(Debug)]
 pub(super) struct Gate {
-    program: PathBuf,
     /// The directory of the host's daemon.
     directory: PathBuf,
     child: Option<Child>,
@@ -31,14 +30,8 @@ pub(super) struct Gate {
 
 impl Gate {
     /// Writes the host file of a gate that takes customers' addresses from `client`.
-    pub(super) fn configure(
-        program: &Path,
-        directory: &Path,
-        site: &Site,
-        client: &Site,
-    ) -> Result<Self> {
+    pub(super) fn configure(directory: &Path, site: &Site, client: &Site) -> Result<Self> {
         let gate = Self {
-            program: program.to_owned(),
             directory: directory.to_owned(),
             child: None,
         };
@@ -74,12 +67,12 @@ socket = "{socket}"
     }
 
     /// Starts the gate in the host's namespace. Later failures show in the log.
-    pub(super) fn start(&mut self, site: &Site) -> Result<()> {
+    pub(super) fn start(&mut self, program: &Path, site: &Site) -> Result<()> {
         fs::create_dir_all(self.state())?;
         let log = log::open(&self.log())?;
         let child = site
             .namespace
-            .command(&self.program)
+            .command(program)
             .arg("--config")
             .arg(self.directory.join("gate.toml"))
             .process_group(0)
@@ -87,7 +80,7 @@ socket = "{socket}"
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
-            .with_context(|| format!("cannot start {}", self.program.display()))?;
+            .with_context(|| format!("cannot start {}", program.display()))?;
         self.child = Some(child);
         Ok(())
     }

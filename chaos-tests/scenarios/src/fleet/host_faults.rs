@@ -20,10 +20,12 @@ impl Fleet {
         self.start(host)
     }
 
-    /// Restarts a host's daemon with the program of this build.
+    /// Restarts a host's daemon and gate with the programs of this build.
     pub(crate) fn upgrade(&mut self, host: usize) -> Result<()> {
+        self.end_gate(host, Signal::SIGTERM)?;
         self.daemons[host].former = None;
-        self.restart(host)
+        self.restart(host)?;
+        self.start_gate(host)
     }
 
     /// Takes the host's link down or up. Without it the host is unreachable.

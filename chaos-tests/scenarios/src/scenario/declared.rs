@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{
     expect::{self, Expect},
-    quotas,
+    quotas, recovery,
     testbed::{self, Needs, Testbed},
 };
 use crate::{
@@ -69,9 +69,12 @@ impl Declared {
         // These depend on the machine's speed as much as the figures of packets do.
         let judged = findings.iter().all(|finding| finding.judged);
         let mut timed = Vec::from_iter(recovery);
-        if let Some(((customers, statuses), quotas)) = requests.zip(testbed.quotas.as_ref()) {
-            let judge = || quotas.judge(&testbed.fleet, &customers, self.script.faults());
+        if let Some(((customers, (statuses, last_failure)), quotas)) =
+            requests.zip(testbed.quotas.as_ref())
+        {
+            let judge = || quotas.judge(&testbed.fleet, &customers, self.script.gate_kills());
             findings.extend(progress::step("quotas", judge)?);
+            timed.push(recovery::of_requests(&recording, last_failure, &timing));
             if self.expects.contains(&Expect::NoRefusal) {
                 timed.extend(quotas::without_refusal(&statuses));
             }

@@ -56,12 +56,13 @@ impl Quotas {
         (customers, load)
     }
 
-    /// Lets the customers use the rest of their quotas, and compares what they got in all with the quota.
+    /// Lets the customers use the rest of their quotas, and compares what they got in all with the quota. Each of
+    /// the `kills` of a gate may cost one step.
     pub(super) fn judge(
         &self,
         fleet: &Fleet,
         customers: &[u16],
-        faults: usize,
+        kills: usize,
     ) -> Result<Vec<Finding>> {
         let gate = fleet.plan.hosts[0].v4();
         for &customer in customers {
@@ -82,7 +83,7 @@ impl Quotas {
         let quota = self.quota as f64;
         let most = served.clone().fold(0.0, f64::max);
         let least = served.fold(quota, f64::min);
-        let unused = (quota - least) / (quota * STEP) / faults.max(1) as f64;
+        let unused = (quota - least) / (quota * STEP);
         Ok(vec![
             Finding::new(
                 "requests above a strict quota",
@@ -90,7 +91,7 @@ impl Quotas {
                 (0.0, 0.0),
                 "requests",
             ),
-            Finding::new("unused quota for each fault", unused, (0.0, 1.0), "steps"),
+            Finding::new("unused quota", unused, (0.0, kills as f64), "steps"),
         ])
     }
 }

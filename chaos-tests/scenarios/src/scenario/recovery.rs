@@ -5,7 +5,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use super::testbed::{self, RATE};
-use crate::{clock, finding::Finding, fleet::Fleet, stage::Stage, traffic::request};
+use crate::{
+    clock,
+    finding::Finding,
+    fleet::{Fleet, Timing},
+    series::Bin,
+    stage::{Recording, Stage},
+    traffic::request,
+};
 
 /// Time after which a fleet counts as stuck, however busy the machine is.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
@@ -34,14 +41,28 @@ pub(super) fn check(fleet: &Fleet, customers: &[u16]) -> Result<Finding> {
         waiting.is_empty().then_some(())
     });
     recovered.with_context(|| format!("hosts {waiting:?} do not\n{}", fleet.logs()))?;
-    let took = (clock::boot_time() - begun).as_secs_f64();
-    let bound = (3 * fleet.timing.lease + fleet.timing.session).as_secs_f64();
-    Ok(Finding::new(
+    let took = clock::boot_time() - begun;
+    Ok(within_bound(
         "every host and gate serves again",
-        1e3 * took,
-        (0.0, 1e3 * bound),
-        "ms",
+        took,
+        &fleet.timing,
     ))
+}
+
+/// Returns the time from the end of the last fault to the last request that a gate could not decide.
+pub(super) fn of_requests(recording: &Recording, last_failure: Bin, timing: &Timing) -> Finding {
+    let ends = recording.episodes().into_iter().map(|one| one.bins.end);
+    let took = last_failure.saturating_sub(ends.max().unwrap_or_default());
+    within_bound(
+        "requests fail after the last fault",
+        Duration::from_millis(took),
+        timing,
+    )
+}
+
+fn within_bound(what: &str, took: Duration, timing: &Timing) -> Finding {
+    let bound = (3 * timing.lease + timing.session).as_secs_f64();
+    Finding::new(what, 1e3 * took.as_secs_f64(), (0.0, 1e3 * bound), "ms")
 }
 
 fn admits(fleet: &Fleet, host: usize, customers: &[u16]) -> bool {

@@ -42,7 +42,7 @@ pub(crate) enum Fault {
     Killed(TargetHost),
     /// Pauses a daemon with SIGSTOP until the end.
     Paused(TargetHost),
-    /// Stops and restarts a daemon, as for an upgrade.
+    /// Stops and restarts a daemon and its gate, as for an upgrade.
     Upgraded(TargetHost),
     /// Takes a host's link down.
     LinkDown(TargetHost),
@@ -62,6 +62,8 @@ pub(crate) enum Fault {
     AllRestarted,
     /// Kills the programs of a host, and cuts their state files short. They start at the end.
     StateCut(TargetHost),
+    /// Kills the programs of a host, and deletes their state files. They start at the end.
+    StateDeleted(TargetHost),
     /// Closes the port between a host's gate and all other gates.
     GateCut(TargetHost),
     /// Copies the data of ZooKeeper.
@@ -123,6 +125,7 @@ impl Fault {
             Self::Replaced { who, .. } => format!("replaced: {}", who.label()),
             Self::AllRestarted => "all hosts restart".to_owned(),
             Self::StateCut(who) => format!("state files cut short: {}", who.label()),
+            Self::StateDeleted(who) => format!("state files deleted: {}", who.label()),
             Self::GateCut(who) => format!("gate cut off: {}", who.label()),
             Self::Copied => "ZooKeeper is copied".to_owned(),
             Self::DataLost { is_empty: true } => "ZooKeeper comes back empty".to_owned(),
@@ -168,6 +171,20 @@ impl Fault {
         )
     }
 
+    /// Returns true if the fault ends a gate without an orderly stop.
+    pub(crate) const fn kills_gate(&self) -> bool {
+        matches!(
+            self,
+            Self::PoweredOff(_)
+                | Self::Replaced {
+                    is_orderly: false,
+                    ..
+                }
+                | Self::StateCut(_)
+                | Self::StateDeleted(_)
+        )
+    }
+
     /// Returns whether the fault changes the fleet permanently.
     pub(crate) const fn is_for_good(&self) -> bool {
         matches!(self, Self::Removed(_))
@@ -194,6 +211,7 @@ impl Fault {
             | Self::Replaced { .. }
             | Self::AllRestarted
             | Self::StateCut(_)
+            | Self::StateDeleted(_)
             | Self::Rough { .. }
             | Self::Slow { .. }
             | Self::Rate(_)

@@ -1,6 +1,6 @@
 //! Injection of faults, and their end.
 
-use std::{collections::BTreeSet, net::Ipv4Addr};
+use std::{collections::BTreeSet, fs, io, net::Ipv4Addr, path::Path};
 
 use anyhow::{Context as _, Result};
 
@@ -44,6 +44,7 @@ impl FaultInjector {
         | Fault::ShutDown(who)
         | Fault::Replaced { who, .. }
         | Fault::StateCut(who)
+        | Fault::StateDeleted(who)
         | Fault::GateCut(who)
         | Fault::WallClock(who, _)
         | Fault::NoDescriptors(who)
@@ -70,7 +71,8 @@ impl FaultInjector {
                 is_orderly: true, ..
             } => fleet.shut_down(host)?,
             Fault::AllRestarted => fleet.stop_all()?,
-            Fault::StateCut(_) => fleet.cut_state(host)?,
+            Fault::StateCut(_) => fleet.damage_state(host, cut_in_half)?,
+            Fault::StateDeleted(_) => fleet.damage_state(host, |path| fs::remove_file(path))?,
             Fault::GateCut(_) => {
                 let (one, all) = (vec![fleet.plan.hosts[host].v4()], everybody(fleet));
                 let closed =
@@ -188,7 +190,7 @@ impl FaultInjector {
                 Fault::LinkDown(_) => fleet.link(host, true)?,
                 Fault::PoweredOff(_) | Fault::ShutDown(_) => fleet.boot(host)?,
                 Fault::Replaced { .. } => fleet.boot_successor(host)?,
-                Fault::StateCut(_) => fleet.start_with_gate(host)?,
+                Fault::StateCut(_) | Fault::StateDeleted(_) => fleet.start_with_gate(host)?,
                 Fault::Rebooted(_) => {
                     fleet.boot(host)?;
                     fleet
@@ -313,6 +315,7 @@ const fn holds(fault: &Fault) -> bool {
             | Fault::ShutDown(_)
             | Fault::Replaced { .. }
             | Fault::StateCut(_)
+            | Fault::StateDeleted(_)
             | Fault::NoDescriptors(_)
             | Fault::Removed(_)
             | Fault::Cut { .. }
@@ -329,6 +332,11 @@ fn wall_clock(fleet: &Fleet, host: usize, ahead_s: i64) -> Result<()> {
     clocks
         .context("the fleet has no settable wall clocks")?
         .set(host, ahead_s)
+}
+
+fn cut_in_half(path: &Path) -> io::Result<()> {
+    let file = fs::OpenOptions::new().write(true).open(path)?;
+    file.set_len(file.metadata()?.len() / 2)
 }
 
 fn drain(fleet: &Fleet, injector: &FaultInjector, host: usize, undo: bool) -> Result<()> {

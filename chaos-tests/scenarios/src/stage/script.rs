@@ -56,9 +56,10 @@ impl Script {
         self
     }
 
-    /// Returns the number of faults.
-    pub(crate) const fn faults(&self) -> usize {
-        self.episodes
+    /// Returns the number of faults that kill a gate.
+    pub(crate) fn gate_kills(&self) -> usize {
+        let is_kill = |(_, action): &&(Duration, Action)| matches!(action, Action::Begin { fault, .. } if fault.kills_gate());
+        self.actions.iter().filter(is_kill).count()
     }
 
     /// Returns whether the script changes the fleet permanently.

@@ -4,7 +4,10 @@ use std::{
     collections::BTreeMap,
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     thread::{self, JoinHandle},
     time::Duration,
 };
@@ -12,9 +15,11 @@ use std::{
 use anyhow::{Context as _, Result};
 
 use crate::{
+    clock,
     fleet::{Plan, plan::GATE_PORT},
     interrupt::Flag,
     namespace::Namespace,
+    series::Bin,
 };
 
 /// Port of the service, on the first client.
@@ -163,32 +168,44 @@ fn serve(mut stream: &TcpStream, served: &Counts) -> io::Result<()> {
 #[derive(Debug)]
 pub(crate) struct RequestLoad {
     statuses: Counts,
+    /// The time of the latest request that a gate could not decide.
+    last_failure: Arc<AtomicU64>,
     workers: Vec<Worker>,
 }
 
 impl RequestLoad {
     pub(crate) fn start(plan: &Plan, customers: &[u16]) -> Self {
         let statuses = Counts::default();
+        let last_failure = Arc::<AtomicU64>::default();
         let workers = plan.hosts.iter().enumerate().map(|(host, site)| {
             let (gate, statuses) = (site.v4(), statuses.clone());
+            let last_failure = last_failure.clone();
             let mut customers = Vec::from(customers).into_iter().cycle().skip(host);
             Worker::start(plan.clients[0].namespace.clone(), PAUSE, move || {
                 let customer = customers.next().expect("there are customers");
+                let sent = clock::this_bin();
                 // A host that is away gives no response.
                 if let Ok(status) = request(gate, customer) {
                     statuses.add(status);
+                    if ![200, 429].contains(&status) {
+                        last_failure.fetch_max(sent, Ordering::Relaxed);
+                    }
                 }
             })
         });
         Self {
             workers: workers.collect(),
             statuses,
+            last_failure,
         }
     }
 
-    /// Ends the requests, and returns the number of responses with each status.
-    pub(crate) fn finish(self) -> BTreeMap<u16, u64> {
+    /// Ends the requests, and returns the number of responses with each status, and the time of the last failure.
+    pub(crate) fn finish(self) -> (BTreeMap<u16, u64>, Bin) {
         drop(self.workers);
-        self.statuses.read()
+        (
+            self.statuses.read(),
+            self.last_failure.load(Ordering::Relaxed),
+        )
     }
 }

@@ -15,7 +15,7 @@ use core::time::Duration;
 use weir_model::{Nanos, NodeId};
 
 use super::{parts::member::Member, state::Leader};
-use crate::{rules::Mutation, timing::lease_expiry_wait_for};
+use crate::{partitions::StrictSince, rules::Mutation, timing::lease_expiry_wait_for};
 
 /// The rest of a lease is recorded at least this many times while a member is away.
 const RECORDS_PER_ABSENCE: u32 = 8;
@@ -41,9 +41,9 @@ impl Leader {
         self.roster.lock_keepers = keepers.cloned();
     }
 
-    /// Sets the longest time for which a request counts against a strict limit. It has no bound at first.
-    pub const fn set_strict_span(&mut self, span: Duration) {
-        self.roster.strict_span = Some(span);
+    /// Sets the time since which strict limits need their counters.
+    pub const fn set_strict_since(&mut self, since: StrictSince) {
+        self.roster.strict_since = since;
     }
 
     /// Returns true if a member is being removed because of its silence.
@@ -164,11 +164,10 @@ impl Leader {
             Absence::Unacknowledged
         } else if keepers.is_some_and(|keepers| keepers.contains(&node)) {
             Absence::KeepsLock
-        } else if self.partitions.needs_files_of(
-            node,
-            self.roster.strict_span.unwrap_or(Duration::MAX),
-            now,
-        ) {
+        } else if self
+            .partitions
+            .needs_files_of(node, self.roster.strict_since)
+        {
             Absence::HasCounters
         } else {
             Absence::ForgottenIn(member.membership_end - now)

@@ -1,6 +1,9 @@
 //! Connects the [partition table](crate::partitions) to the leader's proposals and commits.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 use weir_model::{Nanos, NodeId, message::ToNode, partition::Table};
 
@@ -27,13 +30,20 @@ impl Leader {
     /// Returns the gates of the fleet.
     #[must_use]
     pub fn gates(&self, now: Nanos) -> Vec<GateView> {
-        self.partitions.view(self.timing, now)
+        self.partitions
+            .view(self.roster.strict_since, self.timing, now)
     }
 
     /// Returns the hosts whose files have missing counters, each with the number of partitions that lack them.
     #[must_use]
     pub fn awaited_hosts(&self) -> BTreeMap<NodeId, u32> {
-        self.partitions.awaited_hosts()
+        self.partitions.awaited_hosts(self.roster.strict_since)
+    }
+
+    /// Returns the hosts because of which strict limits refuse requests.
+    #[must_use]
+    pub fn blocking_hosts(&self, now: Nanos) -> BTreeSet<NodeId> {
+        (self.partitions).blocking_hosts(self.roster.strict_since, self.timing, now)
     }
 
     /// Changes rows, unless this leader's own pause may be the reason why leases have ended.

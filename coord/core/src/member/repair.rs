@@ -1,7 +1,7 @@
 //! Rule 20, *repair*: ZooKeeper was restored from an older copy, or came back empty.
 //!
-//! A node accepts no `term` and no roster that is older than one it has read. The older voters may know
-//! nothing of the present leases, and the older roster lacks floors that hosts spend. Instead a take-over writes
+//! A node accepts no `term` and no roster that is older than one it has read. The older voters may have
+//! no record of the present leases, and the older roster lacks floors that hosts spend. Instead a take-over writes
 //! the newest records again:
 //!
 //! - A leader that commits does so at once, so traffic is not affected.

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     candidacy::{Candidacy, QueuePosition},
     leader::{Input, Leader},
+    partitions::StrictSince,
     record::{LiveNode, MemberRecord, PolicyRecord, Roster, TermRecord},
     timing::Timing,
     trial::{Countdown, Trial},
@@ -85,8 +86,8 @@ pub struct Member {
     pub(super) is_fullness_logged: bool,
     is_wait_logged: bool,
     /// The hosts that keep slots of locks.
-    lock_keepers: BTreeSet<NodeId>,
-    strict_span: Duration,
+    lock_keepers: Option<BTreeSet<NodeId>>,
+    strict_since: StrictSince,
     pub(super) outputs: VecDeque<Output>,
 }
 
@@ -124,8 +125,8 @@ impl Member {
             removals: BTreeMap::new(),
             is_fullness_logged: false,
             is_wait_logged: false,
-            lock_keepers: BTreeSet::new(),
-            strict_span: Duration::MAX,
+            lock_keepers: Some(BTreeSet::new()),
+            strict_since: StrictSince::UNKNOWN,
             outputs: VecDeque::new(),
         }
     }
@@ -152,8 +153,8 @@ impl Member {
         self.campaign(now);
         self.repeat_removals(now);
         if let Some(leader) = &mut self.leader {
-            leader.set_lock_keepers(self.is_connected.then_some(&self.lock_keepers));
-            leader.set_strict_span(self.strict_span);
+            leader.set_lock_keepers(self.lock_keepers.as_ref().filter(|_| self.is_connected));
+            leader.set_strict_since(self.strict_since);
         }
         self.drive_leader(Input::Tick(work), now);
         self.advance_trial(now);
@@ -283,15 +284,14 @@ impl Member {
         }
     }
 
-    /// Sets the hosts that keep slots of locks. They are never forgotten.
-    pub fn set_lock_keepers(&mut self, keepers: &BTreeSet<NodeId>) {
-        self.lock_keepers.clone_from(keepers);
+    /// Sets the hosts that keep slots of locks, and are not forgotten; `None` while they are unknown.
+    pub fn set_lock_keepers(&mut self, keepers: Option<&BTreeSet<NodeId>>) {
+        self.lock_keepers = keepers.cloned();
     }
 
-    /// Sets the longest time for which a request counts against a strict limit. A host with the last copy of
-    /// younger counters is not forgotten.
-    pub const fn set_strict_span(&mut self, span: Duration) {
-        self.strict_span = span;
+    /// Sets the time since which strict limits need their counters. A host with their last copy is not forgotten.
+    pub const fn set_strict_since(&mut self, since: StrictSince) {
+        self.strict_since = since;
     }
 
     /// Sets the position of this node's candidacy in the queue.

@@ -57,7 +57,8 @@ pub(super) struct GateState {
     /// True if it has received a message within the last lease. Otherwise it gets no lease: a gate that only sends
     /// would keep its partitions for ever.
     is_reached: bool,
-    has_ended: bool,
+    /// The arrival of the report that its process has ended.
+    ended_at: Option<Nanos>,
     lease_end: Nanos,
     /// The start and the length of its lease in the latest proposal, until they are sent.
     pub(super) proposed: Option<(Nanos, Duration)>,
@@ -128,12 +129,6 @@ impl GateView {
 }
 
 impl Gates {
-    /// Returns the wall clock of some gate, in seconds since the Unix epoch; 0 if there is no gate.
-    pub(super) fn unix_s(&self, now: Nanos) -> u64 {
-        let any_gate = self.all.values().next();
-        any_gate.map_or(0, |state| state.unix_s(now))
-    }
-
     pub(super) fn new(rules: Rules) -> Self {
         Self {
             rules,
@@ -187,10 +182,10 @@ impl Gates {
     }
 
     /// Records that a gate's process has ended. Returns true if that is new.
-    pub(super) fn record_end(&mut self, node: NodeId, gate: GateId) -> bool {
+    pub(super) fn record_end(&mut self, node: NodeId, gate: GateId, now: Nanos) -> bool {
         let state = self.all.get_mut(&gate);
-        let state = state.filter(|state| state.gate.node == node && !state.has_ended);
-        state.map(|state| state.has_ended = true).is_some()
+        let state = state.filter(|state| state.gate.node == node && state.ended_at.is_none());
+        state.map(|state| state.ended_at = Some(now)).is_some()
     }
 
     /// Notes the leases of a new proposal. Rule 5, *anchor*, applies to them as to grants.
@@ -211,6 +206,12 @@ impl Gates {
     pub(super) fn live(&self, gate: GateId, timing: Timing, now: Nanos) -> Option<&GateState> {
         let state = self.all.get(&gate);
         state.filter(|state| state.is_live(timing, now))
+    }
+
+    /// Returns true if a gate has reported since the end of another one's process, or if that has not ended.
+    pub(super) fn has_outlived(&self, survivor: &GateState, other: GateId) -> bool {
+        let ended_at = self.all.get(&other).and_then(|state| state.ended_at);
+        ended_at <= Some(survivor.received_at)
     }
 
     /// Returns true if a gate cannot count now, and gets no new lease.
@@ -270,7 +271,7 @@ impl GateState {
             unreached: Vec::new(),
             is_cut_off: false,
             is_reached: false,
-            has_ended: false,
+            ended_at: None,
             lease_end: Nanos::ZERO,
             proposed: None,
             requests: report.requests,
@@ -282,7 +283,7 @@ impl GateState {
     }
 
     pub(super) fn is_reporting(&self, timing: Timing, now: Nanos) -> bool {
-        !self.has_ended && now - self.received_at <= timing.max_report_age()
+        self.ended_at.is_none() && now - self.received_at <= timing.max_report_age()
     }
 
     pub(super) fn is_live(&self, timing: Timing, now: Nanos) -> bool {
@@ -297,7 +298,7 @@ impl GateState {
 
     /// Returns true if it may still decide about requests.
     pub(super) fn runs(&self, timing: Timing, now: Nanos) -> bool {
-        !self.has_ended && (now < self.lease_end || self.is_reporting(timing, now))
+        self.ended_at.is_none() && (now < self.lease_end || self.is_reporting(timing, now))
     }
 
     pub(super) fn view(&self, timing: Timing, now: Nanos) -> GateView {
@@ -311,7 +312,7 @@ impl GateState {
     }
 
     pub(super) fn has_stopped(&self) -> bool {
-        self.has_ended || self.phase == GatePhase::Retired
+        self.ended_at.is_some() || self.phase == GatePhase::Retired
     }
 
     /// Returns an upper bound for its wall clock, in seconds since the Unix epoch.

@@ -9,7 +9,7 @@ use super::gates::{GateState, Gates};
 
 /// Marks the live gates outside the group as cut off. Two gates count as apart if either reports that.
 pub(super) fn mark_cut_off(gates: &mut Gates, table: &Table) {
-    // A stopping gate accepts no links, so it says nothing about the network.
+    // A stopping gate may end at any moment, so a missing link to it says nothing about the network.
     let serves = |state: &GateState| state.standing.is_some() && state.phase == GatePhase::Serving;
     let mut outside = Vec::new();
     if gates.all.values().any(|state| !state.unreached.is_empty()) {

@@ -21,6 +21,7 @@ use super::{
     heritage::{self, Offers},
     placement::Placement,
     rows,
+    strict_since::StrictSince,
 };
 use crate::{
     rules::{Mutation, Rules},
@@ -29,8 +30,6 @@ use crate::{
 
 /// The leases after W for which the first table waits for registered nodes. Then it is made without them.
 const FURTHER_LEASES: u32 = 2;
-/// More than the wall clocks of the gates may differ.
-const CLOCK_MARGIN: Duration = Duration::from_secs(10);
 
 /// The table, and the gates that report to this leader. A fleet has no table before its first gate.
 #[derive(Clone, Debug, Hash)]
@@ -103,7 +102,7 @@ impl Partitions {
     ) -> bool {
         let mut has_news = false;
         for &gate in &host.ended {
-            has_news |= self.gates.record_end(node, gate);
+            has_news |= self.gates.record_end(node, gate, now);
         }
         for report in host.reports.iter().filter(|one| one.gate.node == node) {
             if !self.catch_up(report) || !self.gates.record(report, is_drained, timing, now) {
@@ -196,7 +195,8 @@ impl Partitions {
         if census.has_news {
             groups::mark_cut_off(&mut self.gates, table);
         }
-        let unix_s = self.gates.unix_s(now);
+        let any_gate = self.gates.all.values().next();
+        let unix_s = any_gate.map_or(0, |state| state.unix_s(now));
         let heritage = table.heritage;
         let is_awaited = |gap: &Gap| {
             gap.holders.iter().any(|&(node, _)| is_member(node))
@@ -341,13 +341,13 @@ impl Partitions {
         }
     }
 
-    /// Returns the hosts whose files have missing counters, each with the number of partitions that lack them.
+    /// Returns the hosts whose files have missing counters of strict limits, each with the number of partitions that
+    /// lack them.
     #[must_use]
-    pub fn awaited_hosts(&self) -> BTreeMap<NodeId, u32> {
+    pub fn awaited_hosts(&self, since: StrictSince) -> BTreeMap<NodeId, u32> {
         let mut awaited = BTreeMap::new();
         for (_, row) in self.table.iter().flat_map(|table| &table.rows) {
-            let holders = row.gaps.iter().flat_map(|gap| &gap.holders);
-            for node in holders.map(|&(node, _)| node).collect::<BTreeSet<_>>() {
+            for node in since.missing_hosts(row).collect::<BTreeSet<_>>() {
                 *awaited.entry(node).or_default() += 1;
             }
         }
@@ -355,25 +355,47 @@ impl Partitions {
     }
 
     /// Returns true if a host may have counters of strict limits in its files that no other gate has taken over.
-    /// Such counters matter for `strict_span`.
     #[must_use]
-    pub fn needs_files_of(&self, node: NodeId, strict_span: Duration, now: Nanos) -> bool {
-        let unix_s = self.gates.unix_s(now);
-        let is_needed = |gap: &Gap| {
-            let age = Duration::from_secs(unix_s.saturating_sub(gap.until_s));
-            age <= strict_span.saturating_add(CLOCK_MARGIN)
-                && gap.holders.iter().any(|&(holder, _)| holder == node)
-        };
-        let mut rows = self.table.iter().flat_map(|table| &table.rows);
-        !strict_span.is_zero()
-            && rows.any(|(_, row)| {
-                row.gaps.iter().any(is_needed) || row.gates().any(|gate| gate.node == node)
-            })
+    pub fn needs_files_of(&self, node: NodeId, since: StrictSince) -> bool {
+        let mut rows = self.strict_rows(since);
+        rows.any(|row| {
+            since.missing_hosts(row).any(|host| host == node)
+                || row.gates().any(|gate| gate.node == node)
+        })
+    }
+
+    /// Returns the hosts because of which strict limits refuse requests: those with missing counters, and owners
+    /// that do not report or cannot write.
+    #[must_use]
+    pub fn blocking_hosts(
+        &self,
+        since: StrictSince,
+        timing: Timing,
+        now: Nanos,
+    ) -> BTreeSet<NodeId> {
+        let mut blocking = BTreeSet::new();
+        for row in self.strict_rows(since) {
+            blocking.extend(since.missing_hosts(row));
+            let owner = self.gates.live(row.owner.id, timing, now);
+            if !owner.is_some_and(|owner| owner.has_disk) {
+                blocking.insert(row.owner.node);
+            }
+        }
+        blocking
+    }
+
+    /// Returns all rows, or none if there is no strict limit.
+    fn strict_rows(&self, since: StrictSince) -> impl Iterator<Item = &Row> {
+        let tables = self
+            .table
+            .iter()
+            .filter(move |_| since != StrictSince::NO_STRICT_LIMIT);
+        tables.flat_map(|table| &table.rows).map(|(_, row)| row)
     }
 
     /// Returns the gates that run or own partitions.
     #[must_use]
-    pub fn view(&self, timing: Timing, now: Nanos) -> Vec<GateView> {
+    pub fn view(&self, since: StrictSince, timing: Timing, now: Nanos) -> Vec<GateView> {
         let running = self
             .gates
             .all
@@ -386,7 +408,7 @@ impl Partitions {
             let owner = views.entry(row.owner.id);
             let owner = owner.or_insert_with(|| GateView::silent(row.owner));
             owner.partitions += 1;
-            owner.incomplete += u32::from(!row.gaps.is_empty());
+            owner.incomplete += u32::from(since.missing_hosts(row).next().is_some());
             if let Some(backup) = row.backup.and_then(|backup| views.get_mut(&backup.gate.id)) {
                 backup.backups += 1;
             }

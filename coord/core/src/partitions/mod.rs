@@ -17,6 +17,8 @@ mod heritage;
 mod leading;
 mod placement;
 mod rows;
+mod strict_since;
 
 pub use gates::GateView;
 pub use leading::Partitions;
+pub use strict_since::StrictSince;

@@ -54,12 +54,17 @@ pub(super) fn after_failure<'g>(
         |gate| gates.rules.breaks(Mutation::HandOverUnannounced) && live(gate).is_none();
     let has_lost_backup =
         row.is_moving && backup.is_none_or(|gate| is_gone(gate) || is_unawaited(gate));
+    // Gates that were killed together are reported one after the other. The row has to keep the files of both.
+    let survivor = |gate, lost: Gate| live(gate).filter(|one| gates.has_outlived(one, lost.id));
     if !is_gone(row.owner) {
+        if !has_lost_backup {
+            return None;
+        }
         // The backup may have counted, but not without the owner's copy.
-        let owner = has_lost_backup.then(|| live(row.owner)).flatten();
+        let owner = backup.map_or_else(|| live(row.owner), |lost| survivor(row.owner, lost));
         return owner.map(|owner| appointed(row, owner.gate));
     }
-    if let Some(backup) = backup.and_then(live) {
+    if let Some(backup) = backup.and_then(|backup| survivor(backup, row.owner)) {
         return Some(appointed(row, backup.gate));
     }
     // A backup that is silent for a moment is worth the wait, and that of a moving row may count.
@@ -76,7 +81,8 @@ pub(super) fn after_failure<'g>(
     if restarted.any(|state| state.is_new(timing, now)) {
         return None;
     }
-    let spare = spare()?;
+    let spare =
+        spare().filter(|spare| row.gates().all(|lost| gates.has_outlived(spare, lost.id)))?;
     let mut next = appointed(row, spare.gate);
     let until_s = spare.unix_s(now);
     add_gap(&mut next, Gap { holders, until_s });

@@ -6,7 +6,8 @@ use weir_coord_core::trial::Trial;
 use weir_model::{PolicyVersion, experiment::Record, requests::ApiKey};
 use weir_proto::{admin::v1::Znode, partitions::decode_table};
 
-use super::tree::is_left_out;
+use super::tree::{HIGHEST_FENCE, is_left_out};
+use crate::locks::MAX_SAVED_FENCE;
 use crate::zookeeper::{
     active_policy::ActivePolicy,
     link::parse,
@@ -35,6 +36,8 @@ pub struct Contents {
     pub(super) results: BTreeMap<String, Vec<u8>>,
     /// The seed of the partition table.
     pub(super) seed: Option<[u64; 2]>,
+    /// A fence above all that locks had; 0 in a backup of an older release.
+    pub(super) highest_fence: u64,
     /// All other znodes by path, each after its parent.
     pub(super) other: Vec<(String, Vec<u8>)>,
 }
@@ -136,6 +139,9 @@ impl Contents {
             }
             (_, path::EXPERIMENT_RESULTS) => {
                 drop(self.results.insert(name.to_owned(), data.clone()))
+            }
+            (HIGHEST_FENCE, _) => {
+                self.highest_fence = parse(data).ok().filter(|fence| *fence <= MAX_SAVED_FENCE)?;
             }
             (path::PARTITIONS, _) => self.seed = decode_table(data).ok().map(|table| table.seed),
             (path, _) => {

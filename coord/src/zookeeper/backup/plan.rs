@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_model::{
     PolicyVersion,
     experiment::{Phase, Record},
+    names::join_names,
     requests::MAX_KEYS,
 };
 
@@ -17,9 +18,6 @@ use crate::zookeeper::{
     policy::{HISTORY_MAX, json},
     requests::{KeyChanges, ResultPart},
 };
-
-/// Maximum number of keys, experiments or znodes that a step names.
-const MAX_NAMED: usize = 8;
 
 /// A kind of data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +97,8 @@ pub struct Plan {
     /// then prevails.
     pub(super) keys_recovered_from_ms: Option<i64>,
     pub(super) experiments: Option<ExperimentsPlan>,
+    /// The fence above which later ones have to be.
+    pub(super) highest_fence: u64,
     /// Missing znodes, each after its parent.
     pub(super) created: Vec<(String, Vec<u8>)>,
     /// Znodes that get other data.
@@ -150,7 +150,10 @@ impl Plan {
             taken_at_ms,
             is_forced,
         };
-        let mut plan = Self::default();
+        let mut plan = Self {
+            highest_fence: backup.highest_fence,
+            ..Self::default()
+        };
         let limits = Document {
             name: "limits file",
             directory: path::POLICY,
@@ -343,7 +346,7 @@ impl Plan {
                 .collect()
         };
         let describe = |side: &Contents, ids: &[String], state: &str| {
-            let names = named(ids.iter().map(|id| side.describe_key(id)));
+            let names = join_names(ids.iter().map(|id| side.describe_key(id))).unwrap_or_default();
             format!("{} {state}: {names}", counted(ids.len(), "API key"))
         };
         let mut added = only_in(backup, fleet);
@@ -412,7 +415,7 @@ impl Plan {
             format!(
                 "{}: {}",
                 counted(names.len(), "experiment"),
-                named(names.iter().cloned())
+                join_names(names).unwrap_or_default()
             )
         };
         let is_newer = fleet.experiments_age.changed_at_ms >= backup.experiments_age.changed_at_ms;
@@ -491,7 +494,7 @@ impl Plan {
             .cloned()
             .partition(|(path, _)| present.contains_key(path));
         for (action, znodes) in [(Action::Add, &created), (Action::Replace, &overwritten)] {
-            let paths = named(znodes.iter().map(|(path, _)| path.clone()));
+            let paths = join_names(znodes.iter().map(|(path, _)| path)).unwrap_or_default();
             let description = format!("{}: {paths}", counted(znodes.len(), "znode"));
             self.step(Subject::Other, action, znodes.len(), description);
         }
@@ -523,15 +526,6 @@ const fn progress(phase: Phase) -> u8 {
 
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
-/// Joins the first [`MAX_NAMED`] names.
-fn named(names: impl ExactSizeIterator<Item = String>) -> String {
-    let more = match names.len().saturating_sub(MAX_NAMED) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    Vec::from_iter(names.take(MAX_NAMED)).join(", ") + &more
 }
 
 #[cfg(test)]

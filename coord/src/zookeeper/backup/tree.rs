@@ -28,6 +28,8 @@ const LEFT_OUT: [&str; 6] = [
     path::ROSTER,
     path::TERM,
 ];
+/// The entry of a backup with a fence above all that were given out. ZooKeeper has no such znode.
+pub(super) const HIGHEST_FENCE: &str = "/highest-fence";
 /// Number of requests without data that are under way at once. A server takes 1,000 from all its clients.
 const REQUESTS_PER_ROUND_TRIP: usize = 512;
 /// Number of attempts while documents change during the read.
@@ -50,7 +52,12 @@ impl RequestsStore {
         tokio::try_join!(self.state(), self.key_directory(), self.experiments())?;
         let mut attempts = 1;
         loop {
-            let znodes = self.read_tree().await?;
+            let mut znodes = self.read_tree().await?;
+            znodes.push(Znode {
+                path: HIGHEST_FENCE.to_owned(),
+                data: self.next_fence(0).await?.to_string().into_bytes(),
+                ..Znode::default()
+            });
             let parse = move || Contents::parse(&znodes).map(|contents| (znodes, contents));
             let parsed = tokio::task::spawn_blocking(parse).await;
             match parsed.unwrap_or_else(|error| Err(error.to_string())) {
@@ -71,7 +78,7 @@ impl RequestsStore {
         let mut parents = vec!["/".to_owned()];
         while !parents.is_empty() {
             let mut paths = self.children_of(&parents).await?;
-            paths.retain(|path| !is_left_out(path));
+            paths.retain(|path| !is_left_out(path) && path != HIGHEST_FENCE);
             self.drop_old_policies(&mut paths).await?;
             let mut level = self.persistent_among(&paths).await?;
             level.sort_by_key(|(_, stat)| stat.czxid);

@@ -52,6 +52,7 @@ impl RequestsStore {
     ///
     /// [`PolicyError`]. Some changes may have been made.
     pub async fn restore(&self, plan: Plan, author: Option<Author>) -> Result<(), PolicyError> {
+        self.next_fence(plan.highest_fence).await?;
         if !plan.keys.is_empty() {
             let directory = self.key_directory().await?;
             let is_unchanged = directory.revision.changed_at_ms() == plan.keys_found_ms;

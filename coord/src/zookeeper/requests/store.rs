@@ -5,9 +5,10 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use weir_coord_core::record::{LiveRecord, MemberRecord};
-use zookeeper_client::{Acls, CreateMode, CreateOptions, Error, MultiWriter};
+use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter};
 
 use super::copies::Copies;
+use crate::locks::FenceBase;
 use crate::zookeeper::leader_term::LeaderTerm;
 use crate::zookeeper::link::{Access, Link, parse, read_all};
 use crate::zookeeper::outcome::{Failure, explain};
@@ -108,6 +109,16 @@ impl RequestsStore {
 
     pub(in crate::zookeeper) fn access(&self) -> Access {
         Access::new(&self.link, PATIENCE)
+    }
+
+    /// Returns a fence above all that were given out, and raises later ones above `earlier`.
+    pub(in crate::zookeeper) async fn next_fence(&self, earlier: u64) -> Result<u64, PolicyError> {
+        let next = |client: Client| async move {
+            FenceBase::new(&client, "", self.acls)
+                .next_above(earlier)
+                .await
+        };
+        self.access().read(next).await.map_err(unread)
     }
 
     pub(in crate::zookeeper) fn persistent(&self) -> CreateOptions<'static> {

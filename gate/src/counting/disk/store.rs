@@ -48,6 +48,7 @@ pub(crate) struct Store {
 impl Store {
     /// Returns an empty store. The first write creates its file.
     pub(super) fn new(directory: &Path, id: StoreId) -> Self {
+        weir_durable::remove_leftovers(directory);
         Self {
             id,
             damaged: Vec::new(),

@@ -101,7 +101,7 @@ async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes
             .set_text("peers.listen", port)
             .set_text("peers.advertise", advertised)
     };
-    let fleet = Fleet::<3>::start_with(&strict_quota(100_000), behind_firewall).await;
+    let mut fleet = Fleet::<3>::start_with(&strict_quota(100_000), behind_firewall).await;
     let host = fleet.owner_of_only_key().await;
     let (apart, other) = (&fleet.gates[host], &fleet.gates[(host + 1) % 3]);
     let before = left(apart).await;
@@ -114,6 +114,10 @@ async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes
         readiness.status == 503 && readiness.body.contains("cut off"),
         "{readiness:?}"
     );
+    fleet.nodes[host].kill();
+    apart.metric_reaches("weir_gate_has_lease", 0.0).await;
+    assert_eq!(apart.page("/readyz").await.status, 503);
+    fleet.nodes[host].restart();
     victim.send_replace(None);
     apart.metric_reaches("weir_gate_ready", 1.0).await;
 }

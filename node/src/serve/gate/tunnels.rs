@@ -121,7 +121,7 @@ impl Tunnels {
             members.read_at = Some(Instant::now());
         }
         let address = members.addresses.get(&node).cloned();
-        address.ok_or_else(|| Status::not_found(format!("{node} is no live member")))
+        address.ok_or_else(|| Status::not_found(format!("{node} is not a live member")))
     }
 }
 
@@ -141,7 +141,8 @@ impl Tunnel for TunnelEntrance {
         let mut inbound = request.into_inner();
         let (slot, target) = tunnels.begin(&mut inbound).await?;
         let node = node_id(&target.node);
-        let node = node.ok_or_else(|| Status::invalid_argument("the target's host is no UUID"))?;
+        let node =
+            node.ok_or_else(|| Status::invalid_argument("the target's host is not a UUID"))?;
         let address = tunnels.address_of(node).await?;
         let channel = channel_to(node, &address, &tunnels.0.security).await;
         let channel = channel.map_err(|error| Status::unavailable(explain(&error)))?;

@@ -1,44 +1,41 @@
-//! The highest fence that this host has given out, in its state directory.
+//! The highest fence that this host has seen, in its state directory.
 
-use std::{fs, io::ErrorKind, path::Path, time::Duration};
+use std::{fs, io::ErrorKind, path::Path};
 
-use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+use tokio::sync::watch;
 use tracing::warn;
+use weir_coord::locks::MAX_SAVED_FENCE;
 
 const FILE: &str = "fence";
-/// The shortest time between two writes. Holders do not wait for them.
-const PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns the saved fence, or zero, and saves each later one that is sent.
+/// Returns the saved fence, or zero, and saves each later one that is sent. Holders do not wait for that.
 #[must_use]
 pub fn keep_highest_fence(state_dir: &Path) -> watch::Sender<u64> {
     let path = state_dir.join(FILE);
-    let saved = match fs::read_to_string(&path) {
-        Ok(text) => text
-            .trim()
-            .parse::<i64>()
-            .map_err(|error| error.to_string()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
-        Err(error) => Err(error.to_string()),
-    };
-    let saved =
-        saved.inspect_err(|error| warn!(error, path = %path.display(), "ignoring the file"));
-    let (sender, mut fences) = watch::channel(saved.unwrap_or(0).try_into().unwrap_or(0));
-    tokio::spawn(async move {
-        let mut has_failed = false;
-        while fences.changed().await.is_ok() {
-            let (text, file) = (format!("{}\n", *fences.borrow_and_update()), path.clone());
-            let saved = spawn_blocking(move || weir_durable::replace(&file, text.as_bytes())).await;
-            let saved = saved.unwrap_or_else(|error| Err(error.into()));
-            if let Err(error) = &saved {
-                if !has_failed {
-                    warn!(%error, path = %path.display(), "cannot save the highest fence; will retry");
-                }
-                fences.mark_changed();
-            }
-            has_failed = saved.is_err();
-            sleep(PAUSE).await;
-        }
+    let saved = read(&path).unwrap_or_else(|error| {
+        warn!(error, path = %path.display(), "ignoring the file of the highest fence");
+        0
     });
+    let (sender, fences) = watch::channel(saved);
+    let encode = |fence: &u64| Ok(format!("{fence}\n").into_bytes());
+    tokio::spawn(weir_durable::save_each(
+        fences,
+        encode,
+        path,
+        "the highest fence",
+    ));
     sender
+}
+
+fn read(path: &Path) -> Result<u64, String> {
+    let text = match fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
+        read => read.map_err(|error| error.to_string())?,
+    };
+    let fence = text
+        .trim()
+        .parse()
+        .ok()
+        .filter(|fence| *fence <= MAX_SAVED_FENCE);
+    fence.ok_or_else(|| format!("it does not contain a whole number up to {MAX_SAVED_FENCE}"))
 }

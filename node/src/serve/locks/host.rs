@@ -23,7 +23,7 @@ pub struct LockHost {
     pub name: String,
     /// Directories in which other programs lock too.
     pub paths: Vec<String>,
-    /// The highest fence that this host has given out.
+    /// The highest fence that this host has seen.
     pub highest_fence: watch::Sender<u64>,
 }
 

@@ -47,6 +47,18 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             declared
         },
     ),
+    long(
+        "upgrade-with-gates",
+        "Daemon and gate of one host after the other are replaced; no count is lost.",
+        |_| {
+            let mut script = flood(22_000);
+            for (turn, host) in (0..).zip(0..Needs::ORDINARY.hosts) {
+                let fault = Fault::Upgraded(TargetHost::Host(host));
+                script = script.fault(ms(3_000 + 6_000 * turn), ms(100), fault);
+            }
+            with_gates(script, vec![UTILISED, Expect::NoRefusal])
+        },
+    ),
     // The copy lacks the term that follows the leader's death.
     long(
         "zookeeper-restored",
@@ -84,11 +96,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     ),
     long(
         "state-cut",
-        "A host is killed, and finds its state files cut short.",
+        "A host is killed, and finds its state files cut short or missing.",
         |_| {
-            let script = flood(20_000)
+            let script = flood(28_000)
                 .fault(ms(3_000), ms(500), Fault::StateCut(TargetHost::Follower(0)))
-                .fault(ms(11_000), ms(500), Fault::StateCut(TargetHost::Leader));
+                .fault(ms(11_000), ms(500), Fault::StateCut(TargetHost::Leader))
+                .fault(ms(19_000), ms(500), Fault::StateDeleted(TargetHost::Leader));
             with_gates(script, vec![UTILISED])
         },
     ),

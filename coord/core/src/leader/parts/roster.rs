@@ -6,7 +6,10 @@ use core::time::Duration;
 use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId, policy::FORGETTING_LEVEL};
 
 use super::member::Member;
-use crate::record::{LiveNode, MemberRecord};
+use crate::{
+    partitions::StrictSince,
+    record::{LiveNode, MemberRecord},
+};
 
 /// A member that is being removed.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -69,8 +72,8 @@ pub(crate) struct Roster {
     pub(crate) too_old_to_forget: BTreeSet<NodeId>,
     /// The hosts that keep slots of locks; `None` while they are unknown.
     pub(crate) lock_keepers: Option<BTreeSet<NodeId>>,
-    /// The longest time for which a request counts against a strict limit; `None` while it is unknown.
-    pub(crate) strict_span: Option<Duration>,
+    /// The time since which strict limits need their counters.
+    pub(crate) strict_since: StrictSince,
 }
 
 impl Roster {

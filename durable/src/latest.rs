@@ -1,8 +1,7 @@
-//! Copies of the node's messages on disk, for a gate that starts while the node does not run.
+//! A file with the latest value of a channel.
 
 use std::{io, path::PathBuf, time::Duration};
 
-use prost::Message;
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tracing::{info, warn};
 
@@ -11,15 +10,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Writes each new value to a file, until the sender is gone. A failed write is repeated with the latest value,
 /// since the old file may have a key that is revoked. `what` names the content in the log.
-pub(super) async fn save_each(
-    mut values: watch::Receiver<impl Message>,
+pub async fn save_each<T: Clone + Send + Sync + 'static>(
+    mut values: watch::Receiver<T>,
+    encode: fn(&T) -> io::Result<Vec<u8>>,
     file: PathBuf,
     what: &str,
 ) {
     let mut has_failed = false;
     while values.changed().await.is_ok() {
-        let bytes = values.borrow_and_update().encode_to_vec();
-        let saved = save(file.clone(), bytes).await;
+        let (value, path) = (values.borrow_and_update().clone(), file.clone());
+        let saved = spawn_blocking(move || crate::replace(&path, &encode(&value)?)).await;
+        let saved = saved.unwrap_or_else(|error| Err(error.into()));
         let file = file.display();
         match &saved {
             Ok(()) if has_failed => info!(%file, "saved {what} for the next start"),
@@ -34,8 +35,4 @@ pub(super) async fn save_each(
             values.mark_changed();
         }
     }
-}
-
-async fn save(file: PathBuf, bytes: Vec<u8>) -> io::Result<()> {
-    spawn_blocking(move || weir_durable::replace(&file, &bytes)).await?
 }

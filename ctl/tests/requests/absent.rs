@@ -1,0 +1,81 @@
+//! `weir status` while members are gone.
+
+use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
+
+use super::{
+    support::{Gate, document, service, weir, with_file},
+    znodes::Znodes,
+};
+
+/// Waits until `weir status` has this exit code and this text. Returns its first line.
+#[track_caller]
+fn status_says(node: &Node, code: i32, text: &str) -> String {
+    let mut first = String::new();
+    wait_until(&format!("the status is {code} and says: {text}"), || {
+        let output = node.weir(&["status"]).output().unwrap();
+        let printed = String::from_utf8_lossy(&output.stdout);
+        printed
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .clone_into(&mut first);
+        output.status.code() == Some(code) && printed.contains(text)
+    });
+    first
+}
+
+#[test]
+fn the_status_says_why_a_member_stays_and_what_its_absence_stops() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [first, mut second, mut third] = Node::fleet(&zookeeper.connect_string());
+    let fleet = |time| format!("version = 1\n[fleet]\nforget_after = \"{time}\"\n");
+    with_file(&first, "apply -", &fleet("19s")).expect(1, &["at least 10 leases of 2s"]);
+    with_file(&first, "apply -", &fleet("1h")).text();
+    let elastic =
+        document(service(), "1") + "[[limit]]\nname = \"all\"\nquota = \"900 requests/month\"\n";
+    with_file(
+        &first,
+        "apply -",
+        &format!("{elastic}promise = \"strict\"\n"),
+    )
+    .text();
+    let mut gate = Gate::beside(&third);
+    gate.answers("/open", "", "200 1");
+    weir(&third, "lock reboot --keep -- true").text();
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    wait_until("all members have a membership lease", || {
+        znodes.children("/roster").iter().all(|member| {
+            let record = znodes
+                .read(&format!("/roster/{member}"))
+                .unwrap_or_default();
+            String::from_utf8_lossy(&record).contains("membership_lease")
+        })
+    });
+
+    third.kill();
+    gate.kill();
+    status_says(
+        &first,
+        1,
+        "node-3 is not forgotten, since it keeps the slot of a lock",
+    );
+    weir(&first, "unlock reboot node-3").text();
+    let stays = "node-3 is not forgotten, since it has the last copy of some counters";
+    let line = status_says(&first, 1, stays);
+    assert!(
+        line.starts_with("PROBLEM") && line.contains("the gate of node-3"),
+        "{line}"
+    );
+    with_file(&first, "apply - --confirm-within 10min", &elastic).text();
+    status_says(&first, 1, stays);
+    weir(&first, "confirm --document requests").text();
+    status_says(&first, 0, "node-3 will be forgotten in");
+
+    second.kill();
+    let line = status_says(&first, 1, "2 of 3 voters do not run");
+    assert!(
+        line.contains("no leader") && line.contains("weir remove"),
+        "{line}"
+    );
+    weir(&first, "status --json").expect(1, &["\"problems\"", "no leader"]);
+}
