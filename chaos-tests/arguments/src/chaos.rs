@@ -43,6 +43,7 @@ pub const SCENARIOS: &[&str] = &[
     "hosts-replaced",
     "all-restarted",
     "two-hosts",
+    "upgrade-with-gates",
     "zookeeper-restored",
     "zookeeper-emptied",
     "gate-cut-off",

@@ -66,7 +66,7 @@ async fn counters_survive_a_stop_and_a_kill() {
         }
     }
     start_again(&mut gate).await;
-    gate.logs("it is cut short after 20 bytes").await;
+    gate.logs("using only a part of the counters").await;
     assert_eq!(counted(&gate).await, 1);
 }
 

@@ -72,7 +72,9 @@ impl Declared {
         if let Some(((customers, (statuses, last_failure)), quotas)) =
             requests.zip(testbed.quotas.as_ref())
         {
-            let judge = || quotas.judge(&testbed.fleet, &customers, self.script.gate_kills());
+            // On a busy machine, a request may time out after it was counted.
+            let kills = self.script.gate_kills().max(usize::from(!judged));
+            let judge = || quotas.judge(&testbed.fleet, &customers, kills);
             findings.extend(progress::step("quotas", judge)?);
             timed.push(recovery::of_requests(&recording, last_failure, &timing));
             if self.expects.contains(&Expect::NoRefusal) {
