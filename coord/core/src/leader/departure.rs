@@ -55,7 +55,16 @@ impl Leader {
             });
             let has_given_up = has_answered && self.book.has_given_up(*node);
             let skips = self.rules.breaks(Mutation::RemoveUnacknowledged);
-            if removal.is_powered_off || has_given_up || skips {
+            // A write without an answer was applied, so the member acknowledges nothing more.
+            let was_written = removal.incarnation.is_some() && removal.is_unlisted;
+            if removal.is_powered_off || has_given_up || was_written || skips {
+                let last = self
+                    .roster
+                    .members
+                    .get(node)
+                    .and_then(|member| member.last_report);
+                let incarnation = last.map_or(Incarnation(0), |last| last.timestamp.incarnation);
+                removal.incarnation.get_or_insert(incarnation);
                 removal.is_asked = true;
                 self.commands.push_back(Command::Remove(*node));
             }
@@ -75,12 +84,11 @@ impl Leader {
             StoreOutcome::Committed => {
                 let removal = self.roster.removals.remove(&node);
                 self.book.forget_floors(node);
-                let member = self.roster.members.remove(&node);
+                self.roster.members.remove(&node);
                 self.planner.cache.0.is_outdated = true;
-                let last = member.and_then(|member| member.last_report);
-                let incarnation = last.map_or(Incarnation(0), |last| last.timestamp.incarnation);
+                let incarnation = removal.and_then(|removal| removal.incarnation);
                 let removed = RemovedMember {
-                    incarnation,
+                    incarnation: incarnation.unwrap_or(Incarnation(0)),
                     is_back: removal.is_some_and(|removal| removal.is_powered_off),
                 };
                 self.roster.removed.insert(node, removed);

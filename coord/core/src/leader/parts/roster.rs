@@ -19,6 +19,8 @@ pub(crate) struct Removal {
     pub(crate) is_forgotten: bool,
     /// True while the roster is being written.
     pub(crate) is_asked: bool,
+    /// The member's incarnation at the first such write. A later one may have started as a non-member.
+    pub(crate) incarnation: Option<Incarnation>,
     /// True if a listing of the roster lacks it already. The result of the write comes later.
     pub(crate) is_unlisted: bool,
     /// The first proposal that withdraws its unleased share. All later ones do so too.
@@ -158,6 +160,7 @@ impl Roster {
                 is_powered_off: false,
                 is_forgotten: false,
                 is_asked: false,
+                incarnation: None,
                 is_unlisted: false,
                 proposed_in: None,
             });
