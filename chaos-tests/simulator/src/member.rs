@@ -167,7 +167,7 @@ impl World {
     }
 
     pub(super) fn begin_term(&mut self, host: usize, record: TermRecord, inherited: Inherited) {
-        let table = inherited.partitions.as_ref().map(|table| table.version);
+        let table = inherited.partitions.as_ref();
         let lineage = &mut self.gates.oracle.lineage;
         lineage.record_take_over(record.term, table, self.now);
         self.drive(host, |daemon, now| {

@@ -172,6 +172,20 @@ fn a_host_with_the_state_of_an_earlier_fleet_joins_without_a_new_term() {
 }
 
 /// Each take-over lasts longer than voters wait for the first message of a leader.
+/// The kernel of the absent host spends its floor, which the new host's fleet does not reserve.
+#[test]
+fn a_fleet_that_a_new_host_begins_in_an_empty_zookeeper_gets_no_limits_from_an_old_host() {
+    for seed in 1..=SEEDS {
+        let mut world = fleet(seed, 3);
+        world.lose_zookeeper_data(true, Duration::from_secs(2));
+        world.replace(1);
+        world.kill(2, false, Duration::from_secs(15));
+        run_for(&mut world, 14_000);
+        assert_eq!(world.zookeeper.in_force.version.0, 0, "seed {seed}");
+        assert_recovers(world);
+    }
+}
+
 #[test]
 fn a_slow_zookeeper_does_not_keep_leaders_from_beginning() {
     for seed in 1..=SEEDS {

@@ -12,6 +12,8 @@ use weir_model::{
 pub(crate) struct Lineage {
     /// The newest table that each term's leader received before it began.
     received: BTreeMap<Term, Version>,
+    /// The seed of the table that each term's leader found in ZooKeeper.
+    seeds: BTreeMap<Term, [u64; 2]>,
     /// The newest table that each daemon, given by host and number, has received as a voter.
     stored: BTreeMap<(usize, u64), Version>,
     /// The time at which each term's leader took over.
@@ -24,16 +26,20 @@ pub(crate) struct Lineage {
 
 impl Lineage {
     /// Records the table in ZooKeeper at the start of a term. A repair may use the number of a term that never began.
-    pub(crate) fn record_take_over(&mut self, term: Term, table: Option<Version>, now: Nanos) {
-        self.received.insert(term, table.unwrap_or_default());
+    pub(crate) fn record_take_over(&mut self, term: Term, table: Option<&Table>, now: Nanos) {
+        self.received
+            .insert(term, table.map(|table| table.version).unwrap_or_default());
+        self.seeds.extend(table.map(|table| (term, table.seed)));
         self.taken_over_at.insert(term, now);
     }
 
-    /// Records the table that a gate offers to a new leader. A leader without a table makes all rows anew.
-    pub(crate) fn record_offered(&mut self, term: Term, table: Version) {
+    /// Records the table that a gate offers to a new leader. A leader without a table makes all rows anew, and
+    /// one with another seed cannot tell the offer from that of another fleet.
+    pub(crate) fn record_offered(&mut self, term: Term, table: &Table) {
         let has_table = self.received.get(&term) > Some(&Version::default());
-        if has_table && table.term < term {
-            self.record_received(term, table);
+        let has_same_seed = self.seeds.get(&term).is_none_or(|seed| *seed == table.seed);
+        if has_table && has_same_seed && table.version.term < term {
+            self.record_received(term, table.version);
         }
     }
 

@@ -58,7 +58,7 @@ impl World {
                 .is_some_and(|own| own.is_of_fleet_of(table));
             let members = leader.roster_records();
             if is_own && members.iter().any(|member| member.node == report.node) {
-                oracle.lineage.record_offered(leader.term(), table.version);
+                oracle.lineage.record_offered(leader.term(), table);
             }
         }
     }

@@ -264,7 +264,8 @@ impl Leader {
             .record_restart(report.node, report.timestamp.incarnation);
         self.request_promise(report.node);
         if let Some(has_reported) = self.roster.awaited.get_mut(&report.node) {
-            *has_reported = true;
+            // A node with a newer policy may have meant the leader of its earlier fleet, at the same address.
+            *has_reported |= report.policy <= self.policies.version;
         }
         if self.is_forgetting(report.node) {
             return;

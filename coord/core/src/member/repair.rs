@@ -8,7 +8,8 @@
 //! - Without a leader, a node does so once a majority of its voters confirms that it remembers the newest records.
 //!
 //! A node whose memory nobody confirms must not harm a working fleet: its state directory may be left over from
-//! an earlier fleet of the same name. It drops its memory, and joins like a restarted node.
+//! an earlier fleet of the same name. It drops its memory, and joins like a restarted node. A node with
+//! limits does so only if that fleet has limits too.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -103,6 +104,8 @@ impl Member {
         let has_limits = self.policies.recorded() > Some(PolicyVersion(0));
         let stored = self.data_loss.older_term.as_ref().or(self.term.as_ref());
         let is_led = stored.is_some_and(|one| self.data_loss.is_stored_term_led(one, timing, now));
+        // Such a fleet would get this host's limits, without the floors that the hosts of the old one spend.
+        let may_join = has_limits || self.policy_version() == PolicyVersion(0);
         if is_newest && !(is_led && has_limits) && !self.is_removed() {
             if is_free {
                 self.write_again(match self.data_loss.has_roster {
@@ -110,7 +113,7 @@ impl Member {
                     false => Repair::Term,
                 });
             }
-        } else if is_led && now - since >= timing.lease_expiry_wait() {
+        } else if is_led && may_join && now - since >= timing.lease_expiry_wait() {
             self.drop_memory(now);
         } else if now >= self.retry.until {
             self.give_way(now);
