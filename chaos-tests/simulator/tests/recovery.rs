@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use weir_coord_core::leader::Absence;
-use weir_model::{Nanos, Term};
+use weir_coord_core::{leader::Absence, record::TermRecord};
+use weir_model::{Nanos, NodeId, Term};
 use weir_sim::{Pattern, Settings, World, churn::AfterStop};
 
 const SEEDS: u64 = 5;
@@ -184,6 +184,18 @@ fn a_fleet_that_a_new_host_begins_in_an_empty_zookeeper_gets_no_limits_from_an_o
         assert_eq!(world.zookeeper.in_force.version.0, 0, "seed {seed}");
         assert_recovers(world);
     }
+}
+
+#[test]
+fn the_later_term_of_a_second_fleet_is_no_successor_of_the_first() {
+    let record = |term, voter| TermRecord {
+        term: Term(term),
+        voters: vec![NodeId::from_u128(voter)],
+        voters_since: Some(Term(1)),
+        ..TermRecord::NO_LEADER
+    };
+    assert!(record(3, 2).is_behind(&record(2, 1)));
+    assert!(!record(3, 1).is_behind(&record(2, 1)));
 }
 
 #[test]

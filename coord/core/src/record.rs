@@ -267,6 +267,8 @@ impl TermRecord {
     pub fn is_behind(&self, known: &Self) -> bool {
         match self.voters_since.zip(known.voters_since) {
             Some((own, known)) if own != known => own < known,
+            // Two fleets have each begun with a voter of their own.
+            Some(_) if self.voters != known.voters => true,
             _ => self.term < known.term || (self.term == known.term && self.leader != known.leader),
         }
     }
