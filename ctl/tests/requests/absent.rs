@@ -1,4 +1,4 @@
-//! `weir status` while members are gone.
+//! Commands while members are gone or leaving.
 
 use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
@@ -78,4 +78,15 @@ fn the_status_says_why_a_member_stays_and_what_its_absence_stops() {
         "{line}"
     );
     weir(&first, "status --json").expect(1, &["\"problems\"", "no leader"]);
+}
+
+#[test]
+fn a_command_right_after_the_removal_of_the_leader_reaches_the_next_one() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let nodes: [Node; 3] = Node::fleet(&zookeeper.connect_string());
+    let status = weir(&nodes[0], "status --json").json();
+    let leader = status["leader"]["name"].as_str().unwrap();
+    let other = &nodes[usize::from(leader == "node-1")];
+    weir(other, &format!("remove {leader}")).text();
+    with_file(other, "apply -", "version = 1\n[fleet]\nmax_members = 9\n").text();
 }

@@ -46,6 +46,8 @@ const LEADER_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two checks of that.
 const LEADER_POLL_PERIOD: Duration = Duration::from_millis(100);
+/// The response to a forwarded request at a node that does not lead. Nothing was changed.
+const LEADER_IS_CHANGING: &str = "the leader is changing";
 /// Metadata key that marks forwarded requests, which are not forwarded again.
 const FORWARDED: &str = "weir-forwarded";
 
@@ -96,8 +98,8 @@ impl AdminService {
         &self,
         daemon_request: impl Fn(oneshot::Sender<Reply<T>>) -> DaemonRequest,
         is_forwarded: bool,
+        by: Instant,
     ) -> Result<ReplySource<T>, Status> {
-        let by = Instant::now() + LEADER_WAIT_TIMEOUT;
         loop {
             let missing = match self.ask(&daemon_request).await? {
                 Reply::Complete(reply) => return Ok(ReplySource::Local(reply)),
@@ -106,6 +108,8 @@ impl AdminService {
                 Reply::NotLeader(leader) => {
                     match connect_to_leader(&leader, &self.security, is_forwarded).await {
                         Ok(leader) => return Ok(ReplySource::Leader(leader)),
+                        // The first node has to ask the new leader.
+                        Err(status) if is_forwarded => return Err(status),
                         Err(status) => status,
                     }
                 }
@@ -123,17 +127,30 @@ impl AdminService {
         &self,
         request: Request<M>,
         daemon_request: impl Fn(M, oneshot::Sender<Reply<T>>) -> DaemonRequest,
-        forward: impl AsyncFnOnce(AdminClient<Channel>, Request<M>) -> Result<Response<T>, Status>,
+        forward: impl AsyncFnOnce(AdminClient<Channel>, Request<M>) -> Result<Response<T>, Status>
+        + Copy,
     ) -> Result<Response<T>, Status> {
         let is_forwarded = is_forwarded(&request);
         let message = request.into_inner();
         let daemon_request = |reply_to| daemon_request(message.clone(), reply_to);
-        let (own, leader) = match self.find_reply_source(daemon_request, is_forwarded).await? {
-            ReplySource::Local(reply) => return Ok(Response::new(reply)),
-            ReplySource::Leader(leader) => {
-                return forward(leader, forwarded_request(message)).await;
+        let by = Instant::now() + LEADER_WAIT_TIMEOUT;
+        let (own, leader) = loop {
+            let forwarded = match self
+                .find_reply_source(daemon_request, is_forwarded, by)
+                .await?
+            {
+                ReplySource::Local(reply) => return Ok(Response::new(reply)),
+                ReplySource::Leader(leader) => {
+                    forward(leader, forwarded_request(message.clone())).await
+                }
+                ReplySource::Merged(own, leader) => break (own, leader),
+            };
+            match forwarded {
+                Err(status) if status.message() == LEADER_IS_CHANGING && Instant::now() < by => {
+                    sleep(LEADER_POLL_PERIOD).await;
+                }
+                forwarded => return forwarded,
             }
-            ReplySource::Merged(own, leader) => (own, leader),
         };
         let leaders = match connect_to_leader(&leader, &self.security, is_forwarded).await {
             Ok(leader) => forward(leader, forwarded_request(message)).await,
@@ -182,7 +199,7 @@ async fn connect_to_leader(
     is_forwarded: bool,
 ) -> Result<AdminClient<Channel>, Status> {
     if is_forwarded {
-        return Err(Status::unavailable("the leader is changing"));
+        return Err(Status::unavailable(LEADER_IS_CHANGING));
     }
     let channel = channel_to(*node, address, security)
         .await
