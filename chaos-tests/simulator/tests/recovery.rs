@@ -199,6 +199,30 @@ fn the_later_term_of_a_second_fleet_is_no_successor_of_the_first() {
 }
 
 #[test]
+fn a_follower_with_a_broken_link_does_not_replace_a_leader_whose_session_has_ended() {
+    for seed in 1..=SEEDS {
+        let mut world = fleet(seed, 3);
+        let (leader, term) = (
+            world.leader().expect("the fleet has formed"),
+            world.zookeeper.term.term,
+        );
+        let mut sessions = world.zookeeper.sessions.iter();
+        let (&session, _) = sessions
+            .find(|(_, one)| one.host == leader)
+            .expect("it is registered");
+        world.zookeeper.expire(session);
+        world.notify_watchers();
+        for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+            run_for(&mut world, 2_000);
+            let until = world.now + Duration::from_millis(1_200);
+            world.network.cut_pair(leader, follower, until);
+        }
+        run_for(&mut world, 2_000);
+        assert_eq!(world.zookeeper.term.term, term, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_slow_zookeeper_does_not_keep_leaders_from_beginning() {
     for seed in 1..=SEEDS {
         let mut world = fleet(seed, 3);

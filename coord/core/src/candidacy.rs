@@ -5,7 +5,9 @@
 //! with it for a while. The conditional write of `term` decides which node leads, and the promises
 //! of voters decide what it may grant. This module only decides when an attempt is worthwhile. A
 //! node with contact to the leader does not compete with it, wherever it is in the queue, since a
-//! ZooKeeper session may end for reasons that do not affect the protocol's ticks.
+//! ZooKeeper session may end for reasons that do not affect the protocol's ticks. After such an end
+//! the leader is behind others in the queue, so the first one asks the voters too while the leader
+//! is registered. Otherwise its own broken link would replace a working leader.
 //!
 //! Without suspicion, a dead leader is replaced only when its session ends. That is seconds after
 //! its leases ended, and meanwhile the whole fleet has its floors only.
@@ -27,6 +29,9 @@ const ANSWER_LIFETIME_TICKS: u32 = 3;
 
 /// Maximum number of times that the wait for the first message of a term is doubled.
 const MAX_DOUBLINGS: u32 = 3;
+
+/// The silence, in leases, after which the first candidate needs no confirmation. A majority of the voters may be gone.
+const LEASES_WITHOUT_CONFIRMATION: u32 = 2;
 
 /// The position of a node's candidacy in the queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -164,29 +169,30 @@ impl Candidacy {
     }
 
     /// Returns the next step at `now`, for a node that neither leads nor is taking over. `record`
-    /// is the latest known content of `term`.
+    /// is the latest known content of `term`, and `is_registered` is true if its leader has a `live` znode.
     #[must_use]
-    pub fn poll(&mut self, record: &TermRecord, now: Nanos) -> Option<Step> {
+    pub fn poll(&mut self, record: &TermRecord, is_registered: bool, now: Nanos) -> Option<Step> {
         let Some(leader) = record.leader else {
             return (self.queue_position == QueuePosition::Lowest)
                 .then_some(Step::TakeOver { instead_of: None });
         };
         let is_silent = self.suspects(record.term, now);
-        match self.queue_position {
-            QueuePosition::Lowest if is_silent || leader == self.node => {
-                Some(Step::TakeOver { instead_of: None })
+        let is_long = now - self.last_message >= self.timing.lease * LEASES_WITHOUT_CONFIRMATION;
+        let instead_of = match self.queue_position {
+            QueuePosition::Lowest
+                if leader == self.node || is_silent && (is_long || !is_registered) =>
+            {
+                return Some(Step::TakeOver { instead_of: None });
             }
-            QueuePosition::After(other) if other == leader && is_silent => {
-                self.suspicions.insert(self.node, now);
-                if self.is_confirmed(&record.voters, now) {
-                    return Some(Step::TakeOver {
-                        instead_of: Some(leader),
-                    });
-                }
-                Some(Step::Ask(record.term))
-            }
-            _ => None,
-        }
+            QueuePosition::Lowest if is_silent => None,
+            QueuePosition::After(other) if other == leader && is_silent => Some(leader),
+            _ => return None,
+        };
+        self.suspicions.insert(self.node, now);
+        Some(match self.is_confirmed(&record.voters, now) {
+            true => Step::TakeOver { instead_of },
+            false => Step::Ask(record.term),
+        })
     }
 
     fn is_confirmed(&self, voters: &[NodeId], now: Nanos) -> bool {
@@ -242,7 +248,7 @@ mod tests {
             let mut candidacy = candidacy(queue_position);
             candidacy.record_message(Term(5), ms(1_000));
             assert_eq!(
-                candidacy.poll(&record(), ms(1_499)),
+                candidacy.poll(&record(), false, ms(1_499)),
                 None,
                 "{queue_position:?}"
             );
@@ -252,29 +258,55 @@ mod tests {
     #[test]
     fn a_majority_of_voters_must_have_lost_the_leader() {
         let mut candidacy = candidacy(QueuePosition::After(node(1)));
-        assert_eq!(candidacy.poll(&record(), ms(499)), None);
-        assert_eq!(candidacy.poll(&record(), ms(500)), Some(Step::Ask(Term(5))));
+        assert_eq!(candidacy.poll(&record(), false, ms(499)), None);
+        assert_eq!(
+            candidacy.poll(&record(), false, ms(500)),
+            Some(Step::Ask(Term(5)))
+        );
         candidacy.record_answer(node(3), Term(4), true, ms(510));
         candidacy.record_answer(node(3), Term(5), false, ms(510));
         candidacy.record_answer(node(9), Term(5), true, ms(510));
-        assert_eq!(candidacy.poll(&record(), ms(520)), Some(Step::Ask(Term(5))));
+        assert_eq!(
+            candidacy.poll(&record(), false, ms(520)),
+            Some(Step::Ask(Term(5)))
+        );
         candidacy.record_answer(node(3), Term(5), true, ms(530));
         let instead_of = Some(node(1));
         assert_eq!(
-            candidacy.poll(&record(), ms(540)),
+            candidacy.poll(&record(), false, ms(540)),
             Some(Step::TakeOver { instead_of })
         );
         assert_eq!(
-            candidacy.poll(&record(), ms(900)),
+            candidacy.poll(&record(), false, ms(900)),
             Some(Step::Ask(Term(5))),
             "answers expire"
         );
     }
 
     #[test]
+    fn the_first_candidate_asks_the_voters_about_a_registered_leader() {
+        let step = Some(Step::TakeOver { instead_of: None });
+        let mut candidacy = candidacy(QueuePosition::Lowest);
+        assert_eq!(
+            candidacy.poll(&record(), true, ms(500)),
+            Some(Step::Ask(Term(5)))
+        );
+        candidacy.record_answer(node(3), Term(5), true, ms(510));
+        assert_eq!(candidacy.poll(&record(), true, ms(520)), step);
+        assert_eq!(
+            candidacy.poll(&record(), true, ms(3_999)),
+            Some(Step::Ask(Term(5)))
+        );
+        assert_eq!(candidacy.poll(&record(), true, ms(4_000)), step);
+    }
+
+    #[test]
     fn a_candidate_behind_another_follower_waits() {
         for queue_position in [QueuePosition::Queued, QueuePosition::After(node(3))] {
-            assert_eq!(candidacy(queue_position).poll(&record(), ms(9_000)), None);
+            assert_eq!(
+                candidacy(queue_position).poll(&record(), false, ms(9_000)),
+                None
+            );
         }
     }
 
@@ -282,15 +314,15 @@ mod tests {
     fn the_first_candidate_takes_over_a_vacant_or_silent_term() {
         let step = Some(Step::TakeOver { instead_of: None });
         assert_eq!(
-            candidacy(QueuePosition::Lowest).poll(&record(), ms(500)),
+            candidacy(QueuePosition::Lowest).poll(&record(), false, ms(500)),
             step
         );
         assert_eq!(
-            candidacy(QueuePosition::Lowest).poll(&record(), ms(499)),
+            candidacy(QueuePosition::Lowest).poll(&record(), false, ms(499)),
             None
         );
         assert_eq!(
-            candidacy(QueuePosition::Lowest).poll(&TermRecord::NO_LEADER, ms(0)),
+            candidacy(QueuePosition::Lowest).poll(&TermRecord::NO_LEADER, false, ms(0)),
             step
         );
     }

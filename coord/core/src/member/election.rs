@@ -51,7 +51,11 @@ impl Member {
             }
             return;
         }
-        match self.candidacy.poll(record, now) {
+        let is_registered = self
+            .live
+            .iter()
+            .any(|live| Some(live.record.node) == record.leader);
+        match self.candidacy.poll(record, is_registered, now) {
             Some(Step::TakeOver { instead_of }) => {
                 if let Some(suspect) = instead_of {
                     self.log(Event::LeaderLost(suspect));
