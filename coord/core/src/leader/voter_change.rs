@@ -81,6 +81,8 @@ impl Leader {
             }),
         };
         let is_due = match voter_change.asked {
+            // A new term would begin the wait for the gates' leases again.
+            None if !has_leaver && self.partitions.awaits_earlier_leases(self.timing, now) => false,
             None => now - voter_change.since >= delay,
             Some(asked) => now - asked >= self.timing.step_down_timeout(),
         };

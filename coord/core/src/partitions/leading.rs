@@ -182,6 +182,14 @@ impl Partitions {
         self.table.is_none() && now < self.gates.inherited_end + timing.lease * FURTHER_LEASES
     }
 
+    /// Returns true if a partition has no owner, and may get one when the leases of earlier terms have ended.
+    pub(crate) fn awaits_earlier_leases(&self, timing: Timing, now: Nanos) -> bool {
+        let mut rows = self.table.iter().flat_map(|table| &table.rows);
+        // The appointment needs a tick, and its commit another.
+        now < self.gates.inherited_end + timing.tick * 2
+            && rows.any(|(_, row)| self.gates.live(row.owner.id, timing, now).is_none())
+    }
+
     /// Replaces failed owners, and improves the placement. `is_member` is true for the hosts of the roster.
     pub fn update(&mut self, is_member: impl Fn(NodeId) -> bool, timing: Timing, now: Nanos) {
         let census = self.gates.tick(timing, now);
