@@ -81,9 +81,15 @@ impl MemberCapacity {
     pub(crate) fn new(recorded: PolicyRecord, (version, policy): (PolicyVersion, &Policy)) -> Self {
         let is_followed = recorded.version < version && recorded.version > PolicyVersion(0);
         // If the record has no number, the room in an older policy is unknown.
-        let unknown = if is_followed { 0 } else { u32::MAX };
+        let current = max_members_with_keys(policy);
+        let has_predecessor = recorded.version > PolicyVersion(1) && current < u32::MAX;
+        let unknown = if is_followed || has_predecessor {
+            0
+        } else {
+            u32::MAX
+        };
         Self {
-            current: max_members_with_keys(policy),
+            current,
             before: recorded.places.unwrap_or(unknown),
             recorded,
             asked: None,
