@@ -171,7 +171,6 @@ fn a_host_with_the_state_of_an_earlier_fleet_joins_without_a_new_term() {
     world.assert_kept();
 }
 
-/// Each take-over lasts longer than voters wait for the first message of a leader.
 /// The kernel of the absent host spends its floor, which the new host's fleet does not reserve.
 #[test]
 fn a_fleet_that_a_new_host_begins_in_an_empty_zookeeper_gets_no_limits_from_an_old_host() {
@@ -222,6 +221,7 @@ fn a_follower_with_a_broken_link_does_not_replace_a_leader_whose_session_has_end
     }
 }
 
+/// Each take-over lasts longer than voters wait for the first message of a leader.
 #[test]
 fn a_slow_zookeeper_does_not_keep_leaders_from_beginning() {
     for seed in 1..=SEEDS {

@@ -13,7 +13,7 @@ pub(super) struct Rule {
     problems: fn(&str, &str) -> Vec<String>,
 }
 
-pub(super) const RULES: [Rule; 6] = [
+pub(super) const RULES: [Rule; 7] = [
     Rule {
         name: "crates inherit the workspace's lints",
         applies: is_manifest,
@@ -78,6 +78,11 @@ pub(super) const RULES: [Rule; 6] = [
             lines_with(text, &words).collect()
         },
     },
+    Rule {
+        name: "rows of tables follow a header",
+        applies: |path| path.ends_with(".md"),
+        problems: |_, text| stray_rows(text),
+    },
 ];
 
 impl Rule {
@@ -124,6 +129,24 @@ fn versions(manifest: &str) -> Vec<String> {
     problems
 }
 
+/// Returns a problem for each run of table rows without a header. Markdown shows such rows as plain text.
+fn stray_rows(document: &str) -> Vec<String> {
+    let mut is_code = false;
+    let mut lines: Vec<(usize, &str)> = (1..).zip(document.lines()).collect();
+    lines.retain(|(_, line)| {
+        is_code ^= line.starts_with("```");
+        !is_code
+    });
+    let tables = lines.split(|(_, line)| !line.starts_with("| "));
+    tables
+        .filter_map(|rows| match rows {
+            [] => None,
+            [_, (_, second), ..] if second.contains("---") => None,
+            [(number, _), ..] => Some(format!("line {number} is a row outside a table")),
+        })
+        .collect()
+}
+
 /// Returns a problem for each line with one of the words. They are given in halves, so that this file does not
 /// contain them.
 fn lines_with(text: &str, words: &[[&str; 2]]) -> impl Iterator<Item = String> {
@@ -151,7 +174,8 @@ mod tests {
 
     #[test]
     fn each_rule_finds_its_problem_and_nothing_else() {
-        let [lints, versions, size, names, neutral, live_frames] = RULES.map(|rule| rule.name);
+        let [lints, versions, size, names, neutral, live_frames, tables] =
+            RULES.map(|rule| rule.name);
         let member = "[package]\nversion.workspace = true\n\n[lints]\nworkspace = true\n";
         let long = |lines| "x\n".repeat(lines);
         let with = |section: &str, line: &str| format!("{member}\n[{section}]\n{line}\n");
@@ -214,6 +238,13 @@ mod tests {
                 Some(live_frames),
             ),
             ("a.rs", "socket.send(frames)".to_owned(), None),
+            ("a.md", "```\n| 1\n```\n".to_owned(), None),
+            ("a.md", "| a |\n| --- |\n| 1 |\n\nText.\n".to_owned(), None),
+            (
+                "a.md",
+                "| a |\n| --- |\n\nText.\n| 1 |\n".to_owned(),
+                Some(tables),
+            ),
         ];
         for (path, text, expected) in cases {
             assert_eq!(broken(path, &text), expected, "{path}: {text}");
