@@ -92,13 +92,6 @@ impl Namespace {
         })?
     }
 
-    /// Returns whether an XDP program is attached to an interface.
-    pub fn has_xdp(&self, interface: &str) -> bool {
-        let mut show = Command::new("ip");
-        show.args(["-netns", &self.name, "link", "show", interface]);
-        command::run(&mut show).is_ok_and(|shown| shown.contains("prog/xdp"))
-    }
-
     /// Returns a command that runs in the namespace, with the process number that spawning returns.
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("nsenter");

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use nix::sys::signal::Signal;
-use weir_chaos::{clock, namespace::Namespace, process, resources};
+use weir_chaos::{clock, process, resources};
 
 use super::{allowance::Allowance, installed::Installed, kernel::XdpDrops};
 use crate::{
@@ -173,6 +173,7 @@ impl Weir {
             .arg(&bpffs)
             .arg("--admin-socket")
             .arg(file("sock"))
+            .env_remove("RUST_LOG")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(File::create(&log)?);
@@ -186,11 +187,9 @@ impl Weir {
             child,
             bpffs,
             log,
-            namespace: site.namespace.clone(),
-            interface: site.interface.clone(),
             drops: XdpDrops::at(site)?,
         };
-        daemon.wait_until_attached()?;
+        daemon.wait_until_in_force()?;
         Ok(daemon)
     }
 }
@@ -200,22 +199,20 @@ pub(super) struct Daemon {
     child: Child,
     bpffs: PathBuf,
     log: PathBuf,
-    namespace: Namespace,
-    interface: String,
     drops: XdpDrops,
 }
 
 impl Daemon {
-    fn wait_until_attached(&mut self) -> Result<()> {
-        let attached = clock::wait_for("Weir in force", IN_FORCE_WITHIN, || {
+    /// Waits until the daemon has activated its limits. The program is attached earlier, and passes all packets until then.
+    fn wait_until_in_force(&mut self) -> Result<()> {
+        let log = || fs::read_to_string(&self.log).unwrap_or_default();
+        let in_force = clock::wait_for("Weir in force", IN_FORCE_WITHIN, || {
             match self.child.try_wait() {
                 Ok(Some(status)) => Some(Err(anyhow!("weir-node ended: {status}"))),
-                _ => self.namespace.has_xdp(&self.interface).then_some(Ok(())),
+                _ => log().contains("policy in force").then_some(Ok(())),
             }
         });
-        attached
-            .flatten()
-            .with_context(|| fs::read_to_string(&self.log).unwrap_or_default())
+        in_force.flatten().with_context(log)
     }
 }
 
