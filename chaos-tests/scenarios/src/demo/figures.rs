@@ -1,6 +1,6 @@
 //! Figures of the demonstration, their bars and their JSON form.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use serde_json::{Value, json};
 
@@ -31,6 +31,8 @@ pub(crate) struct Figures {
     pub lowest_pace: f64,
     /// Pace of the last second.
     pub final_pace: f64,
+    /// Longest time in any second for which one daemon waited for a processor.
+    pub longest_cpu_wait: Duration,
     pub timing: Timing,
     pub plot: PathBuf,
     /// Duration of the run in seconds, without the build.
@@ -94,7 +96,9 @@ impl Figures {
 
     /// Returns whether time-dependent figures can be judged.
     pub(super) fn kept_pace(&self) -> bool {
-        self.judgement.pace >= MIN_PACE && self.lowest_pace >= MIN_PACE_OF_A_SECOND
+        self.judgement.pace >= MIN_PACE
+            && self.lowest_pace >= MIN_PACE_OF_A_SECOND
+            && self.longest_cpu_wait < self.timing.tick
     }
 
     /// Returns the lowest utilisation of any split, or `None` if one could not be judged.
@@ -175,6 +179,7 @@ impl Figures {
             "plot": self.plot,
             "pace": judged.pace,
             "pace_lowest": self.lowest_pace,
+            "cpu_wait_ms_longest": self.longest_cpu_wait.as_millis(),
             "judged": self.kept_pace(),
             "passed": self.passed(),
         })
@@ -218,6 +223,7 @@ mod tests {
             judgement,
             lowest_pace: 1.0,
             final_pace: 1.0,
+            longest_cpu_wait: Duration::ZERO,
             timing: Timing::default(),
             plot: PathBuf::new(),
             wall_seconds: 40.0,
@@ -270,6 +276,23 @@ mod tests {
         };
         assert!(stalled(|judged| judged.shifts[0].ticks = Some(9.0)).passed());
         assert!(!stalled(|judged| judged.over_admission = 0.006).passed());
+    }
+
+    #[test]
+    fn a_daemon_without_a_processor_for_a_tick_excuses_times_only() {
+        let passes = |wait_ms, change: fn(&mut Judgement)| {
+            let longest_cpu_wait = Duration::from_millis(wait_ms);
+            Figures {
+                longest_cpu_wait,
+                ..figures(change)
+            }
+            .passed()
+        };
+        let late = |judged: &mut Judgement| judged.phases[0].utilisation = Some(0.945);
+        assert!(!passes(99, late));
+        assert!(passes(100, late));
+        assert!(!passes(100, |judged| judged.over_admission = 0.006));
+        assert!(!passes(100, |judged| judged.recovery_ms = Some(None)));
     }
 
     #[test]

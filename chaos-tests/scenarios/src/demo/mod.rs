@@ -1,5 +1,6 @@
 //! The demonstration: hosts share one budget while traffic moves and the leader dies.
 
+mod cpu_waits;
 mod figures;
 mod limit;
 mod live;

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use weir_chaos_arguments::demo::CLIENTS;
 
 use super::{
+    cpu_waits::CpuWaits,
     figures::Figures,
     limit::{RATE, limit, limits_file},
     live, script,
@@ -72,7 +73,9 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
         .map(|site| site.name.as_str())
         .collect();
     let mut view = live::View::new(&names, RATE);
+    let mut cpu_waits = CpuWaits::of(fleet.pids().into_iter().flatten());
     let recording = stage::perform(&mut fleet, &mut stage, &script, |moment| {
+        cpu_waits.read();
         view.show(moment);
     });
     view.close();
@@ -98,6 +101,7 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
         judgement,
         lowest_pace: recording.lowest_pace(),
         final_pace: recording.final_pace(),
+        longest_cpu_wait: cpu_waits.longest,
         timing,
         plot: picture,
         wall_seconds: begun.elapsed().as_secs_f64(),

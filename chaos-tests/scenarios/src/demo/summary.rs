@@ -16,10 +16,11 @@ pub(crate) fn write(figures: &Figures) -> String {
     text.extend(figures.findings().iter().map(Finding::line));
     if !figures.kept_pace() {
         text += &format!(
-            "\n  ~ This machine was too busy: in the worst second, the clients sent only {:.1} % of their \
-             packets.\n    Figures that depend on time cannot fail in this run. Run it again when \
+            "\n  ~ This machine was too busy: in the worst seconds, the clients sent {:.1} % of their \
+             packets,\n    and a daemon waited {} ms for a processor.\n    Figures that depend on time cannot fail in this run. Run it again when \
              nothing else runs.\n",
-            figures.lowest_pace * 100.0
+            figures.lowest_pace * 100.0,
+            figures.longest_cpu_wait.as_millis()
         );
     }
     text += &format!(
