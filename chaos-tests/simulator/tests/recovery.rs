@@ -22,6 +22,18 @@ fn run_for(world: &mut World, ms: u64) {
     world.run_until_ms(world.elapsed_ms() + ms);
 }
 
+fn run_until(world: &mut World, condition: impl Fn(&World) -> bool) {
+    let deadline = world.elapsed_ms() + 20_000;
+    while !condition(world) {
+        assert!(
+            world.elapsed_ms() < deadline,
+            "seed {}",
+            world.settings.seed
+        );
+        run_for(world, 10);
+    }
+}
+
 /// Runs for a while, and asserts that these hosts never fall to their floors.
 fn assert_granted(world: &mut World, hosts: &[usize], ms: u64) {
     for _ in 0..ms / 50 {
@@ -53,6 +65,39 @@ fn hosts_that_were_replaced_do_not_vote() {
             assert_eq!(voters.len(), 3);
             assert!(voters.iter().all(|voter| world.host_of(*voter).is_some()));
         }
+        assert_recovers(world);
+    }
+}
+
+/// A new host has grants before it can vote.
+#[test]
+fn a_leaving_voter_waits_for_a_host_that_has_just_started() {
+    for seed in 1..=SEEDS * 2 {
+        let mut world = fleet(seed, 4);
+        let voters = |world: &World| -> Vec<usize> {
+            let voters = world.zookeeper.term.voters.iter();
+            voters.filter_map(|voter| world.host_of(*voter)).collect()
+        };
+        let before = voters(&world);
+        let new = (0..4)
+            .find(|host| !before.contains(host))
+            .expect("three hosts vote");
+        world.replace(new);
+        run_until(&mut world, |world| world.has_grant(new));
+        let old = before[seed as usize % 3];
+        if seed.is_multiple_of(2) {
+            world.removals.insert(old, false);
+            run_until(&mut world, |world| world.removals.is_empty());
+        } else {
+            let away = Duration::from_secs(30);
+            world.stop(old, Duration::ZERO, AfterStop::Reboot(away));
+            run_until(&mut world, |world| world.hosts[old].daemon.is_none());
+        }
+        let after = voters(&world);
+        assert!(
+            after.len() == 3 && !after.contains(&old),
+            "seed {seed}: {after:?}"
+        );
         assert_recovers(world);
     }
 }

@@ -29,7 +29,11 @@ impl Leader {
         };
         let ready = staying.iter().filter(|(_, member)| votes(member));
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| *node).collect();
-        let awaits_successor = ready.is_empty() && !staying.is_empty();
+        // A daemon that has just started has grants at once, and can take a vote after W.
+        let has_newcomer = staying.iter().any(|(node, member)| {
+            !voters.contains(node) && member.last_report.is_some_and(|last| last.abstains)
+        });
+        let awaits_successor = has_newcomer || (ready.is_empty() && !staying.is_empty());
 
         let is_removed = |voter: &NodeId| {
             self.roster.removals.contains_key(voter) || self.is_forgettable(*voter, now)
@@ -69,6 +73,13 @@ impl Leader {
             return;
         }
         let delay = match has_leaver {
+            true if has_newcomer
+                && wanted.len() == 1
+                && voters.len() > 1
+                && self.are_all_running(&voters, now) =>
+            {
+                self.timing.campaign_timeout(self.timing.lease)
+            }
             true => Duration::ZERO,
             false => self.voter_change_delay(&voters, &wanted, now),
         };
@@ -101,6 +112,14 @@ impl Leader {
             .get(&node)
             .and_then(|one| one.last_report);
         self.roster.removals.contains_key(&node) || last.is_some_and(|last| last.is_stopping)
+    }
+
+    /// Returns true if all voters take part and none is stopping, so that a removal can wait for a successor.
+    fn are_all_running(&self, voters: &[NodeId], now: Nanos) -> bool {
+        let running = self.participating(now).filter(|(node, member)| {
+            voters.contains(node) && member.last_report.is_some_and(|last| !last.is_stopping)
+        });
+        running.count() == voters.len()
     }
 
     fn dismiss_stopping_voters(&mut self, voters: &[NodeId]) {
