@@ -115,6 +115,26 @@ fn the_last_member_keeps_its_share() {
     );
 }
 
+#[test]
+fn the_last_running_member_keeps_its_share_beside_an_absent_one() {
+    let mut world = World::new(ONLY, vec![member(ONLY), member(OTHER)]);
+    world.nodes.remove(&id(OTHER));
+    world.disconnected = Some(id(OTHER));
+    world.ticks(30);
+    let remove = |number, is_powered_off| Input::Remove {
+        node: id(number),
+        is_powered_off,
+    };
+    world.leader.handle(remove(ONLY, false), world.now);
+    world.ticks(100);
+    let mut grants = world.nodes[&id(ONLY)].held();
+    assert!(grants.any(|grant| grant.effective(world.now).rate.0 > 0));
+    drop(grants);
+    world.leader.handle(remove(OTHER, true), world.now);
+    world.ticks(10);
+    assert_eq!(world.asked, [Command::Remove(id(OTHER))]);
+}
+
 /// The order in the roster does not matter: a member is not the last one just because others follow
 /// it.
 #[test]

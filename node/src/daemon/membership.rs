@@ -117,6 +117,15 @@ impl Daemon {
             let _ = reply_to.send(not_leader(elsewhere));
             return;
         }
+        let running = fleet.live().iter().map(|live| live.record.node);
+        let is_member = |node: &NodeId| fleet.members().iter().any(|one| one.node == *node);
+        if running.filter(is_member).eq([node]) {
+            let _ = reply_to.send(Reply::Refused(Status::failed_precondition(format!(
+                "{} is the only member that runs, so no other can take its vote. Start another host first",
+                member.name
+            ))));
+            return;
+        }
         fleet.remove(node, now);
         tokio::spawn(async move {
             let hint = "it has not acknowledged yet that it gave its floors back, and is removed as soon \

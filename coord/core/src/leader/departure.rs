@@ -14,7 +14,7 @@
 //! If other members got a floor before its holder has acknowledged giving it up, both would spend
 //! it for ever, since floors do not end.
 
-use weir_model::{Generation, Incarnation, NodeId};
+use weir_model::{Generation, Incarnation, Nanos, NodeId};
 
 use super::{
     parts::roster::{AdmissionStage, RemovedMember},
@@ -23,6 +23,15 @@ use super::{
 use crate::{record::StoreOutcome, rules::Mutation};
 
 impl Leader {
+    /// Starts an operator's removal of a member. The last running member stays: it would give up its share, but
+    /// no other member could take its vote.
+    pub(super) fn begin_removal(&mut self, node: NodeId, is_powered_off: bool, now: Nanos) {
+        let stays = |(other, _)| other != node && !self.roster.removals.contains_key(&other);
+        if is_powered_off || !self.voters.contains(node) || self.participating(now).any(stays) {
+            self.roster.remove(node, is_powered_off);
+        }
+    }
+
     /// Continues with each member that is being removed.
     pub(super) fn advance_removals(&mut self) {
         let removals = &self.roster.removals;

@@ -242,7 +242,7 @@ impl Leader {
             Input::Remove {
                 node,
                 is_powered_off,
-            } => self.roster.remove(node, is_powered_off),
+            } => self.begin_removal(node, is_powered_off, now),
             Input::Prepare(version, policy) => self.prepare_policy(version, policy, now),
             Input::Policy(version, policy) => self.policy_in_force(version, policy),
             Input::Recorded(record) => self.policies.capacity.set_recorded(record),
