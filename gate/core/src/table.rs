@@ -33,8 +33,8 @@ pub(crate) struct Table {
     max_keys: usize,
     /// The partition that was swept last.
     cursor: u8,
-    /// Returns the time after which a counter can be removed.
-    lifetime: fn(Counter, Time) -> Duration,
+    /// Number of keys below which a window stays until it has ended on every gate's clock.
+    lingering_below: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,14 +51,23 @@ impl Table {
             total: 0,
             max_keys,
             cursor: 0,
-            lifetime: Counter::lifetime,
+            lingering_below: 0,
         }
     }
 
     /// Returns a table for strict limits.
     pub(crate) fn strict(max_keys: usize) -> Self {
         Self {
-            lifetime: Counter::strict_lifetime,
+            lingering_below: usize::MAX,
+            ..Self::new(max_keys)
+        }
+    }
+
+    /// Returns a table for the elastic limits of a fleet, whose partitions may move to a gate with a slower clock.
+    /// It keeps ended windows only while it is less than half full, so that they displace no new key.
+    pub(crate) fn elastic_in_fleet(max_keys: usize) -> Self {
+        Self {
+            lingering_below: max_keys / 2,
             ..Self::new(max_keys)
         }
     }
@@ -143,9 +152,10 @@ impl Table {
     /// Returns false if there is no room.
     pub(crate) fn put(&mut self, key: Key, counter: Counter, now: Time) -> bool {
         let is_full = self.is_full();
+        let lifetime = self.lifetime();
         match self.shards[key.partition().index()].counters.get_mut(&key) {
             Some(stored) => *stored = counter,
-            None if (self.lifetime)(counter, now).is_zero() => {}
+            None if lifetime(counter, now).is_zero() => {}
             None if is_full => return false,
             None => self.insert(key, counter, now),
         }
@@ -164,6 +174,7 @@ impl Table {
         if self.total == 0 {
             return;
         }
+        let lifetime_of = self.lifetime();
         let mut visited = 0;
         for _ in 0..PARTITIONS {
             self.cursor = self.cursor.wrapping_add(1);
@@ -174,7 +185,7 @@ impl Table {
             visited += shard.counters.len();
             let mut shortest = MAX_SWEEP_INTERVAL;
             shard.counters.retain(|key, counter| {
-                let lifetime = (self.lifetime)(*counter, now);
+                let lifetime = lifetime_of(*counter, now);
                 if lifetime.is_zero() {
                     self.groups[key.group()] -= 1;
                     self.total -= 1;
@@ -201,6 +212,14 @@ impl Table {
         assert!(self.total <= self.max_keys.saturating_mul(2));
     }
 
+    /// Returns the function for the time after which a counter can be removed.
+    fn lifetime(&self) -> fn(Counter, Time) -> Duration {
+        match self.total < self.lingering_below {
+            true => Counter::strict_lifetime,
+            false => Counter::lifetime,
+        }
+    }
+
     fn is_full(&self) -> bool {
         self.total >= self.max_keys.saturating_mul(2)
     }
@@ -210,11 +229,58 @@ impl Table {
     }
 
     fn insert(&mut self, key: Key, counter: Counter, now: Time) {
+        let expires_at = now.monotonic.saturating_add(self.lifetime()(counter, now));
         let shard = &mut self.shards[key.partition().index()];
         shard.counters.insert(key, counter);
-        let expires_at = now.monotonic.saturating_add((self.lifetime)(counter, now));
         shard.sweep_at = shard.sweep_at.min(expires_at);
         self.groups[key.group()] += 1;
         self.total += 1;
+        if self.total == self.lingering_below {
+            for shard in &mut self.shards {
+                shard.sweep_at = now.monotonic;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::num::NonZeroU64;
+
+    use super::*;
+    use crate::limit::Limit;
+
+    fn at(ms: u64) -> Time {
+        let unix = Duration::from_millis(ms);
+        Time {
+            monotonic: unix,
+            unix,
+        }
+    }
+
+    fn hit(table: &mut Table, key: u64, ms: u64) -> Verdict {
+        let seconds = NonZeroU64::MIN;
+        let charge = Charge::new(Key([key << 56, 0]), Limit::Quota { seconds, quota: 1 }, 1);
+        table.charge(charge, Excess::Dropped, at(ms)).verdict
+    }
+
+    #[test]
+    fn an_ended_window_stays_for_a_gate_with_a_slower_clock() {
+        let mut table = Table::elastic_in_fleet(8);
+        assert_eq!(hit(&mut table, 1, 10_500), Verdict::Within);
+        table.sweep(at(12_900));
+        assert_eq!(hit(&mut table, 1, 10_900), Verdict::Over);
+        table.sweep(at(13_000));
+        assert_eq!(table.len(), 0);
+    }
+
+    #[test]
+    fn ended_windows_displace_no_new_key() {
+        let mut table = Table::elastic_in_fleet(8);
+        for key in 0..11 {
+            let ms = if key < 3 { 10_500 } else { 11_500 };
+            assert_eq!(hit(&mut table, key, ms), Verdict::Within, "{key}");
+        }
+        assert_eq!(hit(&mut table, 11, 11_500), Verdict::TooManyKeys);
     }
 }

@@ -102,6 +102,7 @@ impl Engine {
     ) -> Self {
         let mut engine = Self::new(me, max_keys);
         engine.ownership = Ownership::Fleet(Box::new(Fleet::new(store)));
+        engine.counts.elastic = Table::elastic_in_fleet(max_keys);
         for record in saved {
             let (key, counter) = (record.key, record.counter.imported(now));
             if record.kind == RecordKind::Elastic {
