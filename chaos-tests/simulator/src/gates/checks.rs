@@ -18,6 +18,8 @@ use crate::{faults::RECOVERY_TICKS, world::World};
 const MAX_LEASE_AGE: Duration = Duration::from_millis(450);
 /// The time after a commit from which a gate without its row has lost the message.
 const MAX_ROW_DELAY: Duration = Duration::from_millis(20);
+/// The time after which a move between healthy gates is stuck. Partitions also move to follow the traffic.
+const MAX_MOVE_TIME: Duration = Duration::from_millis(300);
 
 /// Returns true if a gate takes requests.
 fn is_active(process: &&Process) -> bool {
@@ -266,11 +268,15 @@ impl World {
         let members = self.gates.processes.values().filter(|one| is_member(one));
         let is_stuck = |&partition: &usize| {
             let mut members = members.clone().peekable();
+            let changed_at = self.gates.oracle.histories[partition].changed_at;
             members.peek().is_some()
-                && (self.owners(partition).is_empty()
-                    || self.row(partition).is_none_or(|row| {
-                        row.is_moving || members.any(|one| row.awaits(one.store))
-                    }))
+                && self.row(partition).is_none_or(|row| {
+                    let lacks_owner = match row.is_moving {
+                        true => self.now - changed_at > MAX_MOVE_TIME,
+                        false => self.owners(partition).is_empty(),
+                    };
+                    lacks_owner || members.any(|one| row.awaits(one.store))
+                })
         };
         if let Some(partition) = (0..USED_PARTITIONS).find(is_stuck) {
             let details = format!(
