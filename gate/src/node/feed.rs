@@ -62,8 +62,12 @@ pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> In
                 warn!(%socket, reason, "cannot reach weir-node; the last document and keys stay in force");
                 if feed.in_force.borrow().keys.is_none() {
                     let saved = fs::read(&file).unwrap_or_default();
-                    feed.apply(FeedUpdate::decode(&*saved).unwrap_or_default())
-                        .await;
+                    match FeedUpdate::decode(&*saved) {
+                        Ok(update) => feed.apply(update).await,
+                        Err(error) => {
+                            warn!(file = %file.display(), %error, "the saved document and keys are damaged; waiting for weir-node")
+                        }
+                    }
                 }
             }
             Err(_) => {}

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 use weir_gate_core::{Key, Record, RecordKind};
 use weir_model::partition::{StoreId, Table};
 
@@ -94,6 +94,10 @@ impl Store {
             }
             return Ok(content.records);
         }
+        info!(
+            directory = %self.directory.display(),
+            "found no file of counters to continue; starting a new one, with the copies of other gates"
+        );
         Ok(Vec::new())
     }
 

@@ -32,6 +32,9 @@ fn read(path: &Path) -> Result<u64, String> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
         read => read.map_err(|error| error.to_string())?,
     };
+    if !text.ends_with('\n') {
+        warn!(path = %path.display(), "the file of the highest fence has no line end, and may be cut short");
+    }
     let fence = text
         .trim()
         .parse()
