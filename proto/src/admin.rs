@@ -158,7 +158,7 @@ impl v1::GateState {
                  damaged, `weir remove` each such host, and the quotas of these partitions begin anew"
             ))
         } else if !self.live {
-            Some("it does not report to the leader".to_owned())
+            Some("it does not report to the leader; start it, or read its log".to_owned())
         } else if self.lacks_disk {
             Some(
                 "it cannot write its state directory; strict limits refuse the keys that it owns"

@@ -119,10 +119,15 @@ fn ask_requests<T>(
 
 /// Returns the version of the requests file on the answering node; `None` if it has none, or does not say.
 fn requests_version(cli: &Cli) -> Option<u64> {
+    ask_requests_version(cli).filter(|version| *version > 0)
+}
+
+/// Returns the version of the requests file, which is 0 without a file; `None` if the node does not respond.
+fn ask_requests_version(cli: &Cli) -> Option<u64> {
     let reply = ask_requests(cli, async |mut client| {
         client.document(DocumentRequest {}).await
     });
-    Some(reply.ok()?.version).filter(|version| *version > 0)
+    Some(reply.ok()?.version)
 }
 
 /// Connects to the daemon and runs `conversation` with the client.

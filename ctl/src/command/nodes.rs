@@ -30,6 +30,11 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         }
         gates.print_gates();
         gates.print_error();
+        if !nodes.nodes.iter().any(|node| node.is_leader) {
+            eprintln!(
+                "note: no member leads, so this list may be incomplete; `weir status` says why"
+            );
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

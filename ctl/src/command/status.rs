@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, gates::Gates, print_json, requests_version};
+use super::{ask, ask_requests_version, gates::Gates, print_json, requests_version};
 use crate::{
     FAILED,
     cli::Cli,
@@ -32,11 +32,24 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     // Without a leader, the gates' problems only follow from that.
     let of_gates =
         problems::of_gates(&reply.members, gates.figures()).filter(|_| !reply.lacks_leader);
+    let has_old_file = gates.figures().gates.iter().any(|gate| gate.version > 0)
+        && ask_requests_version(cli) == Some(0);
+    let lacks_leader = reply.lacks_leader;
     let mut status = Status::from(reply);
+    status
+        .problems
+        .extend(has_old_file.then(|| problems::LOST_REQUESTS_FILE.to_owned()));
     status.problems.extend(of_gates);
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
+        if lacks_leader {
+            // The node that holds the term commits nothing.
+            status.leader = None;
+            for member in &mut status.members {
+                member.is_leader = false;
+            }
+        }
         let requests = (status.policy_version == 0)
             .then(|| requests_version(cli))
             .flatten();

@@ -6,6 +6,10 @@ use weir_model::{
 };
 use weir_proto::admin::v1;
 
+/// The problem of a fleet that has begun anew while its gates ran.
+pub(crate) const LOST_REQUESTS_FILE: &str = "the fleet has no requests file, so gates go on with their last one, and refuse \
+     all API keys; run `weir restore FILE`, or `weir apply FILE` and `weir key add`";
+
 /// Returns the problems of leader, roster and packet limits, the worst first.
 pub(super) fn of_fleet(status: &v1::StatusReply) -> Vec<String> {
     let broken = status.limits.iter().filter(|limit| !limit.promise_kept);

@@ -1,9 +1,11 @@
 //! Commands while members are gone or leaving.
 
+use std::fs;
+
 use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use super::{
-    support::{Gate, document, service, weir, with_file},
+    support::{Gate, add_key, document, lone_node, service, weir, with_file},
     znodes::Znodes,
 };
 
@@ -78,6 +80,43 @@ fn the_status_says_why_a_member_stays_and_what_its_absence_stops() {
         "{line}"
     );
     weir(&first, "status --json").expect(1, &["\"problems\"", "no leader"]);
+    weir(&first, "status").expect(1, &["leader       none"]);
+    weir(&first, "nodes").expect(0, &["no member leads"]);
+}
+
+#[test]
+fn the_only_running_member_is_not_removed() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let mut nodes: [Node; 2] = Node::fleet(&zookeeper.connect_string());
+    let voter = usize::from(weir(&nodes[0], "voters").text().contains("node-2"));
+    nodes[1 - voter].kill();
+    status_says(&nodes[voter], 0, "gone");
+    weir(&nodes[voter], &format!("remove node-{}", voter + 1))
+        .fails_with("the only member that runs");
+}
+
+#[test]
+fn the_status_names_what_a_fleet_lacks_that_has_begun_anew() {
+    let mut zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let mut node = lone_node(&zookeeper, "");
+    with_file(&node, "apply -", &document(service(), "1")).text();
+    let key = add_key(&node, "acme");
+    let gate = Gate::beside(&node);
+    gate.answers("/closed", &key, "200 acme");
+    let backup = weir(&node, "backup -").text();
+
+    node.kill();
+    fs::remove_dir_all(node.path("state")).unwrap();
+    fs::create_dir(node.path("state")).unwrap();
+    fs::write(node.path("state/fence"), "12").unwrap();
+    zookeeper.restart_empty().unwrap();
+    node.restart();
+    gate.answers("/closed", &key, "401");
+    status_says(&node, 1, "the fleet has no requests file");
+    assert!(node.log().contains("may be cut short"));
+    with_file(&node, "restore -", &backup).text();
+    gate.answers("/closed", &key, "200 acme");
+    status_says(&node, 0, "version 1 of the requests file");
 }
 
 #[test]

@@ -80,10 +80,11 @@ fn keys_and_routes_outlast_each_process_and_zookeeper() {
     let mut zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [one, mut two] = Node::fleet(&zookeeper.connect_string());
     let service = service();
-    weir(&one, "key add partners acme").fails_with("no [[auth]] \"partners\" with api_keys");
+    weir(&one, "key add partners acme").fails_with("the fleet has no requests file");
     for mark in ["first", "second"] {
         with_file(&one, "apply -", &document(service, mark)).text();
     }
+    weir(&one, "key add staff acme").fails_with("no [[auth]] \"staff\" with api_keys");
     let mut gate = Gate::beside(&two);
     let add = |customer| {
         weir(&one, &format!("key add partners {customer}"))

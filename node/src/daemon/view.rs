@@ -509,14 +509,12 @@ impl View<'_> {
     /// Returns every limit on every node if this node leads, otherwise on this node alone.
     pub(super) fn nodes(&self) -> v1::NodesReply {
         let leads = self.leader();
-        let is_leader = leads.is_some();
+        let fleet = self.coordination.fleet();
+        let lacks_leader = fleet.is_some_and(|fleet| fleet.lacks_leader(self.clock.steady()));
+        let is_leader = leads.is_some() && !lacks_leader;
         let leader = leads.unwrap_or_else(|| self.local_view());
         let nodes = self.node_rows(&leader, is_leader, |member| self.node_limits(member));
-        let live = self
-            .coordination
-            .fleet()
-            .into_iter()
-            .flat_map(|fleet| fleet.live());
+        let live = fleet.into_iter().flat_map(|fleet| fleet.live());
         let versions = live.map(|live| (live.record.node.to_string(), live.record.version.clone()));
         v1::NodesReply {
             nodes,

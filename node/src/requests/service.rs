@@ -109,9 +109,13 @@ impl Requests for RequestsService {
         let v1::AddKeyRequest { key, author } = request.into_inner();
         let key = ApiKey::try_from(key.unwrap_or_default());
         let key = key.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let in_force = copy
-            .version(copy.store.state().await.map_err(status)?.version)
-            .await?;
+        let version = copy.store.state().await.map_err(status)?.version;
+        if version.0 == 0 {
+            return Err(Status::invalid_argument(
+                "the fleet has no requests file; run `weir apply FILE` or `weir restore FILE` first",
+            ));
+        }
+        let in_force = copy.version(version).await?;
         let checked = key.check(&in_force.requests, copy.stored_keys().await?.len());
         checked.map_err(|error| Status::invalid_argument(error.to_string()))?;
         copy.store.add_key(&key).await.map_err(status)?;
