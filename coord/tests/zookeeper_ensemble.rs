@@ -111,7 +111,10 @@ async fn the_term_survives_a_lost_quorum_and_the_session_does_not() {
     node.until_event(Event::Disconnected).await;
     let outcome = node.admit(member(1)).await;
     assert_eq!(outcome, StoreOutcome::Unknown, "no server could answer");
-    node.until_event(Event::SessionExpired).await;
+    // The session may have expired while the write waited.
+    if !node.saw(&Event::SessionExpired) {
+        node.until_event(Event::SessionExpired).await;
+    }
     for server in [0, 1] {
         ensemble.restart(server).expect("a server");
     }
