@@ -258,8 +258,11 @@ impl Servers {
         tracing::warn!(server = %name, reason, "cannot use this ZooKeeper server; `[zookeeper] servers` names it");
         known.failures.insert(server, reason);
         let all = known.failures.iter();
-        let all =
-            all.map(|(server, reason)| format!("{}: {reason}", self.settings.servers()[*server]));
+        let all = all.map(|(server, reason)| {
+            // A failed connection names its address, which is often the server's name.
+            let prefix = format!("{}: ", self.settings.servers()[*server]);
+            format!("{prefix}{}", reason.strip_prefix(&prefix).unwrap_or(reason))
+        });
         let reason = all.collect::<Vec<_>>().join("; ");
         self.outbox.publish(Event::Unreachable { reason });
     }
