@@ -22,7 +22,7 @@ const MAX_ROW_DELAY: Duration = Duration::from_millis(20);
 const MAX_MOVE_TIME: Duration = Duration::from_millis(300);
 
 /// Returns true if a gate takes requests.
-fn is_active(process: &&Process) -> bool {
+pub(super) fn is_active(process: &&Process) -> bool {
     !matches!(process.stage.0, Stage::Starting | Stage::Retired)
 }
 

@@ -101,6 +101,7 @@ impl World {
             self.gates.oracle.is_undisturbed = false;
             self.gates.hosts[host].starts_at = self.now + back_after;
             self.remove_process(gate);
+            self.observe_health();
         }
     }
 

@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, time::Duration};
 
 use weir_gate_core::GateId;
 
-use super::limits::USED_PARTITIONS;
+use super::{checks::is_active, limits::USED_PARTITIONS};
 use crate::world::World;
 
 /// The time in which links end, gates report that, and partitions move.
 const MAX_REGROUPING: Duration = Duration::from_secs(9);
 
-/// The running gates, and the pairs of hosts whose gates are apart.
+/// The gates that take requests, and the pairs of hosts whose gates are apart.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Split {
     gates: Vec<GateId>,
@@ -49,7 +49,7 @@ impl World {
             self.gates.split = None;
             return;
         }
-        let gates = self.gates.matching(|_| true);
+        let gates = self.gates.matching(|one| is_active(&one));
         let split = Split { gates, apart };
         let known = self.gates.split.take().filter(|(known, _)| *known == split);
         let since = known.map_or(self.now, |(_, since)| since);
@@ -60,7 +60,11 @@ impl World {
     }
 
     fn check_owners_in_group(&mut self, split: &Split) {
-        let hosts: Vec<_> = self.gates.processes.values().map(|one| one.host).collect();
+        let hosts: Vec<_> = split
+            .gates
+            .iter()
+            .map(|gate| self.gates.processes[gate].host)
+            .collect();
         let rows = (0..USED_PARTITIONS).filter_map(|partition| self.row(partition));
         let owners: Vec<_> = rows
             .map(|row| self.index_of_node[&row.owner.node])
