@@ -150,6 +150,30 @@ fn five_voters_shrink_to_three_when_two_stay_away() {
     assert_recovers(world);
 }
 
+/// The copy is made between the write of a term and its leader's record of the policy.
+#[test]
+fn a_leader_writes_a_policy_again_that_its_own_term_names() {
+    for seed in 1..=SEEDS {
+        let mut world = fleet(seed, 3);
+        let older = world.zookeeper.in_force;
+        world.write_policy();
+        run_for(&mut world, 3_000);
+        let leader = world.leader().expect("the fleet has formed");
+        world.kill(leader, false, Duration::from_secs(1));
+        run_for(&mut world, 8_000);
+        let newer = std::mem::replace(&mut world.zookeeper.in_force, older);
+        assert_eq!(world.zookeeper.term.policy, newer.version);
+        world.back_up_zookeeper();
+        world.lose_zookeeper_data(false, Duration::from_secs(2));
+        assert_granted(&mut world, &[0, 1, 2], 6_000);
+        assert_eq!(
+            world.zookeeper.in_force.version, newer.version,
+            "seed {seed}"
+        );
+        assert_recovers(world);
+    }
+}
+
 #[test]
 fn a_running_leader_writes_lost_data_again_without_a_gap() {
     for seed in 1..=SEEDS * 2 {

@@ -245,7 +245,12 @@ impl Leader {
     /// The record is needed because voters may lose the policy. If a majority of them restarts and
     /// then abstains for W, the leases in the lost registers have ended, but a budget does not end.
     pub fn is_promised(&self, limit: LimitId) -> bool {
-        self.policies.unrecorded.is_none() && self.is_acknowledged(limit)
+        self.has_recorded_policy() && self.is_acknowledged(limit)
+    }
+
+    /// Returns true once ZooKeeper has named this leader's policy as active. It does not write that again.
+    pub(crate) const fn has_recorded_policy(&self) -> bool {
+        self.policies.unrecorded.is_none()
     }
 
     /// Returns true if no node exceeds the budget of a limit, as long as a majority of voters

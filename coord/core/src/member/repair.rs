@@ -120,9 +120,12 @@ impl Member {
         }
     }
 
-    /// Returns true if this host has a newer policy than ZooKeeper and the leader that it names.
+    /// Returns true if this host has a newer policy than ZooKeeper, and the leader is not about to store it.
     pub(super) fn has_lost_policy(&self) -> bool {
-        let of_leader = self.term.as_ref().map(|record| record.policy);
+        let of_leader = match &self.leader {
+            Some(leader) if leader.has_recorded_policy() => Some(PolicyVersion(0)),
+            _ => self.term.as_ref().map(|record| record.policy),
+        };
         let stored = self.policies.recorded().zip(of_leader);
         stored.is_some_and(|(recorded, of_leader)| recorded.max(of_leader) < self.policy_version())
     }
