@@ -1,20 +1,29 @@
 //! A fleet of hosts on loopback.
 
-use std::fs;
+use std::{fs, sync::LazyLock, thread::available_parallelism};
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use weir_testkit::{Node, Options, ZooKeeperServer};
 
 use crate::gateway::support::{Backend, Gate, free_address, until};
 
 const PARTITIONS: f64 = 256.0;
+/// Maximum number of hosts for each CPU. Further tests wait. Unoptimised hosts under traffic need so much of a
+/// busy machine that more of them miss their leases for as long as they run.
+const MAX_HOSTS_PER_CPU: usize = 3;
+
+static ROOM: LazyLock<Semaphore> = LazyLock::new(|| {
+    Semaphore::new(MAX_HOSTS_PER_CPU * available_parallelism().map_or(1, usize::from))
+});
 
 pub(super) struct Fleet<const HOSTS: usize> {
     pub gates: [Gate; HOSTS],
     pub nodes: [Node; HOSTS],
     pub backend: Backend,
     _zookeeper: ZooKeeperServer,
+    room: SemaphorePermit<'static>,
 }
 
 /// Prepares a gate beside a node.
@@ -46,6 +55,8 @@ impl<const HOSTS: usize> Fleet<HOSTS> {
 
     /// Like [`Fleet::start`], for settings that depend on the gate's node.
     pub(super) async fn start_with(limits: &str, change: impl Fn(Gate, &Node) -> Gate) -> Self {
+        const { assert!(HOSTS <= MAX_HOSTS_PER_CPU) };
+        let room = ROOM.acquire_many(HOSTS as u32).await.unwrap();
         let backend = Backend::echo().await;
         let (zookeeper, nodes) = nodes_with(&backend.requests(limits)).await;
         let mut gates = nodes.each_ref().map(|node| change(gate_beside(node), node));
@@ -58,6 +69,7 @@ impl<const HOSTS: usize> Fleet<HOSTS> {
             nodes,
             backend,
             _zookeeper: zookeeper,
+            room,
         };
         fleet.settled(0..HOSTS).await;
         fleet
@@ -76,6 +88,7 @@ impl<const HOSTS: usize> Fleet<HOSTS> {
             nodes,
             backend: self.backend,
             _zookeeper: zookeeper,
+            room: self.room,
         }
     }
 
