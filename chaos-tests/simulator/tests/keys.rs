@@ -71,7 +71,7 @@ fn no_key_is_above_its_limit_whatever_happens() {
 /// Guarantee 1.
 #[test]
 fn no_key_is_above_its_limit_while_hosts_take_places_of_others() {
-    let fleets = [(3, 1, 40), (5, 2, 40), (8, 4, 20)];
+    let fleets = [(3, 1, 40), (5, 2, 40), (8, 4, 40)];
     let fleets = fleets
         .into_iter()
         .flat_map(|fleet| [(fleet, false), (fleet, true)]);
