@@ -73,8 +73,8 @@ impl Declared {
             requests.zip(testbed.quotas.as_ref())
         {
             // On a busy machine, a request may time out after it was counted.
-            let kills = self.script.gate_kills().max(usize::from(!judged));
-            let judge = || quotas.judge(&testbed.fleet, &customers, kills);
+            let steps = self.script.missed_hand_overs().max(usize::from(!judged));
+            let judge = || quotas.judge(&testbed.fleet, &customers, steps);
             findings.extend(progress::step("quotas", judge)?);
             timed.push(recovery::of_requests(&recording, last_failure, &timing));
             if self.expects.contains(&Expect::NoRefusal) {

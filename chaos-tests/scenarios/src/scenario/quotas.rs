@@ -56,13 +56,13 @@ impl Quotas {
         (customers, load)
     }
 
-    /// Lets the customers use the rest of their quotas, and compares what they got in all with the quota. Each of
-    /// the `kills` of a gate may cost one step.
+    /// Lets the customers use the rest of their quotas, and compares what they got in all with the quota. At most
+    /// `steps` may go unused.
     pub(super) fn judge(
         &self,
         fleet: &Fleet,
         customers: &[u16],
-        kills: usize,
+        steps: usize,
     ) -> Result<Vec<Finding>> {
         let gate = fleet.plan.hosts[0].v4();
         for &customer in customers {
@@ -91,7 +91,7 @@ impl Quotas {
                 (0.0, 0.0),
                 "requests",
             ),
-            Finding::new("unused quota", unused, (0.0, kills as f64), "steps"),
+            Finding::new("unused quota", unused, (0.0, steps as f64), "steps"),
         ])
     }
 }

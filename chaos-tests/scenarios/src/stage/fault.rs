@@ -171,11 +171,12 @@ impl Fault {
         )
     }
 
-    /// Returns true if the fault ends a gate without an orderly stop.
-    pub(crate) const fn kills_gate(&self) -> bool {
+    /// Returns true if the fault ends a gate that cannot hand its counters over: it is killed, or all others stop too.
+    pub(crate) const fn prevents_hand_over(&self) -> bool {
         matches!(
             self,
             Self::PoweredOff(_)
+                | Self::AllRestarted
                 | Self::Replaced {
                     is_orderly: false,
                     ..

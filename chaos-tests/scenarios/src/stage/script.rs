@@ -56,10 +56,10 @@ impl Script {
         self
     }
 
-    /// Returns the number of faults that kill a gate.
-    pub(crate) fn gate_kills(&self) -> usize {
-        let is_kill = |(_, action): &&(Duration, Action)| matches!(action, Action::Begin { fault, .. } if fault.kills_gate());
-        self.actions.iter().filter(is_kill).count()
+    /// Returns the number of faults that end a gate without a hand-over.
+    pub(crate) fn missed_hand_overs(&self) -> usize {
+        let prevents = |(_, action): &&(Duration, Action)| matches!(action, Action::Begin { fault, .. } if fault.prevents_hand_over());
+        self.actions.iter().filter(prevents).count()
     }
 
     /// Returns whether the script changes the fleet permanently.
