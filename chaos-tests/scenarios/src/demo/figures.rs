@@ -21,6 +21,9 @@ const WORST_TICKS: f64 = 5.0;
 /// Minimum sent part of the requested traffic in every second, for time-dependent figures to be judged. One
 /// stall can spoil a move or a split. Senders catch up 20 ms, so a lower pace means that one stalled for longer.
 const MIN_PACE_OF_A_SECOND: f64 = 0.98;
+/// A daemon's wait for a processor within one second from which these figures are not judged. On two idle
+/// processors, the demonstration's own programs cause up to 260 ms.
+const MAX_CPU_WAIT: Duration = Duration::from_millis(400);
 
 /// Results of the demonstration.
 #[derive(Clone, Debug)]
@@ -98,7 +101,7 @@ impl Figures {
     pub(super) fn kept_pace(&self) -> bool {
         self.judgement.pace >= MIN_PACE
             && self.lowest_pace >= MIN_PACE_OF_A_SECOND
-            && self.longest_cpu_wait < self.timing.tick
+            && self.longest_cpu_wait < MAX_CPU_WAIT
     }
 
     /// Returns the lowest utilisation of any split, or `None` if one could not be judged.
@@ -279,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_without_a_processor_for_a_tick_excuses_times_only() {
+    fn a_daemon_without_a_processor_excuses_times_only() {
         let passes = |wait_ms, change: fn(&mut Judgement)| {
             let longest_cpu_wait = Duration::from_millis(wait_ms);
             Figures {
@@ -289,10 +292,10 @@ mod tests {
             .passed()
         };
         let late = |judged: &mut Judgement| judged.phases[0].utilisation = Some(0.945);
-        assert!(!passes(99, late));
-        assert!(passes(100, late));
-        assert!(!passes(100, |judged| judged.over_admission = 0.006));
-        assert!(!passes(100, |judged| judged.recovery_ms = Some(None)));
+        assert!(!passes(399, late));
+        assert!(passes(400, late));
+        assert!(!passes(400, |judged| judged.over_admission = 0.006));
+        assert!(!passes(400, |judged| judged.recovery_ms = Some(None)));
     }
 
     #[test]
