@@ -8,6 +8,7 @@ mod address;
 mod author;
 mod cli;
 mod client;
+mod closed_pipe;
 mod command;
 mod number;
 mod replay;
@@ -24,6 +25,10 @@ use clap::Parser as _;
 const FAILED: u8 = 1;
 
 fn main() -> ExitCode {
+    closed_pipe::end_quietly(run)
+}
+
+fn run() -> ExitCode {
     let cli = cli::Cli::parse();
     match command::run(cli) {
         Ok(code) => code,
