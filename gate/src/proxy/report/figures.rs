@@ -15,6 +15,31 @@ pub(super) const DURATION_BOUNDS: [u64; 13] = [
     5_000_000, 15_000_000,
 ];
 
+/// The reasons of [`Verdict::Refused`].
+pub(super) const REFUSALS: &[&str] = &[
+    "body_too_large",
+    "headers_too_large",
+    "issuer_unavailable",
+    "limit_unavailable",
+    "malformed",
+    "method",
+    "missing_scope",
+    "no_connection",
+    "no_credential",
+    "no_endpoint",
+    "no_policy",
+    "no_route",
+    "origin",
+    "over_limit",
+    "throttled",
+    "too_many_keys",
+    "too_many_waiting",
+    "uri_too_long",
+    "wrong_credential",
+];
+/// The reasons of [`Verdict::Failed`].
+pub(super) const FAILURES: &[&str] = &["broken", "cancelled", "timeout", "unreachable"];
+
 /// The treatment of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
@@ -24,6 +49,16 @@ pub(crate) enum Verdict {
     Refused(&'static str),
     /// It passed, but got no answer from the service, for this reason.
     Failed(&'static str),
+}
+
+impl Verdict {
+    fn has_listed_reason(self) -> bool {
+        match self {
+            Self::Admitted => true,
+            Self::Refused(reason) => REFUSALS.contains(&reason),
+            Self::Failed(reason) => FAILURES.contains(&reason),
+        }
+    }
 }
 
 /// The requests of one route.
@@ -40,6 +75,7 @@ pub(crate) struct RouteFigures {
 impl RouteFigures {
     /// Counts a request, with the time to the head of its answer.
     pub(crate) fn count(&self, verdict: Verdict, duration: Duration) {
+        debug_assert!(verdict.has_listed_reason(), "{verdict:?} is not listed");
         if verdict == Verdict::Admitted {
             self.admitted.fetch_add(1, Relaxed);
         } else {

@@ -3,15 +3,26 @@
 use weir_model::exposition::{Exposition, Kind};
 
 use super::{
-    figures::DURATION_BOUNDS,
+    figures::{DURATION_BOUNDS, FAILURES, REFUSALS},
     snapshot::{RouteSnapshot, ServiceSnapshot, Snapshot},
 };
 
-/// Appends the metrics of a snapshot. Routes appear with their first request, since there may be thousands.
+/// Maximum number of routes whose series exist before their first request, which `rate` would otherwise miss.
+/// Each has about 40, and there may be thousands of routes. A series of a further route begins with a request.
+const MAX_ROUTES_FROM_ZERO: usize = 256;
+
+/// Appends the metrics of a snapshot.
 pub(crate) fn write(snapshot: &Snapshot, page: &mut Exposition) {
-    let routes = snapshot.routes.iter().chain([&snapshot.unrouted]);
-    let routes = Vec::from_iter(routes.filter(|route| route.durations.iter().any(|&n| n > 0)));
-    requests(page, &routes);
+    let (first, further) =
+        (snapshot.routes).split_at(snapshot.routes.len().min(MAX_ROUTES_FROM_ZERO));
+    let mut routes = Vec::from_iter(first.iter().chain([&snapshot.unrouted]));
+    let from_zero = routes.len();
+    routes.extend(
+        further
+            .iter()
+            .filter(|route| route.durations.iter().any(|&n| n > 0)),
+    );
+    requests(page, &routes, from_zero);
     durations(page, &routes);
     services(page, &snapshot.services);
     for (name, help, count) in [
@@ -30,20 +41,33 @@ pub(crate) fn write(snapshot: &Snapshot, page: &mut Exposition) {
     }
 }
 
-fn requests(page: &mut Exposition, routes: &[&RouteSnapshot]) {
+/// Appends the counts of routes. The first `from_zero` routes get a series for every reason.
+fn requests(page: &mut Exposition, routes: &[&RouteSnapshot], from_zero: usize) {
     let name = "weir_requests_total";
     let mut family = page.family(name, Kind::Counter, "Requests, by their treatment.");
-    for route in routes {
-        let refused = route.refused.iter().map(|count| ("refused", count));
-        let failed = route.failed.iter().map(|count| ("failed", count));
-        let admitted = ("admitted", (&"", &route.admitted));
-        for (verdict, (reason, count)) in [admitted].into_iter().chain(refused).chain(failed) {
+    for (index, route) in routes.iter().enumerate() {
+        let mut sample = |verdict, reason, count: u64| {
             let labels = [
                 ("route", &*route.name),
                 ("verdict", verdict),
                 ("reason", reason),
             ];
             family.sample(&labels, count);
+        };
+        sample("admitted", "", route.admitted);
+        for (verdict, reasons, counts) in [
+            ("refused", REFUSALS, &route.refused),
+            ("failed", FAILURES, &route.failed),
+        ] {
+            for (reason, count) in counts {
+                sample(verdict, reason, *count);
+            }
+            if index < from_zero {
+                let unused = reasons
+                    .iter()
+                    .filter(|reason| !counts.contains_key(*reason));
+                unused.for_each(|reason| sample(verdict, reason, 0));
+            }
         }
     }
 }
