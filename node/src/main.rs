@@ -16,7 +16,10 @@ use weir_node::{
     daemon::list_text,
     logs,
     privileges::{Account, Unprivileged},
-    start,
+    start::{
+        self,
+        systemd::{self, NeedsOperator},
+    },
     version::Commit,
 };
 
@@ -73,6 +76,9 @@ struct DaemonArgs {
     /// BFD sessions may end.
     #[arg(long, conflicts_with = "check")]
     detach: bool,
+    /// Like --detach, for every interface that has Weir's program. It reads no node file.
+    #[arg(long, conflicts_with_all = ["check", "config", "detach", "identity"])]
+    detach_all: bool,
     #[command(flatten)]
     overrides: Overrides,
 }
@@ -114,6 +120,9 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             tracing::error!("{}", text(&error));
+            if systemd::prevents_restart(&error) {
+                return ExitCode::from(EXIT_USAGE);
+            }
             ExitCode::FAILURE
         }
     }
@@ -131,7 +140,18 @@ fn text(error: &anyhow::Error) -> String {
 }
 
 fn daemon(args: DaemonArgs) -> anyhow::Result<ExitCode> {
-    let Some(config) = read_config(&args.config, &args.overrides)? else {
+    if args.detach_all {
+        let bpffs = args
+            .overrides
+            .bpffs
+            .unwrap_or_else(|| config::DEFAULT_BPFFS.into());
+        start::detach_all(Path::new(&bpffs))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if args.check || args.identity {
+        sigpipe::reset();
+    }
+    let Some(config) = read_config(&args.config, &args.overrides).context(NeedsOperator)? else {
         return Ok(ExitCode::from(EXIT_USAGE));
     };
     if args.check {

@@ -131,6 +131,22 @@ fn a_clean_stop_leaves_enforcement_and_detach_removes_it() {
     host.run(&["--config", &config, "--detach"]).expect(0, &[]);
 }
 
+#[test]
+fn all_interfaces_are_detached_without_a_node_file_once_the_daemon_has_ended() {
+    let host = Host::new();
+    let bpffs = host.path("bpf");
+    let detach_all = || host.run(&["--detach-all", "--bpffs", bpffs.to_str().unwrap()]);
+    detach_all().expect(0, &["nothing was attached"]);
+    let daemon = host.start(&host.node_file(EMBEDDED));
+    daemon.wait_for_log("enforcing");
+    detach_all().expect(1, &["another process holds"]);
+    assert!(host.is_attached());
+    daemon.signal(libc::SIGTERM);
+    daemon.ended();
+    detach_all().expect(0, &["eth0"]);
+    assert!(!host.is_attached());
+}
+
 /// Guarantee 4.
 #[test]
 fn a_host_that_starts_without_zookeeper_spends_nothing() {

@@ -20,8 +20,8 @@ use crate::daemon_support::{Daemon, Host, default_account};
 const OVERFLOW: u32 = 65534;
 const EMBEDDED: &str = "[coordinator]\nkind = \"embedded\"\n";
 const UNIT: &str = include_str!("../../deploy/systemd/weir-node.service");
-/// The capabilities that compose grants.
-const OF_COMPOSE: &str = "--bounding-set=-all,+net_admin,+sys_admin";
+/// The capabilities of a container that may load programs, but not change its user.
+const OF_CONTAINER: &str = "--bounding-set=-all,+net_admin,+sys_admin";
 const TO_LOAD: &str = "-all,+bpf,+net_admin,+perfmon";
 
 const LIMIT: &str = "version = 1\n[[limit]]\nname = \"udp\"\nproto = \"udp\"\nports = [9999]\n";
@@ -297,10 +297,23 @@ fn ambient_capabilities_are_dropped() {
 #[test]
 fn capabilities_are_dropped_if_the_user_cannot_change() {
     let host = Host::new();
-    let daemon = started(&host, &[OF_COMPOSE], &node_file(&host, ""));
+    let daemon = started(&host, &[OF_CONTAINER], &node_file(&host, ""));
     assert_no_capability(daemon.process());
     assert_threads(daemon.process(), "Uid:", "0 0 0 0");
     assert!(daemon.log().contains("running as root"), "{}", daemon.log());
+}
+
+#[test]
+fn the_gates_lock_file_of_an_earlier_start_gets_the_group_of_their_socket() {
+    let host = Host::new();
+    fs::write(host.path("gate.lock"), "").unwrap();
+    chown(host.path("gate.lock"), None, Some(OVERFLOW)).unwrap();
+    let config = host.node_file(
+        "[zookeeper]\nservers = \"127.0.0.1:2181\"\n[grpc]\nlisten = \"127.0.0.1:7946\"\n",
+    );
+    let _daemon = started(&host, &[], config.to_str().unwrap());
+    let group = |name| fs::metadata(host.path(name)).unwrap().gid();
+    assert_eq!(group("gate.lock"), group("gate.sock"));
 }
 
 #[test]

@@ -50,7 +50,7 @@ pub use crate::{
     events::Sample,
     install::{GrantRequest, InstallOutcome, KernelGrant},
     interfaces::Interface,
-    loader::{detach, load, present_group},
+    loader::{detach, detach_all, load, present_group},
     management::ManagementEntry,
     options::{AttachMode, Clock, LoadOptions, Sizes},
     preflight::preflight,

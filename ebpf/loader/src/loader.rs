@@ -286,6 +286,19 @@ pub fn detach(bpffs: &Path, group: &str) -> Result<Vec<String>, LoadError> {
     Ok(interfaces)
 }
 
+/// Like [`detach`], for every group in a bpffs.
+///
+/// # Errors
+///
+/// Those of [`detach`].
+pub fn detach_all(bpffs: &Path) -> Result<Vec<String>, LoadError> {
+    let mut interfaces = Vec::new();
+    for group in pins::groups(bpffs)? {
+        interfaces.extend(detach(bpffs, &group)?);
+    }
+    Ok(interfaces)
+}
+
 /// Returns the present name of the pins for these interfaces: the group's name, or the one from before an
 /// interface was renamed.
 #[must_use]

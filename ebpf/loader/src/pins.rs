@@ -380,6 +380,18 @@ pub(crate) fn former_group(bpffs: &Path, group: &str, interfaces: &[u32]) -> Opt
         .map(|group| name(group))
 }
 
+/// Returns the names of all groups.
+pub(crate) fn groups(bpffs: &Path) -> Result<Vec<String>, LoadError> {
+    let directory = bpffs.join(WEIR);
+    if matches!(directory.try_exists(), Ok(false)) {
+        return Ok(Vec::new());
+    }
+    Ok(entries(&directory)?
+        .iter()
+        .map(|group| name(group))
+        .collect())
+}
+
 /// Returns true if the pin is a link.
 pub(crate) fn is_link(path: &Path) -> bool {
     name(path).starts_with(LINK_PREFIX)

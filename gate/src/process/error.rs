@@ -40,3 +40,19 @@ pub enum StartError {
     #[error("cannot start: {0}")]
     System(#[from] io::Error),
 }
+
+impl StartError {
+    /// Returns true if every further start would fail in the same way. An address that the host lacks may still
+    /// appear, and so may space on a disk.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        match self {
+            Self::TimeNamespace(_) => true,
+            Self::Listen { source, .. } => source.kind() != io::ErrorKind::AddrNotAvailable,
+            Self::Proxy(proxy::StartError::AccessLog { source, .. }) => {
+                source.kind() != io::ErrorKind::StorageFull
+            }
+            Self::Counting(_) | Self::Proxy(_) | Self::NotReady(_) | Self::System(_) => false,
+        }
+    }
+}

@@ -18,6 +18,9 @@ use crate::{
 
 /// The address of a gate with a requests file, if nothing else names one.
 const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
+/// The warning for a gate that only counts for other gates.
+const NO_CLIENTS: &str = "the host file has no [http], [https] or [ratelimit], so the gate serves no clients; \
+    add `listen = \"[::]:80\"` to a table [http]";
 
 /// The command line. It has priority over variables, and they have priority over the host file.
 #[derive(Clone, Debug, Default)]
@@ -95,6 +98,9 @@ impl Plan {
             requests: requests.flatten(),
             socket: arguments.socket,
         };
+        if !plan.serves_http() && plan.config.ratelimit.is_none() {
+            problems.push(format!("warning: {NO_CLIENTS}"));
+        }
         let errors = plan.errors_of_other_files(arguments.checks_all, problems);
         let is_valid = errors.is_empty() && !is_broken;
         problems.extend(errors.iter().map(|error| format!("error: {error}")));

@@ -7,24 +7,29 @@
 use std::{
     collections::BTreeMap,
     ffi::OsString,
-    io::{self, IsTerminal as _},
+    io::{self, IsTerminal as _, Read as _},
     os::{
         fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
-        unix::net,
+        unix::{net, process::CommandExt as _},
     },
     path::PathBuf,
-    process::{self, Command},
+    process::{self, Child, Command},
     time::Duration,
 };
 
 use nix::{
     fcntl::{FcntlArg, FdFlag, fcntl},
-    sys::socket::{getsockopt, sockopt::AcceptConn},
-    unistd::{dup, write},
+    libc,
+    sys::{
+        signal::{Signal, kill},
+        socket::{getsockopt, sockopt::AcceptConn},
+    },
+    unistd::{Pid, dup, fork, write},
 };
-use tokio::{io::AsyncReadExt as _, net::UnixStream, process::Child, time::timeout};
+use tokio::{io::AsyncReadExt as _, net::UnixStream, time::timeout};
 
 use super::{
+    reload_socket,
     sockets::{Socket, Sockets},
     systemd::Systemd,
 };
@@ -45,6 +50,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Inheritance {
     pub(super) sockets: Sockets,
     pub(super) systemd: Systemd,
+    pub(super) reload_socket: Option<PathBuf>,
     pub(super) predecessor: Option<Predecessor>,
     /// The program and its arguments.
     command: (PathBuf, Vec<OsString>),
@@ -110,9 +116,16 @@ impl Inheritance {
         Ok(Self {
             sockets,
             systemd: Systemd(variables.remove("NOTIFY_SOCKET")),
+            reload_socket: reload_socket::path(variables),
             predecessor: was_ready.map(|was_ready| Predecessor { was_ready }),
             command: (program, arguments),
         })
+    }
+
+    /// Returns true if systemd has started the gate.
+    #[must_use]
+    pub const fn is_from_systemd(&self) -> bool {
+        self.systemd.0.is_some()
     }
 
     /// Returns true if SIGHUP means that a terminal has closed. A new process would stay behind unseen.
@@ -121,25 +134,32 @@ impl Inheritance {
     }
 
     /// Starts a new process, and returns its id when it serves. Dropping the future kills it.
-    pub(super) async fn start_successor(&self, is_ready: bool) -> io::Result<u32> {
+    pub(super) async fn start_successor(&self, is_ready: bool) -> io::Result<Pid> {
         if process::id() == 1 {
             return Err(io::Error::other(
                 "a container ends with its first process; restart the container instead",
             ));
         }
-        let (own, other) = net::UnixStream::pair()?;
+        let (mut own, other) = net::UnixStream::pair()?;
+        // Neither call blocks for long: the middle process exits at once, and the id is written before `exec`.
+        self.spawn(other, is_ready)?.wait()?;
+        let mut id = [0; 4];
+        own.read_exact(&mut id)?;
+        let pid = Pid::from_raw(i32::from_ne_bytes(id));
+        let mut starting = Starting(Some(pid));
         own.set_nonblocking(true)?;
-        let mut own = UnixStream::from_std(own)?;
-        let mut child = Starting(Some(self.spawn(other, is_ready)?));
-        match timeout(START_TIMEOUT, own.read_u8()).await {
-            Ok(Ok(_)) => Ok(child.0.take().and_then(|child| child.id()).unwrap_or(0)),
-            Ok(Err(_)) => Err(io::Error::other("the new process has ended")),
-            Err(_) => Err(io::Error::other(format!(
+        let Ok(served) = timeout(START_TIMEOUT, UnixStream::from_std(own)?.read_u8()).await else {
+            return Err(io::Error::other(format!(
                 "the new process does not serve after {START_TIMEOUT:?}"
-            ))),
-        }
+            )));
+        };
+        starting.0.take();
+        served
+            .map(|_| pid)
+            .map_err(|_| io::Error::other("the new process has ended"))
     }
 
+    /// Starts the new process, and returns the middle process between the two.
     fn spawn(&self, input: net::UnixStream, is_ready: bool) -> io::Result<Child> {
         let (program, arguments) = &self.command;
         let mut command = Command::new(program);
@@ -156,19 +176,35 @@ impl Inheritance {
             }
             command.env(name, numbers.join(","));
         }
-        let spawned = tokio::process::Command::from(command).spawn();
+        // SAFETY: the function neither allocates nor takes a lock that another thread could have held.
+        let spawned = unsafe { command.pre_exec(leave_parent) }.spawn();
         spawned.map_err(|error| io::Error::other(format!("{}: {error}", program.display())))
     }
 }
 
+/// Forks once more before `exec`, so that systemd adopts the new process, and writes its id to standard input.
+///
+/// At a stop, systemd waits for a main process only if that was its own child when `MAINPID=` named it.
+fn leave_parent() -> io::Result<()> {
+    // SAFETY: this runs in a forked child, which has one thread.
+    if unsafe { fork() }?.is_parent() {
+        // SAFETY: it ends the process without running any of its code.
+        unsafe { libc::_exit(0) };
+    }
+    // SAFETY: standard input is open, since the command has just set it.
+    let input = unsafe { BorrowedFd::borrow_raw(libc::STDIN_FILENO) };
+    write(input, &process::id().to_ne_bytes())?;
+    Ok(())
+}
+
 /// A new process that does not serve yet. It is killed when this is dropped.
-struct Starting(Option<Child>);
+struct Starting(Option<Pid>);
 
 impl Drop for Starting {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.0 {
+        if let Some(pid) = self.0 {
             // This fails if it has ended.
-            let _ = child.start_kill();
+            let _ = kill(pid, Signal::SIGKILL);
         }
     }
 }

@@ -3,10 +3,7 @@
 use std::{io, net::TcpListener, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use nix::{
-    sys::signal::{Signal as Number, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::{Signal as Number, kill};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     sync::watch,
@@ -20,6 +17,7 @@ use super::{
     plan::Plan,
     ports::{Addresses, Ports},
     reload::{Inheritance, Predecessor},
+    reload_socket::ReloadSocket,
     system,
 };
 use crate::{
@@ -70,6 +68,7 @@ async fn serve(
     announce: &dyn Fn(&Addresses),
 ) -> Result<(), StartError> {
     let mut signals = Signals::new()?;
+    let reloads = ReloadSocket::open(inheritance.reload_socket.take(), &mut inheritance.sockets);
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
     let parts = start_parts(&mut plan, ports.peers.take()).await?;
     let addresses = ports.addresses.clone();
@@ -94,7 +93,7 @@ async fn serve(
         None => inheritance.systemd.notify("READY=1"),
     }
     let drain = plan.config.proxy.bounds.drain + DRAIN_MARGIN;
-    if serve_until_replaced(&inheritance, &parts, &mut signals).await {
+    if serve_until_replaced(&inheritance, &parts, &mut signals, reloads).await {
         drop(inheritance);
         parts.counting.stop_accepting();
         tokio::join!(
@@ -203,32 +202,41 @@ async fn serve_until_replaced(
     inheritance: &Inheritance,
     parts: &RunningGate,
     signals: &mut Signals,
+    reloads: ReloadSocket,
 ) -> bool {
     let systemd = &inheritance.systemd;
-    while signals.is_next_a_reload().await {
+    loop {
+        let request = tokio::select! {
+            is_reload = signals.is_next_a_reload() => if is_reload { None } else { return false },
+            request = reloads.next() => Some(request),
+        };
         info!("reloading");
         systemd.notify("RELOADING=1");
         let started = tokio::select! {
             () = signals.stop() => return false,
             started = inheritance.start_successor(parts.obstacle().is_none()) => started,
         };
-        match started {
+        match &started {
             Ok(pid) => {
                 systemd.notify(&format!("MAINPID={pid}\nREADY=1"));
-                info!(pid, "the new process serves; draining");
+                info!(pid = pid.as_raw(), "the new process serves; draining");
                 // Files may have changed after it has read them.
                 if signals.hangup.recv().now_or_never().is_some() {
-                    let _ = kill(Pid::from_raw(pid.cast_signed()), Number::SIGHUP);
+                    let _ = kill(*pid, Number::SIGHUP);
                 }
-                return true;
             }
             Err(error) => {
                 error!("cannot reload: {error}; this process goes on");
                 systemd.notify("READY=1");
             }
         }
+        if let Some(request) = request {
+            request.respond(started.as_ref().err()).await;
+        }
+        if started.is_ok() {
+            return true;
+        }
     }
-    false
 }
 
 struct Signals {

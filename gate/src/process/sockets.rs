@@ -110,9 +110,10 @@ impl Sockets {
 
 fn advice(address: &SocketAddress, error: &io::Error) -> Option<String> {
     match (address, error.kind()) {
-        (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) => {
-            Some("; choose a port from 1024 on, or list this one in weir-gate.socket".to_owned())
-        }
+        (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) => Some(
+            "; choose a port from 1024 on, or list exactly this address in weir-gate.socket"
+                .to_owned(),
+        ),
         (SocketAddress::Tcp(_), io::ErrorKind::AddrInUse) => {
             Some("; another program has it, choose another port".to_owned())
         }

@@ -145,6 +145,15 @@ fn errors_have_a_place_and_a_suggestion() {
 }
 
 #[test]
+fn an_empty_host_file_gets_a_warning() {
+    let (code, output) = check(&Gate::new("version = 1"), "");
+    assert!(
+        code == 0 && output.contains("serves no clients"),
+        "{output}"
+    );
+}
+
+#[test]
 fn warnings_do_not_fail_the_check() {
     let gate = Gate::new("version = 1")
         .with("WEIR_PEER", "a:1")

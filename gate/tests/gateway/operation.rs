@@ -1,6 +1,9 @@
 //! The process: start, changed files, the admin port, the rate limit service, reload and stop.
 
-use std::{fs, net::TcpListener, os::unix::net::UnixDatagram, process::Command, sync::Arc};
+use std::{
+    collections::BTreeSet, fs, net::TcpListener, os::unix::net::UnixDatagram, process::Command,
+    sync::Arc,
+};
 
 use nix::sys::signal::Signal;
 use tokio::{net::TcpStream, sync::Semaphore};
@@ -265,6 +268,70 @@ async fn sockets_come_from_systemd_which_learns_the_process_of_a_reload() {
     .await;
     gate.signal(Signal::SIGTERM);
     assert_eq!(message().await, "STOPPING=1");
+}
+
+#[tokio::test]
+async fn the_process_of_a_reload_is_no_child_of_the_old_one() {
+    let backend = Backend::echo().await;
+    let gate = Gate::new(&backend.requests("")).set_text("timeouts.drain_idle", "30s");
+    let gate = gate.start().await;
+    // This connection keeps the old process running.
+    let mut client = Client::http1(gate.http).await;
+    assert_eq!(client.send(get("/", &[])).await.status, 200);
+    gate.reload().await;
+    let [old, new] = [0, 1].map(|index| gate.announcements()[index]["pid"].clone());
+    let status = fs::read_to_string(format!("/proc/{new}/status")).unwrap();
+    assert_eq!(gate.running().len(), 2);
+    assert!(!status.contains(&format!("\nPPid:\t{old}\n")), "{status}");
+}
+
+#[tokio::test]
+async fn the_reload_of_a_unit_reports_its_result() {
+    let state = tempfile::tempdir().unwrap();
+    let gate = Gate::new("version = 1").with("STATE_DIRECTORY", state.path().display());
+    let gate = gate.start().await;
+    let reload = |gate: &Gate| {
+        let main = gate.announcements().last().unwrap()["pid"].to_string();
+        let mut command = Command::new(PROGRAM);
+        command.arg("--reload").env("MAINPID", main);
+        let output = command
+            .env("STATE_DIRECTORY", state.path())
+            .output()
+            .unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+    for processes in [2, 3] {
+        assert_eq!(reload(&gate), (Some(0), String::new()));
+        assert_eq!(gate.announcements().len(), processes);
+    }
+    let taken = TcpListener::bind(free_address()).unwrap();
+    let gate = gate.set_text("http.listen", taken.local_addr().unwrap());
+    let (code, error) = reload(&gate);
+    assert!(
+        code == Some(1) && error.contains("the old process goes on"),
+        "{error}"
+    );
+    assert_eq!(gate.get("/", &[]).await.status, 404);
+}
+
+#[tokio::test]
+async fn series_exist_before_their_first_request() {
+    let backend = Backend::echo().await;
+    let gate = Gate::new(&backend.requests(FIVE_A_MONTH)).start().await;
+    let series = async || {
+        let page = gate.page("/metrics").await.body;
+        let names = page.lines().filter_map(|line| line.rsplit_once(' '));
+        BTreeSet::from_iter(names.map(|(name, _)| name.to_owned()))
+    };
+    let before = series().await;
+    for status in [200, 200, 200, 200, 200, 429] {
+        assert_eq!(gate.get("/", &[]).await.status, status);
+    }
+    assert_eq!(gate.get("/%00", &[]).await.status, 400);
+    assert_eq!(&series().await - &before, BTreeSet::new());
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::{
     io,
     net::{SocketAddr, TcpListener},
     os::unix::{
-        fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _},
+        fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _, fchown},
         net::{UnixListener, UnixStream},
     },
     path::{Path, PathBuf},
@@ -92,7 +92,7 @@ pub fn unix(path: &Path, group: &str, user: &Unprivileged) -> Result<UnixListene
 }
 
 /// Opens a file that a group may lock, with the owners of a local socket. An existing file stays, since it may be
-/// locked.
+/// locked, and gets the group.
 ///
 /// # Errors
 ///
@@ -102,6 +102,11 @@ pub fn lock_file(path: &Path, group: &str, user: &Unprivileged) -> Result<File, 
         let mut options = File::options();
         options.append(true).create(true);
         let opened = with_socket_mode(|| options.custom_flags(libc::O_NOFOLLOW).open(path));
+        if let Ok(file) = &opened
+            && let Err(error) = fchown(file, None, Some(getegid().as_raw()))
+        {
+            warn!(path = %path.display(), group, %error, "cannot give the file to the group");
+        }
         let path = path.to_owned();
         opened.map_err(|source| SocketError::Unix { path, source })
     })

@@ -7,8 +7,9 @@ mod resources;
 mod services;
 mod signals;
 mod supervise;
+pub mod systemd;
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use anyhow::Context;
 use tokio::sync::mpsc;
@@ -28,6 +29,7 @@ use resources::OpenedResources;
 use services::{
     runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks, serve_registries,
 };
+use systemd::NeedsOperator;
 
 #[cfg(feature = "otlp")]
 use crate::traces::Exporter;
@@ -64,7 +66,7 @@ pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
     descriptors::raise();
     let limits_packets = !config.interfaces.is_empty();
     if limits_packets {
-        weir_loader::preflight()?;
+        weir_loader::preflight().context(NeedsOperator)?;
     }
     let user = Unprivileged::choose(config.node.user.as_ref())?;
     let resources = OpenedResources::new(config, &user)?;
@@ -90,16 +92,29 @@ pub fn detach(config: &NodeConfig) -> anyhow::Result<()> {
         "`interfaces` is empty; name the interfaces that have the program with --interface"
     );
     let group = weir_loader::present_group(&config.xdp.bpffs, &config.interfaces);
-    let interfaces = weir_loader::detach(&config.xdp.bpffs, &group)?;
+    log_detached(&weir_loader::detach(&config.xdp.bpffs, &group)?);
+    Ok(())
+}
+
+/// Like [`detach`], for all interfaces whose pins are in this bpffs.
+///
+/// # Errors
+///
+/// Those of [`detach`].
+pub fn detach_all(bpffs: &Path) -> anyhow::Result<()> {
+    log_detached(&weir_loader::detach_all(bpffs)?);
+    Ok(())
+}
+
+fn log_detached(interfaces: &[String]) {
     if interfaces.is_empty() {
-        info!(group, "nothing was attached");
+        info!("nothing was attached");
     } else {
         info!(
             interfaces = interfaces.join(", "),
             "detached; no limits apply on this host now"
         );
     }
-    Ok(())
 }
 
 async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> anyhow::Result<()> {
@@ -267,6 +282,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         "" => info!(node = %config.node.id, "running without packet limits"),
         interfaces => info!(node = %config.node.id, interfaces, "enforcing"),
     }
+    systemd::notify_ready();
     let ended = daemon.run(&mut inputs, stop).await;
     // Dropping the last handle closes the ZooKeeper session, so that another node can lead at once.
     drop(daemon);

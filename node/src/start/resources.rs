@@ -9,7 +9,10 @@ use weir_loader::Dataplane;
 use weir_model::NodeId;
 use weir_tls::{Credentials, NamedServers, SecretFile};
 
-use super::options::{load_options, scope};
+use super::{
+    options::{load_options, scope},
+    systemd::NeedsOperator,
+};
 use crate::{
     config::{Coordinator, NodeConfig},
     daemon::StateFile,
@@ -46,9 +49,9 @@ impl OpenedResources {
     pub(super) fn new(config: &NodeConfig, user: &Unprivileged) -> anyhow::Result<Self> {
         let mut state_file = state_file(&config.state_dir, config.node.id, &config.fleet, user)?;
         // Steps that change nothing come first.
-        let ensemble = ensemble_settings(config, user)?;
-        let security = security(config, user)?;
-        let guard = guard(config, user)?;
+        let ensemble = ensemble_settings(config, user).context(NeedsOperator)?;
+        let security = security(config, user).context(NeedsOperator)?;
+        let guard = guard(config, user).context(NeedsOperator)?;
         let sockets = Sockets::bind(config, user)?;
         let unlink = [
             Some(config.admin_socket.clone()),

@@ -25,6 +25,7 @@ fn main() -> ExitCode {
     let mut arguments = env::args_os();
     let program = arguments.next().unwrap_or_default();
     if Path::new(&program).ends_with(check::NAME) || arguments.len() > 0 {
+        sigpipe::reset();
         return check::run();
     }
     let environment = match ratelimit::from_environment(system::as_text(env::vars_os())) {

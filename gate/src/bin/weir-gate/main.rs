@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use serde_json::json;
 use weir_gate::{
-    process::{Addresses, Arguments, Inheritance, Plan, run, state_dir, system},
+    process::{Addresses, Arguments, Inheritance, Plan, request_reload, run, state_dir, system},
     ratelimit::gate_from_environment,
 };
 use weir_model::file::host::socket_address;
@@ -53,6 +53,9 @@ struct Cli {
     /// Check all files and print every problem, then exit.
     #[arg(long)]
     check: bool,
+    /// Reload the running gate, and fail unless the new process serves. This is for ExecReload= of a systemd unit.
+    #[arg(long, exclusive = true)]
+    reload: bool,
     /// Print one line of JSON instead of text.
     #[arg(long)]
     json: bool,
@@ -83,6 +86,13 @@ fn main() -> ExitCode {
 
 fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
     let mut variables: BTreeMap<_, _> = system::as_text(env::vars_os()).collect();
+    if cli.reload {
+        request_reload(&variables)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if cli.check {
+        sigpipe::reset();
+    }
     // The path is read now, since an upgrade replaces the file.
     let (program, words) = (env::current_exe()?, env::args_os().skip(1).collect());
     // SAFETY: the process has opened nothing yet.
@@ -117,10 +127,19 @@ fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
     let Some(plan) = plan else {
         return Ok(ExitCode::from(WRONG_USAGE));
     };
-    run(plan, inheritance, &|addresses| {
+    let is_from_systemd = inheritance.is_from_systemd();
+    let ended = run(plan, inheritance, &|addresses| {
         announce(addresses, cli.json)
-    })?;
-    Ok(ExitCode::SUCCESS)
+    });
+    match ended {
+        Ok(()) => Ok(ExitCode::SUCCESS),
+        // The unit does not restart the gate after this status.
+        Err(error) if is_from_systemd && error.needs_operator() => {
+            report(&format!("weir-gate: {error}"));
+            Ok(ExitCode::from(WRONG_USAGE))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Prints the addresses on which the gate listens.
