@@ -1,17 +1,9 @@
-# The images of deploy/compose: `--target node` (the default), `--target zookeeper` and
-# `--target prometheus`.
+# Weir's images. README.md beside this file describes them.
 #
 #   docker build -t weir:0.1.0 -f deploy/container/Dockerfile .
-#   docker build -t weir-zookeeper:3.8 -f deploy/container/Dockerfile --target zookeeper .
-#
-#   docker build -t weir-prometheus:2.42 -f deploy/container/Dockerfile --target prometheus .
-#
-# The image of the rate limit service:
-#
 #   docker build -t weir-ratelimit:0.1.0 -f deploy/container/Dockerfile --target ratelimit .
 #
-# Where no registry can be reached, deploy/container/from-debian.sh makes the same images.
-# The packages, the accounts and the entry points are the script's, too: change both.
+# from-debian.sh builds the same stages without a registry. It takes the packages of each from `ARG PACKAGES`.
 
 # Stand-ins may be named where a registry has these under another name.
 ARG DEBIAN=debian:bookworm-slim
@@ -19,56 +11,102 @@ ARG RUST=rust:1.95.0-bookworm
 
 FROM ${DEBIAN} AS zookeeper
 # Not the package `zookeeper`: it brings a desktop's Java along, and only scripts besides.
+ARG PACKAGES="default-jre-headless libzookeeper-java"
 RUN apt-get update \
- && apt-get install -y --no-install-recommends default-jre-headless libzookeeper-java \
- && rm -rf /var/lib/apt/lists/*
-ENTRYPOINT ["java", "-XX:+UseSerialGC", "-Dzookeeper.jmx.log4j.disable=true", "-cp", "/usr/share/java/zookeeper.jar", "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
+ && apt-get install -y --no-install-recommends $PACKAGES \
+ && rm -rf /var/lib/apt/lists/* \
+ && install -d -m 0770 -o 997 -g 0 /var/lib/zookeeper
+LABEL org.opencontainers.image.title="ZooKeeper for Weir" \
+      org.opencontainers.image.source="https://example.org/weir" \
+      org.opencontainers.image.licenses="Apache-2.0"
+USER 997:997
+EXPOSE 2181 2888 3888
+HEALTHCHECK --interval=3s --timeout=5s --start-period=3m \
+  CMD ["bash", "-ec", "exec 3<>/dev/tcp/127.0.0.1/2181; printf srvr >&3; grep -q ^Mode: <&3"]
+# NIOServerCnxn would log every health check.
+ENTRYPOINT ["java", "-XX:+UseSerialGC", "-Dzookeeper.jmx.log4j.disable=true", \
+            "-Dorg.slf4j.simpleLogger.log.org.apache.zookeeper.server.NIOServerCnxn=warn", \
+            "-cp", "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar", \
+            "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
 CMD ["/etc/zookeeper/zoo.cfg"]
 
 FROM ${DEBIAN} AS prometheus
+ARG PACKAGES="prometheus"
 RUN apt-get update \
- && apt-get install -y --no-install-recommends prometheus \
- && rm -rf /var/lib/apt/lists/*
-USER prometheus
+ && apt-get install -y --no-install-recommends $PACKAGES \
+ && rm -rf /var/lib/apt/lists/* \
+ && chown -R 65534:65534 /var/lib/prometheus
+LABEL org.opencontainers.image.title="Prometheus for Weir's demonstration" \
+      org.opencontainers.image.source="https://example.org/weir" \
+      org.opencontainers.image.licenses="Apache-2.0"
+USER 65534:65534
+EXPOSE 9090
+HEALTHCHECK --interval=10s --timeout=5s --start-period=1m \
+  CMD ["bash", "-ec", "exec 3<>/dev/tcp/127.0.0.1/9090; printf 'GET /-/ready HTTP/1.0\\r\\n\\r\\n' >&3; grep -q ' 200 ' <&3"]
 ENTRYPOINT ["/usr/bin/prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/var/lib/prometheus/metrics2", "--storage.tsdb.retention.time=1d", "--web.listen-address=0.0.0.0:9090"]
 
-FROM ${RUST} AS ratelimit-builder
-WORKDIR /weir
-COPY . .
-RUN cargo build --release --locked -p weir-gate --bin ratelimit
-
-FROM ${DEBIAN} AS ratelimit
-# The authorities are for an xDS server with a public certificate. /bin is a link to /usr/bin.
-RUN apt-get update \
- && apt-get install -y --no-install-recommends ca-certificates \
- && rm -rf /var/lib/apt/lists/* \
- && ln -s ratelimit /usr/bin/ratelimit_config_check
-COPY --from=ratelimit-builder /weir/target/release/ratelimit /usr/bin/
-# The user of the reference server's image, so that the same files are readable.
-USER 65532:65532
-ENTRYPOINT ["/bin/ratelimit"]
-
+# One build serves both images that follow.
 FROM ${RUST} AS builder
 # The kernel program has a compiler of its own (rustc-web, in /usr/bin) and a linker made for it;
-# everything else is built by the toolchain that rust-toolchain.toml pins.
+# everything else is built by the toolchain that rust-toolchain.toml pins. Debian keeps only the latest
+# rustc-web, so its version cannot be pinned. The linker reads its output unless it has a newer LLVM.
+ARG LLVM=22
 RUN apt-get update \
  && apt-get install -y --no-install-recommends \
-      rustc-web libstd-rust-web-dev-bpf llvm-22-dev libpolly-22-dev \
- && rm -rf /var/lib/apt/lists/*
-RUN LLVM_PREFIX=/usr/lib/llvm-22 cargo install bpf-linker --version 0.13.0 \
-      --no-default-features --features llvm-22
+      rustc-web libstd-rust-web-dev-bpf llvm-$LLVM-dev libpolly-$LLVM-dev \
+ && rm -rf /var/lib/apt/lists/* \
+ && needed=$(/usr/bin/rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p') \
+ && if [ "$needed" -gt "$LLVM" ]; then echo "rustc-web needs --build-arg LLVM=$needed" >&2; exit 1; fi
+RUN LLVM_PREFIX=/usr/lib/llvm-$LLVM cargo install --locked --debug bpf-linker --version 0.13.0 \
+      --no-default-features --features llvm-$LLVM
 WORKDIR /weir
 COPY . .
 # The commit for `weir nodes`: --build-arg WEIR_COMMIT=$(git rev-parse HEAD).
 ARG WEIR_COMMIT
-RUN cargo build --release --locked -p weir-node -p weir-gate -p weir
+RUN cargo build --release --locked -p weir-node -p weir-gate -p weir \
+ && (cd target/release && install -D --strip -t /programs weir-node weir-gate weir ratelimit) \
+ && rm -rf target
+
+FROM ${DEBIAN} AS ratelimit
+# The authorities are for an xDS server with a public certificate, and curl is for the health check.
+ARG PACKAGES="ca-certificates curl"
+# /bin is a link to /usr/bin.
+RUN apt-get update \
+ && apt-get install -y --no-install-recommends $PACKAGES \
+ && rm -rf /var/lib/apt/lists/* \
+ && ln -s ratelimit /usr/bin/ratelimit_config_check
+LABEL org.opencontainers.image.title="Weir's rate limit service for Envoy" \
+      org.opencontainers.image.version="0.1.0" \
+      org.opencontainers.image.source="https://example.org/weir" \
+      org.opencontainers.image.licenses="MIT OR Apache-2.0"
+# The user of the reference server's image, so that the same files are readable.
+USER 65532:65532
+EXPOSE 8080 8081
+HEALTHCHECK --interval=10s --timeout=5s --start-period=1m \
+  CMD case $HOST in *:*) HOST="[$HOST]" ;; esac; curl -fsSg --noproxy '*' "http://${HOST:-127.0.0.1}:${PORT:-8080}/healthcheck" || exit 1
+# The reference server's image has no entry point either, so its users name the program as their command.
+CMD ["/bin/ratelimit"]
+COPY --from=builder /programs/ratelimit /usr/bin/
 
 FROM ${DEBIAN} AS node
+ARG PACKAGES="ca-certificates curl iproute2"
+# Volumes and manifests depend on the numbers of these accounts.
 RUN apt-get update \
- && apt-get install -y --no-install-recommends ca-certificates iproute2 \
+ && apt-get install -y --no-install-recommends $PACKAGES \
  && rm -rf /var/lib/apt/lists/* \
- && useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin weir \
- && useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin weir-gate \
+ && groupadd --system --gid 999 weir \
+ && useradd --system --uid 999 --gid 999 --home-dir /nonexistent --shell /usr/sbin/nologin weir \
+ && groupadd --system --gid 998 weir-gate \
+ && useradd --system --uid 998 --gid 998 --home-dir /nonexistent --shell /usr/sbin/nologin weir-gate \
  && install -d -m 0700 -o weir-gate -g weir-gate /var/lib/weir-gate
-COPY --from=builder /weir/target/release/weir-node /weir/target/release/weir-gate /weir/target/release/weir /usr/bin/
+COPY deploy/container/weir-health /usr/bin/
+LABEL org.opencontainers.image.title="Weir" \
+      org.opencontainers.image.version="0.1.0" \
+      org.opencontainers.image.source="https://example.org/weir" \
+      org.opencontainers.image.licenses="MIT OR Apache-2.0"
+# The daemon starts as root, and becomes the user `weir`. The group lets `weir` in the container use its socket.
+USER 0:999
+EXPOSE 7946 7947 9600 9601
+HEALTHCHECK --interval=10s --timeout=10s --start-period=1m CMD ["weir-health"]
 ENTRYPOINT ["/usr/bin/weir-node"]
+COPY --from=builder /programs/weir-node /programs/weir-gate /programs/weir /usr/bin/

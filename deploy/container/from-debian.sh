@@ -1,27 +1,22 @@
 #!/bin/bash
-# Makes the images of deploy/compose without a registry: a minimal Debian from the mirror that this
-# machine's apt uses, with binaries that are built here. Needs root, debootstrap and docker.
+# Makes the images of the Dockerfile without a registry: on a minimal Debian from the mirror that this
+# machine's apt uses, with programs that are built here. Needs root, debootstrap and docker.
 #
-#   deploy/container/from-debian.sh                  build the binaries, make the images
-#   deploy/container/from-debian.sh --binaries DIR   take weir-node, weir-gate and weir from DIR
+#   deploy/container/from-debian.sh                  build the programs, make the images
+#   deploy/container/from-debian.sh --binaries DIR   take weir-node, weir-gate, weir and ratelimit from DIR
 #   deploy/container/from-debian.sh --ratelimit      make only the image of the rate limit service
 #
-# Images that this very script has made are kept, but for the binaries: remove them for newer packages.
-# The packages, accounts and entry points are those of the Dockerfile: change both.
+# The images `weir-base` with Debian's packages are made once: remove them for newer packages.
 
 set -euo pipefail
 
-readonly SUITE=bookworm
-readonly NODE_IMAGE=weir:0.1.0
-readonly RATELIMIT_IMAGE=weir-ratelimit:0.1.0
-readonly HOST_IMAGE=weir-host:$SUITE
-readonly ZOOKEEPER_IMAGE=weir-zookeeper:3.8
-readonly PROMETHEUS_IMAGE=weir-prometheus:2.42
-
-repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+repository=${here%/deploy/container}
 binaries=
-programs=(weir-node weir-gate weir)
-packages=(-p weir-node -p weir-gate -p weir)
+programs=(weir-node weir-gate weir ratelimit)
+crates=(-p weir-node -p weir-gate -p weir)
+# Images, by their stages in the Dockerfile.
+declare -A images=([zookeeper]=weir-zookeeper:3.8 [prometheus]=weir-prometheus:2.42 [ratelimit]=weir-ratelimit:0.1.0 [node]=weir:0.1.0)
 
 usage() {
     sed -n '2,/^$/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
@@ -36,150 +31,86 @@ step() {
     echo "== $1" >&2
 }
 
-# Prints one line of sources.list for each of Debian's own repositories of $SUITE that apt uses.
-apt_sources() {
-    apt-get indextargets --format '$(ORIGIN) $(SITE) $(RELEASE) $(COMPONENT)' 'Created-By: Packages' |
-        awk -v suite="$SUITE" '$1 == "Debian" && $3 ~ "^" suite "(-|$)" { print "deb", $2, $3, $4 }' |
-        sort -u
+# Prints the instructions of the stage $1, without its FROM.
+instructions() {
+    awk -v stage="$1" '$1 == "FROM" { is_wanted = $NF == stage; next } is_wanted' "$here/Dockerfile"
 }
 
-# Runs a command inside the tree $1. What it mounts ends with it.
-inside() {
-    local tree=$1
-    shift
-    unshare --mount --pid --fork bash -ec '
-        mount --make-rprivate /
-        mount -t proc proc "$1/proc"
-        exec chroot "$@"' inside "$tree" "$@"
+packages() {
+    instructions "$1" | sed -n 's/^ARG PACKAGES="\(.*\)"$/\1/p'
 }
 
-# Installs packages in the tree $1 from the machine's mirror, and leaves no trace of the mirror.
-install_packages() {
-    local tree=$1
-    shift
-    cp /etc/resolv.conf "$tree/etc/resolv.conf"
-    printf '%s\n' "$sources" >"$tree/etc/apt/sources.list"
-    [[ -z $proxy ]] || printf 'Acquire::http::Proxy "%s";\n' "$proxy" >"$tree/etc/apt/apt.conf.d/99proxy"
-    DEBIAN_FRONTEND=noninteractive inside "$tree" sh -ec '
-        apt-get -q update
-        apt-get -q -y upgrade
-        apt-get -q -y install --no-install-recommends "$@"
-        apt-get clean' install "$@" >"$work/apt.log" 2>&1 ||
-        { tail -n 30 "$work/apt.log" >&2; fail "apt-get could not install $*"; }
-    rm -rf "$tree"/etc/resolv.conf "$tree"/etc/apt/sources.list "$tree"/etc/apt/apt.conf.d/99proxy \
-        "$tree"/var/lib/apt/lists/* "$tree"/var/log/*.log "$tree"/usr/share/{doc,man,locale}/*
+# Prints the name of the image with the packages of the stage $1. On it, the stage's apt-get needs no network.
+base() {
+    echo "weir-base:$1-$(packages "$1" | cat - "$here/debian-tree.sh" | sha256sum | cut -c 1-12)"
 }
 
-# Whether the image $1 was made by this script, as it is now.
-is_current() {
-    [[ $(docker image inspect --format '{{ index .Config.Labels "weir.recipe" }}' "$1" 2>/dev/null) == "$recipe" ]]
+has_base() {
+    docker image inspect "$(base "$1")" >/dev/null 2>&1
 }
 
-# Makes the image $2 of the tree $1; what follows are Dockerfile instructions.
-import_image() {
-    local tree=$1 image=$2 instruction changes=(--change "LABEL weir.recipe=$recipe")
-    shift 2
-    for instruction; do changes+=(--change "$instruction"); done
-    tar -C "$tree" --numeric-owner --exclude='./dev/*' --exclude='./proc/*' --exclude='./sys/*' -c . |
-        docker import "${changes[@]}" - "$image"
+make_image() {
+    local stage=$1
+    if ! has_base "$stage"; then
+        cp -a "$scratch/minimal" "$scratch/$stage"
+        packages "$stage" | xargs "$here/debian-tree.sh" "$scratch/$stage"
+        tar -C "$scratch/$stage" --numeric-owner --exclude='./dev/*' -c . | docker import - "$(base "$stage")"
+    fi
+    { echo "FROM $(base "$stage")"; instructions "$stage" | sed 's/ --from=builder / /'; } |
+        docker build --quiet --network none --tag "${images[$stage]}" --file - "$scratch/context"
+    step "${images[$stage]} is made"
 }
 
 while [[ $# -gt 0 ]]; do
     case $1 in
     --binaries) binaries=${2:?"--binaries needs a directory"}; shift 2 ;;
-    --ratelimit) programs=(ratelimit) packages=(-p weir-gate); shift ;;
+    --ratelimit) programs=(ratelimit) crates=(-p weir-gate); unset 'images['{zookeeper,prometheus,node}']'; shift ;;
     --help | -h) usage; exit 0 ;;
     *) usage >&2; fail "unknown argument $1" 2 ;;
     esac
 done
 
 [[ $EUID -eq 0 ]] || fail "debootstrap needs root"
-for tool in debootstrap docker unshare; do
-    command -v "$tool" >/dev/null || fail "no $tool: apt-get install debootstrap docker.io util-linux"
+for tool in debootstrap docker unshare strip; do
+    command -v "$tool" >/dev/null || fail "no $tool: apt-get install debootstrap docker.io util-linux binutils"
 done
 docker version >/dev/null || fail "no Docker daemon answers: start one, or set DOCKER_HOST"
-sources=$(apt_sources)
-[[ -n $sources ]] || fail "apt on this machine has no source of Debian $SUITE; add one and run apt-get update"
-mirror=$(awk -v suite="$SUITE" '$3 == suite { print $2; exit }' <<<"$sources")
-[[ -n $mirror ]] || fail "apt on this machine has updates of Debian $SUITE but not $SUITE itself"
-proxy=
-eval "$(apt-config shell proxy Acquire::http::Proxy)"
-[[ -z $proxy ]] || export http_proxy=$proxy
 
 if [[ -z $binaries ]]; then
     step "building ${programs[*]}"
-    (cd "$repository" && cargo build --release --locked "${packages[@]}")
+    # This chore installs the compiler for the kernel program.
+    [[ ! -v images[node] ]] || (cd "$repository" && cargo xtask ebpf >/dev/null)
+    (cd "$repository" && cargo build --release --locked "${crates[@]}")
     binaries=${CARGO_TARGET_DIR:-$repository/target}/release
+elif [[ -v images[node] && ! -e $binaries/ratelimit ]]; then
+    step "$binaries has no ratelimit, so ${images[ratelimit]} is left out"
+    unset 'images[ratelimit]' 'programs[-1]'
 fi
-for binary in "${programs[@]}"; do
-    [[ -x $binaries/$binary ]] || fail "no $binary in $binaries"
+for program in "${programs[@]}"; do
+    [[ -x $binaries/$program ]] || fail "no $program in $binaries"
 done
 
-work=$(mktemp -d "${TMPDIR:-/tmp}/weir-images.XXXXXX")
-trap 'rm -rf --one-file-system "$work"' EXIT
-recipe=$(sha256sum "${BASH_SOURCE[0]}" | cut -c 1-16)
+scratch=$(mktemp -d "${TMPDIR:-/tmp}/weir-images.XXXXXX")
+trap 'wait; rm -rf --one-file-system "$scratch"' EXIT
+install -D --strip -t "$scratch/context/programs" "${programs[@]/#/$binaries/}"
+install -D -t "$scratch/context/deploy/container" "$here/weir-health"
 
-# A tree $1 of a minimal Debian, of which there is one copy at first.
-minimal_debian() {
-    if [[ ! -d $work/base ]]; then
-        step "minimal Debian $SUITE"
-        debootstrap --variant=minbase "$SUITE" "$work/base" "$mirror" >"$work/debootstrap.log" 2>&1 ||
-            { tail -n 30 "$work/debootstrap.log" >&2; fail "debootstrap failed"; }
+for stage in "${!images[@]}"; do
+    if ! has_base "$stage" && [[ ! -d $scratch/minimal ]]; then
+        step "minimal Debian"
+        "$here/debian-tree.sh" "$scratch/minimal"
     fi
-    cp -a "$work/base" "$1"
-}
+done
+jobs=()
+for stage in "${!images[@]}"; do
+    make_image "$stage" >/dev/null &
+    jobs+=($!)
+done
+for job in "${jobs[@]}"; do
+    wait "$job"
+done
 
-if [[ ${programs[0]} == ratelimit ]]; then
-    minimal_debian "$work/ratelimit"
-    step "$RATELIMIT_IMAGE"
-    install_packages "$work/ratelimit" ca-certificates
-    install -m 0755 "$binaries/ratelimit" "$work/ratelimit/usr/bin/"
-    ln -s ratelimit "$work/ratelimit/usr/bin/ratelimit_config_check"
-    import_image "$work/ratelimit" "$RATELIMIT_IMAGE" 'USER 65532:65532' 'ENTRYPOINT ["/bin/ratelimit"]'
-    docker run --rm --network none "$RATELIMIT_IMAGE" --version ||
-        fail "ratelimit does not run on Debian $SUITE: build it on $SUITE, or use the Dockerfile"
-    exit 0
-fi
-
-if ! is_current "$HOST_IMAGE"; then
-    minimal_debian "$work/host"
-    step "$HOST_IMAGE"
-    install_packages "$work/host" ca-certificates iproute2
-    for user in weir weir-gate; do
-        inside "$work/host" useradd --system --user-group --no-create-home --home-dir /nonexistent \
-            --shell /usr/sbin/nologin "$user"
-    done
-    inside "$work/host" install -d -m 0700 -o weir-gate -g weir-gate /var/lib/weir-gate
-    import_image "$work/host" "$HOST_IMAGE"
-fi
-
-if ! is_current "$ZOOKEEPER_IMAGE"; then
-    minimal_debian "$work/zookeeper"
-    step "$ZOOKEEPER_IMAGE"
-    install_packages "$work/zookeeper" default-jre-headless libzookeeper-java
-    import_image "$work/zookeeper" "$ZOOKEEPER_IMAGE" \
-        'ENTRYPOINT ["java", "-XX:+UseSerialGC", "-Dzookeeper.jmx.log4j.disable=true", "-cp", "/usr/share/java/zookeeper.jar", "org.apache.zookeeper.server.quorum.QuorumPeerMain"]' \
-        'CMD ["/etc/zookeeper/zoo.cfg"]'
-fi
-
-if ! is_current "$PROMETHEUS_IMAGE"; then
-    minimal_debian "$work/prometheus"
-    step "$PROMETHEUS_IMAGE"
-    install_packages "$work/prometheus" prometheus
-    import_image "$work/prometheus" "$PROMETHEUS_IMAGE" \
-        'USER prometheus' \
-        'ENTRYPOINT ["/usr/bin/prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/var/lib/prometheus/metrics2", "--storage.tsdb.retention.time=1d", "--web.listen-address=0.0.0.0:9090"]'
-fi
-
-step "$NODE_IMAGE"
-mkdir "$work/node"
-install -m 0755 "${programs[@]/#/$binaries/}" "$work/node/"
-docker build --quiet --tag "$NODE_IMAGE" --file - "$work/node" <<DOCKERFILE
-FROM $HOST_IMAGE
-COPY ${programs[*]} /usr/bin/
-ENTRYPOINT ["/usr/bin/weir-node"]
-DOCKERFILE
-for binary in "${programs[@]}"; do
-    docker run --rm --network none --entrypoint "/usr/bin/$binary" "$NODE_IMAGE" --version ||
-        fail "$binary does not run on Debian $SUITE: build it on $SUITE, or use the Dockerfile"
+for program in "${programs[@]}"; do
+    docker run --rm --network none --entrypoint "$program" "${images[$program]:-${images[node]}}" --version ||
+        fail "$program does not run on Debian 12: build it there, or use the Dockerfile"
 done
