@@ -1,6 +1,5 @@
-# A fleet of three hosts, its ZooKeeper of three servers, a backend and Prometheus, as containers on
-# a network without a way out.
-# README.md beside this file says how to make the images and what to try.
+# A demonstration: a fleet of three hosts with limits and traffic, its ZooKeeper of three servers, a backend,
+# the rate limit service and Prometheus. README.md beside this file says what to try.
 #
 # A host is three containers. hostN stays: it holds the network namespace, so eth0 and the XDP program
 # on it, and the bpffs with the pins. nodeN is the daemon in it, which may end and start again while
@@ -8,75 +7,77 @@
 # every packet pass until its daemon has attached. gateN is its API gateway; it shares the
 # directory of sockets with the daemon.
 #
-# Accepted by Docker Compose 2 and by docker-compose 1.29.
+# It works with Docker Compose 2 and with docker-compose 1.29. One service builds each image. Compose 1.29
+# ignores `pull_policy`, so the other services with that image depend on the one that builds it.
 
 x-logging: &logging
   driver: json-file
   options: { max-size: "1m", max-file: "2" }
 
-x-zookeeper: &zookeeper
-  image: weir-zookeeper:3.8
-  build:
-    context: ../..
-    dockerfile: deploy/container/Dockerfile
-    target: zookeeper
-  restart: always
-  environment:
-    JAVA_TOOL_OPTIONS: "-Xmx64m"
+x-build: &build
+  context: ../..
+  dockerfile: deploy/container/Dockerfile
+
+x-service: &service
+  pull_policy: never
+  restart: unless-stopped
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
-  healthcheck:
-    test: ["CMD", "bash", "-ec", "exec 3<>/dev/tcp/127.0.0.1/2181; printf srvr >&3; grep -q ^Mode: <&3"]
-    interval: 2s
-    timeout: 1s
-    retries: 15
   logging: *logging
+
+x-weir: &weir
+  <<: *service
+  image: weir:0.1.0
+  read_only: true
+  depends_on: [host1]
+
+x-zookeeper: &zookeeper
+  <<: *service
+  image: weir-zookeeper:3.8
+  # The volumes of earlier images belong to root.
+  user: "0:0"
+  depends_on: [zookeeper1]
+  environment:
+    JAVA_TOOL_OPTIONS: "-Xmx64m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=${WEIR_ZOOKEEPER_LOG:-warn}"
+
+x-script: &script
+  <<: *weir
+  init: true
+  user: nobody
+  healthcheck: { disable: true }
 
 x-host: &host
-  image: weir:0.1.0
+  <<: *script
   entrypoint: ["sleep", "infinity"]
-  init: true
-  restart: always
-  cap_drop: [ALL]
-  security_opt: [no-new-privileges]
-  read_only: true
-  logging: *logging
 
 x-node: &node
-  image: weir:0.1.0
-  build:
-    context: ../..
-    dockerfile: deploy/container/Dockerfile
-  # Nothing waits for ZooKeeper to be up, since a node starts without it.
-  restart: always
-  # Its groups are those of the sockets, which need no CHOWN then.
-  user: "root:weir"
-  group_add: [weir-gate]
+  <<: *weir
   # NET_ADMIN attaches XDP to eth0. SYS_ADMIN stands for BPF and PERFMON, which Docker 20.10 does
-  # not know; its seccomp filter allows bpf(2) to whoever has it.
-  cap_drop: [ALL]
-  cap_add: [NET_ADMIN, SYS_ADMIN]
+  # not know; its seccomp filter allows bpf(2) to whoever has it. The others give the sockets their
+  # groups, and let the daemon become a user without capabilities.
+  cap_add: [NET_ADMIN, SYS_ADMIN, SETUID, SETGID, SETPCAP, CHOWN]
   # Docker's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf.
   security_opt: [no-new-privileges, "apparmor=unconfined", "label=disable"]
-  read_only: true
-  healthcheck:
-    test: ["CMD", "bash", "-ec", "exec 3<>/dev/tcp/127.0.0.1/9600; printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3; read -r _ code _ <&3; [[ $$code == 200 ]]"]
-    interval: 2s
-    timeout: 1s
-    retries: 3
-    start_period: 5s
-  logging: *logging
 
 x-gate: &gate
-  image: weir:0.1.0
+  <<: *weir
   entrypoint: ["weir-gate"]
-  restart: always
   user: weir-gate
-  cap_drop: [ALL]
-  security_opt: [no-new-privileges]
-  read_only: true
   stop_grace_period: 45s
-  logging: *logging
+
+x-ratelimit: &ratelimit
+  <<: *service
+  image: weir-ratelimit:0.1.0
+  command: /bin/ratelimit
+  read_only: true
+  environment:
+    RUNTIME_ROOT: /data
+    RUNTIME_SUBDIRECTORY: ratelimit
+    RUNTIME_WATCH_ROOT: "false"
+    USE_STATSD: "false"
+    USE_PROMETHEUS: "true"
+    WEIR_PEERS: 198.19.53.51:7947,198.19.53.52:7947
+  volumes: ["./config/ratelimit:/data/ratelimit/config:ro"]
 
 x-sockets: &sockets
   driver_opts: { type: tmpfs, device: tmpfs, o: "mode=0755,size=1m" }
@@ -88,6 +89,8 @@ x-bpffs: &bpffs
 services:
   zookeeper1:
     <<: *zookeeper
+    build: { <<: *build, target: zookeeper }
+    depends_on: []
     volumes:
       - ./config/zoo.cfg:/etc/zookeeper/zoo.cfg:ro
       - ./config/myid/1:/var/lib/zookeeper/myid:ro
@@ -115,6 +118,9 @@ services:
 
   host1:
     <<: *host
+    build: { <<: *build, target: node }
+    depends_on: []
+    ports: ["127.0.0.1:${WEIR_GATEWAY_PORT:-8080}:8080"]
     hostname: node1
     volumes: ["bpf1:/sys/fs/bpf"]
     networks:
@@ -125,9 +131,7 @@ services:
     network_mode: service:host1
     environment: { WEIR_NODE_NAME: node1, WEIR_GRPC_LISTEN: "198.19.53.21:7946" }
     volumes:
-      - ./config/node.toml:/etc/weir/node.toml:ro
-      - ./config/limits.toml:/etc/weir/limits.toml:ro
-      - ./config/edge.toml:/etc/weir/edge.toml:ro
+      - ./config:/etc/weir:ro
       - ./config/machine-id/node1:/etc/machine-id:ro
       - bpf1:/sys/fs/bpf
       - state1:/var/lib/weir
@@ -135,9 +139,10 @@ services:
 
   gate1:
     <<: *gate
+    depends_on: [node1]
     network_mode: service:host1
     volumes:
-      - ./config/gate.toml:/etc/weir/gate.toml:ro
+      - ./config:/etc/weir:ro
       - sockets1:/run/weir
       - counters1:/var/lib/weir-gate
 
@@ -153,9 +158,7 @@ services:
     network_mode: service:host2
     environment: { WEIR_NODE_NAME: node2, WEIR_GRPC_LISTEN: "198.19.53.22:7946" }
     volumes:
-      - ./config/node.toml:/etc/weir/node.toml:ro
-      - ./config/limits.toml:/etc/weir/limits.toml:ro
-      - ./config/edge.toml:/etc/weir/edge.toml:ro
+      - ./config:/etc/weir:ro
       - ./config/machine-id/node2:/etc/machine-id:ro
       - bpf2:/sys/fs/bpf
       - state2:/var/lib/weir
@@ -163,9 +166,10 @@ services:
 
   gate2:
     <<: *gate
+    depends_on: [node2]
     network_mode: service:host2
     volumes:
-      - ./config/gate.toml:/etc/weir/gate.toml:ro
+      - ./config:/etc/weir:ro
       - sockets2:/run/weir
       - counters2:/var/lib/weir-gate
 
@@ -181,9 +185,7 @@ services:
     network_mode: service:host3
     environment: { WEIR_NODE_NAME: node3, WEIR_GRPC_LISTEN: "198.19.53.23:7946" }
     volumes:
-      - ./config/node.toml:/etc/weir/node.toml:ro
-      - ./config/limits.toml:/etc/weir/limits.toml:ro
-      - ./config/edge.toml:/etc/weir/edge.toml:ro
+      - ./config:/etc/weir:ro
       - ./config/machine-id/node3:/etc/machine-id:ro
       - bpf3:/sys/fs/bpf
       - state3:/var/lib/weir
@@ -191,46 +193,76 @@ services:
 
   gate3:
     <<: *gate
+    depends_on: [node3]
     network_mode: service:host3
     volumes:
-      - ./config/gate.toml:/etc/weir/gate.toml:ro
+      - ./config:/etc/weir:ro
       - sockets3:/run/weir
       - counters3:/var/lib/weir-gate
 
-  # The service behind the gates: Prometheus' image has a web server, so no other image is needed.
+  # The service behind the gates.
   backend:
-    image: weir-prometheus:2.42
-    entrypoint: ["prometheus", "--config.file=/dev/null", "--storage.tsdb.path=/tmp/empty"]
-    restart: always
-    cap_drop: [ALL]
-    security_opt: [no-new-privileges]
+    <<: *script
+    entrypoint: ["perl", "/backend.pl"]
+    volumes: ["./backend.pl:/backend.pl:ro"]
     networks:
       fleet: { ipv4_address: 198.19.53.40 }
-    logging: *logging
 
-  # Asks every host for its metrics once a second; `docker-compose exec prometheus promtool query …`
+  # Every node serves the console. This gate forwards to those that run, so the page outlives any of them.
+  console:
+    <<: *gate
+    command: ["--requests", "/etc/weir/console.toml", "--listen", "0.0.0.0:9600"]
+    stop_grace_period: 1s
+    environment: { XDG_RUNTIME_DIR: /tmp, XDG_STATE_HOME: /tmp }
+    tmpfs: [/tmp]
+    volumes: ["./config:/etc/weir:ro"]
+    ports: ["127.0.0.1:${WEIR_CONSOLE_PORT:-9600}:9600"]
+    networks:
+      fleet: { ipv4_address: 198.19.53.41 }
+
+  # Envoy's rate limit service. Its two servers share their counters without the fleet.
+  ratelimit1:
+    <<: *ratelimit
+    build: { <<: *build, target: ratelimit }
+    networks:
+      fleet: { ipv4_address: 198.19.53.51 }
+
+  ratelimit2:
+    <<: *ratelimit
+    depends_on: [ratelimit1]
+    networks:
+      fleet: { ipv4_address: 198.19.53.52 }
+
+  # Reads all metrics once a second.
   prometheus:
+    <<: *service
     image: weir-prometheus:2.42
-    build:
-      context: ../..
-      dockerfile: deploy/container/Dockerfile
-      target: prometheus
-    restart: always
-    cap_drop: [ALL]
-    security_opt: [no-new-privileges]
+    build: { <<: *build, target: prometheus }
     volumes:
       - ../prometheus:/etc/prometheus:ro
-      - prometheus:/var/lib/prometheus/metrics2
+      - metrics:/var/lib/prometheus/metrics2
     networks:
       fleet: { ipv4_address: 198.19.53.30 }
-    logging: *logging
 
-  # The dashboard, on http://127.0.0.1:3000: `docker-compose --profile grafana up -d`. The only image
-  # that is not made here, and the only container with a way out.
+  # Waits for ZooKeeper and the fleet, applies the limits, sends traffic, and prints what happens to it.
+  demo:
+    <<: *script
+    entrypoint: ["bash", "/compose/demo.sh"]
+    restart: "no"
+    environment:
+      USER: demo
+      CONSOLE: http://127.0.0.1:${WEIR_CONSOLE_PORT:-9600}
+      GATEWAY: http://127.0.0.1:${WEIR_GATEWAY_PORT:-8080}
+    volumes: [".:/compose:ro"]
+    networks:
+      fleet: { ipv4_address: 198.19.53.102 }
+
+  # The dashboards, on http://127.0.0.1:3000: `docker compose --profile grafana up -d`. This is the only
+  # image that is not made here.
   grafana:
     image: grafana/grafana:10.4.2
     profiles: [grafana]
-    restart: always
+    restart: unless-stopped
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_ANALYTICS_REPORTING_ENABLED: "false"
@@ -241,41 +273,32 @@ services:
     ports: ["127.0.0.1:3000:3000"]
     networks:
       fleet: { ipv4_address: 198.19.53.31 }
-      outside: {}
     logging: *logging
 
-  # A client, started by hand: `docker-compose run --rm traffic --seconds 10 node1=4000 node2=2000`
+  # A client, started by hand: `docker compose run --rm traffic --seconds 10 node1=4000 node2=2000`
   traffic:
-    image: weir:0.1.0
+    <<: *script
     profiles: [traffic]
     entrypoint: ["bash", "/traffic.sh"]
-    cap_drop: [ALL]
-    security_opt: [no-new-privileges]
-    read_only: true
-    volumes:
-      - ./traffic.sh:/traffic.sh:ro
+    restart: "no"
+    volumes: ["./traffic.sh:/traffic.sh:ro"]
     networks:
       fleet: { ipv4_address: 198.19.53.100 }
-    logging: *logging
 
-  # Another one: `docker-compose run --rm requests node1 node2 node3`
+  # Another one: `docker compose run --rm requests node1 node2 node3`
   requests:
-    image: weir:0.1.0
+    <<: *script
     profiles: [traffic]
     entrypoint: ["bash", "/requests.sh"]
-    cap_drop: [ALL]
-    security_opt: [no-new-privileges]
-    read_only: true
-    volumes:
-      - ./requests.sh:/requests.sh:ro
+    restart: "no"
+    volumes: ["./requests.sh:/requests.sh:ro"]
     networks:
       fleet: { ipv4_address: 198.19.53.101 }
-    logging: *logging
 
 networks:
-  outside: {}
   fleet:
-    internal: true
+    # Without translation of addresses, containers reach no other machine. `internal` would also close the published ports.
+    driver_opts: { com.docker.network.bridge.enable_ip_masquerade: "false" }
     ipam:
       config:
         - subnet: 198.19.53.0/24
@@ -284,7 +307,7 @@ volumes:
   zookeeper1:
   zookeeper2:
   zookeeper3:
-  prometheus:
+  metrics:
   bpf1: *bpffs
   bpf2: *bpffs
   bpf3: *bpffs

@@ -7,7 +7,7 @@ set -euo pipefail
 
 for host; do
     exec 3<>"/dev/tcp/$host/8080"
-    printf 'GET /-/ready HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n' "$host" >&3
+    printf 'GET / HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n' "$host" >&3
     read -r _ status _ <&3
     echo "$host $status"
 done

@@ -13,6 +13,7 @@ port=9000
 readonly MAX_RATE=20000
 # Datagrams leave in batches: this many of them in a second.
 readonly BATCHES=100
+readonly MAX_BATCH=1000
 
 fail() {
     echo "traffic.sh: $1" >&2
@@ -35,6 +36,8 @@ send() {
     while ((elapsed < seconds * 1000000)); do
         elapsed=$((${EPOCHREALTIME/[.,]/} - begin))
         due=$((elapsed * rate / 1000000))
+        # A sender that lacks CPU time falls behind, and must still read the clock.
+        ((due <= sent + MAX_BATCH)) || due=$((sent + MAX_BATCH))
         while ((sent < due)); do
             # An ICMP error of an earlier datagram is reported in place of sending this one.
             printf weir >&"$socket" 2>/dev/null || { ((refused++)); printf weir >&"$socket"; }

@@ -24,3 +24,9 @@ scrape_configs:
         labels: { fleet: compose, host: node2 }
       - targets: ["198.19.53.23:9601"]
         labels: { fleet: compose, host: node3 }
+  - job_name: ratelimit
+    static_configs:
+      - targets: ["198.19.53.51:9090"]
+        labels: { host: ratelimit1 }
+      - targets: ["198.19.53.52:9090"]
+        labels: { host: ratelimit2 }
