@@ -5,10 +5,47 @@
 #
 # Give Envoy a STRICT_DNS cluster for `ratelimit:8081`, with HTTP/2 and a gRPC health check of the service
 # `ratelimit` every second.
+#
+# `cargo xtask manifests` generates the rest of this file from the chart.
+---
+# Every client of port 7947 can change counters.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: http }, { port: grpc }, { port: metrics }]
+    - ports: [{ port: peers }]
+      from:
+        - podSelector:
+            matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
 data:
   edge.yaml: |
     domain: edge
@@ -16,14 +53,49 @@ data:
     - key: remote_address
       rate_limit: {unit: minute, requests_per_unit: 600}
 ---
+# For Envoy, which balances calls over the addresses of all ready servers.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+spec:
+  clusterIP: None
+  selector: { app.kubernetes.io/name: weir-ratelimit }
+  ports:
+    - { name: grpc, port: 8081, appProtocol: grpc }
+    - { name: http, port: 8080 }
+---
+# For the servers, which take over counters before they are ready, and hand them over afterwards.
+apiVersion: v1
+kind: Service
+metadata:
+  name: weir-peers
+  labels:
+    app.kubernetes.io/name: weir-peers
+    app.kubernetes.io/part-of: weir
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: weir-ratelimit }
+  ports:
+    - { name: peers, port: 7947 }
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
 spec:
   replicas: 3
   strategy:
     rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  # A server hands its counters over after its delay, and the next one must not stop before that.
+  minReadySeconds: 15
   selector:
     matchLabels: { app.kubernetes.io/name: weir-ratelimit }
   template:
@@ -31,11 +103,8 @@ spec:
       labels: { app.kubernetes.io/name: weir-ratelimit }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
     spec:
-      automountServiceAccountToken: false
       enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile: { type: RuntimeDefault }
+      automountServiceAccountToken: false
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -45,15 +114,15 @@ spec:
       containers:
         - name: ratelimit
           image: weir-ratelimit:0.1.0
+          imagePullPolicy: IfNotPresent
           env:
+            - { name: HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED, value: "true" }
             - { name: RUNTIME_ROOT, value: "/data" }
             - { name: RUNTIME_SUBDIRECTORY, value: "ratelimit" }
             - { name: RUNTIME_WATCH_ROOT, value: "false" }
-            - { name: HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED, value: "true" }
-            - { name: USE_STATSD, value: "false" }
             - { name: USE_PROMETHEUS, value: "true" }
+            - { name: USE_STATSD, value: "false" }
             - { name: WEIR_PEERS, value: "weir-peers:7947" }
-            # Longer than Envoy needs to drop a server.
             - { name: WEIR_STOP_DELAY, value: "10s" }
             - name: WEIR_PEERS_SECRET
               valueFrom:
@@ -70,64 +139,21 @@ spec:
             # The empty service name does not depend on the limits.
             grpc: { port: 8081 }
           resources:
-            # No limit on CPU: a throttled server would miss Envoy's 20 ms.
-            requests: { cpu: 250m, memory: 128Mi }
-            limits: { memory: 512Mi }
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 250m
+              memory: 128Mi
           securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
+            seccompProfile: { type: RuntimeDefault }
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: limits, mountPath: /data/ratelimit/config, readOnly: true }
       volumes:
         - name: limits
           configMap: { name: ratelimit }
----
-# For Envoy, which balances calls over the addresses of all ready servers.
-apiVersion: v1
-kind: Service
-metadata:
-  name: ratelimit
-spec:
-  clusterIP: None
-  selector: { app.kubernetes.io/name: weir-ratelimit }
-  ports:
-    - { name: grpc, port: 8081, appProtocol: grpc }
-    - { name: http, port: 8080 }
----
-# For the servers, which take over counters before they are ready, and hand them over afterwards.
-apiVersion: v1
-kind: Service
-metadata:
-  name: weir-peers
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: { app.kubernetes.io/name: weir-ratelimit }
-  ports:
-    - { name: peers, port: 7947 }
----
-# Every client of port 7947 can change counters.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: ratelimit
-spec:
-  podSelector:
-    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
-  policyTypes: [Ingress]
-  ingress:
-    - ports: [{ port: http }, { port: grpc }, { port: metrics }]
-    - ports: [{ port: peers }]
-      from:
-        - podSelector:
-            matchLabels: { app.kubernetes.io/name: weir-ratelimit }
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: ratelimit
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: { app.kubernetes.io/name: weir-ratelimit }

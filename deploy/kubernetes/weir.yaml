@@ -1,83 +1,82 @@
-# Weir on every node of a cluster that is labelled as an edge host:
+# Weir's daemon on every node of a cluster that is labelled as an edge host:
 #
-#   kubectl label node edge-1 weir.io/edge=true
-#   kubectl -n weir create secret generic zookeeper --from-literal=password=…
 #   kubectl apply -f weir.yaml
+#   kubectl -n weir create secret generic zookeeper --from-literal=password="$(openssl rand -hex 32)"
+#   kubectl label node edge-1 weir.io/edge=true
 #
-# The daemon limits what arrives on the host's own interface, before any pod sees it. It asks the API for
-# nothing; its service account may do nothing.
+# The pods are not ready until a limits file is applied. README.md beside this file has all steps.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: weir
   labels:
-    # It shares the host's network and loads a kernel program.
+    # The daemon shares the host's network and loads a kernel program.
     pod-security.kubernetes.io/enforce: privileged
+# `cargo xtask manifests` generates the rest of this file from the chart.
 ---
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: weir-node
-  namespace: weir
-automountServiceAccountToken: false
----
-# What it takes to change limits by `kubectl exec`.
+# The rights that it takes to run `weir` by `kubectl exec`.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: weir-operator
-  namespace: weir
+  namespace: "weir"
+  labels:
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/part-of: weir
 rules:
-  - apiGroups: [""]
-    resources: ["pods"]
-    verbs: ["get", "list"]
-  - apiGroups: [""]
-    resources: ["pods/exec"]
-    verbs: ["create"]
-  - apiGroups: [""]
-    resources: ["pods/log"]
-    verbs: ["get"]
+  - { apiGroups: [""], resources: [pods], verbs: [get, list] }
+  - { apiGroups: [""], resources: [pods/exec], verbs: [create] }
+  - { apiGroups: [""], resources: [pods/log], verbs: [get] }
+  - { apiGroups: [apps], resources: [daemonsets], verbs: [get] }
 ---
-# Whoever is in this group, as the cluster's sign-in says.
+# The cluster's sign-in decides who is in this group.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: weir-operators
-  namespace: weir
+  namespace: "weir"
+  labels:
+    app.kubernetes.io/name: weir-operators
+    app.kubernetes.io/part-of: weir
 subjects:
   - { apiGroup: rbac.authorization.k8s.io, kind: Group, name: weir-operators }
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: weir-operator
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: weir-operator }
+---
+# The daemon asks the API for nothing, and this account may do nothing.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weir-node
+  namespace: "weir"
+  labels:
+    app.kubernetes.io/name: weir-node
+    app.kubernetes.io/part-of: weir
+automountServiceAccountToken: false
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: weir-node
-  namespace: weir
+  namespace: "weir"
+  labels:
+    app.kubernetes.io/name: weir-node
+    app.kubernetes.io/part-of: weir
 data:
   node.toml: |
     fleet      = "edge"
     interfaces = ["eth0"]
-    state_dir  = "/var/lib/weir"
-
-    # Whatever the node itself is managed by has to be here: the kubelet, the API server, the CNI.
+    # Whatever the host is managed by has to be here: the kubelet, the API server, the CNI. ZooKeeper's pods
+    # respond from the pods' network (`kubectl cluster-info dump | grep cluster-cidr`).
     management = [
-        { ports = [22, 6443, 10250], from = ["192.0.2.0/24", "2001:db8::/64"] },   # the nodes' network
-        { ports = [7946],            from = ["192.0.2.0/24", "2001:db8::/64"] },
-        # ZooKeeper's pods answer from the pods' network (`kubectl cluster-info dump | grep cluster-cidr`).
-        { ports = [2181],            from = ["10.244.0.0/16", "fd00:10:244::/56"] },
+        { ports = [22,6443,7946,7947,10250], from = ["192.0.2.0/24","2001:db8::/64"] },
+        { ports = [2181], from = ["10.244.0.0/16","fd00:10:244::/56"] },
     ]
-
     [zookeeper]
     servers = "zookeeper-0.zookeeper.weir:2181,zookeeper-1.zookeeper.weir:2181,zookeeper-2.zookeeper.weir:2181"
     auth    = { user = "weir", password_file = "/etc/weir/secret/password" }
-
     # `advertise` and `[node] name` come from the pod's environment.
     [grpc]
     listen = "[::]:7946"        # IPv4 too
-
     [http]
     listen = "127.0.0.1:9600"
 ---
@@ -85,38 +84,48 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: weir-node
-  namespace: weir
+  namespace: "weir"
   labels:
     app.kubernetes.io/name: weir-node
+    app.kubernetes.io/part-of: weir
 spec:
   selector:
-    matchLabels:
-      app.kubernetes.io/name: weir-node
+    matchLabels: { app.kubernetes.io/name: weir-node }
   updateStrategy:
     type: RollingUpdate
-    rollingUpdate:
-      # One host after the other: the kernel goes on enforcing while its daemon is replaced.
-      maxUnavailable: 1
+    rollingUpdate: { maxUnavailable: 1 }
+  # A restarted daemon votes after one lease, and counters need a new backup before the next host stops.
+  minReadySeconds: 6
   template:
     metadata:
-      labels:
-        app.kubernetes.io/name: weir-node
+      labels: { app.kubernetes.io/name: weir-node }
+      annotations:
+        kubectl.kubernetes.io/default-container: weir-node
+        weir.io/files: "2d488fc9619f8fb9"
     spec:
-      serviceAccountName: weir-node
+      enableServiceLinks: false
       automountServiceAccountToken: false
-      hostNetwork: true
-      dnsPolicy: ClusterFirstWithHostNet
-      priorityClassName: system-node-critical
       nodeSelector:
+        kubernetes.io/os: linux
         weir.io/edge: "true"
       tolerations:
         - operator: Exists
-      # Stopping takes milliseconds, and leaves enforcement in place.
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions:
+                  - { key: weir.io/detach, operator: NotIn, values: ["true"] }
+      serviceAccountName: weir-node
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 10
       containers:
         - name: weir-node
           image: weir:0.1.0
-          args: ["--config", "/etc/weir/node.toml"]
+          imagePullPolicy: IfNotPresent
+          args: [--config, /etc/weir/node.toml]
           env:
             - name: WEIR_NODE_NAME
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
@@ -125,49 +134,111 @@ spec:
             # The port is that of `listen`.
             - name: WEIR_GRPC_ADVERTISE
               value: "$(HOST_ADDRESS)"
+          # It gives all privileges up before its first tick.
           securityContext:
-            # It starts as root to load the program, and gives everything up before its first tick.
             runAsUser: 0
-            readOnlyRootFilesystem: true
+            runAsGroup: 999
             allowPrivilegeEscalation: false
-            # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf.
+            readOnlyRootFilesystem: true
+            # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
             appArmorProfile: { type: Unconfined }
             seLinuxOptions: { type: spc_t }
             capabilities:
-              drop: ["ALL"]
-              add: ["BPF", "NET_ADMIN", "PERFMON", "SETUID", "SETGID", "SETPCAP", "CHOWN"]
+              drop: [ALL]
+              add: [BPF, NET_ADMIN, PERFMON, SETUID, SETGID, SETPCAP, CHOWN]
           readinessProbe:
             httpGet: { host: 127.0.0.1, port: 9600, path: /readyz }
             periodSeconds: 2
           livenessProbe:
             httpGet: { host: 127.0.0.1, port: 9600, path: /healthz }
             periodSeconds: 5
-            failureThreshold: 6
+            failureThreshold: 12
+          terminationMessagePolicy: FallbackToLogsOnError
           resources:
-            requests: { cpu: 50m, memory: 64Mi }
-            # The kernel charges BPF maps to the pod: about 40 MiB, and 2 MiB for each CPU that the host can have (more
-            # with `[xdp] limit_slots` and `table_slots`). An upgrade may hold them twice. With too little the daemon
-            # says what it needs, and ends.
-            limits: { memory: 512Mi }
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 64Mi
           volumeMounts:
             - { name: config, mountPath: /etc/weir, readOnly: true }
             - { name: secret, mountPath: /etc/weir/secret, readOnly: true }
             - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
             - { name: state, mountPath: /var/lib/weir }
-            - { name: run, mountPath: /run/weir }
+            - { name: sockets, mountPath: /run/weir }
             - { name: bpffs, mountPath: /sys/fs/bpf }
       volumes:
         - name: config
           configMap: { name: weir-node }
+        # It is optional so that the daemon starts, and names the missing file in its log.
         - name: secret
-          secret: { secretName: zookeeper, defaultMode: 0400 }
-        - name: machine-id
-          hostPath: { path: /etc/machine-id, type: File }
-        # What was in force, so that a node that boots enforces before it has heard of anybody.
+          secret: { secretName: zookeeper, optional: true }
+        # With the saved policy, a host that boots enforces limits before it reaches the fleet.
         - name: state
           hostPath: { path: /var/lib/weir, type: DirectoryOrCreate }
-        - name: run
-          emptyDir: { medium: Memory, sizeLimit: 1Mi }
-        # The host's, not the container's: pins, and enforcement, outlive the pod.
+        # The daemon refuses an emptyDir, since every user can write to it.
+        - name: sockets
+          hostPath: { path: /run/weir, type: DirectoryOrCreate }
+        # Pins in the host's file system outlive the pod, and so do the limits.
+        - name: bpffs
+          hostPath: { path: /sys/fs/bpf, type: Directory }
+        - name: machine-id
+          hostPath: { path: /etc/machine-id, type: File }
+---
+# Limits outlive a daemon's pod. `kubectl label node NAME weir.io/detach=true` ends both.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: weir-detach
+  namespace: "weir"
+  labels:
+    app.kubernetes.io/name: weir-detach
+    app.kubernetes.io/part-of: weir
+spec:
+  selector:
+    matchLabels: { app.kubernetes.io/name: weir-detach }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: weir-detach }
+    spec:
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      nodeSelector: { weir.io/detach: "true" }
+      tolerations: [{ operator: Exists }]
+      hostNetwork: true
+      terminationGracePeriodSeconds: 1
+      initContainers:
+        - name: detach
+          image: weir:0.1.0
+          imagePullPolicy: IfNotPresent
+          # This fails until the host's daemon has ended.
+          command: [sh, -c, "until weir-node --detach-all; do sleep 2; done"]
+          securityContext:
+            runAsUser: 0
+            runAsGroup: 999
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
+            appArmorProfile: { type: Unconfined }
+            seLinuxOptions: { type: spc_t }
+            capabilities:
+              drop: [ALL]
+              add: [BPF, NET_ADMIN]
+          volumeMounts:
+            - { name: bpffs, mountPath: /sys/fs/bpf }
+      containers:
+        - name: done
+          image: weir:0.1.0
+          imagePullPolicy: IfNotPresent
+          command: [sleep, infinity]
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65534
+            runAsGroup: 65534
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            seccompProfile: { type: RuntimeDefault }
+            capabilities: { drop: [ALL] }
+      volumes:
         - name: bpffs
           hostPath: { path: /sys/fs/bpf, type: Directory }

@@ -1,0 +1,21 @@
+# The values from which `cargo xtask manifests` generates deploy/kubernetes.
+nodeSelector:
+  weir.io/edge: "true"
+tolerations:
+  - operator: Exists
+node:
+  management:
+    - ports: [22, 6443, 7946, 7947, 10250]
+      from: [192.0.2.0/24, "2001:db8::/64"]
+    - ports: [2181]
+      from: [10.244.0.0/16, "fd00:10:244::/56"]
+ratelimit:
+  existingSecret: weir-peers
+  files:
+    edge.yaml: |
+      domain: edge
+      descriptors:
+      - key: remote_address
+        rate_limit: {unit: minute, requests_per_unit: 600}
+zookeeper:
+  existingSecret: zookeeper

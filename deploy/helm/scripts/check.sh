@@ -1,0 +1,25 @@
+# Checks the files of this directory, and the interfaces in $INTERFACES.
+#
+#   check.sh [KEY=SECRET...]      each KEY is a variable with the value of that key of a Secret
+
+fail() {
+    echo "$1"
+    exit 1
+}
+
+for file in limits requests limits-with-forgetAfter; do
+    [[ -s $file ]] || continue
+    report=$(weir check $file) || fail "$report"
+    kind=limits
+    [[ $(weir check --json $file 2>/dev/null) =~ \"document\":\"([a-z]+) ]] && kind=${BASH_REMATCH[1]}
+    [[ $file == "$kind"* ]] || fail "$file: this value has a $kind file, expected a $file file"
+done
+weir-node --check --config node.toml --grpc-advertise localhost || exit
+[[ ! -e gate.toml ]] || weir-gate --check --config gate.toml || exit
+for interface in $INTERFACES; do
+    [[ -e /sys/class/net/$interface ]] || fail "node.interfaces: $HOSTNAME has no $interface, but $(ls -m /sys/class/net)"
+done
+for pair; do
+    key=${pair%=*}
+    [[ -n ${!key} ]] || fail "existingSecret: there is no Secret ${pair#*=} with the key '$key'"
+done

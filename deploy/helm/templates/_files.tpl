@@ -1,0 +1,106 @@
+{{/* The files that Weir reads. Strings and lists of JSON are valid TOML. */}}
+
+{{- define "weir.nodeFile" -}}
+{{- $servers := .Values.zookeeper.servers }}
+{{- if .Values.zookeeper.enabled }}
+{{- range until 3 }}
+{{- $servers = append $servers (printf "zookeeper-%d.zookeeper.%s:2181" . $.Release.Namespace) }}
+{{- end }}
+{{- end -}}
+fleet      = {{ toJson .Values.fleet }}
+interfaces = {{ toJson .Values.node.interfaces }}
+{{- if .Values.node.interfaces }}
+# Whatever the host is managed by has to be here: the kubelet, the API server, the CNI. ZooKeeper's pods
+# respond from the pods' network (`kubectl cluster-info dump | grep cluster-cidr`).
+management = [
+{{- range .Values.node.management }}
+{{- $pairs := list }}
+{{- range $key, $value := . }}{{ $pairs = prepend $pairs (printf "%s = %s" $key (toJson $value)) }}{{ end }}
+    { {{ join ", " $pairs }} },
+{{- end }}
+]
+{{- end }}
+[zookeeper]
+servers = {{ join "," $servers | toJson }}
+auth    = { user = "weir", password_file = "/etc/weir/secret/password" }
+# `advertise` and `[node] name` come from the pod's environment.
+[grpc]
+listen = "[::]:7946"        # IPv4 too
+[http]
+{{- if .Values.exposeMonitoring }}
+listen   = "[::]:9600"
+insecure = true
+{{- else }}
+listen = "127.0.0.1:9600"
+{{- end }}
+{{ .Values.node.extraConfig }}
+{{- end }}
+
+{{- define "weir.gateFile" -}}
+[http]
+listen = "[::]:{{ .Values.gate.port }}"
+{{- if .Values.gate.tlsSecret }}
+[https]
+listen       = "[::]:{{ .Values.gate.httpsPort }}"
+certificates = "/etc/weir/certificates"
+{{- end }}
+{{- with .Values.gate.trustedProxies }}
+[client]
+trusted_proxies = {{ toJson . }}
+{{- end }}
+[admin]
+listen = "{{ ternary "[::]" "127.0.0.1" .Values.exposeMonitoring }}:9601"
+{{ .Values.gate.extraConfig }}
+{{- end }}
+
+{{/* The entries of a ConfigMap with the files of a host. */}}
+{{- define "weir.hostFiles" -}}
+{{- $files := dict "node.toml" (include "weir.nodeFile" .) }}
+{{- if .Values.gate.enabled }}{{ $_ := set $files "gate.toml" (include "weir.gateFile" .) }}{{ end }}
+{{- toYaml $files }}
+{{- end }}
+
+{{/* The limits file with `forgetAfter`, in whichever way the file writes its table `fleet`. */}}
+{{- define "weir.limitsFile" -}}
+{{- $text := regexReplaceAll `\r\n?` (trimPrefix "\ufeff" .Values.limits) "\n" }}
+{{- $setting := printf "forget_after = %q" .Values.forgetAfter }}
+{{- $fleet := `[ \t]*["']?fleet["']?[ \t]*` }}
+{{- $header := printf `(?m)^[ \t]*\[%s\].*$` $fleet }}
+{{- $inline := printf `(?m)^%s=[ \t]*\{` $fleet }}
+{{- if or (not .Values.forgetAfter) (regexMatch `(?m)^[^#\n]*\bforget_after["']?[ \t]*=` $text) }}
+{{- $text }}
+{{- else if regexMatch $header $text }}
+{{- regexReplaceAll $header $text (printf "${0}\n%s" $setting) }}
+{{- else if regexMatch $inline $text }}
+{{- regexReplaceAll $inline $text (printf "${0} %s," $setting) }}
+{{- else if regexMatch (printf `(?m)^%s\.` $fleet) $text }}
+{{- printf "fleet.%s\n%s" $setting $text }}
+{{- else }}
+{{- printf "%s\n[fleet]\n%s\n" $text $setting }}
+{{- end }}
+{{- end }}
+
+{{/* The entries of a ConfigMap with the files that the chart applies; empty if there are none. */}}
+{{- define "weir.documents" -}}
+{{- range $key, $text := pick .Values "limits" "requests" }}
+{{- if contains "\x00" $text }}{{ fail (printf "%s: the file seems to be UTF-16; save it as UTF-8" $key) }}{{ end }}
+{{- end }}
+{{- $files := dict }}
+{{- if .Values.limits }}{{ $_ := set $files "limits.toml" (include "weir.limitsFile" .) }}{{ end }}
+{{- if and .Values.gate.enabled .Values.requests }}{{ $_ := set $files "requests.toml" .Values.requests }}{{ end }}
+{{- with $files }}{{ toYaml . }}{{ end }}
+{{- end }}
+
+{{/* The volumes with the files that a node file and a gate's host file refer to. */}}
+{{- define "weir.volumesOfHostFiles" -}}
+- name: machine-id
+  hostPath: { path: /etc/machine-id, type: File }
+{{- with .Values.gate.tlsSecret }}
+- name: certificates
+  secret:
+    secretName: {{ toYaml . }}
+    optional: true
+    items: [{ key: tls.crt, path: default.crt }, { key: tls.key, path: default.key }]
+{{- end }}
+{{- with .Values.extraVolumes }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end }}

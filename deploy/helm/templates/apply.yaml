@@ -1,0 +1,53 @@
+{{- /*
+Applies the files in the values. Pods are not ready without them, and with `--wait` Helm runs a hook only after all
+pods are ready. So an ordinary Job gives the fleet the documents that it lacks, and a hook applies changes and
+reports the result.
+*/}}
+{{- $documents := include "weir.documents" . }}
+{{- if $documents }}
+{{- /* A Job cannot be changed, and a mounted ConfigMap changes late, so other values give other names. */}}
+{{- $name := printf "weir-limits-%s" (list .Values .Chart.Version (.Files.Get "scripts/apply.sh") | toJson | sha256sum | trunc 8) }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "weir.metadata" (list . $name) | nindent 2 }}
+immutable: true
+data: {{- $documents | nindent 2 }}
+{{- range $mode := list "missing" "changed" }}
+---
+apiVersion: batch/v1
+kind: Job
+{{- if eq $mode "missing" }}
+metadata: {{- include "weir.metadata" (list $ $name) | nindent 2 }}
+spec:
+  podFailurePolicy:
+    rules: [{ action: FailJob, onExitCodes: { operator: In, values: [2] } }]
+{{- else }}
+metadata: {{- include "weir.metadata" (list $ "weir-apply") | nindent 2 }}
+  {{- include "weir.hook" (list "post-install,post-upgrade,post-rollback" 0) | nindent 2 }}
+spec:
+  backoffLimit: 0
+{{- end }}
+  template:
+    spec:
+      {{- include "weir.podOnHost" $ | nindent 6 }}
+      restartPolicy: Never
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: apply
+          {{- include "weir.image" (list $ $.Values.image) | nindent 10 }}
+          # `weir history` shows this author.
+          env: [{ name: USER, value: helm }]
+          workingDir: /values
+          command: [bash, -c, {{ $.Files.Get "scripts/apply.sh" | toJson }}, apply, {{ $mode }}]
+          securityContext: {{- include "weir.unprivileged" 999 | nindent 12 }}
+            seLinuxOptions: { type: spc_t }
+          volumeMounts:
+            - { name: documents, mountPath: /values, readOnly: true }
+            - { name: sockets, mountPath: /run/weir, readOnly: true }
+      volumes:
+        - name: documents
+          configMap: { name: {{ $name }} }
+        - name: sockets
+          hostPath: { path: /run/weir, type: DirectoryOrCreate }
+{{- end }}
+{{- end }}

@@ -1,0 +1,80 @@
+{{- /* Checks the files in the values with Weir's own programs, before anything changes. */}}
+{{- $events := "pre-install,pre-upgrade" }}
+{{- $ratelimit := and .Values.ratelimit.enabled .Values.ratelimit.files }}
+{{- /* The user's own Secrets, by the key that each must have. */}}
+{{- $secrets := dict }}
+{{- with .Values.zookeeper.existingSecret }}{{ $_ := set $secrets "password" . }}{{ end }}
+{{- with and .Values.ratelimit.enabled .Values.ratelimit.existingSecret }}{{ $_ := set $secrets "secret" . }}{{ end }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "weir.metadata" (list . "weir-check") | nindent 2 }}
+  {{- include "weir.hook" (list $events 0) | nindent 2 }}
+data:
+  {{- /* The limits are also there as the user wrote them, so that errors have the right line numbers. */}}
+  {{- dict "limits" .Values.limits "requests" .Values.requests | toYaml | nindent 2 }}
+  {{- if .Values.limits }}{{ dict "limits-with-forgetAfter" (include "weir.limitsFile" .) | toYaml | nindent 2 }}{{ end }}
+  {{- include "weir.hostFiles" . | nindent 2 }}
+{{- with $ratelimit }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "weir.metadata" (list $ "weir-check-ratelimit") | nindent 2 }}
+  {{- include "weir.hook" (list $events 0) | nindent 2 }}
+data: {{- toYaml . | nindent 2 }}
+{{- end }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {{- include "weir.metadata" (list . "weir-check") | nindent 2 }}
+  {{- include "weir.hook" (list $events 1) | nindent 2 }}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      {{- include "weir.podOnHost" . | nindent 6 }}
+      restartPolicy: Never
+      # It looks for the interfaces of one host.
+      hostNetwork: true
+      containers:
+        - name: check
+          {{- include "weir.image" (list . .Values.image) | nindent 10 }}
+          workingDir: /values
+          command:
+            - bash
+            - -c
+            - {{ .Files.Get "scripts/check.sh" | toJson }}
+            - check
+            {{- range $key, $name := $secrets }}
+            - {{ $key }}={{ $name }}
+            {{- end }}
+          env:
+            - { name: INTERFACES, value: {{ join " " .Values.node.interfaces | quote }} }
+            {{- range $key, $name := $secrets }}
+            - name: {{ $key }}
+              valueFrom: { secretKeyRef: { name: {{ quote $name }}, key: {{ $key }}, optional: true } }
+            {{- end }}
+          securityContext: {{- include "weir.unprivileged" 998 | nindent 12 }}
+            seLinuxOptions: { type: spc_t }
+          volumeMounts:
+            - { name: config, mountPath: /values, readOnly: true }
+            - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
+            {{- if .Values.gate.tlsSecret }}
+            - { name: certificates, mountPath: /etc/weir/certificates, readOnly: true }
+            {{- end }}
+            {{- with concat .Values.node.extraVolumeMounts .Values.gate.extraVolumeMounts | uniq }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- if $ratelimit }}
+        - name: ratelimit
+          {{- include "weir.image" (list . .Values.ratelimit.image) | nindent 10 }}
+          command: [ratelimit, -config_dir, /ratelimit.files, "-merge_domain_configs={{ .Values.ratelimit.env.MERGE_DOMAIN_CONFIG | default false }}"]
+          securityContext: {{- include "weir.unprivileged" 65532 | nindent 12 }}
+          volumeMounts:
+            - { name: ratelimit, mountPath: /ratelimit.files, readOnly: true }
+        {{- end }}
+      volumes:
+        - name: config
+          configMap: { name: weir-check }
+        {{- if $ratelimit }}
+        - name: ratelimit
+          configMap: { name: weir-check-ratelimit }
+        {{- end }}
+        {{- include "weir.volumesOfHostFiles" . | nindent 8 }}

@@ -1,0 +1,106 @@
+{{- $values := .Values.ratelimit }}
+{{- if $values.enabled }}
+{{- $metadata := include "weir.metadata" (list . "ratelimit") | nindent 2 }}
+{{- /* WEIR_STOP_DELAY is longer than Envoy needs to drop a server. */}}
+{{- $variables := dict
+      "RUNTIME_ROOT" "/data" "RUNTIME_SUBDIRECTORY" "ratelimit" "RUNTIME_WATCH_ROOT" "false"
+      "HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED" (not (empty $values.files)) "USE_STATSD" "false" "USE_PROMETHEUS" "true"
+      "WEIR_PEERS" "weir-peers:7947" "WEIR_STOP_DELAY" "10s" }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- $metadata }}
+data: {{- toYaml $values.files | nindent 2 }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{- $metadata }}
+spec:
+  replicas: {{ $values.replicas }}
+  strategy:
+    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  # A server hands its counters over after its delay, and the next one must not stop before that.
+  minReadySeconds: 15
+  selector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: weir-ratelimit }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
+    spec:
+      {{- include "weir.pod" . | nindent 6 }}
+      automountServiceAccountToken: false
+      {{- include "weir.spread" "weir-ratelimit" | nindent 6 }}
+      containers:
+        - name: ratelimit
+          {{- include "weir.image" (list . $values.image) | nindent 10 }}
+          env:
+            {{- range $name, $value := mergeOverwrite $variables $values.env }}
+            - { name: {{ toYaml $name }}, value: {{ toString $value | toJson }} }
+            {{- end }}
+            - name: WEIR_PEERS_SECRET
+              valueFrom:
+                secretKeyRef: { name: {{ $values.existingSecret | default "weir-peers" | toYaml }}, key: secret, optional: true }
+          ports:
+            - { name: http, containerPort: 8080 }
+            - { name: grpc, containerPort: 8081 }
+            - { name: metrics, containerPort: 9090 }
+            - { name: peers, containerPort: 7947 }
+          readinessProbe:
+            httpGet: { path: /healthcheck, port: http }
+            periodSeconds: 2
+          livenessProbe:
+            # The empty service name does not depend on the limits.
+            grpc: { port: 8081 }
+          resources: {{- toYaml $values.resources | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65532 | nindent 12 }}
+          volumeMounts:
+            - { name: limits, mountPath: /data/ratelimit/config, readOnly: true }
+      volumes:
+        - name: limits
+          configMap: { name: ratelimit }
+---
+# For Envoy, which balances calls over the addresses of all ready servers.
+apiVersion: v1
+kind: Service
+metadata: {{- $metadata }}
+spec:
+  clusterIP: None
+  selector: { app.kubernetes.io/name: weir-ratelimit }
+  ports:
+    - { name: grpc, port: 8081, appProtocol: grpc }
+    - { name: http, port: 8080 }
+---
+# For the servers, which take over counters before they are ready, and hand them over afterwards.
+apiVersion: v1
+kind: Service
+metadata: {{- include "weir.metadata" (list . "weir-peers") | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: weir-ratelimit }
+  ports:
+    - { name: peers, port: 7947 }
+---
+# Every client of port 7947 can change counters.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- $metadata }}
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: http }, { port: grpc }, { port: metrics }]
+    - ports: [{ port: peers }]
+      from:
+        - podSelector:
+            matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- $metadata }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+{{- end }}

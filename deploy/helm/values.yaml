@@ -1,0 +1,114 @@
+# The limits file, for packets: `--set-file limits=limits.toml`. Every installation, upgrade and rollback applies it.
+# With "" the chart applies none, and you run `weir apply`. Pods may be unready until then.
+limits: |
+  # This placeholder never replaces a file that has limits.
+  version = 1
+
+# The requests file, for the gates: `--set-file requests=edge.toml`. The same holds for it.
+requests: |
+  # This placeholder never replaces a file that has routes.
+  version = 1
+  route   = []
+
+# The leader removes a host that has been silent for this long, unless `limits` has a `forget_after` of its own.
+# A host without a leader closes its limits shortly before. The least is 20s. With "" hosts stay members until `weir remove`.
+forgetAfter: 1h
+
+# The fleet's name in ZooKeeper.
+fleet: edge
+
+image:
+  repository: weir
+  # The default is the chart's version.
+  tag: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# These select the fleet's hosts among the cluster's nodes.
+nodeSelector: {}
+tolerations: []
+
+# These apply to the pod of each host, which has its node and its gate.
+podAnnotations: {}
+priorityClassName: system-node-critical
+extraVolumes: []
+
+# With true, ports 9600 and 9601 serve health checks, metrics and the console on all addresses of a host, to everyone.
+exposeMonitoring: false
+
+node:
+  # With [] the fleet limits only requests, and loads no kernel program: `--set-json 'node.interfaces=[]'`.
+  interfaces: [eth0]
+  xdpMode: native
+  # This traffic passes before any limit. It must include all by which the host is managed, such as SSH, the API server,
+  # etcd, the kubelet and the CNI, besides ZooKeeper and Weir itself. ZooKeeper's pods respond from the pods' network.
+  management:
+    - ports: [22, 2181, 2379, 2380, 6443, 7946, 7947, 9600, 9601, 10250]
+      from: [10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
+  # Further tables of the node file, such as [timing] or [grpc.tls].
+  extraConfig: ""
+  extraVolumeMounts: []
+  resources:
+    requests: { cpu: 50m, memory: 64Mi }
+    # The kernel charges BPF maps to the pod: about 40 MiB, and 2 MiB for each CPU that the host can have. An upgrade
+    # may hold them twice. With too little the daemon says what it needs, and ends.
+    limits: { memory: 512Mi }
+
+gate:
+  # Remove strict request limits before you turn the gates off, or `weir status` reports that they cannot be counted.
+  enabled: true
+  # The port for HTTP on each host. The gate has no privileges, so it is 1024 or higher.
+  # Weir itself uses 7946, 7947, 9600 and 9601.
+  port: 8080
+  # The name of a Secret of the type kubernetes.io/tls. With it, the gate serves HTTPS on `httpsPort` too.
+  tlsSecret: ""
+  httpsPort: 8443
+  # A stopping gate serves for this long. Keep it above the time that your load balancer needs to drop a host.
+  stopDelaySeconds: 10
+  # Proxies with these prefixes may state the client's address.
+  trustedProxies: []
+  # Further tables of the host file, such as [log] or [peers.tls].
+  extraConfig: ""
+  extraVolumeMounts: []
+  # The Service `weir-gate`, with the ports 80 and 443.
+  service:
+    type: ClusterIP
+    annotations: {}
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+
+# Envoy's rate limit service.
+ratelimit:
+  enabled: true
+  replicas: 3
+  image:
+    repository: weir-ratelimit
+    tag: ""
+  # Its limits files, by name: `--set-file 'ratelimit.files.edge\.yaml=edge.yaml'`.
+  files: {}
+  # Further variables, such as SHADOW_MODE: "true".
+  env: {}
+  # The name of a Secret whose key `secret` seeds the hash of keys. With "" the chart makes one.
+  existingSecret: ""
+  resources:
+    # It has no limit on CPU, since a throttled server would miss Envoy's 20 ms.
+    requests: { cpu: 250m, memory: 128Mi }
+    limits: { memory: 512Mi }
+
+zookeeper:
+  # With true, the chart runs three servers. With false, `servers` names yours: [zk-1.example.net:2181, …].
+  enabled: true
+  servers: []
+  # The name of a Secret whose key `password` protects the fleet's znodes. With "" the chart makes one.
+  existingSecret: ""
+  image:
+    repository: weir-zookeeper
+    tag: "3.8"
+  # Without volumes, a new pod copies its data from the other two. Choose before you install, since it cannot be changed.
+  persistence:
+    enabled: false
+    size: 2Gi
+    storageClass: ""
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 1Gi }
