@@ -5,6 +5,7 @@
 
 pub mod chaos;
 pub mod demo;
+pub mod deployment;
 pub mod fleet;
 pub mod size;
 
@@ -13,7 +14,12 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
-use self::{chaos::Chaos, demo::Demo, fleet::Fleet};
+use self::{
+    chaos::Chaos,
+    demo::Demo,
+    deployment::{Compose, Kubernetes, Systemd},
+    fleet::Fleet,
+};
 
 /// The chores with real hosts.
 #[derive(Debug, Subcommand)]
@@ -38,6 +44,16 @@ pub enum Command {
     /// Example: cargo xtask compose test
     #[command(subcommand, version, propagate_version = true)]
     Compose(Compose),
+    /// Test the Helm chart and the plain manifests in a Kubernetes cluster of three nodes
+    ///
+    /// Example: cargo xtask kubernetes test
+    #[command(subcommand, version, propagate_version = true)]
+    Kubernetes(Kubernetes),
+    /// Test the Debian package and its units on machines that boot with systemd
+    ///
+    /// Example: cargo xtask systemd test
+    #[command(subcommand, version, propagate_version = true)]
+    Systemd(Systemd),
     /// Run every command that a document shows
     ///
     /// Example: cargo xtask documents docs/tutorial.md
@@ -51,30 +67,10 @@ impl Command {
         match self {
             Self::Demo(demo) => demo.check(),
             Self::Fleet(fleet) => fleet.check(),
-            Self::Chaos(_) | Self::Compose(_) | Self::Documents(_) => Ok(()),
+            Self::Systemd(Systemd::Test(test)) => test.check(),
+            Self::Chaos(_) | Self::Compose(_) | Self::Kubernetes(_) | Self::Documents(_) => Ok(()),
         }
     }
-}
-
-/// The commands of `compose`.
-#[derive(Debug, Subcommand)]
-pub enum Compose {
-    /// Build the images, start the cluster, kill daemons under a flood, check the result, and remove
-    /// everything
-    ///
-    /// Example: cargo xtask compose test --json
-    Test(ComposeTest),
-}
-
-/// The options of `compose test`.
-#[derive(Debug, Args)]
-pub struct ComposeTest {
-    /// Directory for the files of a Docker daemon that this command starts if none answers
-    #[arg(long, default_value = "target/compose")]
-    pub files: PathBuf,
-    /// Print one JSON object on standard output
-    #[arg(long)]
-    pub json: bool,
 }
 
 /// The options of `documents`.
@@ -82,6 +78,9 @@ pub struct ComposeTest {
 pub struct Documents {
     /// Only these documents, such as `docs/tutorial.md`
     pub documents: Vec<String>,
+    /// Directory with the programs for the clean machines [default: those of this build]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub programs: Option<PathBuf>,
     /// Print one JSON object on standard output
     #[arg(long)]
     pub json: bool,

@@ -5,15 +5,15 @@
 //! - `stage` plays a script of traffic and faults, and records the counts;
 //! - `oracle` judges a recording, and shares no code with the product;
 //! - `scenario` and `demo` have scripts with their views and verdicts;
-//! - `compose` tests the cluster in containers, and `documents` runs the commands of documents.
+//! - `deployment` runs the files of `deploy/`, and `documents` runs the commands of documents.
 //!
 //! Public modules serve the benchmarks too.
 
 pub mod cli;
 pub mod clock;
 pub mod command;
-mod compose;
 mod demo;
+mod deployment;
 mod documents;
 pub mod environment;
 mod finding;

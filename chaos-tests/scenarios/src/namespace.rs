@@ -43,11 +43,12 @@ impl Namespace {
         Ok(names.into_iter().map(Self::named).collect())
     }
 
-    /// Returns the namespace of a running process. `name` is only a label, unknown to `ip netns`.
-    pub fn of_process(name: impl Into<String>, pid: u32) -> Self {
+    /// Returns the namespace that a file such as `/proc/1/ns/net` represents. `name` is only a label, unknown to
+    /// `ip netns`.
+    pub fn at(name: impl Into<String>, path: PathBuf) -> Self {
         Self {
             name: name.into(),
-            path: PathBuf::from(format!("/proc/{pid}/ns/net")),
+            path,
         }
     }
 

@@ -1,7 +1,8 @@
 //! Processes: their identities, resources and end.
 
 use std::{
-    fs,
+    env, fs,
+    path::PathBuf,
     process::{self, Child},
     time::Duration,
 };
@@ -42,6 +43,12 @@ impl Process {
         Self::of(self.pid) == Some(*self)
     }
 
+    /// Returns the first child of a process with one thread.
+    pub(crate) fn child(&self) -> Option<Self> {
+        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.pid)).ok()?;
+        Self::of(children.split(' ').next()?.parse().ok()?)
+    }
+
     /// Kills the process if it still runs.
     pub fn kill(&self) {
         if self.is_alive()
@@ -51,6 +58,15 @@ impl Process {
             let _ended = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
     }
+}
+
+/// Returns the directory of this program, which has the other programs of this build.
+pub(crate) fn own_directory() -> Result<PathBuf> {
+    let own = env::current_exe().context("cannot find the path of this program")?;
+    Ok(own
+        .parent()
+        .context("this program is not in a directory")?
+        .to_owned())
 }
 
 /// Asks a child process to exit. It is killed after `within`, and the result is false.

@@ -4,10 +4,14 @@ use anyhow::Result;
 use serde_json::json;
 use weir_chaos_arguments::Documents;
 
-use crate::documents;
+use crate::{documents, process};
 
 pub(super) fn run(arguments: &Documents) -> Result<bool> {
-    let tally = documents::run(&arguments.documents)?;
+    let programs = match &arguments.programs {
+        Some(directory) => std::path::absolute(directory)?,
+        None => process::own_directory()?,
+    };
+    let tally = documents::run(&arguments.documents, &programs)?;
     for failure in &tally.failures {
         eprintln!("  ✗ {failure}");
     }

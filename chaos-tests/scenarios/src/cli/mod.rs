@@ -1,8 +1,8 @@
 //! Command line.
 
 mod chaos;
-mod compose;
 mod demo;
+mod deployment;
 mod documents;
 mod fleet;
 mod session;
@@ -12,9 +12,15 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
-use weir_chaos_arguments::{Command, Compose};
+use weir_chaos_arguments::{
+    Command,
+    deployment::{Compose, Kubernetes, Systemd},
+};
 
-use crate::interrupt;
+use crate::{
+    deployment::{compose, kubernetes, systemd},
+    interrupt,
+};
 
 /// Fleets of real hosts on one machine: network namespaces, XDP, ZooKeeper, traffic and faults
 #[derive(Debug, Parser)]
@@ -37,7 +43,15 @@ fn run(command: Command) -> Result<bool> {
         Command::Fleet(command) => fleet::run(command),
         Command::Demo(arguments) => demo::run(arguments),
         Command::Chaos(arguments) => chaos::run(&arguments),
-        Command::Compose(Compose::Test(arguments)) => compose::run(&arguments),
+        Command::Compose(Compose::Test(test)) => {
+            deployment::run(test.json, |findings| compose::test(&test.files, findings))
+        }
+        Command::Kubernetes(Kubernetes::Test(test)) => deployment::run(test.json, |findings| {
+            kubernetes::test(&test.files, findings)
+        }),
+        Command::Systemd(Systemd::Test(test)) => deployment::run(test.json, |findings| {
+            systemd::test(test.from.as_deref(), findings)
+        }),
         Command::Documents(arguments) => documents::run(&arguments),
     }
 }

@@ -5,7 +5,7 @@ const PROGRAMS: [&str; 4] = ["weir ", "weir-node ", "weir-gate ", "cargo xtask "
 
 /// A step for the reader, in the order of the document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// A file to write: a block that starts with a comment with its name.
     File { name: String, text: String },
     /// A command to run: a line after a prompt in a `console` block, or any line in an `sh` block.
@@ -16,7 +16,7 @@ pub(super) enum Step {
 
 /// A command in a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ShownCommand {
+pub(crate) struct ShownCommand {
     /// Line in the document, from one.
     pub line: usize,
     /// Text without prompt and comment.
@@ -26,7 +26,7 @@ pub(super) struct ShownCommand {
 }
 
 /// Returns the steps of a document.
-pub(super) fn steps(document: &str) -> Vec<Step> {
+pub(crate) fn steps(document: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut remark = None;
     let mut lines = (1..).zip(document.lines());

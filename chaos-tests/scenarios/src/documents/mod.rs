@@ -9,8 +9,7 @@
 //! | `by CHORE` | run in that chore |
 //!
 //! Chores (`cargo xtask …`), `cargo install` and commands within sentences are not run. Instead each is called
-//! with all its options and `--help`, to check that it exists. The same applies to commands of `weir` that a
-//! chore runs in a container of `deploy/compose`.
+//! with all its options and `--help`, to check that it exists.
 
 mod markdown;
 mod place;
@@ -25,17 +24,22 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use self::{
-    markdown::{ShownCommand, Step},
-    place::Machines,
-    shell::{Outcome, Shell},
+use self::{markdown::ShownCommand, place::Machines, shell::Outcome};
+pub(crate) use self::{
+    markdown::{Step, steps},
+    shell::Shell,
 };
 use crate::{command, fleet::Fleet, interrupt, progress};
 
 /// Documents without commands for readers: decisions, and other projects' files.
 const EXCLUDED: [&str; 2] = [":!docs/adr", ":!*/vendor/*"];
 /// Chores that run a document's commands themselves.
-const ELSEWHERE: [&str; 2] = ["cargo xtask compose test", "cargo test -p weir-gate"];
+const ELSEWHERE: [&str; 4] = [
+    "cargo xtask compose test",
+    "cargo xtask kubernetes test",
+    "cargo xtask systemd test",
+    "cargo test -p weir-gate",
+];
 /// Directory for the documents' files, below the working directory.
 const FILES_DIRECTORY: &str = "target/documents";
 /// Limits of the fleet before the first command.
@@ -54,8 +58,8 @@ pub(crate) struct Tally {
 }
 
 /// Runs the commands of these documents, or of all if the list is empty. A failed command is part of the
-/// result, not an error.
-pub(crate) fn run(only: &[String]) -> Result<Tally> {
+/// result, not an error. Commands outside the fleet use the programs in `programs`.
+pub(crate) fn run(only: &[String], programs: &Path) -> Result<Tally> {
     let mut tally = Tally::default();
     let mut git = Command::new("git");
     let listing = command::run(git.args(["ls-files", "*.md"]).args(EXCLUDED))?;
@@ -71,7 +75,7 @@ pub(crate) fn run(only: &[String]) -> Result<Tally> {
         for command in known {
             interrupt::check()?;
             tally.known += 1;
-            if let Err(error) = place::here(&command) {
+            if let Err(error) = place::here(&command, programs) {
                 tally.failures.push(format!("{error:#}"));
             }
         }
@@ -79,12 +83,14 @@ pub(crate) fn run(only: &[String]) -> Result<Tally> {
     })?;
     let workshop = std::path::absolute(FILES_DIRECTORY)?;
     fs::create_dir_all(&workshop)?;
-    let fleet = place::fleet(LIMITS)?;
+    let mut fleet = None;
     for (document, steps) in &documents {
         interrupt::check()?;
         let directory = workshop.join(document.replace('/', "-"));
         progress::step(document, || {
-            perform(document, steps, &fleet, &directory, &mut tally)
+            perform(
+                document, steps, &mut fleet, programs, &directory, &mut tally,
+            )
         })?;
     }
     Ok(tally)
@@ -94,7 +100,8 @@ pub(crate) fn run(only: &[String]) -> Result<Tally> {
 fn perform(
     document: &str,
     steps: &[Step],
-    fleet: &Fleet,
+    fleet: &mut Option<Fleet>,
+    programs: &Path,
     directory: &Path,
     tally: &mut Tally,
 ) -> Result<()> {
@@ -103,7 +110,7 @@ fn perform(
         fs::remove_dir_all(directory)?;
     }
     fs::create_dir_all(directory)?;
-    let mut desk = DocumentShells::new(fleet, directory);
+    let mut desk = DocumentShells::new(fleet, programs, directory);
     for piece in steps {
         match piece {
             Step::File { name, text } => desk.files.push((name, text)),
@@ -131,7 +138,9 @@ fn perform(
 
 /// Shells for one document, each opened when it is first needed.
 struct DocumentShells<'a> {
-    fleet: &'a Fleet,
+    /// The fleet of all documents, once one has needed it.
+    fleet: &'a mut Option<Fleet>,
+    programs: &'a Path,
     directory: &'a Path,
     /// Files that the document has shown so far.
     files: Vec<(&'a String, &'a String)>,
@@ -150,9 +159,10 @@ enum Place {
 }
 
 impl<'a> DocumentShells<'a> {
-    fn new(fleet: &'a Fleet, directory: &'a Path) -> Self {
+    fn new(fleet: &'a mut Option<Fleet>, programs: &'a Path, directory: &'a Path) -> Self {
         Self {
             fleet,
+            programs,
             directory,
             files: Vec::new(),
             written: 0,
@@ -186,13 +196,19 @@ impl<'a> DocumentShells<'a> {
                 let earlier = self.files.iter().take(self.written);
                 files.extend(earlier.filter(|(name, _)| !name.starts_with('/')).copied());
                 none.insert(match place {
-                    Place::Fleet => place::on_fleet(self.fleet, self.directory)?,
+                    Place::Fleet => {
+                        let fleet = match &mut *self.fleet {
+                            Some(fleet) => fleet,
+                            none => none.insert(place::fleet(LIMITS)?),
+                        };
+                        place::on_fleet(fleet, self.directory)?
+                    }
                     Place::Machine(number) => {
                         let machines = match &mut self.machines {
                             Some(machines) => machines,
                             none => none.insert(Machines::two(self.directory)?),
                         };
-                        machines.shell(number)?
+                        machines.shell(number, self.programs)?
                     }
                 })
             }
@@ -227,7 +243,8 @@ fn places_of(shown: &ShownCommand) -> Result<&'static [Place]> {
     Ok(&[])
 }
 
-fn is_chore(command: &str) -> bool {
+/// Returns true for a command that builds or tests Weir.
+pub(crate) fn is_chore(command: &str) -> bool {
     command.starts_with("cargo xtask ") || command.starts_with("cargo install ")
 }
 
@@ -236,20 +253,12 @@ fn asked_for_help(piece: &Step) -> Option<String> {
     let command = match piece {
         Step::Mention(command) => command,
         Step::Command(shown) if is_chore(&shown.text) => &shown.text,
-        Step::Command(shown) => in_container(&shown.text)?,
-        Step::File { .. } => return None,
+        Step::Command(_) | Step::File { .. } => return None,
     };
     // The words after `--` belong to another program or a shell.
     let own = command.split(" -- ").next().unwrap_or(command);
     let own = own.split(" > ").next().unwrap_or(own);
     Some(format!("{} --help", without_placeholders(own)))
-}
-
-/// Returns the `weir` command that runs in a daemon's container.
-fn in_container(command: &str) -> Option<&str> {
-    let inside = command.strip_prefix("docker-compose exec ")?;
-    let (_, own) = inside.split_once(' ')?;
-    own.starts_with("weir ").then_some(own)
 }
 
 /// Removes placeholders such as `NODE`, which may not have the form of the argument.
@@ -298,15 +307,6 @@ mod tests {
         let asked = Some("cargo xtask bench control --markdown --help".to_owned());
         assert_eq!(help(&chore), asked);
         assert_eq!(help(&command("weir status", None)), None);
-        let chore = Some("by cargo xtask compose test");
-        let inside = command(
-            "docker-compose exec node1 weir apply /etc/limits.toml",
-            chore,
-        );
-        let asked = Some("weir apply /etc/limits.toml --help".to_owned());
-        assert_eq!(help(&inside), asked);
-        let another = command("docker-compose exec host1 awk 1 /proc/net/snmp", chore);
-        assert_eq!(help(&another), None);
         let mention = Step::Mention("weir remove NODE".to_owned());
         assert_eq!(help(&mention), Some("weir remove --help".to_owned()));
     }

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use super::shell::Shell;
 use crate::{
@@ -27,13 +27,12 @@ const ENVOY_DIRECTORY: &str = "target/tools/envoy/_bin";
 const CHANGES: &str = "machine";
 
 /// A replacement for the init system, which machines lack. It runs the lines of the unit file as root without
-/// the sandbox, and returns when the daemon answers.
+/// the sandbox, and returns when the daemon answers. `cargo xtask systemd test` has the real one.
 const SYSTEMCTL: &str = r#"#!/bin/bash
 verb=$1 unit=${!#}
 lines() { sed -n "s/^$1=//p" /usr/lib/systemd/system/$unit.service; }
 start() {
     mkdir -p /run/weir; chgrp weir /run/weir
-    bash -ec "$(lines ExecStartPre)" || exit 1
     setsid $(lines ExecStart) > /var/log/$unit.log 2>&1 < /dev/null & echo $! > /run/$unit.pid
     for _ in $(seq 200); do weir status > /dev/null 2>&1 && return; sleep 0.1; done
     cat /var/log/$unit.log; exit 1
@@ -104,7 +103,7 @@ impl Machines {
 
     /// Opens a shell on a machine. It has this machine's files, but all changes stay in memory and are
     /// discarded when the shell ends: packages, configuration, pins.
-    pub(super) fn shell(&self, machine: usize) -> Result<Shell> {
+    pub(super) fn shell(&self, machine: usize, programs: &Path) -> Result<Shell> {
         let changes = self.directory.join(format!("{CHANGES}{machine}"));
         fs::create_dir_all(&changes)?;
         let enter = format!(
@@ -132,7 +131,7 @@ impl Machines {
         );
         let envoy = std::path::absolute(ENVOY_DIRECTORY)?;
         // Installed programs come before those of this build.
-        let search_path = format!("{INSTALLED}:{}:{}", programs()?.display(), envoy.display());
+        let search_path = format!("{INSTALLED}:{}:{}", programs.display(), envoy.display());
         let mut shell = self.namespaces[machine].command("timeout");
         Shell::start(
             shell
@@ -154,20 +153,11 @@ impl Drop for Machines {
     }
 }
 
-/// Returns the directory with the programs of this build.
-fn programs() -> Result<PathBuf> {
-    let own = env::current_exe().context("cannot find the path of this program")?;
-    Ok(own
-        .parent()
-        .context("this program is not in a directory")?
-        .to_owned())
-}
-
-/// Runs a command line with the programs of this build, outside of the fleet and the machines.
-pub(super) fn here(line: &str) -> Result<String> {
+/// Runs a command line with these programs, outside of the fleet and the machines.
+pub(super) fn here(line: &str, programs: &Path) -> Result<String> {
     let mut bash = Command::new("bash");
     command::run(
         bash.args(["-c", line])
-            .env("PATH", command::path_with(&programs()?)?),
+            .env("PATH", command::path_with(programs)?),
     )
 }

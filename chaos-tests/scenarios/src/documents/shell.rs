@@ -22,7 +22,7 @@ const FULL_SCREEN: [&str; 1] = ["weir top"];
 
 /// Result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Outcome {
+pub(crate) struct Outcome {
     /// Output on both streams.
     pub output: String,
     /// Exit code; `None` if the shell exited first.
@@ -31,7 +31,7 @@ pub(super) struct Outcome {
 
 /// A running shell. Dropping it ends it together with the jobs that it started.
 #[derive(Debug)]
-pub(super) struct Shell {
+pub(crate) struct Shell {
     child: Child,
     stdin: Option<ChildStdin>,
     stdout: BufReader<ChildStdout>,
@@ -39,7 +39,7 @@ pub(super) struct Shell {
 
 impl Shell {
     /// Starts a command that is, or becomes, a `bash` which reads commands from standard input.
-    pub(super) fn start(command: &mut Command) -> Result<Self> {
+    pub(crate) fn start(command: &mut Command) -> Result<Self> {
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -60,7 +60,7 @@ impl Shell {
     }
 
     /// Writes a file.
-    pub(super) fn file(&mut self, name: &str, text: &str) -> Result<Outcome> {
+    pub(crate) fn file(&mut self, name: &str, text: &str) -> Result<Outcome> {
         let name = quoted(name);
         self.enter(&format!(
             "mkdir -p \"$(dirname {name})\" && cat > {name} <<'END OF FILE'\n{text}END OF FILE"
@@ -68,7 +68,7 @@ impl Shell {
     }
 
     /// Runs a command until it exits, or until it is ready if it runs forever.
-    pub(super) fn command(&mut self, command: &str) -> Result<Outcome> {
+    pub(crate) fn command(&mut self, command: &str) -> Result<Outcome> {
         self.enter(&typed(command))
     }
 

@@ -91,12 +91,7 @@ impl Operator {
     pub(crate) fn new(sockets: Vec<PathBuf>) -> Result<Self> {
         let directory = match env::var_os(PROGRAMS) {
             Some(directory) => PathBuf::from(directory),
-            None => {
-                let own = env::current_exe().context("cannot find the path of this program")?;
-                own.parent()
-                    .map(Path::to_owned)
-                    .context("this program is not in a directory")?
-            }
+            None => crate::process::own_directory()?,
         };
         let find = |name: &str| {
             let path = directory.join(name);

@@ -30,9 +30,10 @@ pub(super) struct Quotas {
 impl Quotas {
     /// Applies the requests file, and starts the service.
     pub(super) fn apply(fleet: &Fleet, quota: u64) -> Result<Self> {
-        let service = Service::start(&fleet.plan)?;
+        let site = &fleet.plan.clients[0];
+        let service = Service::at(site.namespace.clone(), site.v4())?;
         let file = fleet.limits_file().with_file_name("requests.toml");
-        std::fs::write(&file, requests_file(&fleet.plan, quota))?;
+        std::fs::write(&file, requests_file(site.v4(), quota))?;
         fleet
             .operator
             .run(0, &["apply", &file.display().to_string()])?;

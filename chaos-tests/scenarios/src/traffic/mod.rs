@@ -4,7 +4,7 @@
 mod frame;
 mod generator;
 mod pace;
-mod requests;
+pub(crate) mod requests;
 mod socket;
 mod tcp_flows;
 

@@ -22,7 +22,7 @@ use crate::{
     series::Bin,
 };
 
-/// Port of the service, on the first client.
+/// Port of the service.
 const SERVICE_PORT: u16 = 9000;
 /// Timeout for a response. A strict limit waits for its owner for a second.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,19 +32,23 @@ const PAUSE: Duration = Duration::from_millis(125);
 const POLL_PAUSE: Duration = Duration::from_millis(2);
 
 /// Returns a requests file with one route, and a strict quota for each customer.
-pub(crate) fn requests_file(plan: &Plan, quota: u64) -> String {
+pub(crate) fn requests_file(service: Ipv4Addr, quota: u64) -> String {
     format!(
-        "version = 1\n\n[[service]]\nname = \"counter\"\nendpoints = [\"http://{}:{SERVICE_PORT}\"]\n\n\
+        "version = 1\n\n[[service]]\nname = \"counter\"\nendpoints = [\"http://{service}:{SERVICE_PORT}\"]\n\n\
          [[route]]\nname = \"all\"\npath = \"/\"\nservice = \"counter\"\nauth = []\n\n\
          [[limit]]\nname = \"monthly\"\nper = [\"customer\"]\nquota = \"{quota} requests/month\"\n\
-         promise = \"strict\"\n",
-        plan.clients[0].v4()
+         promise = \"strict\"\n"
     )
 }
 
 /// Sends a customer's request to a gate from the current namespace. Returns the status of the response.
 pub(crate) fn request(gate: Ipv4Addr, customer: u16) -> io::Result<u16> {
-    let mut stream = TcpStream::connect_timeout(&SocketAddr::from((gate, GATE_PORT)), TIMEOUT)?;
+    request_to((gate, GATE_PORT).into(), customer)
+}
+
+/// Like [`request`], to a gate with any port.
+pub(crate) fn request_to(gate: SocketAddr, customer: u16) -> io::Result<u16> {
+    let mut stream = TcpStream::connect_timeout(&gate, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let [high, low] = customer.to_be_bytes();
     let head = format!(
@@ -125,19 +129,18 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn start(plan: &Plan) -> Result<Self> {
-        let site = &plan.clients[0];
-        let listener = site
-            .namespace
-            .inside(|| TcpListener::bind((site.v4(), SERVICE_PORT)))?;
+    /// Starts the service at an address of a namespace.
+    pub(crate) fn at(namespace: Namespace, address: Ipv4Addr) -> Result<Self> {
+        let listener = namespace.inside(|| TcpListener::bind((address, SERVICE_PORT)))?;
         let listener = listener.context("the service cannot listen")?;
         listener.set_nonblocking(true)?;
         let served = Counts::default();
         let counts = served.clone();
-        let worker = Worker::start(site.namespace.clone(), POLL_PAUSE, move || {
+        let worker = Worker::start(namespace, POLL_PAUSE, move || {
             while let Ok((stream, _)) = listener.accept() {
-                // The gate may have been killed.
-                let _served = serve(&stream, &counts);
+                let counts = counts.clone();
+                // This fails if the gate was killed.
+                thread::spawn(move || serve(&stream, &counts));
             }
         });
         Ok(Self {
@@ -153,7 +156,7 @@ impl Service {
 }
 
 fn serve(mut stream: &TcpStream, served: &Counts) -> io::Result<()> {
-    stream.set_read_timeout(Some(PAUSE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let lines = BufReader::new(stream).lines();
     let head = lines.take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
     let head: Vec<String> = head.collect::<io::Result<_>>()?;

@@ -1,0 +1,71 @@
+//! The commands that run the files of `deploy/`.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use clap::{Args, Subcommand};
+
+/// The commands of `compose`.
+#[derive(Debug, Subcommand)]
+pub enum Compose {
+    /// Build the images, run the demonstration and its document, and kill daemons under a flood
+    ///
+    /// Example: cargo xtask compose test --json
+    Test(ContainerTest),
+}
+
+/// The commands of `kubernetes`.
+#[derive(Debug, Subcommand)]
+pub enum Kubernetes {
+    /// Start a cluster, install the chart, upgrade it under load, uninstall it, and apply the manifests
+    ///
+    /// Example: cargo xtask kubernetes test --json
+    Test(ContainerTest),
+}
+
+/// The commands of `systemd`.
+#[derive(Debug, Subcommand)]
+pub enum Systemd {
+    /// Boot machines, follow the tutorial, upgrade the package under load, reload, stop and purge
+    ///
+    /// Example: cargo xtask systemd test --json
+    Test(SystemdTest),
+}
+
+/// The options of a test with images.
+#[derive(Debug, Args)]
+pub struct ContainerTest {
+    /// Directory for logs, and for the images of the test's own Docker daemon
+    #[arg(long, default_value = "target/compose")]
+    pub files: PathBuf,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// The options of `systemd test`.
+#[derive(Debug, Args)]
+pub struct SystemdTest {
+    /// Test the package of a development build, which is built sooner
+    #[arg(long)]
+    pub development: bool,
+    /// Install this older package first, and upgrade from it
+    #[arg(long, value_name = "FILE")]
+    pub from: Option<PathBuf>,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl SystemdTest {
+    pub(crate) fn check(&self) -> Result<()> {
+        if let Some(file) = &self.from {
+            ensure!(
+                file.is_file(),
+                "--from: there is no file {}",
+                file.display()
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,15 @@
+# Starts a Docker daemon in a sandbox. Its images stay beside the sandbox for the next run; its containers,
+# volumes and networks do not.
+
+data=$(realpath ../data)
+# Docker forbids forwarding if it has to enable it.
+echo 1 >/proc/sys/net/ipv4/ip_forward
+rm -rf "$data"/{containers,volumes,network,containerd}
+# The daemon writes a key and containerd's plug-ins to these directories.
+for directory in /etc/docker /opt; do
+    [[ ! -d $directory ]] || private_copy $directory
+done
+echo '{}' >docker.json
+dockerd --config-file docker.json --data-root "$data" --exec-opt native.cgroupdriver=cgroupfs \
+    --cgroup-parent "/$CGROUP" >dockerd.log 2>&1 &
+wait_for docker version

@@ -1,0 +1,194 @@
+//! Test of `deploy/helm` and `deploy/kubernetes`, in a cluster of three nodes.
+
+use std::{net::SocketAddr, os::unix::fs::symlink, path::Path, time::Instant};
+
+use anyhow::{Context as _, Result};
+
+use super::{
+    docker,
+    manual::Manual,
+    repository,
+    sandbox::{ROUTER, Sandbox},
+    terminal::Terminal,
+    upgrade,
+};
+use crate::{finding::Finding, progress, traffic::requests::Service};
+
+const CHART: Manual = Manual("deploy/helm/README.md");
+const MANIFESTS: Manual = Manual("deploy/kubernetes/README.md");
+const UPGRADE: &str = "helm upgrade weir deploy/helm --namespace weir --reset-then-reuse-values";
+const WEIR: &str = "kubectl -n weir exec daemonset/weir-node -- weir";
+/// A command that succeeds if no node has an XDP program.
+const ALL_DETACHED: &str = r#"[ "$(attached)" = . ]"#;
+/// The rate and the burst of the limit on pings in both manuals.
+const PINGS: (f64, f64) = (100.0, 30.0);
+/// A limits file of the rate limit service, with four calls a year.
+const FOUR_CALLS: &str =
+    "domain: test\ndescriptors: [{key: k, rate_limit: {unit: year, requests_per_unit: 4}}]\n";
+
+/// Runs the test. A missed bar is a finding, not an error.
+pub(crate) fn test(files: &Path, findings: &mut Vec<Finding>) -> Result<()> {
+    let script = [docker::SCRIPT, include_str!("cluster.sh")].concat();
+    let sandbox = progress::step("cluster", || Sandbox::start(files, "kubernetes", &script))?;
+    symlink(
+        repository().join("deploy"),
+        sandbox.directory().join("deploy"),
+    )?;
+    let mut terminal = sandbox.terminal()?;
+    progress::step("images", || {
+        docker::make_images(&sandbox)?;
+        terminal.run(include_str!("terminal.sh"))
+    })?;
+    let service = Service::at(sandbox.network(), ROUTER)?;
+    let result = chart(&sandbox, &service, &mut terminal, findings)
+        .and_then(|()| manifests(&mut terminal, findings));
+    terminal.explain(
+        result,
+        "kubectl events -A --types Warning | tail; echo Logs of all pods are in ~/edge-?/log.; kubectl get pods -A",
+    )
+}
+
+fn chart(
+    sandbox: &Sandbox,
+    service: &Service,
+    terminal: &mut Terminal,
+    findings: &mut Vec<Finding>,
+) -> Result<()> {
+    progress::step("install", || {
+        CHART.follow("Install", terminal)?;
+        terminal.until(&format!("{WEIR} status"), "edge-3")?;
+        findings.push(pings("chart", terminal)?);
+        Ok(())
+    })?;
+    progress::step("bad values", || refuses_bad_values(terminal))?;
+    progress::step("change", || {
+        CHART.follow("Change the limits", terminal)?;
+        terminal.write("quotas.toml", &upgrade::requests_file())?;
+        terminal.write("test.yaml", FOUR_CALLS)?;
+        terminal.run_all(&[
+            &format!(
+                r"{UPGRADE} --set-file 'requests=quotas.toml,ratelimit.files.test\.yaml=test.yaml' \
+                  --set 'gate.trustedProxies={{{ROUTER}}},ratelimit.env.WEIR_PEERS_TIMEOUT=5s'"
+            ),
+            "kubectl -n weir rollout status daemonset/weir-node deployment/ratelimit --timeout 5m",
+        ])
+    })?;
+    progress::step("upgrade", || {
+        let address = terminal
+            .run("kubectl -n weir get service weir-gate -o 'jsonpath={.spec.clusterIP}'")?;
+        let gates = [SocketAddr::new(address.parse()?, 80)];
+        let before = admitted_calls(terminal)?;
+        findings.extend(upgrade::under_load(sandbox, service, &gates, || {
+            CHART.follow("Upgrade", terminal).map(drop)
+        })?);
+        let calls = (before + admitted_calls(terminal)?) as f64;
+        findings.push(Finding::new(
+            "admitted by the rate limit service, of 6",
+            calls,
+            (4.0, 4.0),
+            "calls",
+        ));
+        Ok(())
+    })?;
+    progress::step("uninstall", || {
+        CHART.follow("Take a host out", terminal)?;
+        terminal.until("attached", "edge-1 edge-2 .")?;
+        // The hook must not depend on the latest values.
+        terminal.fails(
+            &format!("{UPGRADE} --set node.interfaces[0]=ens5"),
+            "has no ens5",
+        )?;
+        CHART.follow("Uninstall", terminal)?;
+        terminal.run_all(&[ALL_DETACHED, "kubectl label node edge-3 weir.io/detach-"])
+    })?;
+    progress::step("gates only", || {
+        terminal.run_all(&[
+            "helm install weir deploy/helm -n weir --set ratelimit.enabled=false,gate.stopDelaySeconds=0 --wait",
+            &format!("{UPGRADE} --set-json 'node.interfaces=[]'"),
+            "kubectl -n weir rollout status daemonset/weir-node --timeout 5m",
+            ALL_DETACHED,
+            "helm uninstall weir -n weir",
+            "kubectl delete namespace weir",
+            "for name in edge-{1,2,3}; do on $name rm -r /var/lib/weir{,-gate}; done",
+        ])
+    })
+}
+
+/// Checks that each broken file fails the upgrade with its cause, and that neither it nor forgotten values change a limit.
+fn refuses_bad_values(terminal: &mut Terminal) -> Result<()> {
+    terminal.run("sed 's/^rate/rat/' limits.toml >broken.toml")?;
+    for (values, reason) in [
+        ("--set gate.prot=8081", "prot"),
+        ("--set-file limits=broken.toml", "unknown key `rat`"),
+        ("--set 'ratelimit.files.a=domian: a'", "domian"),
+        ("--set gate.tlsSecret=absent", "/etc/weir/certificates"),
+        ("--set ratelimit.existingSecret=absent", "no Secret absent"),
+        (
+            "--set-file requests=limits.toml",
+            "expected a requests file",
+        ),
+        ("--set node.interfaces[0]=ens5", "has no ens5"),
+        // Only the fleet knows its lease, and so the shortest time.
+        ("--set forgetAfter=11s", "forget_after"),
+    ] {
+        terminal.fails(&format!("{UPGRADE} {values}"), reason)?;
+    }
+    terminal.run_all(&[
+        "helm upgrade weir deploy/helm -n weir --reset-values",
+        "curl -s 192.0.2.11:8080 | grep 429",
+        "helm rollback weir 1 -n weir",
+    ])?;
+    terminal
+        .run(&format!(
+            "{WEIR} status --json | grep '\"policy_version\":1,'"
+        ))
+        .map(drop)
+}
+
+fn manifests(terminal: &mut Terminal, findings: &mut Vec<Finding>) -> Result<()> {
+    progress::step("bad starts", || {
+        terminal.run("kubectl apply -f deploy/kubernetes/weir.yaml; kubectl label node edge-1 weir.io/edge=true")?;
+        terminal.until("node_logs", "/etc/weir/secret/password")?;
+        terminal.run("kubectl -n weir create secret generic zookeeper --from-literal password=x; kubectl -n weir delete pods --all")?;
+        terminal.until("node_logs", "cannot use this ZooKeeper server")?;
+        terminal.run("kubectl label node edge-1 weir.io/edge-; kubectl delete namespace weir")
+    })?;
+    progress::step("manifests", || {
+        MANIFESTS.follow("Packet limits", terminal)?;
+        findings.push(pings("manifests", terminal)?);
+        terminal.run("! node_logs | grep 'cannot read this file'")?;
+        MANIFESTS.follow("Gates", terminal)?;
+        terminal
+            .run("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")?;
+        MANIFESTS.follow("The rate limit service", terminal)?;
+        MANIFESTS.follow("Removal", terminal)?;
+        terminal.run(ALL_DETACHED).map(drop)
+    })
+}
+
+/// Pings each node at least as fast as the limit allows for all three, and returns the part of the budget that passed.
+fn pings(files: &str, terminal: &mut Terminal) -> Result<Finding> {
+    let begun = Instant::now();
+    let replies = terminal.run("(for host in 192.0.2.1{1,2,3}; do ping -n -i 0.005 -w 10 $host & done) | grep -c 'bytes from'")?;
+    let (rate, burst) = PINGS;
+    let used =
+        replies.parse::<f64>().context(replies)? / (rate * begun.elapsed().as_secs_f64() + burst);
+    Ok(Finding::new(
+        format!("{files}: budget that three nodes used"),
+        used,
+        (0.5, 1.0),
+        "of 1",
+    ))
+}
+
+/// Calls each server of the rate limit service once, and returns the number of admitted calls.
+fn admitted_calls(terminal: &mut Terminal) -> Result<usize> {
+    const SERVERS: &str = "kubectl -n weir get pods -l app.kubernetes.io/name=weir-ratelimit -o 'jsonpath={..status.podIP}'";
+    const CALL: &str =
+        r#"{"domain": "test", "descriptors": [{"entries": [{"key": "k", "value": "v"}]}]}"#;
+    terminal.until(&format!("{SERVERS} | wc -w"), "3")?;
+    let statuses = terminal.run(&format!(
+        "for server in $({SERVERS}); do curl -sS -o /dev/null -w '%{{http_code}} ' -d '{CALL}' $server:8080/json; done"
+    ))?;
+    Ok(statuses.matches("200").count())
+}

@@ -1,0 +1,21 @@
+//! Tests of the files in `deploy/`, with a real Docker, Kubernetes and systemd.
+//!
+//! Each test starts its servers in a `sandbox`, opens a `terminal` there, and follows the commands of a `manual`.
+//! Between the manual's sections it adds load and faults.
+
+pub(crate) mod compose;
+mod docker;
+pub(crate) mod kubernetes;
+mod manual;
+mod sandbox;
+pub(crate) mod systemd;
+mod terminal;
+mod upgrade;
+
+use std::path::Path;
+
+/// Returns the root of the workspace.
+fn repository() -> &'static Path {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
+    root.expect("this package is two folders below the root")
+}
