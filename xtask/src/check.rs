@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 
 use crate::{
-    alerts, output, package, programs,
+    alerts, chart, output, package, programs,
     setup::{self, Need},
     shell,
     tally::Tally,
@@ -21,7 +21,7 @@ use crate::{
 /// Options of the checks.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Skip steps that need whole fleets: scenarios, demonstration, benchmark
+    /// Skip steps that need whole fleets: scenarios, containers, demonstration, benchmark
     #[arg(long)]
     quick: bool,
 }
@@ -42,7 +42,7 @@ type Step = (&'static str, fn() -> Result<Tally>);
 /// Number of random steps in the explorer's short form. Small scopes are always explored completely.
 const MODEL_STEPS: &str = "10000000";
 
-const QUICK: [Step; 9] = [
+const QUICK: [Step; 10] = [
     ("format", || command(&mut shell::cargo("fmt --all --check"))),
     ("clippy", || {
         let lints = "clippy --workspace --all-targets --quiet -- -D warnings";
@@ -54,6 +54,7 @@ const QUICK: [Step; 9] = [
     }),
     ("tidy", tidy::tally),
     ("alert rules and dashboard", alerts::tally),
+    ("chart and manifests", chart::tally),
     // This runs before the normal programs are built, which replace its files.
     ("tests of a daemon with traces", traces),
     ("build", || {
@@ -69,7 +70,7 @@ const QUICK: [Step; 9] = [
     }),
 ];
 
-const FLEETS: [Step; 5] = [
+const FLEETS: [Step; 6] = [
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
@@ -80,6 +81,7 @@ const FLEETS: [Step; 5] = [
         package::run(&package::Options { development: true })?;
         lab("weir-chaos", &["documents"])
     }),
+    ("containers with Compose", compose),
     ("demonstration, short", || {
         lab("weir-chaos", &["demo", "--seconds", DEMO_SECONDS])
     }),
@@ -96,9 +98,14 @@ const FLEETS: [Step; 5] = [
     }),
 ];
 
-/// Runs all steps. The last line on standard output is `N passed, N failed`.
+/// Runs all steps. The last line on standard output is `N passed, N failed`, with `, N skipped` if there are any.
 pub(crate) fn run(options: &Options) -> Result<bool> {
-    setup::run(&[&[Need::Kernel], Need::CHECKS].concat())?;
+    let further = if options.quick {
+        &[]
+    } else {
+        Need::COMPOSE_TEST
+    };
+    setup::run(&[&[Need::Kernel], Need::CHECKS, further].concat())?;
     let fleets: &[Step] = if options.quick { &[] } else { &FLEETS };
     let steps: Vec<&Step> = QUICK.iter().chain(fleets).collect();
     let mut sum = Tally::default();
@@ -106,19 +113,8 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     for (number, (name, step)) in (1..).zip(&steps) {
         output::heading(&format!("[{number}/{}] {name}", steps.len()));
         let begun = Instant::now();
-        let mut tally = step().unwrap_or_else(|error| {
-            output::failure(&format!("{error:#}"));
-            Tally {
-                said: format!("{error:#}\n"),
-                ..Tally::of(false)
-            }
-        });
-        let line = format!(
-            "{name}: {} passed, {} failed ({:.1} s)",
-            tally.passed,
-            tally.failed,
-            begun.elapsed().as_secs_f64()
-        );
+        let mut tally = step().unwrap_or_else(|error| Tally::of_error(&error));
+        let line = format!("{name}: {tally} ({:.1} s)", begun.elapsed().as_secs_f64());
         if tally.failed == 0 {
             output::success(&line);
         } else {
@@ -132,7 +128,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         output::heading(&format!("failed: {name}"));
         eprint!("{said}");
     }
-    println!("{} passed, {} failed", sum.passed, sum.failed);
+    println!("{sum}");
     Ok(sum.failed == 0)
 }
 
@@ -156,6 +152,25 @@ fn traces() -> Result<Tally> {
     let tally = counted(&mut shell::cargo(&format!("test {DAEMON}")))?;
     programs::keep_broken_daemon()?;
     Ok(tally)
+}
+
+/// Tests the fleet in containers, unless the kernel refuses what every container needs.
+fn compose() -> Result<Tally> {
+    const PROBE: &str = "group=/sys/fs/cgroup; [ ! -d $group/devices ] || group=$group/devices
+                         mkdir -p $group/weir-probe; rmdir $group/weir-probe
+                         ip link add probe type bridge; iptables --table nat --list";
+    let mut probe = Command::new("unshare");
+    probe.args("--net --mount --pid --uts --ipc --fork --mount-proc sh -ec".split(' '));
+    let probed = probe.arg(PROBE).output().context("cannot run unshare")?;
+    // Status 127 means that a program is missing, which is a failure of the test.
+    if !matches!(probed.status.code(), Some(0 | 127)) {
+        let reason = String::from_utf8_lossy(&probed.stderr);
+        return Ok(Tally::skipped(&format!(
+            "the kernel refuses containers: {}",
+            reason.trim()
+        )));
+    }
+    lab("weir-chaos", &["compose", "test"])
 }
 
 fn lab(program: &str, arguments: &[&str]) -> Result<Tally> {

@@ -5,6 +5,7 @@
 
 mod against;
 mod alerts;
+mod chart;
 mod check;
 mod dependencies;
 mod ebpf;
@@ -12,6 +13,7 @@ mod old_kernel;
 mod output;
 mod package;
 mod programs;
+mod release;
 mod setup;
 mod shell;
 mod tally;
@@ -67,6 +69,14 @@ enum Chore {
     ///
     /// Example: cargo xtask package
     Package(package::Options),
+    /// Build archives for x86_64 and arm64, the package and the chart, with checksums
+    ///
+    /// Example: cargo xtask release
+    Release(release::Options),
+    /// Generate the manifests of `deploy/kubernetes` from the Helm chart
+    ///
+    /// Example: cargo xtask manifests
+    Manifests,
     /// Run every check; the last line is `N passed, N failed`
     ///
     /// Example: cargo xtask test --quick
@@ -143,14 +153,18 @@ fn main() -> ExitCode {
 /// Runs a chore. Returns false if a check failed.
 fn run(chore: Chore) -> Result<bool> {
     match chore {
-        Chore::Setup => setup::run(Need::CHECKS).map(|()| true),
+        Chore::Setup => {
+            setup::run(&[Need::CHECKS, &[Need::Containers, Need::Compose]].concat()).map(|()| true)
+        }
         Chore::Ebpf => ebpf::run().map(|()| true),
         Chore::OldKernel(options) => old_kernel::run(&options),
         Chore::Lab(command) => {
             command.check()?;
             programs::become_lab("weir-chaos", env::args_os().skip(1).collect())
         }
-        Chore::Package(options) => package::run(&options).map(|()| true),
+        Chore::Package(options) => package::run(&options).map(|_| true),
+        Chore::Release(options) => release::run(&options).map(|()| true),
+        Chore::Manifests => chart::write_manifests().map(|()| true),
         Chore::Sim(forwarded) => programs::become_pure("weir-sim", &forwarded.arguments, false),
         Chore::Model(forwarded) => {
             programs::become_pure("weir-model-check", &forwarded.arguments, false)

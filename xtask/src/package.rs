@@ -35,8 +35,10 @@ const UNITS: [&str; 4] = [
     "weir-gate.socket",
     "weir-unlock-reboot.service",
 ];
+/// The place of the gate's host file, which the operator may change.
+const HOST_FILE: &str = "etc/weir/gate.toml";
 /// Scripts in `deploy/debian`.
-const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
+const SCRIPTS: [&str; 4] = ["preinst", "postinst", "prerm", "postrm"];
 
 /// Options of the package.
 #[derive(Debug, Default, Args)]
@@ -46,8 +48,8 @@ pub(crate) struct Options {
     pub(crate) development: bool,
 }
 
-/// Builds missing parts and the package, and prints its path.
-pub(crate) fn run(options: &Options) -> Result<()> {
+/// Builds missing parts and the package, and returns its path.
+pub(crate) fn run(options: &Options) -> Result<PathBuf> {
     setup::run(&[Need::BpfCompiler, Need::Packager])?;
     let (profile, directory, compression) = if options.development {
         ("dev", "debug", "-Znone")
@@ -69,7 +71,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     tree.add_deployment()?;
     let path = tree.pack(compression)?;
     output::success(&format!("packaged: {}", path.display()));
-    Ok(())
+    Ok(path)
 }
 
 /// The files of the package, at the places where it installs them.
@@ -81,10 +83,7 @@ struct Tree {
 
 impl Tree {
     fn empty(directory: PathBuf) -> Result<Self> {
-        let root = directory.join("weir");
-        if root.exists() {
-            fs::remove_dir_all(&root).with_context(|| root.display().to_string())?;
-        }
+        let root = shell::emptied(directory.join("weir"))?;
         Ok(Self { directory, root })
     }
 
@@ -134,6 +133,8 @@ impl Tree {
             "deploy/systemd/weir.sysusers",
             "usr/lib/sysusers.d/weir.conf",
         )?;
+        self.copy("deploy/debian/gate.toml", HOST_FILE)?;
+        fs::write(self.place("DEBIAN/conffiles")?, format!("/{HOST_FILE}\n"))?;
         for example in files_below(&shell::root().join("deploy/examples"))? {
             let example = example.display();
             let place = format!("usr/share/doc/weir/examples/{example}");
@@ -161,10 +162,10 @@ impl Tree {
         }
         let control = format!(
             "{}Version: {VERSION}\nArchitecture: {architecture}\nHomepage: {HOMEPAGE}\n\
-             Installed-Size: {}\nDepends: {}\n",
-            fs::read_to_string(shell::root().join("deploy/debian/control"))?,
+             Installed-Size: {}\n",
+            fs::read_to_string(shell::root().join("deploy/debian/control"))?
+                .replace("${shlibs:Depends}", &self.libraries()?),
             bytes.div_ceil(1024),
-            self.libraries()?,
         );
         fs::write(self.place("DEBIAN/control")?, control)?;
         self.set_modes()?;
@@ -177,7 +178,7 @@ impl Tree {
         Ok(path)
     }
 
-    /// Returns the packages with the shared libraries of the programs, as the value of `Depends`.
+    /// Returns the packages with the shared libraries of the programs, as a part of `Depends`.
     fn libraries(&self) -> Result<String> {
         // The tool refuses to run outside a source package, though it needs nothing from one here.
         fs::create_dir_all(self.directory.join("debian"))?;
@@ -225,7 +226,7 @@ impl Tree {
 }
 
 /// Returns all files below a directory, relative to it.
-fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let entry = entry?;

@@ -63,7 +63,17 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             command.env("WEIR_PROGRAMS", shell::beside("release")?);
         }
         ["fleet", "status" | "down", ..] => build(&[program])?,
-        ["fleet", ..] | ["compose", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
+        ["fleet", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
+        ["compose" | "kubernetes", ..] => {
+            build(&[program, "weir-node", "weir", "weir-gate", "ratelimit"])?;
+            command.env("PATH", setup::search_path()?);
+        }
+        ["systemd", ..] => {
+            build(&[program])?;
+            package::run(&package::Options {
+                development: words.contains(&"--development"),
+            })?;
+        }
         _ => {
             let breaks_rule =
                 |word: &&str| *word == "--broken" || word.split('=').next() == Some("--without");
@@ -94,7 +104,15 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
     let further: &[Need] = match words {
         ["fleet", "status", ..] => return vec![Need::BpfCompiler, Need::Namespaces],
         ["chaos", ..] => &[Need::ZooKeeper, Need::Faults],
-        ["compose", ..] => &[Need::Debian, Need::Containers],
+        ["compose", ..] => Need::COMPOSE_TEST,
+        ["kubernetes", ..] => &[
+            Need::Debian,
+            Need::Containers,
+            Need::Kubernetes,
+            Need::Helm,
+            Need::Documents,
+        ],
+        ["systemd", ..] => &[Need::Debian, Need::Packager, Need::Machines],
         ["data-plane", ..] => &[Need::Netfilter],
         ["documents", ..] => &[
             Need::ZooKeeper,

@@ -2,7 +2,7 @@
 
 use std::{
     collections::VecDeque,
-    env,
+    env, fs,
     io::{BufRead as _, BufReader, Read},
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -46,6 +46,18 @@ pub(crate) fn beside(profile: &str) -> Result<PathBuf> {
     let target = own.ancestors().nth(2);
     let target = target.context("this program is not in a target directory")?;
     Ok(target.join(profile))
+}
+
+/// Creates a directory, or removes all that it contains.
+pub(crate) fn emptied(directory: PathBuf) -> Result<PathBuf> {
+    let removed = if directory.exists() {
+        fs::remove_dir_all(&directory)
+    } else {
+        Ok(())
+    };
+    let created = removed.and_then(|()| fs::create_dir_all(&directory));
+    created.with_context(|| directory.display().to_string())?;
+    Ok(directory)
 }
 
 /// Runs a command and prints its output.

@@ -36,10 +36,10 @@ pub(super) fn missing(wanted: &[Package]) -> Result<Vec<Package>> {
         .args(wanted.iter().map(|package| package.name));
     // `dpkg-query` fails if it does not know a package, but still prints the others.
     let output = query.output().context("cannot run dpkg-query")?;
-    Ok(not_installed(
-        wanted,
-        &String::from_utf8_lossy(&output.stdout),
-    ))
+    let mut missing = not_installed(wanted, &String::from_utf8_lossy(&output.stdout));
+    // Debian's package would remove Docker's own.
+    missing.retain(|package| package.name != "docker.io" || shell::find(package.content).is_none());
+    Ok(missing)
 }
 
 /// Returns the packages that the listing does not show as installed.
@@ -126,12 +126,36 @@ pub(crate) fn emulator() -> Result<(PathBuf, OsString)> {
     Ok((program, libraries))
 }
 
+/// Returns a sysroot with the standard library of Debian's Rust compiler for arm64. The machine's own lists of
+/// packages and architectures stay as they are.
+pub(crate) fn arm64_library() -> Result<PathBuf> {
+    let mut query = Command::new("dpkg-query");
+    let version = shell::output(query.args(["--show", "--showformat=${Version}", "rustc-web"]))?;
+    let release = version.split('.').take(2).collect::<Vec<_>>().join(".");
+    let directory = tools().join(format!("rust-arm64-{version}"));
+    unpack(directory.clone(), "usr/lib/rustlib/aarch64-unknown-linux-gnu", || {
+        let lists = directory.join("lists");
+        fs::create_dir_all(lists.join("partial"))?;
+        let options = [
+            format!("-oDir::State::Lists={}", lists.display()),
+            format!("-oDir::Cache={}", lists.display()),
+            "-oAPT::Architectures::=arm64".to_owned(),
+        ];
+        shell::run(apt("update").args(&options))?;
+        let packages = ["dev", &release].map(|name| format!("libstd-rust-web-{name}:arm64={version}"));
+        Ok(options.into_iter().chain(packages).collect())
+    })
+    .context("cannot download Rust's library for arm64; `apt-get install rustc-web` updates the compiler to match")?;
+    Ok(directory.join("usr"))
+}
+
 /// Returns a file of a Debian package, which is unpacked among the tools instead of installed.
 pub(crate) fn unpacked(package: &str, file: &str) -> Result<PathBuf> {
     unpack(tools().join(package), file, || Ok(vec![package.to_owned()]))
 }
 
-/// Returns a file in a directory. If it is missing, packages are downloaded and unpacked there.
+/// Returns a file in a directory. If it is missing, packages are downloaded and unpacked there. `packages`
+/// returns the arguments of `apt-get download`.
 fn unpack(
     directory: PathBuf,
     file: &str,

@@ -5,7 +5,7 @@ use std::{env, fs, path::Path, process::Command};
 use anyhow::Result;
 
 use super::{
-    apt,
+    apt, conda,
     need::{self, BPF_CORE_LIBRARY, Need, Package},
     tools::{LINKER, LINKER_VERSION},
 };
@@ -91,6 +91,7 @@ impl Machine {
         } else {
             reasons.extend(self.lacking_on_other_systems(needs));
         }
+        reasons.extend(lacking_without_conda(needs));
         let list: String = reasons
             .iter()
             .map(|reason| format!("  - {}\n", reason.trim_end()))
@@ -166,6 +167,19 @@ impl Machine {
         }
         reasons
     }
+}
+
+fn lacking_without_conda(needs: &[Need]) -> Option<String> {
+    let lacking = needs
+        .iter()
+        .filter_map(|need| conda::Environment::lacking_for(*need));
+    let packages: Vec<&str> = lacking.map(|environment| environment.packages).collect();
+    (!packages.is_empty() && !conda::is_available()).then(|| {
+        format!(
+            "It needs micromamba to install these packages of conda-forge, or their programs in PATH:\n    {}",
+            packages.join(" ")
+        )
+    })
 }
 
 /// Returns the rest of the first line that begins with `key`, without blanks and quotes.

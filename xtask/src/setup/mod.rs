@@ -1,6 +1,7 @@
 //! Installs the missing tools of a chore. This is fast if none is missing.
 
 mod apt;
+mod conda;
 mod machine;
 mod need;
 mod tools;
@@ -11,7 +12,8 @@ use anyhow::{Context as _, Result, bail};
 
 use self::machine::Machine;
 pub(crate) use self::{
-    apt::{emulator, promtool, unpacked, update},
+    apt::{arm64_library, emulator, promtool, unpacked, update},
+    conda::search_path,
     need::Need,
     tools::{program, tools},
 };
@@ -27,6 +29,9 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
     let machine = suitable_machine(needs)?;
     apt::install(&machine.missing).context("cannot install packages")?;
     for need in needs {
+        if let Some(environment) = conda::Environment::lacking_for(*need) {
+            environment.install()?;
+        }
         match need {
             // On other systems the user chooses the linker's LLVM.
             Need::BpfCompiler if machine.is_debian_12 => tools::bpf_linker()?,
@@ -34,6 +39,7 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
             Need::Proxies => tools::proxies().context("cannot install nginx, Caddy and Traefik")?,
             Need::RivalProxies => drop(unpacked("haproxy", "usr/sbin/haproxy")?),
             Need::RivalLimiter => tools::throttlecrab().context("cannot install throttlecrab")?,
+            Need::Compose if conda::is_available() => conda::COMPOSE.install()?,
             _ => {}
         }
     }

@@ -25,6 +25,16 @@ pub(crate) enum Need {
     Tests,
     /// Docker, and the tool that builds images.
     Containers,
+    /// Compose 1.29, and Compose 2 if `micromamba` can install it.
+    Compose,
+    /// Helm.
+    Helm,
+    /// The programs of a Kubernetes cluster.
+    Kubernetes,
+    /// The tools that make and boot machines with systemd.
+    Machines,
+    /// The C compiler and library for arm64.
+    Arm64,
     /// Envoy, among the unpacked tools.
     Envoy,
     /// nginx, Caddy and Traefik, among the unpacked tools.
@@ -46,7 +56,7 @@ pub(super) struct Package {
 }
 
 impl Need {
-    /// The needs of `cargo xtask test`, apart from the kernel.
+    /// The needs of `cargo xtask test`, apart from the kernel and [`Self::COMPOSE_TEST`].
     pub(crate) const CHECKS: &[Self] = &[
         Self::BpfCompiler,
         Self::Packager,
@@ -58,6 +68,14 @@ impl Need {
         Self::Tests,
         Self::Envoy,
         Self::Proxies,
+    ];
+
+    /// The further needs of the test of `deploy/compose`.
+    pub(crate) const COMPOSE_TEST: &[Self] = &[
+        Self::Debian,
+        Self::Containers,
+        Self::Compose,
+        Self::Documents,
     ];
 
     /// Returns the packages that meet this need.
@@ -75,10 +93,11 @@ impl Need {
         const PIP: (&str, &str, &str) = ("python3-pip", "pip3", "downloads Envoy and Caddy");
         const ETHTOOL: (&str, &str, &str) = ("ethtool", "ethtool", "configures test interfaces");
         const NFTABLES: (&str, &str, &str) = ("nftables", "nft", "drops and limits packets");
+        const DEBOOTSTRAP: (&str, &str, &str) = ("debootstrap", "debootstrap", "installs Debian in a directory");
         const BPF_CORE: (&str, &str, &str) =
             ("libstd-rust-web-dev-bpf", BPF_CORE_LIBRARY, "core library for kernel programs");
         match self {
-            Self::Kernel | Self::Debian => &[],
+            Self::Kernel | Self::Debian | Self::Helm => &[],
             Self::BpfCompiler => &[
                 ("rustc-web", "/usr/bin/rustc", "compiles kernel programs"),
                 BPF_CORE,
@@ -124,8 +143,19 @@ impl Need {
             ],
             Self::Containers => &[
                 ("docker.io", "dockerd", "runs containers"),
-                ("docker-compose", "docker-compose", "runs several of them"),
-                ("debootstrap", "debootstrap", "builds images without a registry"),
+                DEBOOTSTRAP,
+            ],
+            Self::Compose => &[("docker-compose", "docker-compose", "runs several containers")],
+            Self::Kubernetes => &[
+                ("containernetworking-plugins", "/usr/lib/cni/bridge", "connects pods"),
+            ],
+            Self::Machines => &[
+                DEBOOTSTRAP,
+                ("systemd-container", "systemd-nspawn", "boots machines with systemd"),
+            ],
+            Self::Arm64 => &[
+                ("gcc-aarch64-linux-gnu", "aarch64-linux-gnu-gcc", "compiles and links for arm64"),
+                ("libc6-dev-arm64-cross", "/usr/aarch64-linux-gnu/include", "C library for arm64"),
             ],
             Self::Envoy => &[PIP],
             Self::Proxies => &[PIP, ("apt", "apt-get", "downloads nginx")],

@@ -1,0 +1,218 @@
+//! Checks the Helm chart without a cluster, and generates the plain manifests from it.
+
+use std::{fs, path::Path, process::Command};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{
+    output,
+    setup::{self, Need},
+    shell,
+    tally::Tally,
+};
+
+const CHART: &str = "deploy/helm";
+/// The line of a manifest that ends its own text.
+const MARK: &str = "# `cargo xtask manifests` generates the rest of this file from the chart.\n";
+
+/// A file of `deploy/kubernetes`.
+struct Manifest {
+    name: &'static str,
+    /// The chart's templates that it has.
+    templates: &'static [&'static str],
+    /// Values besides those in `deploy/helm/ci/manifests-values.yaml`.
+    values: &'static str,
+    /// False if its objects go to the namespace that `kubectl` selects.
+    has_namespace: bool,
+}
+
+const MANIFESTS: [Manifest; 4] = [
+    Manifest {
+        name: "weir.yaml",
+        templates: &["operators", "hosts", "detach"],
+        values: "gate.enabled=false",
+        has_namespace: true,
+    },
+    Manifest {
+        name: "weir-with-gates.yaml",
+        templates: &["operators", "hosts", "detach"],
+        values: "gate.enabled=true",
+        has_namespace: true,
+    },
+    Manifest {
+        name: "zookeeper.yaml",
+        templates: &["zookeeper"],
+        values: "zookeeper.enabled=true",
+        has_namespace: true,
+    },
+    Manifest {
+        name: "ratelimit.yaml",
+        templates: &["ratelimit"],
+        values: "ratelimit.enabled=true",
+        has_namespace: false,
+    },
+];
+
+/// Values that the chart must refuse, each with the key that the error must name.
+const WRONG_VALUES: [(&str, &str); 8] = [
+    ("gates.enabled=true", "gates"),
+    ("gate.port=80", "port"),
+    ("gate.enabled=maybe", "enabled"),
+    ("forgetAfter=soon", "forgetAfter"),
+    ("node.interfaces=eth0", "interfaces"),
+    ("node.xdpMode=fast", "xdpMode"),
+    ("ratelimit.replicas=0", "replicas"),
+    ("zookeeper.enabled=false", "servers"),
+];
+
+/// Ways to write the table `fleet` in a limits file, each with the text that the chart must make of it.
+const FLEET_TABLES: [(&str, &str); 7] = [
+    ("# forget_after = 1\n", "\n[fleet]\nforget_after = \"1h\"\n"),
+    (
+        "[fleet] # all\r\na = 1\r\n",
+        "[fleet] # all\nforget_after = \"1h\"\na = 1\n",
+    ),
+    (
+        "a = 1\r[ \"fleet\" ]\r",
+        "[ \"fleet\" ]\nforget_after = \"1h\"\n",
+    ),
+    (
+        "fleet = { a = 1 }\n",
+        "fleet = { forget_after = \"1h\", a = 1 }\n",
+    ),
+    (
+        "\u{feff}fleet.a = 1\n",
+        "fleet.forget_after = \"1h\"\nfleet.a = 1\n",
+    ),
+    (
+        "[fleet]\nforget_after = '2h'\n",
+        "[fleet]\nforget_after = '2h'\n",
+    ),
+    (
+        "[fleet]\n'forget_after' = '2h'\n",
+        "[fleet]\n'forget_after' = '2h'\n",
+    ),
+];
+
+/// Writes the plain manifests.
+pub(crate) fn write_manifests() -> Result<()> {
+    setup::run(&[Need::Helm])?;
+    for manifest in &MANIFESTS {
+        let path = manifest.path();
+        fs::write(shell::root().join(&path), manifest.generated()?)?;
+        output::success(&path);
+    }
+    Ok(())
+}
+
+/// Checks that the chart is well formed and refuses wrong values, and that the manifests are current.
+pub(crate) fn tally() -> Result<Tally> {
+    if setup::check(&[Need::Helm]).is_err() {
+        return Ok(Tally::skipped("it needs helm, or micromamba to install it"));
+    }
+    setup::run(&[Need::Helm])?;
+    let linted = shell::output(helm()?.args(["lint", "--strict", CHART])).map(drop);
+    let manifests = MANIFESTS.iter().map(Manifest::check);
+    let refusals = WRONG_VALUES
+        .iter()
+        .map(|(value, key)| check_refusal(value, key));
+    let tables = FLEET_TABLES
+        .iter()
+        .map(|(limits, expected)| check_limits(limits, expected));
+    let mut tally = Tally::default();
+    for result in [linted]
+        .into_iter()
+        .chain(manifests)
+        .chain(refusals)
+        .chain(tables)
+    {
+        tally += result.map_or_else(|error| Tally::of_error(&error), |()| Tally::of(true));
+    }
+    Ok(tally)
+}
+
+impl Manifest {
+    fn path(&self) -> String {
+        format!("deploy/kubernetes/{}", self.name)
+    }
+
+    fn text(&self) -> Result<String> {
+        fs::read_to_string(shell::root().join(self.path())).context(self.name)
+    }
+
+    fn generated(&self) -> Result<String> {
+        let text = self.text()?;
+        let (own, _) = (text.split_once(MARK))
+            .with_context(|| format!("{} lacks the line {MARK}", self.name))?;
+        let mut helm = template(self.values)?;
+        helm.arg("--values")
+            .arg(Path::new(CHART).join("ci/manifests-values.yaml"));
+        helm.args(
+            self.templates
+                .iter()
+                .map(|name| format!("--show-only=templates/{name}.yaml")),
+        );
+        let objects = shell::output(&mut helm)?;
+        // Versions of Helm differ in their empty lines.
+        let lines = objects.lines().filter(|line| {
+            !line.trim().is_empty()
+                && !line.starts_with("# Source: ")
+                && (self.has_namespace || *line != "  namespace: \"weir\"")
+        });
+        Ok(lines.fold(format!("{own}{MARK}"), |text, line| text + line + "\n"))
+    }
+
+    fn check(&self) -> Result<()> {
+        ensure!(
+            self.text()? == self.generated()?,
+            "{} differs from the chart; change the chart, and run `cargo xtask manifests`",
+            self.path()
+        );
+        Ok(())
+    }
+}
+
+fn check_refusal(value: &str, key: &str) -> Result<()> {
+    let output = template(value)?.output().context("cannot run helm")?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        !output.status.success() && error.contains("schema") && error.contains(key),
+        "the chart's schema does not refuse {value} with the name {key}: {error}"
+    );
+    Ok(())
+}
+
+fn check_limits(limits: &str, expected: &str) -> Result<()> {
+    let mut helm = template("gate.enabled=false")?;
+    helm.args([
+        "--show-only=templates/apply.yaml",
+        "--set-literal",
+        &format!("limits={limits}"),
+    ]);
+    // The file is an indented block of a ConfigMap.
+    let objects = shell::output(&mut helm)?.replace("\n    ", "\n");
+    ensure!(
+        objects.contains(expected),
+        "the chart does not turn {limits:?} into {expected:?}"
+    );
+    Ok(())
+}
+
+fn template(values: &str) -> Result<Command> {
+    let mut helm = helm()?;
+    helm.args([
+        "template",
+        "weir",
+        CHART,
+        "--namespace=weir",
+        "--set",
+        values,
+    ]);
+    Ok(helm)
+}
+
+fn helm() -> Result<Command> {
+    let mut helm = shell::command("helm");
+    helm.env("PATH", setup::search_path()?);
+    Ok(helm)
+}
