@@ -49,7 +49,8 @@ node:
   extraConfig: ""
   extraVolumeMounts: []
   resources:
-    requests: { cpu: 50m, memory: 64Mi }
+    # The daemon uses far less CPU, but this is also its weight on a busy host, where late ticks cost budget and requests.
+    requests: { cpu: 250m, memory: 64Mi }
     # The kernel charges BPF maps to the pod: about 40 MiB, and 2 MiB for each CPU that the host can have. An upgrade
     # may hold them twice. With too little the daemon says what it needs, and ends.
     limits: { memory: 512Mi }
@@ -75,7 +76,7 @@ gate:
     type: ClusterIP
     annotations: {}
   resources:
-    requests: { cpu: 100m, memory: 128Mi }
+    requests: { cpu: 250m, memory: 128Mi }
 
 # Envoy's rate limit service.
 ratelimit:

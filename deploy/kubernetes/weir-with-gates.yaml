@@ -190,7 +190,7 @@ spec:
             limits:
               memory: 512Mi
             requests:
-              cpu: 50m
+              cpu: 250m
               memory: 64Mi
           volumeMounts:
             - { name: config, mountPath: /etc/weir, readOnly: true }
@@ -227,7 +227,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests:
-              cpu: 100m
+              cpu: 250m
               memory: 128Mi
           volumeMounts:
             - { name: config, mountPath: /etc/weir, readOnly: true }

@@ -158,7 +158,7 @@ spec:
             limits:
               memory: 512Mi
             requests:
-              cpu: 50m
+              cpu: 250m
               memory: 64Mi
           volumeMounts:
             - { name: config, mountPath: /etc/weir, readOnly: true }
