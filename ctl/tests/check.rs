@@ -399,7 +399,7 @@ fn the_command_ends_quietly_when_its_reader_has_gone() {
         (Some(141), "")
     );
     let mut errors = weir();
-    errors.arg("check").arg(files.path("bad"));
+    errors.arg("check").arg(files.path("absent"));
     let output = errors.stderr(closed()).output().expect("weir runs");
     assert_eq!(output.status.code(), Some(141));
 }
