@@ -64,6 +64,8 @@ x-gate: &gate
   entrypoint: ["weir-gate"]
   user: weir-gate
   stop_grace_period: 45s
+  # All hosts share this machine's CPUs, and a busy gate must not look like a lost one.
+  environment: { WEIR_PEERS_TIMEOUT: 5s }
 
 x-ratelimit: &ratelimit
   <<: *service
