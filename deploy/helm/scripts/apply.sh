@@ -8,13 +8,18 @@
 readonly MAX_WAIT_SECONDS=240
 mode=$1
 
+# A user may add entries below the default's comment.
+is_placeholder() {
+    grep -q '^# This placeholder' "$1" && ! grep -q '^[[:blank:]]*\[\[' "$1"
+}
+
 apply() {
     local differences version
     differences=$(weir diff --json "$1") || return
     [[ $differences =~ \"version\":([0-9]+) ]] && version=${BASH_REMATCH[1]}
     if ((version > 0)) && [[ $mode == missing || $differences == *'"changes":[]'* ]]; then
         echo "$1: version $version stays in force"
-    elif grep -q '^# This placeholder' "$1" && [[ $differences == *'"change":"removed"'* ]]; then
+    elif is_placeholder "$1" && [[ $differences == *'"change":"removed"'* ]]; then
         echo "$1: the values have only the placeholder, so version $version stays in force"
     else
         weir apply --expected-version "$version" "$1"
