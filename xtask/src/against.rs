@@ -3,7 +3,6 @@
 use std::{
     ffi::{OsStr, OsString},
     fs::{self, File},
-    io,
     os::unix::ffi::{OsStrExt as _, OsStringExt as _},
     path::PathBuf,
     process::Command,
@@ -51,14 +50,8 @@ pub(crate) fn daemon(commit: impl AsRef<OsStr>, needs_gate: bool) -> Result<Path
         return Ok(daemon);
     }
     let begun = std::time::Instant::now();
-    let sources = directory.join("source");
     // An earlier run may have been killed at any point.
-    match fs::remove_dir_all(&sources) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(error).context(sources.display().to_string());
-        }
-        _ => fs::create_dir(&sources)?,
-    }
+    let sources = shell::emptied(directory.join("source"))?;
     let archive = directory.join("source.tar");
     let mut git = shell::command("git");
     shell::run(git.args(["archive", "--output"]).arg(&archive).arg(&id))?;

@@ -96,10 +96,7 @@ fn latest_release(packages: &str) -> Option<&str> {
 /// Builds the archive from which the kernel makes its root file system.
 fn root_file_system() -> Result<PathBuf> {
     let directory = shell::beside("old-kernel")?;
-    let root = directory.join("root");
-    if root.exists() {
-        fs::remove_dir_all(&root).with_context(|| root.display().to_string())?;
-    }
+    let root = shell::emptied(directory.join("root"))?;
     let add = |source: &Path, place: &str| -> Result<()> {
         let target = root.join(place.trim_start_matches('/'));
         fs::create_dir_all(target.parent().unwrap_or(&root))?;
