@@ -10,6 +10,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod amount;
+pub mod ban;
 pub mod change;
 mod document;
 pub mod experiment;

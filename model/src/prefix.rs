@@ -83,6 +83,12 @@ impl Prefix {
             && self.address.is_ipv4() == other.address.is_ipv4()
             && Self::containing(other.address, self.length) == Some(self)
     }
+
+    /// Returns true if the two prefixes have an address in common.
+    #[must_use]
+    pub fn overlaps(self, other: Self) -> bool {
+        self.contains(other) || other.contains(self)
+    }
 }
 
 const fn width(address: IpAddr) -> u8 {

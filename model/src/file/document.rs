@@ -427,6 +427,11 @@ impl<'d> Value<'d> {
         self.value.get_ref().is_array()
     }
 
+    /// Returns true if the value is `[]`.
+    pub(super) fn is_empty_list(&self) -> bool {
+        self.is_list() && self.length() == 0
+    }
+
     /// Returns the number of elements of a list, and 0 for anything else.
     #[must_use]
     pub fn length(&self) -> usize {

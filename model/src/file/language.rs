@@ -1,12 +1,15 @@
 //! The version and the bounds of the limits language, and the scope of a file.
 
-/// The version of the language: the value of `version` in the file.
+/// The value of `version` in requests files and files of experiments.
 pub const LANGUAGE_VERSION: u64 = 1;
+
+/// The newest value of `version` in limits files. Version 2 has other defaults than version 1.
+pub const LIMITS_VERSION: u64 = 2;
 
 /// The newest [`Need`](super::Need) that this version supports. A daemon registers with it, so that
 /// no host gets a document that it cannot read. Version 0.1.0 registers without a level, which means
 /// 0.
-pub const LANGUAGE_LEVEL: u32 = 4;
+pub const LANGUAGE_LEVEL: u32 = 5;
 
 /// Maximum number of `to` prefixes, and of `from` prefixes, of one limit.
 pub const MAX_PREFIXES_PER_LIMIT: usize = 1_024;

@@ -212,7 +212,7 @@ fn check_connections(
 
 /// Returns the prefixes of `to` or `from` with their positions. A prefix inside another one has no
 /// effect: it is left out, with a warning.
-fn prefixes(value: Option<Value<'_>>) -> (Vec<Value<'_>>, Vec<Prefix>) {
+pub(super) fn prefixes(value: Option<Value<'_>>) -> (Vec<Value<'_>>, Vec<Prefix>) {
     let read = value
         .filter(|value| !is_too_long(value))
         .and_then(|value| value.prefixes(MAX_PREFIXES_PER_LIMIT))
@@ -247,7 +247,7 @@ fn exceptions(value: Option<Value<'_>>, from: Option<&[Prefix]>) -> Vec<Prefix> 
     };
     value.needs(1, "`except`");
     // An empty list excludes nothing, as written.
-    if value.is_list() && value.length() == 0 {
+    if value.is_empty_list() {
         return Vec::new();
     }
     let (places, except) = prefixes(Some(value.clone()));

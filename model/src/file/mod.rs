@@ -44,8 +44,8 @@ use std::{string::String, vec::Vec};
 
 pub use document::{Document, Table, Value};
 pub use language::{
-    LANGUAGE_LEVEL, LANGUAGE_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PORT_RANGES,
-    MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, MAX_SOURCE_PREFIXES, Scope,
+    LANGUAGE_LEVEL, LANGUAGE_VERSION, LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS,
+    MAX_PORT_RANGES, MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, MAX_SOURCE_PREFIXES, Scope,
 };
 pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, prefix_list};
 pub use outcome::{NamedList, Need, Outcome};
@@ -86,12 +86,14 @@ impl Scope {
     pub fn draft(self, text: &str) -> Draft {
         let document = Document::draft(text);
         let is_for_fleet = document.has("fleet");
+        let version = policy::version(&mut document.root());
         let policy = policy::read(document.root(), self);
         let stored = document.rewritten();
         Draft {
             outcome: document.finish(policy),
             document: stored.text,
             is_for_fleet,
+            version,
             added_lines: stored.added_lines,
         }
     }
@@ -116,6 +118,8 @@ pub struct Draft {
     pub document: String,
     /// True if the file has a `[fleet]` table.
     pub is_for_fleet: bool,
+    /// The file's `version`; 1 if it is missing or invalid.
+    pub version: u64,
     /// The lines of `document` that the author did not write, starting at 1, in ascending order.
     added_lines: Vec<u32>,
 }

@@ -12,8 +12,8 @@ use super::{
     compile::{self, Amounts},
     conflict, defaults,
     document::{Table, Value},
-    language::{LANGUAGE_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_SOURCE_LISTS, Scope},
-    overlap,
+    language::{LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_SOURCE_LISTS, Scope},
+    matching, overlap,
     problem::Diagnostic,
     quantity,
     reading::Reading,
@@ -22,6 +22,7 @@ use super::{
     terms_error::TermsKey,
 };
 use crate::{
+    ban::BANS_LEVEL,
     identity::LimitId,
     policy::{
         FORGETTING_LEVEL, FleetSettings, Limit, MAX_LIMITS, MEMBERS, MIN_LEASES_TO_FORGET, Policy,
@@ -36,19 +37,17 @@ const MAX_FORGET_AFTER: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Reads the root of a limits file; `None` if an error leaves no policy.
 pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
-    if let Some(version) = root.required("version", &LANGUAGE_VERSION.to_string()) {
-        let _checked = version.integer(LANGUAGE_VERSION..=LANGUAGE_VERSION);
-    }
+    let _version = version(&mut root);
     let fleet = root.table("fleet").map_or_else(
         || Some(default(scope)),
         |table| fleet_settings(table, scope),
     );
+    let never_banned = root.optional("bans").map(|value| never_banned(&value));
     let tables = root.tables("limit");
-    // A fleet with only gates has a file for this key alone.
-    let forgets = fleet
-        .as_ref()
-        .is_some_and(|fleet| fleet.forget_after.is_some());
-    if tables.as_ref().is_some_and(Vec::is_empty) && root.is_whole() && !forgets {
+    // A fleet with only gates has a file for these keys alone.
+    let is_for_gates = never_banned.is_some()
+        || (fleet.as_ref()).is_some_and(|fleet| fleet.forget_after.is_some());
+    if tables.as_ref().is_some_and(Vec::is_empty) && root.is_whole() && !is_for_gates {
         root.warning(Diagnostic::new(
             "the file has no [[limit]]: it would remove every limit",
         ));
@@ -73,7 +72,10 @@ pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
     check_names(&texts);
     overlap::check(&texts);
     // Floors depend on `max_members`. Without it, errors about them would be guesses.
-    let fleet = fleet?;
+    let fleet = FleetSettings {
+        never_banned: never_banned.unwrap_or_default(),
+        ..fleet?
+    };
     let positions: Vec<conflict::LimitPositions<'_>> =
         texts.iter().map(conflict::LimitPositions::of).collect();
     let limits: Vec<Limit> = texts
@@ -87,6 +89,19 @@ pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
             limits: limits.into(),
         }
     })
+}
+
+/// Reads `version`. An invalid one is an error, and counts as 1 for the rest of the file.
+pub(super) fn version(root: &mut Table<'_>) -> u64 {
+    let value = root.required("version", &LIMITS_VERSION.to_string());
+    let version = value.and_then(|value| {
+        let version = value.integer(1..=LIMITS_VERSION)?;
+        if version > 1 {
+            value.needs(BANS_LEVEL, "`version = 2`");
+        }
+        Some(version)
+    });
+    version.unwrap_or(1)
 }
 
 /// Returns the settings that apply without a `[fleet]` table.
@@ -120,7 +135,21 @@ fn fleet_settings(mut table: Table<'_>, scope: Scope) -> Option<FleetSettings> {
         max_members: u32::try_from(max_members?).ok()?,
         unparsed: unparsed?,
         forget_after: forget_after?,
+        never_banned: Vec::new(),
     })
+}
+
+/// Reads `[bans]`, and returns the prefixes of its `except`.
+fn never_banned(value: &Value<'_>) -> Vec<Prefix> {
+    value.needs(BANS_LEVEL, "`[bans]`");
+    let Some(mut table) = value.table() else {
+        return Vec::new();
+    };
+    let except = table
+        .optional("except")
+        .filter(|except| !except.is_empty_list());
+    table.finish();
+    matching::prefixes(except).1
 }
 
 /// Reads `forget_after`. A host alone has nobody to forget, and keeps its limits without a daemon.

@@ -94,6 +94,13 @@ impl Limit {
         }
     }
 
+    /// Returns true if the limit drops all that it matches: `block = true`. That is a local limit without a
+    /// budget, which no `rate` can express.
+    #[must_use]
+    pub fn is_block(&self) -> bool {
+        self.promise == Promise::Local && self.budget == Amount::ZERO
+    }
+
     /// Returns true if the leader leases the budget to hosts: an aggregate limit, strict or
     /// elastic. The fleet protocol handles these limits and [hot keys](crate::HotKey) only.
     #[must_use]

@@ -9,6 +9,7 @@ mod limits;
 mod matching;
 mod split;
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,7 @@ pub use limits::Limits;
 pub use matching::{Fragments, Match, PortRange, Protocol, TcpFlags};
 pub use split::{ArmSources, Arms, MAX_SPLITS, Split};
 
-use crate::identity::LimitId;
+use crate::{identity::LimitId, prefix::Prefix};
 
 /// Maximum number of limits of a policy.
 pub const MAX_LIMITS: usize = 65_536;
@@ -58,7 +59,7 @@ impl Policy {
     }
 }
 
-/// The `[fleet]` section of a limits file.
+/// The sections `[fleet]` and `[bans]` of a limits file.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FleetSettings {
     /// The number of members for which default floors are computed, within [`MEMBERS`].
@@ -68,6 +69,9 @@ pub struct FleetSettings {
     /// The silence after which the leader removes a member; `None` if it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forget_after: Option<Duration>,
+    /// The prefixes of `except` in `[bans]`. Hosts ignore a ban that overlaps one of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub never_banned: Vec<Prefix>,
 }
 
 impl Default for FleetSettings {
@@ -76,6 +80,7 @@ impl Default for FleetSettings {
             max_members: 64,
             unparsed: Unparsed::default(),
             forget_after: None,
+            never_banned: Vec::new(),
         }
     }
 }
