@@ -6,6 +6,7 @@
 
 pub mod admin;
 pub mod backup;
+pub mod bans;
 pub mod coordination;
 mod error;
 pub mod gate;

@@ -79,7 +79,7 @@ pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> In
 async fn open(socket: &Path) -> Result<(FeedUpdate, Streaming<FeedUpdate>), Status> {
     let mut client =
         FeedClient::new(connect(socket).await?).max_decoding_message_size(MAX_UPDATE_BYTES);
-    let mut updates = client.follow(FeedRequest {}).await?.into_inner();
+    let mut updates = client.follow(FeedRequest::default()).await?.into_inner();
     let first = updates.message().await?;
     Ok((
         first.ok_or_else(|| Status::unavailable("it is stopping"))?,

@@ -68,6 +68,7 @@ impl View<'_> {
                 .map(|split| arms::explained(split, shows_arms.then_some(source)))
                 .collect(),
             management: self.managed_from(source),
+            bans: Vec::new(),
             offence: self
                 .enforcement
                 .offenders()

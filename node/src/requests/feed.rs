@@ -62,6 +62,7 @@ async fn send_changes(
                 version: document.stored.version.0,
                 text: document.stored.text.clone(),
             }),
+            ban_shards: Vec::new(),
         }));
         copy.changed().await.then_some(())?;
     }
