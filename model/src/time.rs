@@ -1,4 +1,4 @@
-//! Instants on the boot clock.
+//! Instants on the boot clock, and conversions of times.
 
 use core::{
     fmt,
@@ -104,4 +104,60 @@ pub fn month_of(day: u64) -> (u64, u64) {
         first_day(month) - DAYS_BEFORE_1970,
         first_day(month + 1) - DAYS_BEFORE_1970,
     )
+}
+
+/// Parses a duration as programs in Go write it, such as `1h30m` or `1.5s`. A negative one is refused.
+#[must_use]
+pub fn go_duration(text: &str) -> Option<Duration> {
+    let is_numeric = |letter: char| letter.is_ascii_digit() || letter == '.';
+    let mut rest = text.strip_prefix('+').unwrap_or(text);
+    if rest == "0" {
+        return Some(Duration::ZERO);
+    }
+    let mut nanoseconds = 0.0;
+    loop {
+        let (number, tail) = rest.split_at(rest.find(|letter| !is_numeric(letter))?);
+        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
+        let unit = match unit {
+            "ns" => 1.0,
+            "us" | "µs" | "μs" => 1e3,
+            "ms" => 1e6,
+            "s" => 1e9,
+            "m" => 60e9,
+            "h" => 3_600e9,
+            _ => return None,
+        };
+        nanoseconds += number.parse::<f64>().ok()? * unit;
+        rest = tail;
+        if rest.is_empty() {
+            let fits = nanoseconds <= i64::MAX as f64;
+            return fits.then(|| Duration::from_nanos((nanoseconds + 0.5) as u64));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_the_forms_of_go() {
+        for (text, milliseconds) in [
+            ("0", Some(0)),
+            ("1h30m", Some(5_400_000)),
+            ("1.5s", Some(1_500)),
+            ("2m500ms", Some(120_500)),
+            ("3000µs", Some(3)),
+            ("10", None),
+            ("1d", None),
+            ("-1s", None),
+            ("s", None),
+            ("1h30", None),
+            ("9999999h", None),
+            ("", None),
+        ] {
+            let expected = milliseconds.map(Duration::from_millis);
+            assert_eq!(go_duration(text), expected, "{text}");
+        }
+    }
 }

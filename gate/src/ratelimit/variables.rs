@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use thiserror::Error;
+use weir_model::time::go_duration;
 
 use super::{forms, settings::Address};
 
@@ -81,14 +82,14 @@ impl Variables {
     }
 
     pub(super) fn duration(&self, name: &str, default: Duration) -> Result<Duration> {
-        let duration = self.parsed(name, "a duration such as 10s or 1h30m", forms::duration)?;
+        let duration = self.parsed(name, "a duration such as 10s or 1h30m", go_duration)?;
         Ok(duration.unwrap_or(default))
     }
 
     /// Returns a duration above zero.
     pub(super) fn interval(&self, name: &str, default: Duration) -> Result<Duration> {
         let interval = self.parsed(name, "a duration above zero, such as 10s", |text| {
-            forms::duration(text).filter(|interval| !interval.is_zero())
+            go_duration(text).filter(|interval| !interval.is_zero())
         });
         Ok(interval?.unwrap_or(default))
     }
