@@ -30,6 +30,8 @@ fn source(source: &str, offered: f64, dropped: f64, error: f64) -> v1::HeavySour
 const KEYS: Option<v1::Key> = Some(v1::Key {
     source_v4: 32,
     source_v6: 64,
+    destination_v4: 0,
+    destination_v6: 0,
 });
 
 /// The flooded fleet, with limits that have sources, have none, or are not tracked.

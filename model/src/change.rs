@@ -91,7 +91,7 @@ fn fleet_settings(fleet: &FleetSettings) -> [(&'static str, String); 4] {
 
 /// Returns the settings of a limit by key: always the same keys in the same order. A setting that
 /// the limit does not have is empty.
-fn settings(limit: &Limit) -> [(&'static str, String); 20] {
+fn settings(limit: &Limit) -> [(&'static str, String); 25] {
     let unit = match limit.cost {
         Cost::Bits => "bit",
         cost => cost.name(),
@@ -105,8 +105,20 @@ fn settings(limit: &Limit) -> [(&'static str, String); 20] {
             String::new()
         }
     };
+    let unless_block = |text: String| {
+        if limit.is_block() {
+            String::new()
+        } else {
+            text
+        }
+    };
+    let length = limit.matches.length.map(|length| length.to_string());
     let per = limit.per.map_or_else(String::new, |key| {
-        format!("source_v4 {}, source_v6 {}", key.source_v4, key.source_v6)
+        let address = key.address.name();
+        format!(
+            "{address}_v4 {}, {address}_v6 {}",
+            key.length_v4, key.length_v6
+        )
     });
     let excess = limit.excess.map_or_else(String::new, |excess| {
         format!("{}%", decimal(f64::from(excess.0) / 10_000.0))
@@ -118,17 +130,28 @@ fn settings(limit: &Limit) -> [(&'static str, String); 20] {
         ("from", list(&limit.matches.from)),
         ("from_file", path(&limit.matches.from_file)),
         ("except", list(&limit.matches.except)),
-        ("proto", limit.matches.protocol.name().to_string()),
+        ("except_file", path(&limit.matches.except_file)),
+        ("replies", limit.matches.replies.name().to_string()),
+        ("proto", limit.matches.protocol.to_string()),
+        ("icmp_types", list(&limit.matches.icmp_types)),
+        ("length", length.unwrap_or_default()),
         ("ports", ports(&limit.matches.ports)),
         ("source_ports", ports(&limit.matches.source_ports)),
         ("tcp_flags", tcp_flags(limit.matches.tcp_flags)),
         ("fragments", limit.matches.fragments.name().to_string()),
         ("per", per),
-        ("rate", format!("{} {unit}/s", rate(limit.budget.rate))),
-        ("burst", format!("{} {unit}", tokens(limit.budget.burst))),
+        ("block", limit.is_block().to_string()),
+        (
+            "rate",
+            unless_block(format!("{} {unit}/s", rate(limit.budget.rate))),
+        ),
+        (
+            "burst",
+            unless_block(format!("{} {unit}", tokens(limit.budget.burst))),
+        ),
         ("overhead", limit.overhead_bytes.to_string()),
         ("quic", limit.quic.to_string()),
-        ("promise", limit.promise.name().to_string()),
+        ("promise", unless_block(limit.promise.name().to_string())),
         ("excess", excess),
         ("floor", if_leased(floor)),
         ("on_expiry", if_leased(limit.on_expiry.name().to_string())),

@@ -83,14 +83,8 @@ impl Limit {
     /// Returns true if a prefix has the length of this limit's keys.
     #[must_use]
     pub fn has_key(&self, key: Prefix) -> bool {
-        self.per.is_some_and(|per| {
-            let length = if key.address().is_ipv4() {
-                per.source_v4
-            } else {
-                per.source_v6
-            };
-            key.length() == length
-        })
+        self.per
+            .is_some_and(|per| key.length() == per.length_for(key.address()))
     }
 }
 

@@ -7,7 +7,10 @@ use weir_model::{
     Amount, Cost, Limit, LimitId, Policy, Units, UnitsPerSecond,
     change::{Change, FieldChange, changes},
     file::{self, Outcome, Problem, Severity},
-    policy::{Fragments, Key, OnExpiry, PartsPerMillion, Promise, Protocol, TcpFlags, Unparsed},
+    policy::{
+        Fragments, Key, KeyAddress, OnExpiry, PartsPerMillion, Promise, Protocol, TcpFlags,
+        Unparsed,
+    },
 };
 
 fn read(text: &str) -> Policy {
@@ -46,8 +49,9 @@ fn the_documented_keyed_limit_is_read() {
     let policy = read(include_str!("fixtures/keyed.toml"));
     let limit = &policy.limits[0];
     let key = Key {
-        source_v4: 32,
-        source_v6: 64,
+        address: KeyAddress::Source,
+        length_v4: 32,
+        length_v6: 64,
     };
     assert_eq!(limit.per, Some(key));
     assert_eq!(
@@ -70,12 +74,12 @@ fn keys_have_defaults() {
     assert_eq!(plain.budget, amount(&plain, 500, 50), "a tenth of a second");
     let narrow = limit("500 packets/s", "per = { source_v4 = 24 }").per;
     assert_eq!(
-        narrow.map(|key| (key.source_v4, key.source_v6)),
+        narrow.map(|key| (key.length_v4, key.length_v6)),
         Some((24, 64))
     );
     let narrow = limit("500 packets/s", "per = { source_v6 = 48 }").per;
     assert_eq!(
-        narrow.map(|key| (key.source_v4, key.source_v6)),
+        narrow.map(|key| (key.length_v4, key.length_v6)),
         Some((32, 48))
     );
     assert_eq!(limit("500 packets/s", "").key_amount(), None);

@@ -117,7 +117,7 @@ fn a_unit_contains_whole_keys() {
     let splits: [(Split, &[String]); 1] = [(split("a", 0..10_000), &[keyed("login", 10)])];
     let policy = policy(&[wide], &splits).unwrap();
     let split = &policy.splits()[0].assignment;
-    assert_eq!((split.source.source_v4, split.source.source_v6), (24, 64));
+    assert_eq!((split.source.length_v4, split.source.length_v6), (24, 64));
     let first = split.assign_address(sources().next().unwrap());
     assert!(
         sources()

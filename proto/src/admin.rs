@@ -3,7 +3,7 @@
 use uuid::Uuid;
 use weir_model::{
     Cost, NodeId,
-    policy::{Key, Mode, Promise},
+    policy::{Key, KeyAddress, Mode, Promise},
     requests::ApiKey,
 };
 
@@ -96,9 +96,18 @@ impl v1::Unit {
 
 impl From<Key> for v1::Key {
     fn from(key: Key) -> Self {
-        Self {
-            source_v4: key.source_v4.into(),
-            source_v6: key.source_v6.into(),
+        let (v4, v6) = (key.length_v4.into(), key.length_v6.into());
+        match key.address {
+            KeyAddress::Source => Self {
+                source_v4: v4,
+                source_v6: v6,
+                ..Self::default()
+            },
+            KeyAddress::Destination => Self {
+                destination_v4: v4,
+                destination_v6: v6,
+                ..Self::default()
+            },
         }
     }
 }

@@ -477,10 +477,10 @@ fn the_first_policy_with_merged_keys_leaves_hot_keys_unchanged_at_first() {
 }
 
 /// Creates a strict limit whose keys are prefixes of this length.
-fn with_keys(source_v4: u8) -> Limit {
+fn with_keys(length_v4: u8) -> Limit {
     Limit {
         per: Some(Key {
-            source_v4,
+            length_v4,
             ..Key::default()
         }),
         ..limit("clients", 1_000, 100, 100, true)
@@ -489,7 +489,7 @@ fn with_keys(source_v4: u8) -> Limit {
 
 /// Returns the key of a test source under this limit, with more traffic than the budget.
 fn heavy(limit: &Limit) -> HeavyKey {
-    let length = limit.per.unwrap().source_v4;
+    let length = limit.per.unwrap().length_v4;
     HeavyKey {
         limit: limit.id,
         key: Prefix::containing([198, 18, 0, 7].into(), length).unwrap(),

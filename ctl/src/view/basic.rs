@@ -30,24 +30,46 @@ impl Node {
     }
 }
 
-/// The keys of a keyed limit: source prefixes of these lengths.
+/// The keys of a keyed limit: prefixes of these lengths.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Key {
-    pub(crate) source_v4: u32,
-    pub(crate) source_v6: u32,
+#[serde(untagged)]
+pub(crate) enum Key {
+    Source {
+        source_v4: u32,
+        source_v6: u32,
+    },
+    Destination {
+        destination_v4: u32,
+        destination_v6: u32,
+    },
 }
 
 impl From<v1::Key> for Key {
     fn from(key: v1::Key) -> Self {
-        Self {
-            source_v4: key.source_v4,
-            source_v6: key.source_v6,
+        match key.destination_v4 {
+            0 => Self::Source {
+                source_v4: key.source_v4,
+                source_v6: key.source_v6,
+            },
+            destination_v4 => Self::Destination {
+                destination_v4,
+                destination_v6: key.destination_v6,
+            },
         }
     }
 }
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "v4/{} v6/{}", self.source_v4, self.source_v6)
+        match self {
+            Self::Source {
+                source_v4,
+                source_v6,
+            } => write!(f, "v4/{source_v4} v6/{source_v6}"),
+            Self::Destination {
+                destination_v4,
+                destination_v6,
+            } => write!(f, "to v4/{destination_v4} v6/{destination_v6}"),
+        }
     }
 }

@@ -72,8 +72,8 @@ pub struct Totals {
     pub received: Tally,
     /// Events lost because the ring was full.
     pub events_lost: u64,
-    /// Zero.
-    pub reserved: u64,
+    /// The packets among [`Reason::Banned`] that only `drop_for` dropped.
+    pub offender_packets: u64,
     /// By [`Reason`]. Last, because it grows: as in [`LimitCounters`], a new layout inherits the
     /// words of an old one.
     pub by_reason: [Tally; Reason::COUNT],
@@ -119,8 +119,10 @@ pub enum Reason {
     /// Passed: a fragment that arrived before the first one, which has the ports. No limit without
     /// ports applies.
     Fragment = 13,
-    /// Passed although a bucket was empty: an answer to the host's own DNS or NTP request.
+    /// Passed in spite of an empty bucket or a ban: an answer to the host's own DNS or NTP request.
     Answer = 14,
+    /// Dropped: the source is banned, or a request limit with `drop_for` has refused it.
+    Banned = 15,
 }
 
 impl Reason {
@@ -128,7 +130,7 @@ impl Reason {
     pub const COUNT: usize = Self::ALL.len();
 
     /// All reasons, in the order of their numbers.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Admitted,
         Self::NoMatch,
         Self::Management,
@@ -144,6 +146,7 @@ impl Reason {
         Self::Tunnel,
         Self::Fragment,
         Self::Answer,
+        Self::Banned,
     ];
 
     /// Returns true if the packet passes.
@@ -164,7 +167,8 @@ impl Reason {
             | Self::Unparsed
             | Self::Internal
             | Self::Closed
-            | Self::TooManyHeaders => false,
+            | Self::TooManyHeaders
+            | Self::Banned => false,
         }
     }
 
@@ -195,6 +199,7 @@ impl Reason {
             Self::Tunnel => "tunnel",
             Self::Fragment => "fragment_without_ports",
             Self::Answer => "answer_to_host",
+            Self::Banned => "banned",
         }
     }
 }

@@ -10,7 +10,7 @@ pub struct HotKey {
     pub slot: u32,
     /// 4 or 6.
     pub family: u32,
-    /// The source prefix, in memory order. IPv4 uses the first word; the others are zero.
+    /// The key's prefix, in memory order. IPv4 uses the first word; the others are zero.
     pub source: [u32; 4],
 }
 

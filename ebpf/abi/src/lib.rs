@@ -11,30 +11,39 @@
 //! - the meaning of [`maps::SIDE`];
 //! - the seed and the lines of [`maps::KEYS`] (a table with other lines gets another name);
 //! - the entries of [`maps::HOT`] (likewise);
+//! - the maps in [`maps::OF_BANS`], which both layouts share (likewise);
 //! - counters, to which words may only be added at the end.
 #![no_std]
 
+mod bans;
 mod counters;
 mod events;
 mod install;
 mod keys;
+mod management;
 pub mod maps;
 mod policy;
 mod split;
+mod switches;
 
+pub use bans::{Ban, BanMap, BannedBits, BannedClient};
 pub use counters::{LimitCounters, Reason, Tally, TokenTally, Totals};
 pub use events::Event;
 pub use install::{InstallHeader, SweepRequest};
 pub use keys::HotKey;
-pub use policy::{Cost, OnExpiry, PolicyRecord, PortRange, Prepayment, Protocol, Rule, Service};
+pub use management::ManagementSource;
+pub use policy::{
+    Cost, IcmpTypes, OnExpiry, PolicyRecord, PortRange, Prepayment, Protocol, Rule, Service,
+};
 pub use split::{ArmSet, GroupCounters, SampledUnit, Slots, Split};
+pub use switches::Switches;
 pub use weir_bucket::{Grant, InstallRequest, InstallStatus, KeyLine, LimitSlot, Operation};
 
 /// The version of the map layouts. It is part of the path under which maps are pinned.
 pub const LAYOUT_VERSION: u32 = if cfg!(feature = "other-layout") {
     1_000_000
 } else {
-    5
+    6
 };
 
 /// The version of the requests to kernel programs. A daemon asks the program of another layout for

@@ -22,8 +22,8 @@ pub const KEY_SEED: &str = "KEY_SEED";
 pub const HOT: &str = "HOT";
 /// A ring of [`crate::Event`]s.
 pub const EVENTS: &str = "EVENTS";
-/// `[u64; 1]`: the sampling interval, in packets to which limits apply; 0 for no events.
-pub const SAMPLING: &str = "SAMPLING";
+/// `[Switches; 1]`.
+pub const SWITCHES: &str = "SWITCHES";
 /// `[Totals; 1]`, per CPU.
 pub const TOTALS: &str = "TOTALS";
 /// Slot → [`crate::LimitCounters`]: counters of earlier layouts. User space adds them to
@@ -55,11 +55,18 @@ pub const DESTINATIONS6: &str = "DESTINATIONS6";
 pub const SOURCES4: &str = "SOURCES4";
 /// The same for IPv6, [`Key6`].
 pub const SOURCES6: &str = "SOURCES6";
+/// [`crate::BannedClient`] → [`crate::Ban`].
+pub const BANNED_CLIENTS: &str = "BANNED_CLIENTS";
+/// Shorter prefix of [`crate::BannedBits`] → [`crate::Ban`]; IPv4.
+pub const BANNED_PREFIXES4: &str = "BANNED_PREFIXES4";
+/// The same for IPv6.
+pub const BANNED_PREFIXES6: &str = "BANNED_PREFIXES6";
+/// The maps of bans.
+pub const OF_BANS: [&str; 3] = [BANNED_CLIENTS, BANNED_PREFIXES4, BANNED_PREFIXES6];
 /// `[u32; MANAGEMENT_INDEXES]`: the allow-list's entries that contain a port, or a protocol without
 /// ports, one bit each. First UDP ports, then TCP ports, then protocols.
 pub const MANAGEMENT_PORTS: &str = "MANAGEMENT_PORTS";
-/// Source prefix → the allow-list's entries that contain it, one bit each (u32); [`Key4`] with side
-/// 0. Frozen.
+/// Source prefix → [`crate::ManagementSource`]; [`Key4`] with side 0. Frozen.
 pub const MANAGEMENT_SOURCES4: &str = "MANAGEMENT_SOURCES4";
 /// The same for IPv6, [`Key6`].
 pub const MANAGEMENT_SOURCES6: &str = "MANAGEMENT_SOURCES6";
@@ -71,14 +78,14 @@ pub const TEST_CLOCK_SWITCH: &str = "TEST_CLOCK_SWITCH";
 
 /// Pinned maps. Their state survives a restart of the daemon. The allow-list is not among them,
 /// since it is frozen and created anew with each load.
-pub const PINNED: [&str; 21] = [
+pub const PINNED: [&str; 24] = [
     LIMITS,
     COUNTERS,
     KEYS,
     KEY_SEED,
     HOT,
     EVENTS,
-    SAMPLING,
+    SWITCHES,
     TOTALS,
     INHERITED_COUNTERS,
     INHERITED_TOTALS,
@@ -93,6 +100,9 @@ pub const PINNED: [&str; 21] = [
     DESTINATIONS6,
     SOURCES4,
     SOURCES6,
+    BANNED_CLIENTS,
+    BANNED_PREFIXES4,
+    BANNED_PREFIXES6,
 ];
 
 /// The read-only global (u32): number of lines in [`KEYS`], minus one.
@@ -133,7 +143,11 @@ pub const RULES_PER_SERVICE: usize = 32;
 /// Number of limits in one entry of [`SERVICES`]. Most destinations do not have more.
 pub const SLOTS_PER_SERVICE: usize = 8;
 /// Maximum number of ranges of destination ports, and of source ports, for one limit.
-pub const PORT_RANGES_PER_RULE: usize = 8;
+pub const PORT_RANGES_PER_RULE: usize = 32;
+/// The same for a rule that is not [extended](crate::Rule::is_extended).
+pub const PORT_RANGES_PER_PLAIN_RULE: usize = 8;
+/// Maximum number of entries in each map of bans: 131,072 bans, and 4,096 offenders of `drop_for`.
+pub const BANS: usize = 131_072 + 4_096;
 /// Maximum number of prefixes in both policies together, for each address family.
 pub const PREFIXES: usize = 1 << 22;
 /// Maximum number of different source lists in one policy, one bit each.

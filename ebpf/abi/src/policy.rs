@@ -12,11 +12,18 @@ pub struct Service {
     /// Number of limits. If there are more than `slots`, the service with the next number contains
     /// the others, in the same form.
     pub count: u32,
-    /// Non-zero if one of the rules depends on the source.
-    pub asks_source: u32,
+    /// The work that its rules need beyond the usual: [`Self::SOURCE_SETS`] and [`Self::EXTENDED`].
+    pub needs: u32,
     /// The limits' slots, keyed limits first. The rule of a limit is at the [`maps::sided`] slot in
     /// [`maps::RULES`].
     pub slots: [u32; maps::SLOTS_PER_SERVICE],
+}
+
+impl Service {
+    /// One of the rules depends on the source.
+    pub const SOURCE_SETS: u32 = 1;
+    /// One of the rules is [extended](Rule::is_extended).
+    pub const EXTENDED: u32 = 2;
 }
 
 // SAFETY: u32 throughout.
@@ -40,7 +47,7 @@ pub struct Rule {
     pub port_ranges: u8,
     /// Used entries of `source_ports`; 0 for any port.
     pub source_port_ranges: u8,
-    /// A [`Protocol`].
+    /// A [`Protocol`], or another IANA protocol number.
     pub protocol: u8,
     /// A [`Cost`].
     pub cost: u8,
@@ -48,7 +55,7 @@ pub struct Rule {
     pub fraction_bits: u8,
     /// Non-zero if the limit only counts the packets that it would drop.
     pub shadow: u8,
-    /// Non-zero if each source prefix has a bucket of its own, in [`maps::KEYS`].
+    /// Non-zero if each key has a bucket of its own, in [`maps::KEYS`].
     pub keyed: u8,
     /// An [`OnExpiry`].
     pub on_expiry: u8,
@@ -63,7 +70,7 @@ pub struct Rule {
     /// 1 + the number of the first [split](crate::Split) that counts the limit's packets; 0 unless
     /// an experiment changes the limit.
     pub split: u8,
-    /// Mask of the IPv4 source bits that form the key, in memory order.
+    /// Mask of the IPv4 address bits that form the key, in memory order.
     pub key_mask4: u32,
     /// Seed for the hashes of this limit's keys.
     pub key_seed: u64,
@@ -71,15 +78,11 @@ pub struct Rule {
     pub key_interval: u64,
     /// Maximum debt of a key, in nanoseconds.
     pub key_burst_ns: u64,
-    /// Mask of the IPv6 source bits that form the key, in memory order.
+    /// Mask of the IPv6 address bits that form the key, in memory order.
     pub key_mask6: [u32; 4],
-    /// Destination ports.
-    pub ports: [PortRange; maps::PORT_RANGES_PER_RULE],
     /// Non-zero if a hot key uses its leased bucket only. Otherwise its bucket in [`maps::KEYS`] is
     /// used as well when the leased one is empty.
     pub hot_alone: u32,
-    /// Source ports.
-    pub source_ports: [PortRange; maps::PORT_RANGES_PER_RULE],
     /// The limit does not apply to sources with one of these places.
     pub excluded: ArmSet,
     /// Tokens that CPUs charge in advance.
@@ -92,12 +95,73 @@ pub struct Rule {
     /// The end of the host's membership lease, from which the limit admits nothing; 0 if the limit
     /// needs no membership. User space changes it while packets read it.
     pub membership_end_ns: u64,
+    /// Non-zero if keys are prefixes of the destination instead of the source.
+    pub by_destination: u8,
+    /// Non-zero if the limit leaves out packets of connections that this host has opened.
+    pub passes_replies: u8,
+    /// Non-zero if the limit applies only to `icmp_types`.
+    pub has_icmp_types: u8,
+    /// Non-zero if the limit applies only to `lengths`.
+    pub has_lengths: u8,
+    /// The shortest and the longest IP packet, in bytes.
+    pub lengths: [u16; 2],
+    /// Destination ports. The first ones share a cache line with the fields that every packet reads.
+    pub ports: [PortRange; maps::PORT_RANGES_PER_RULE],
+    /// Source ports.
+    pub source_ports: [PortRange; maps::PORT_RANGES_PER_RULE],
+    /// The types of ICMP, and those of ICMPv6.
+    pub icmp_types: [IcmpTypes; 2],
     /// Zero.
-    pub spare: [u32; 4],
+    pub spare: [u32; 2],
+}
+
+impl Rule {
+    /// Returns true if the rule has a condition that few rules have. Packets check such rules in a loop of
+    /// their own, so that the others do not pay for these conditions.
+    #[must_use]
+    pub const fn is_extended(&self) -> bool {
+        self.by_destination | self.passes_replies | self.has_icmp_types | self.has_lengths != 0
+            || self.port_ranges as usize > maps::PORT_RANGES_PER_PLAIN_RULE
+            || self.source_port_ranges as usize > maps::PORT_RANGES_PER_PLAIN_RULE
+            || self.has_other_protocol()
+    }
+
+    /// Returns true if its protocol is not a [`Protocol`].
+    #[inline(always)]
+    #[must_use]
+    pub const fn has_other_protocol(&self) -> bool {
+        self.protocol > Protocol::Icmp as u8
+            && self.protocol != Protocol::Tcp as u8
+            && self.protocol != Protocol::Udp as u8
+    }
 }
 
 // SAFETY: integers that fill the size, as asserted below.
 unsafe impl Plain for Rule {}
+
+/// A set of ICMP types, one bit each.
+#[repr(transparent)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IcmpTypes([u32; 8]);
+
+impl IcmpTypes {
+    /// Returns true if the set has this type.
+    #[inline(always)]
+    #[must_use]
+    pub const fn contains(&self, icmp_type: u8) -> bool {
+        self.0[icmp_type as usize / 32] >> (icmp_type % 32) & 1 != 0
+    }
+}
+
+impl FromIterator<u8> for IcmpTypes {
+    fn from_iter<I: IntoIterator<Item = u8>>(types: I) -> Self {
+        let mut words = [0; 8];
+        for icmp_type in types {
+            words[usize::from(icmp_type) / 32] |= 1 << (icmp_type % 32);
+        }
+        Self(words)
+    }
+}
 
 /// Amounts that each CPU may charge to a leased bucket in advance.
 #[repr(C)]
@@ -139,7 +203,7 @@ pub struct PortRange {
     pub last: u16,
 }
 
-/// The values of [`Rule::protocol`].
+/// The common values of [`Rule::protocol`].
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
@@ -188,7 +252,7 @@ pub struct PolicyRecord {
     pub services: [u32; 2],
     /// Non-zero if IP packets that cannot be parsed pass.
     pub unparsed_passes: u32,
-    /// Non-zero if limits with ports also apply to management traffic to these ports.
+    /// Non-zero if limits also apply to management traffic whose port or protocol they name.
     pub limits_management: u32,
 }
 
@@ -202,11 +266,12 @@ unsafe impl Plain for PolicyRecord {}
 
 const _: () = {
     assert!(size_of::<Service>() == 8 + 4 * maps::SLOTS_PER_SERVICE);
-    assert!(size_of::<Rule>() == 192);
+    assert!(size_of::<Rule>() == 448);
     assert!(maps::HOT_SLOTS <= u16::MAX as usize);
-    assert!(core::mem::offset_of!(Rule, ports) == 72);
-    assert!(core::mem::offset_of!(Rule, prepayment) == 144);
-    assert!(core::mem::offset_of!(Rule, membership_end_ns) == 168);
+    assert!(core::mem::offset_of!(Rule, prepayment) == 80);
+    assert!(core::mem::offset_of!(Rule, membership_end_ns) == 104);
+    assert!(core::mem::offset_of!(Rule, ports) == 120);
+    assert!(core::mem::offset_of!(Rule, spare) == 440);
     assert!(size_of::<PolicyRecord>() == 24);
     assert!(maps::SERVICES_PER_SIDE < PolicyRecord::SEARCH as usize);
 };

@@ -98,7 +98,7 @@ fn add(tally: &mut TokenTally, bytes: u32, tokens: u32) {
 /// so sums over events are correct for any distance.
 #[inline(always)]
 pub(crate) fn sample<E: Environment>(environment: &E, reason: Reason, state: &mut PacketState) {
-    let one_in = environment.sampling();
+    let one_in = state.sampling;
     if one_in == 0 {
         // After sampling is switched on again, only new packets count.
         state.weight = 0;

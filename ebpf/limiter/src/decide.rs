@@ -8,14 +8,17 @@ use weir_bucket::{KeyCharge, KeySlots, KeyTable as _, cost_ns};
 use crate::{
     arm_counting::count_arms,
     arms::limit_of_arm,
+    bans::judge_by_bans,
     charging::charge_all,
+    connections::is_reply,
     counting::{count, sample},
     environment::{Environment, Turn},
     essential::{is_answer, is_essential},
     fragments::{Datagram, DatagramKey},
     frame::through_memory,
+    management::{Management, management},
     matching::{applies, tokens, units},
-    packet::{Address, Packet, Transport, protocol},
+    packet::{Address, Packet, Transport},
     packet_state::{Match, PacketState},
     parse::Parsed,
     recent_clock::decide_by_last_reading,
@@ -77,9 +80,20 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     }
     let generation = environment.generation();
     state.side = side(generation);
-    state.is_management = u32::from(is_management(environment, &state.packet));
-    if state.is_management != 0 && !limits_management(environment, state) {
+    let management = management(environment, &state.packet);
+    state.is_management = u32::from(management != Management::No);
+    if state.is_management != 0
+        && (management == Management::Reply || !limits_management(environment, state))
+    {
         return Reason::Management;
+    }
+    let switches = environment.switches();
+    state.sampling = switches.sampling;
+    if switches.ban_maps != 0
+        && state.is_management == 0
+        && let Some(reason) = judge_by_bans(environment, switches.ban_maps, state)
+    {
+        return reason;
     }
     let services = ServicesOf(environment, state.side);
     let service = (state.service_cache).find(generation, &state.packet.destination, &services);
@@ -151,44 +165,11 @@ impl<E: Environment> Services for ServicesOf<'_, E> {
     }
 }
 
-/// Returns true for management traffic. An entry of the allow-list has ports or protocols, and
-/// sources. The packet matches if one entry contains both its source and one of its ports, or its
-/// protocol. Both ports count, since answers to the host's own connections come from the listed
-/// port.
-#[inline(always)]
-fn is_management<E: Environment>(environment: &E, packet: &Packet) -> bool {
-    let entries = if packet.transport == Transport::Ports {
-        let table = management_table(packet);
-        environment.management_port(table + u32::from(packet.destination_port))
-            | environment.management_port(table + u32::from(packet.source_port))
-    } else {
-        environment.management_port(maps::management_protocol(packet.protocol))
-    };
-    if entries == 0 {
-        return false;
-    }
-    cold_path();
-    entries & environment.management_source(&packet.source) != 0
-}
-
-/// Returns the first index of the packet's protocol in the allow-list.
-#[inline(always)]
-const fn management_table(packet: &Packet) -> u32 {
-    if packet.protocol == protocol::TCP {
-        maps::PORTS as u32
-    } else {
-        0
-    }
-}
-
-/// Returns true if limits that name the packet's port apply to it although it is management
-/// traffic. They do not apply to answers to the host's own connections.
+/// Returns true if limits apply to management traffic whose destination port or protocol they name.
 #[inline(always)]
 fn limits_management<E: Environment>(environment: &E, state: &PacketState) -> bool {
     let policy = environment.policy(state.side);
-    let table = management_table(&state.packet);
     policy.is_some_and(|policy| policy.limits_management != 0)
-        && environment.management_port(table + u32::from(state.packet.destination_port)) != 0
 }
 
 /// Returns the reason why a packet passes to which no limit applies.
@@ -214,28 +195,43 @@ fn find<E: Environment>(
     state: &mut PacketState,
 ) -> Result<(), Reason> {
     state.clear();
-    state.sets = if state.service_cache.at(position).service.asks_source == 0 {
-        0
-    } else {
-        environment.source_sets(state.side, &state.packet.source)
-    };
+    state.sets = 0;
+    let needs = state.service_cache.at(position).service.needs;
+    if needs != 0 {
+        if needs & Service::SOURCE_SETS != 0 {
+            state.sets = environment.source_sets(state.side, &state.packet.source);
+        }
+        if needs & Service::EXTENDED != 0 {
+            return find_in_loop(environment, position, 0, state);
+        }
+    }
     for index in 0..maps::SLOTS_PER_SERVICE {
         let service = &state.service_cache.at(position).service;
         if index as u32 >= service.count {
             return Ok(());
         }
-        if !match_limit(environment, service.slots[index], state) {
+        if !match_limit::<E, false>(environment, service.slots[index], state) {
             return Err(Reason::Internal);
         }
     }
     // Few destinations have more limits.
+    cold_path();
+    find_in_loop(environment, position, 1, state)
+}
+
+/// Collects the limits that apply, without those in the first `skipped` entries of the service. The verifier
+/// checks the body of this loop only once, so it has room for extended rules.
+#[inline(always)]
+fn find_in_loop<E: Environment>(
+    environment: &E,
+    position: Position,
+    skipped: u32,
+    state: &mut PacketState,
+) -> Result<(), Reason> {
     let cached = state.service_cache.at(position);
-    let others = (cached.service.count).saturating_sub(maps::SLOTS_PER_SERVICE as u32);
-    if others > 0 {
-        cold_path();
-        state.service = cached.number;
-        environment.repeat::<FindNext>(others, state);
-    }
+    let count = (cached.service.count).saturating_sub(skipped * maps::SLOTS_PER_SERVICE as u32);
+    state.service = cached.number.wrapping_add(skipped);
+    environment.repeat::<FindNext>(count, state);
     if state.lacks_rule {
         Err(Reason::Internal)
     } else {
@@ -243,29 +239,39 @@ fn find<E: Environment>(
     }
 }
 
-/// Checks the limits of the destination beyond those in its first entry.
+/// Checks one limit of the destination, counted from the entry in [`PacketState::service`].
 struct FindNext;
 
 impl<E: Environment> Turn<E> for FindNext {
     #[inline(always)]
     fn take(environment: &E, state: &mut PacketState, number: u32) -> bool {
         const SLOTS: u32 = maps::SLOTS_PER_SERVICE as u32;
-        let number = number.wrapping_add(SLOTS);
         let service = environment.service(state.side, state.service.wrapping_add(number / SLOTS));
         let slot = service.map(|service| service.slots[(number % SLOTS) as usize]);
-        state.lacks_rule = !slot.is_some_and(|slot| match_limit(environment, slot, state));
+        state.lacks_rule =
+            !slot.is_some_and(|slot| match_limit::<E, true>(environment, slot, state));
         !state.lacks_rule
     }
 }
 
-/// Adds a limit to the matches if it applies. Returns false if the slot has no rule.
+/// Adds a limit to the matches if it applies. Returns false if the slot has no rule. `EXTENDED` must be true
+/// for an [extended](Rule::is_extended) rule.
 #[inline(always)]
-fn match_limit<E: Environment>(environment: &E, slot: u32, state: &mut PacketState) -> bool {
+fn match_limit<E: Environment, const EXTENDED: bool>(
+    environment: &E,
+    slot: u32,
+    state: &mut PacketState,
+) -> bool {
     let Some(rule) = environment.rule(state.side, slot) else {
         return false;
     };
-    let is_spared = state.is_management != 0 && rule.port_ranges == 0;
-    if is_spared || !applies(rule, &state.packet, state.sets) {
+    let is_spared = state.is_management != 0
+        && rule.port_ranges == 0
+        && !(EXTENDED && rule.has_other_protocol());
+    if is_spared || !applies::<EXTENDED>(rule, &state.packet, state.sets) {
+        return true;
+    }
+    if EXTENDED && rule.passes_replies != 0 && is_reply(environment, &state.packet) {
         return true;
     }
     let limit = match rule.split {
@@ -273,16 +279,25 @@ fn match_limit<E: Environment>(environment: &E, slot: u32, state: &mut PacketSta
         _ => limit_of_arm(environment, slot, rule, state),
     };
     if let Some((slot, rule)) = limit {
-        add_match(environment, slot, rule, state);
+        add_match::<E, EXTENDED>(environment, slot, rule, state);
     }
     true
 }
 
 /// Adds a limit that applies, with the packet's cost.
 #[inline(always)]
-fn add_match<E: Environment>(environment: &E, slot: u32, rule: &Rule, state: &mut PacketState) {
+fn add_match<E: Environment, const EXTENDED: bool>(
+    environment: &E,
+    slot: u32,
+    rule: &Rule,
+    state: &mut PacketState,
+) {
     let tokens = tokens(rule, &state.packet);
-    let key = masked(rule, &state.packet.source);
+    let key = if EXTENDED && rule.by_destination != 0 {
+        masked(rule, &state.packet.destination)
+    } else {
+        masked(rule, &state.packet.source)
+    };
     let Some(one) = state.next() else {
         return;
     };

@@ -1,13 +1,14 @@
 //! Access to the host, which the kernel program and tests implement.
 
 use weir_abi::{
-    Event, GroupCounters, HotKey, LimitCounters, PolicyRecord, Rule, Service, Split, Totals,
-    maps::UNITS_PER_LINE,
+    Ban, BannedClient, Event, GroupCounters, HotKey, LimitCounters, ManagementSource, PolicyRecord,
+    Rule, Service, Split, Switches, Totals, maps::UNITS_PER_LINE,
 };
 use weir_bucket::{KeyTable, LimitRef};
 
 use crate::{
     clock::Clock,
+    connections::Socket,
     fragments::{Datagram, DatagramKey},
     packet::{Address, Packet},
     packet_state::PacketState,
@@ -32,14 +33,23 @@ pub trait Environment: Clock {
     fn management_port(&self, index: u32) -> u32;
 
     /// Returns the allow-list's entries that contain a source.
-    fn management_source(&self, source: &Address) -> u32;
+    fn management_source(&self, source: &Address) -> ManagementSource;
+
+    /// Returns the settings that change without a new policy.
+    fn switches(&self) -> Switches;
+
+    /// Returns the ban of one client.
+    fn banned_client(&self, client: &BannedClient) -> Option<&Ban>;
+
+    /// Returns the ban of the longest prefix that contains a source and is wider than a client.
+    fn banned_prefix(&self, source: &Address) -> Option<&Ban>;
 
     /// Returns the bucket for a kind of packets that may bypass limits; below
     /// [`SPARED_KINDS`](crate::SPARED_KINDS).
     fn spared(&self, kind: u32) -> Option<*mut u64>;
 
-    /// Returns true if a socket of the host is connected to the source of this UDP datagram.
-    fn is_awaited(&self, packet: &Packet) -> bool;
+    /// Returns the socket that would receive this TCP or UDP packet if it came from `source_port`.
+    fn socket(&self, packet: &Packet, source_port: u16) -> Socket;
 
     /// Returns the record of a datagram's earlier fragments, if it is still kept.
     fn datagram(&self, key: &DatagramKey) -> Option<Datagram>;
@@ -76,9 +86,6 @@ pub trait Environment: Clock {
 
     /// Returns the slot of a hot key's leased bucket; `None` for any other key.
     fn hot(&self, key: &HotKey) -> Option<u32>;
-
-    /// Returns the sampling interval in packets; 0 for no events.
-    fn sampling(&self) -> u32;
 
     /// Sends an event to user space. Returns false if there is no room.
     fn emit(&self, event: &Event) -> bool;

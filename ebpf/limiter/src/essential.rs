@@ -11,8 +11,9 @@ use core::hint::cold_path;
 use weir_bucket::{Entitlement, KeyTable, Memory, charge};
 
 use crate::{
+    connections::is_reply,
     environment::Environment,
-    packet::{Family, Packet, Transport, protocol},
+    packet::{Address, Family, Packet, Transport, protocol},
     packet_state::PacketState,
 };
 
@@ -135,19 +136,26 @@ pub(crate) fn is_answer<E: Environment>(environment: &E, state: &mut PacketState
         return false;
     }
     cold_path();
-    environment.is_awaited(packet) && has_room(environment, state, Kind::ANSWERS)
+    is_reply(environment, packet) && has_room(environment, state, Kind::ANSWERS)
 }
 
-/// Returns true if an IPv6 message comes from the host's own link. Routers lower the hop limit, and
-/// do not forward packets with a link-local or unspecified source.
+/// Returns true if an IPv6 message comes from the host's own link. Routers lower the hop limit. Messages
+/// about multicast listeners have a hop limit of 1 and a link-local or unspecified source. Some routers
+/// forward such sources, so the destination must be one that nobody can address from afar.
 #[inline(always)]
 fn is_on_link(packet: &Packet) -> bool {
+    const MULTICAST: u32 = 0xff;
+    let is_multicast = u32::from_be(packet.destination.words[0]) >> 24 == MULTICAST;
+    packet.hop_limit == u8::MAX
+        || ((is_link_local(&packet.source) || packet.source.words == [0; 4])
+            && (is_multicast || is_link_local(&packet.destination)))
+}
+
+#[inline(always)]
+const fn is_link_local(address: &Address) -> bool {
     const LINK_LOCAL: u32 = 0xfe80_0000;
     const LINK_LOCAL_MASK: u32 = 0xffc0_0000;
-    let words = packet.source.words;
-    packet.hop_limit == u8::MAX
-        || u32::from_be(words[0]) & LINK_LOCAL_MASK == LINK_LOCAL
-        || words == [0; 4]
+    u32::from_be(address.words[0]) & LINK_LOCAL_MASK == LINK_LOCAL
 }
 
 #[inline(always)]

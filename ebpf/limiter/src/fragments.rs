@@ -31,7 +31,8 @@ pub struct Datagram {
     source_port: u16,
     destination_port: u16,
     protocol: u8,
-    tcp_flags: u8,
+    /// The flags of TCP, or the type of ICMP.
+    detail: u8,
     has_ports: u8,
     /// Non-zero after the first fragment has arrived. Until then the fields from `source_port` on
     /// are 0.
@@ -97,7 +98,8 @@ impl Datagram {
         self.source_port = packet.source_port;
         self.destination_port = packet.destination_port;
         self.protocol = packet.protocol;
-        self.tcp_flags = packet.tcp_flags;
+        // At least one of them is zero.
+        self.detail = packet.tcp_flags | packet.icmp_type;
         self.has_ports = u8::from(matches!(packet.transport, Transport::Ports));
         self.has_first = 1;
     }
@@ -107,11 +109,12 @@ impl Datagram {
         packet.source_port = self.source_port;
         packet.destination_port = self.destination_port;
         packet.protocol = self.protocol;
-        packet.tcp_flags = self.tcp_flags;
-        packet.transport = if self.has_ports != 0 {
-            Transport::Ports
+        if self.has_ports != 0 {
+            packet.transport = Transport::Ports;
+            packet.tcp_flags = self.detail;
         } else {
-            Transport::Other
-        };
+            packet.transport = Transport::Other;
+            packet.icmp_type = self.detail;
+        }
     }
 }

@@ -10,8 +10,10 @@
 
 mod arm_counting;
 mod arms;
+mod bans;
 mod charging;
 mod clock;
+mod connections;
 mod counting;
 mod decide;
 mod environment;
@@ -19,6 +21,7 @@ mod essential;
 mod fragments;
 mod frame;
 mod link;
+mod management;
 mod matching;
 mod packet;
 mod packet_state;
@@ -31,6 +34,7 @@ mod source_key;
 mod tunnel;
 
 pub use clock::Clock;
+pub use connections::Socket;
 pub use decide::decide;
 pub use environment::{Environment, Turn};
 pub use essential::SPARED_KINDS;

@@ -2,21 +2,55 @@
 
 use weir_abi::{Cost, PortRange, Protocol, Rule, maps};
 
-use crate::packet::{Family, Packet, Transport, flag, protocol};
+use crate::{
+    link::ETHERNET_BYTES,
+    packet::{Family, Packet, Transport, flag, protocol},
+};
 
 /// Returns true if the rule applies. `sets` has a bit for each source list that contains the
-/// source.
+/// source. `EXTENDED` must be true for an [extended](Rule::is_extended) rule.
 ///
-/// A fragment that arrived before the first one has no ports and flags, so rules with ports or
-/// flags do not apply. The first one costs as much as all of them together.
+/// A fragment that arrived before the first one has no ports, flags and type, so rules with any of
+/// them do not apply. The first one costs as much as all of them together.
 #[inline(always)]
-pub(crate) fn applies(rule: &Rule, packet: &Packet, sets: u64) -> bool {
+pub(crate) fn applies<const EXTENDED: bool>(rule: &Rule, packet: &Packet, sets: u64) -> bool {
     has_protocol(rule, packet)
         && has_source(rule, sets)
-        && has_ports(rule, packet)
+        && has_ports::<EXTENDED>(rule, packet)
         && has_flags(rule, packet)
         && (rule.fragments_only == 0 || packet.is_fragment)
         && (rule.cost != Cost::Connections as u8 || opens(rule, packet))
+        && (!EXTENDED || (has_icmp_type(rule, packet) && has_length(rule, packet)))
+}
+
+#[inline(always)]
+fn has_icmp_type(rule: &Rule, packet: &Packet) -> bool {
+    if rule.has_icmp_types == 0 {
+        return true;
+    }
+    let types = match packet.destination.family {
+        Family::V4 => &rule.icmp_types[0],
+        Family::V6 => &rule.icmp_types[1],
+    };
+    types.contains(packet.icmp_type) && !matches!(packet.transport, Transport::LaterFragment)
+}
+
+/// Returns true if the rule has the packet's length. For a merged packet that is the mean length of the
+/// original ones.
+#[inline(always)]
+fn has_length(rule: &Rule, packet: &Packet) -> bool {
+    if rule.has_lengths == 0 {
+        return true;
+    }
+    let bytes = if packet.packets > 1 {
+        let payload = packet.bytes.saturating_sub(MERGED_HEADER_BYTES);
+        payload / packet.packets + MERGED_HEADER_BYTES - ETHERNET_BYTES as u32
+    } else {
+        // The longest packets of IPv6 have 40 bytes more than a rule can say.
+        packet.ip_bytes.min(u32::from(u16::MAX))
+    };
+    let [shortest, longest] = rule.lengths;
+    u32::from(shortest) <= bytes && bytes <= u32::from(longest)
 }
 
 #[inline(always)]
@@ -66,14 +100,14 @@ fn has_source(rule: &Rule, sets: u64) -> bool {
 }
 
 #[inline(always)]
-fn has_ports(rule: &Rule, packet: &Packet) -> bool {
+fn has_ports<const EXTENDED: bool>(rule: &Rule, packet: &Packet) -> bool {
     if rule.port_ranges == 0 && rule.source_port_ranges == 0 {
         return true;
     }
     match packet.transport {
         Transport::Ports => {
-            is_within(packet.destination_port, &rule.ports, rule.port_ranges)
-                && is_within(
+            is_within::<EXTENDED>(packet.destination_port, &rule.ports, rule.port_ranges)
+                && is_within::<EXTENDED>(
                     packet.source_port,
                     &rule.source_ports,
                     rule.source_port_ranges,
@@ -85,10 +119,19 @@ fn has_ports(rule: &Rule, packet: &Packet) -> bool {
 
 /// Returns true if a port is in one of the first `count` ranges, or if there are none.
 #[inline(always)]
-fn is_within(port: u16, ranges: &[PortRange; maps::PORT_RANGES_PER_RULE], count: u8) -> bool {
+fn is_within<const EXTENDED: bool>(
+    port: u16,
+    ranges: &[PortRange; maps::PORT_RANGES_PER_RULE],
+    count: u8,
+) -> bool {
     if count == 0 {
         return true;
     }
+    let ranges = if EXTENDED {
+        ranges
+    } else {
+        &ranges[..maps::PORT_RANGES_PER_PLAIN_RULE]
+    };
     for (index, range) in (0_u32..).zip(ranges) {
         if index >= u32::from(count) {
             return false;

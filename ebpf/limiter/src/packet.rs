@@ -101,6 +101,8 @@ pub struct Packet {
     pub(crate) earlier_bytes: u32,
     /// Identification of a fragment's datagram; 0 for a whole packet.
     pub fragment_id: u32,
+    /// The length of the IP packet according to its header, which leaves out the padding of the frame.
+    pub ip_bytes: u32,
 }
 
 impl Packet {
@@ -124,6 +126,7 @@ impl Packet {
         earlier_packets: 0,
         earlier_bytes: 0,
         fragment_id: 0,
+        ip_bytes: 0,
     };
 }
 

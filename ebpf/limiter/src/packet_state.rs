@@ -20,8 +20,10 @@ pub struct PacketState {
     pub(crate) packet: Packet,
     /// The side of the active policy when the packet arrived.
     pub(crate) side: u32,
-    /// Number of the service for its destination, if that has more limits than one entry holds.
+    /// Number of the next service entry of its destination, if limits are checked in a loop.
     pub(crate) service: u32,
+    /// See [`Switches::sampling`](weir_abi::Switches::sampling).
+    pub(crate) sampling: u32,
     /// The source lists that contain its source, one bit each.
     pub(crate) sets: u64,
     /// The place of its source in each split in which it was assigned and is not counted yet.
@@ -37,7 +39,7 @@ pub struct PacketState {
     pub(crate) progress: VolatileCell<Progress>,
     /// Read from memory each time, so that what the verifier learns about it is forgotten.
     count: VolatileCell<u32>,
-    /// Non-zero for management traffic, to which only limits that name its port apply.
+    /// Non-zero for management traffic, to which only limits that name its port or protocol apply.
     pub(crate) is_management: u32,
     pub(crate) service_cache: ServiceCache,
     /// Tokens that this CPU has charged in advance.
@@ -158,6 +160,7 @@ impl Default for PacketState {
             packet: Packet::NONE,
             side: 0,
             service: 0,
+            sampling: 0,
             sets: 0,
             arms: VolatileCell::default(),
             lacks_rule: false,

@@ -111,6 +111,7 @@ fn ipv4(frame: &impl Frame, offset: usize, packet: &mut Packet) -> Option<Above>
     let [hop_limit, protocol] = frame.half(offset + 8)?.to_be_bytes();
     packet.hop_limit = hop_limit;
     packet.protocol = protocol;
+    packet.ip_bytes = u32::from(frame.half(offset + 2)?);
     let fragment = frame.half(offset + 6)?;
     if fragment & (FRAGMENT_OFFSET | MORE_FRAGMENTS) != 0 {
         cold_path();
@@ -137,6 +138,7 @@ fn ipv6(frame: &impl Frame, offset: usize, packet: &mut Packet) -> Option<Above>
     packet.source = address6(frame, offset + 8)?;
     let [next, hop_limit] = frame.half(offset + 6)?.to_be_bytes();
     packet.hop_limit = hop_limit;
+    packet.ip_bytes = u32::from(frame.half(offset + 4)?) + HEADER_BYTES as u32;
     walk(frame, next, offset + HEADER_BYTES, packet)
 }
 

@@ -63,7 +63,7 @@ pub(crate) struct Position(usize);
 
 const NO_LIMITS: Service = Service {
     count: 0,
-    asks_source: 0,
+    needs: 0,
     slots: [0; SLOTS_PER_SERVICE],
 };
 
@@ -120,7 +120,7 @@ impl ServiceCache {
             cold_path();
             (entry.generation, entry.family, entry.words) = (generation, family, words);
             entry.service.count = 0;
-            entry.service.asks_source = 0;
+            entry.service.needs = 0;
             let number = match of_family(self.lookups) {
                 PolicyRecord::SEARCH => services.search(destination),
                 shared => shared.checked_sub(1),
@@ -176,7 +176,7 @@ mod tests {
         fn new(generation: u64) -> Self {
             let service = |number: u32| Service {
                 count: 1 + number,
-                asks_source: number % 2,
+                needs: number % 2,
                 slots: [number + generation as u32; SLOTS_PER_SERVICE],
             };
             Self {
@@ -230,7 +230,7 @@ mod tests {
                         prop_assert_eq!(found.number, number);
                         prop_assert_eq!(Some(&found.service), policy.service(number));
                     }
-                    None => prop_assert_eq!((found.service.count, found.service.asks_source), (0, 0)),
+                    None => prop_assert_eq!((found.service.count, found.service.needs), (0, 0)),
                 }
             }
         }

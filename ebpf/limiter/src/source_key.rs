@@ -1,4 +1,4 @@
-//! The key of a packet's source for the table of buckets.
+//! The key of a packet's address for the table of buckets.
 
 use weir_abi::Rule;
 use weir_bucket::mix;
@@ -8,11 +8,11 @@ use crate::packet::{Address, Family};
 /// Distinguishes IPv6 keys from IPv4 keys with the same words.
 const V6: u64 = 0x7065_6572_2d69_7636;
 
-/// Returns the key of a source address.
+/// Returns the key of an address.
 #[inline(always)]
-pub(crate) const fn masked(rule: &Rule, source: &Address) -> Address {
-    let [a, b, c, d] = source.words;
-    match source.family {
+pub(crate) const fn masked(rule: &Rule, address: &Address) -> Address {
+    let [a, b, c, d] = address.words;
+    match address.family {
         Family::V4 => Address::v4(a & rule.key_mask4),
         Family::V6 => {
             let [m, n, o, p] = rule.key_mask6;
@@ -21,7 +21,7 @@ pub(crate) const fn masked(rule: &Rule, source: &Address) -> Address {
     }
 }
 
-/// Returns the hash of a [masked] source.
+/// Returns the hash of a [masked] address.
 #[inline(always)]
 pub(crate) const fn hash(seed: u64, key: &Address) -> u64 {
     let [a, b, c, d] = key.words;

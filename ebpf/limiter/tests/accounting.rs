@@ -3,8 +3,8 @@
 
 use proptest::prelude::*;
 use weir_abi::{
-    Cost, InstallRequest, LimitCounters, OnExpiry, Operation, PortRange, Protocol, Reason, Rule,
-    TokenTally, Totals,
+    Ban, BanMap, Cost, InstallRequest, LimitCounters, OnExpiry, Operation, PortRange, Protocol,
+    Reason, Rule, TokenTally, Totals,
 };
 use weir_bucket::multiplier;
 
@@ -275,7 +275,14 @@ fn account(seed: u64, steps: u32) -> Vec<Reason> {
     let mut host = Host::new(rules.iter().map(|rule| (*rule, 30)));
     host.source_sets = random.below(4);
     host.policy.unparsed_passes = random.below(2) as u32;
-    host.is_asking = random.below(2) == 0;
+    host.is_connected = random.below(2) == 0;
+    // Every source is banned at first.
+    let end_ns = host.now + random.below(100 * MILLISECOND);
+    host.ban_maps = BanMap::Prefixes4 as u32 | BanMap::Prefixes6 as u32;
+    host.banned_prefix = Some(Ban {
+        end_ns,
+        ..Ban::default()
+    });
     // A small table, so that it overflows.
     host.keys = support::table::Table::new(2, host.now);
     let hot = make_hot(&mut random, &mut host);
@@ -293,6 +300,16 @@ fn account(seed: u64, steps: u32) -> Vec<Reason> {
                 let before: Vec<_> = (0..slots).map(|slot| host.counted(slot)).collect();
                 let totals = host.totals();
                 let reason = host.decide(&frame);
+                if host.now < end_ns {
+                    assert!(
+                        !reason.is_of_limits() && reason != Reason::NoMatch,
+                        "{reason:?}"
+                    );
+                    assert!((0..slots).all(|slot| host.counted(slot) == before[slot]));
+                    reasons.push(reason);
+                    continue;
+                }
+                assert_ne!(reason, Reason::Banned);
                 let mut deciding = 0;
                 let mut applied = 0;
                 for (slot, rule) in rules.iter().enumerate() {

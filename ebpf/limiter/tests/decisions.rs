@@ -3,7 +3,7 @@
 use weir_abi::{Cost, Protocol, Reason, Rule, maps};
 use weir_limiter::{Frame, decide, parse};
 
-use crate::support::{Host, any, frames::tcp_header, ipv4, ipv6, on_port, tcp, udp};
+use crate::support::{Host, any, frames::tcp_header, ipv4, ipv6, named, on_port, tcp, udp};
 
 #[test]
 fn a_refusal_by_one_limit_charges_no_other() {
@@ -86,7 +86,7 @@ fn management_requires_port_and_source_in_one_entry() {
         (maps::PORTS as u32 + 22, 0b01),
         (maps::PORTS as u32 + 179, 0b10),
     ];
-    host.management_sources = 0b01;
+    host.management_sources = named(0b01);
     assert_eq!(host.decide(&ssh([200, 0, 0, 22])), Reason::Management);
     assert_eq!(host.decide(&ssh([0, 22, 200, 0])), Reason::Management);
     assert_eq!(host.decide(&ssh([200, 0, 0, 179])), Reason::OverLimit);
@@ -100,7 +100,7 @@ fn management_requires_port_and_source_in_one_entry() {
         .push((maps::management_protocol(OSPF), 0b01));
     assert_eq!(host.decide(&ipv4(OSPF, 0, 5, &[2, 1])), Reason::Management);
     assert_eq!(host.decide(&ipv6(OSPF, &[3, 1])), Reason::Management);
-    host.management_sources = 0;
+    host.management_sources = named(0);
     assert_eq!(host.decide(&ssh([200, 0, 0, 22])), Reason::OverLimit);
 }
 
@@ -115,7 +115,7 @@ fn limits_apply_to_management_ports_if_the_policy_says_so() {
     let verdicts = |rules: &[Rule], limits_management| {
         let mut host = Host::new(rules.iter().map(|rule| (*rule, 0)));
         host.management_ports = vec![(maps::PORTS as u32 + 22, 1)];
-        host.management_sources = 1;
+        host.management_sources = named(1);
         host.policy.limits_management = limits_management;
         [&to_ssh, &from_ssh].map(|frame| host.decide(frame))
     };
@@ -196,7 +196,7 @@ fn every_packet_is_counted_once() {
     assert_eq!(totals.received.bytes, bytes as u64);
     let counted: Vec<u64> = totals.by_reason.iter().map(|tally| tally.packets).collect();
     // In the order of `Reason::ALL`.
-    assert_eq!(counted, [3, 1, 1, 1, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(counted, [3, 1, 1, 1, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     let bytes: u64 = totals.by_reason.iter().map(|tally| tally.bytes).sum();
     assert_eq!(bytes, totals.received.bytes);
 }

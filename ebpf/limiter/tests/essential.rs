@@ -2,9 +2,15 @@
 
 use weir_abi::Reason;
 
-use crate::support::{Host, any, frames::from6, ipv4, ipv6};
+use crate::support::{
+    Host, any,
+    frames::{from6, to6},
+    ipv4, ipv6,
+};
 
 const SECOND: u64 = 1_000_000_000;
+const LINK_LOCAL: [u8; 16] = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2];
+const ALL_NODES: [u8; 16] = [0xff, 0x02, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 
 fn with_hop_limit(mut frame: Vec<u8>, hop_limit: u8) -> Vec<u8> {
     frame[21] = hop_limit;
@@ -80,13 +86,13 @@ fn messages_about_too_large_packets_have_their_own_bucket() {
 
 #[test]
 fn neighbour_discovery_always_passes() {
-    let link_local = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2];
     for kind in [130, 131, 132, 133, 134, 135, 136, 137, 143] {
         let message = ipv6(58, &[kind, 0]);
         for frame in [
             with_hop_limit(message.clone(), 255),
-            with_hop_limit(from6(message.clone(), link_local), 1),
-            with_hop_limit(from6(message, [0; 16]), 1),
+            with_hop_limit(to6(from6(message.clone(), LINK_LOCAL), ALL_NODES), 1),
+            with_hop_limit(to6(from6(message.clone(), LINK_LOCAL), LINK_LOCAL), 1),
+            with_hop_limit(to6(from6(message, [0; 16]), ALL_NODES), 1),
         ] {
             let host = Host::new([(any(), 0)]);
             assert_eq!(host.passed(&frame, 10_000), 10_000, "{frame:02x?}");
@@ -98,10 +104,18 @@ fn neighbour_discovery_always_passes() {
 }
 
 #[test]
+fn forged_sources_of_the_link_do_not_make_a_routed_flood_essential() {
+    for source in [LINK_LOCAL, [0; 16]] {
+        let routed = with_hop_limit(from6(ipv6(58, &[135, 0]), source), 57);
+        assert!((10..=16).contains(&passed_of_a_flood(&routed)));
+    }
+}
+
+#[test]
 fn answers_to_a_waiting_socket_pass() {
     let answer = |port: u8| ipv4(17, 0, 5, &[0, port, 200, 1]);
     let mut host = Host::new([(any(), 1)]);
-    host.is_asking = true;
+    host.is_connected = true;
     // While the limit admits packets, they count against it.
     assert_eq!(host.decide(&answer(53)), Reason::Admitted);
     assert_eq!(host.decide(&answer(53)), Reason::Answer);
@@ -113,6 +127,10 @@ fn answers_to_a_waiting_socket_pass() {
     assert_eq!(host.decide(&ipv4(6, 0, 5, &segment)), Reason::OverLimit);
     assert!(host.passed(&answer(53), 5_000) < 1_001);
     host.now += SECOND;
-    host.is_asking = false;
+    // A server may connect a socket to each client, which chooses its own port.
+    host.is_listening = true;
+    assert_eq!(host.decide(&answer(53)), Reason::OverLimit);
+    host.is_listening = false;
+    host.is_connected = false;
     assert_eq!(host.decide(&answer(53)), Reason::OverLimit);
 }

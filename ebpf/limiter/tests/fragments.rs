@@ -6,7 +6,7 @@ use weir_abi::{Cost, Reason, Rule, maps};
 use crate::support::{
     Host, any,
     frames::{SYN, from4, ports, tcp_header},
-    ipv4, ipv6, on_port,
+    ipv4, ipv6, named, on_port,
 };
 
 const SECOND: u64 = 1_000_000_000;
@@ -121,7 +121,7 @@ fn datagram_numbers_may_be_reused() {
 fn later_fragments_are_management_if_the_first_one_is() {
     let mut host = Host::new([(any(), 0)]);
     host.management_ports = vec![(1812, 1)];
-    host.management_sources = 1;
+    host.management_sources = named(1);
     let later = part4(1, 185, &[0; 8]);
     assert_eq!(host.decide(&part4(1, 0, &ports(1812))), Reason::Management);
     assert_eq!(host.decide(&later), Reason::Management);

@@ -319,12 +319,18 @@ fn service(limits: &[usize], tables: &Tables, buckets: &[Bucket]) -> Service {
     for (place, limit) in slots.iter_mut().zip(limits) {
         *place = buckets[*limit].slot;
     }
-    let asks_source = limits
-        .iter()
-        .any(|limit| tables.rules[*limit].2.source_set != 0);
+    let mut needs = 0;
+    for (_, _, rule) in limits.iter().map(|limit| &tables.rules[*limit]) {
+        if rule.source_set != 0 {
+            needs |= Service::SOURCE_SETS;
+        }
+        if rule.is_extended() {
+            needs |= Service::EXTENDED;
+        }
+    }
     Service {
         count: limits.len() as u32,
-        asks_source: u32::from(asks_source),
+        needs,
         slots,
     }
 }

@@ -10,7 +10,7 @@ use weir_abi::{
 };
 use weir_model::{
     LimitId, Policy, Revision,
-    policy::{self, Fragments, Limit, Mode, Promise},
+    policy::{self, Fragments, KeyAddress, Limit, Mode, Promise, Replies},
     prefix::Prefix,
 };
 
@@ -134,12 +134,11 @@ fn rule(limit: &Limit, capacity: Capacity) -> Result<Rule, DataplaneError> {
         limit: limit.id.0,
         // At most `Limit::MAX_OVERHEAD_BYTES`.
         overhead_bytes: limit.overhead_bytes as u16,
-        protocol: match limit.matches.protocol {
-            policy::Protocol::Any => Protocol::Any,
-            policy::Protocol::Tcp => Protocol::Tcp,
-            policy::Protocol::Udp => Protocol::Udp,
-            policy::Protocol::Icmp => Protocol::Icmp,
-        } as u8,
+        protocol: limit
+            .matches
+            .protocol
+            .number()
+            .unwrap_or(Protocol::Any as u8),
         cost: match limit.cost {
             policy::Cost::Packets => Cost::Packets,
             policy::Cost::Bits => Cost::Bits,
@@ -155,6 +154,14 @@ fn rule(limit: &Limit, capacity: Capacity) -> Result<Rule, DataplaneError> {
         tcp_flags: [limit.matches.tcp_flags.mask, limit.matches.tcp_flags.value],
         fragments_only: u8::from(limit.matches.fragments == Fragments::Only),
         quic: u8::from(limit.quic),
+        passes_replies: u8::from(limit.matches.replies == Replies::Pass),
+        has_icmp_types: u8::from(!limit.matches.icmp_types.is_empty()),
+        icmp_types: [
+            (limit.matches.icmp_types.iter().filter_map(|kind| kind.v4)).collect(),
+            (limit.matches.icmp_types.iter().filter_map(|kind| kind.v6)).collect(),
+        ],
+        has_lengths: u8::from(limit.matches.length.is_some()),
+        lengths: (limit.matches.length).map_or([0; 2], |length| [length.shortest, length.longest]),
         port_ranges,
         source_port_ranges,
         ports,
@@ -237,11 +244,12 @@ fn keyed(limit: &Limit, capacity: Capacity) -> Rule {
         policy::Cost::Bits => token_interval.cost_ns(tokens),
     };
     let is_given = capacity.has_unleased_share || limit.promise != Promise::Strict;
-    let mask6 = u128::MAX.unbounded_shl(128 - u32::from(key.source_v6));
+    let mask6 = u128::MAX.unbounded_shl(128 - u32::from(key.length_v6));
     let mask6 = mask6.to_be_bytes();
     let revision = limit.revision.regardless_of_scale();
     Rule {
         keyed: 1,
+        by_destination: u8::from(key.address == KeyAddress::Destination),
         hot_alone: u32::from(limit.promise == Promise::Elastic),
         key_shift: token_interval.shift,
         key_interval: token_interval.interval,
@@ -253,7 +261,7 @@ fn keyed(limit: &Limit, capacity: Capacity) -> Rule {
         },
         key_seed: weir_bucket::key_seed(capacity.key_seed, limit.id.0, u64::from(revision.0)),
         key_mask4: u32::MAX
-            .unbounded_shl(32 - u32::from(key.source_v4))
+            .unbounded_shl(32 - u32::from(key.length_v4))
             .to_be(),
         key_mask6: std::array::from_fn(|word| {
             let bytes = &mask6[4 * word..4 * word + 4];
@@ -396,9 +404,9 @@ fn sources(sets: &[SourceSet<'_>]) -> Vec<(Prefix, u64)> {
 }
 
 /// Adds to each prefix the values of all prefixes that contain it.
-pub(crate) fn flatten(own: BTreeMap<Prefix, Vec<usize>>) -> BTreeMap<Prefix, Vec<usize>> {
+pub(crate) fn flatten<T: Clone>(own: BTreeMap<Prefix, Vec<T>>) -> BTreeMap<Prefix, Vec<T>> {
     // In sorted order, prefixes nest like brackets: `open` has those that contain the current one.
-    let mut open: Vec<(Prefix, Vec<usize>)> = Vec::new();
+    let mut open: Vec<(Prefix, Vec<T>)> = Vec::new();
     let flat = own.into_iter().map(|(prefix, mut all)| {
         while open.pop_if(|(outer, _)| !outer.contains(prefix)).is_some() {}
         if let Some((_, around)) = open.last() {

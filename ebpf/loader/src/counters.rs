@@ -167,6 +167,7 @@ pub(crate) fn sum_totals<'a>(cpus: impl Iterator<Item = &'a Totals>) -> Totals {
     cpus.fold(Totals::default(), |mut sum, one| {
         add(&mut sum.received, one.received);
         sum.events_lost += one.events_lost;
+        sum.offender_packets += one.offender_packets;
         for (sum, one) in sum.by_reason.iter_mut().zip(one.by_reason) {
             add(sum, one);
         }

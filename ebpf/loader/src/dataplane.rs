@@ -7,6 +7,7 @@ use weir_abi::{KeyLine, Totals};
 use weir_model::{LimitId, Nanos, PolicyVersion};
 
 use crate::{
+    bans::Bans,
     counters::{self, Counters, Inherited, LimitCount},
     error::{DataplaneError, map_error},
     hot_keys::HotKeys,
@@ -30,6 +31,7 @@ pub struct Dataplane {
     pub(crate) slots: Slots,
     pub(crate) hot: HotKeys,
     pub(crate) splits: Splits,
+    pub(crate) bans: Bans,
     pub(crate) programs: Programs,
     pub(crate) test_clock: Option<Array<MapData, u64>>,
     /// The value of [`weir_abi::maps::SIDE`]. It only grows, and its lowest bit is the active side.
@@ -77,6 +79,7 @@ impl Dataplane {
             slots: Slots::default(),
             hot: HotKeys::default(),
             splits: Splits::default(),
+            bans: Bans::default(),
             maps,
             programs,
             test_clock,
@@ -90,6 +93,7 @@ impl Dataplane {
             lock: None,
         };
         dataplane.reload()?;
+        dataplane.read_bans()?;
         Ok(dataplane)
     }
 
@@ -134,7 +138,8 @@ impl Dataplane {
         self.has_unleased_share = has_unleased_share;
     }
 
-    /// Applies limits that contain ports to management traffic too, in policies that are prepared from now on.
+    /// Applies limits to management traffic whose port or protocol they name, in policies that are prepared from
+    /// now on.
     pub const fn limit_management(&mut self) {
         self.limits_management = true;
     }

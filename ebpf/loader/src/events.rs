@@ -2,13 +2,10 @@
 
 use std::net::IpAddr;
 
-use weir_abi::{Event, Reason, from_bytes, maps};
+use weir_abi::{Event, Reason, from_bytes};
 use weir_model::{LimitId, Nanos};
 
-use crate::{
-    dataplane::Dataplane,
-    error::{DataplaneError, map_error},
-};
+use crate::{dataplane::Dataplane, error::DataplaneError};
 
 /// A sampled packet with its verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,10 +89,7 @@ impl Dataplane {
         } else {
             one_in.checked_next_power_of_two().unwrap_or(1 << 31)
         };
-        self.maps
-            .sampling
-            .set(0, u64::from(power), 0)
-            .map_err(map_error(maps::SAMPLING))
+        self.maps.switch(|switches| switches.sampling = power)
     }
 }
 

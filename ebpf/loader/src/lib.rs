@@ -7,6 +7,8 @@
 
 mod activate;
 mod attach;
+mod ban_maps;
+mod bans;
 mod batch;
 mod compile;
 mod counters;
@@ -44,6 +46,7 @@ mod undo;
 pub use crate::handover::{Step, kill_after};
 pub use crate::{
     activate::PreparedTables,
+    bans::BanEnds,
     counters::{Counters, LimitCount},
     dataplane::Dataplane,
     error::{DataplaneError, LoadError},

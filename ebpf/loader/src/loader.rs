@@ -166,6 +166,7 @@ impl Loading<'_> {
         let next = group.next();
         next.make(&mut self.undo)?;
         let is_table_shared = old.share_keys(&next, self.options.sizes.key_slots)?;
+        old.share_bans(&next, self.options.sizes)?;
         let object = self.prepare(&next)?;
         if !is_table_shared {
             object.sweep_table(self.options.sizes)?;

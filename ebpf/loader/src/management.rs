@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aya::maps::{Array, MapData};
-use weir_abi::maps;
+use weir_abi::{ManagementSource, maps};
 use weir_model::{policy::PortRange, prefix::Prefix};
 
 use crate::{
@@ -12,15 +12,16 @@ use crate::{
     tries::Tries,
 };
 
-/// An entry of the allow-list. A packet passes if its protocol is in `protocols`, its source or destination
-/// port is in `ports`, *and* its source address is in `from`.
+/// An entry of the allow-list. A packet passes if its protocol is in `protocols`, its destination port is in
+/// `ports`, *and* its source address is in `from`. Its source port counts instead if `from` has the source in a
+/// prefix other than `/0`, or if this host has opened the connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ManagementEntry {
     /// TCP and UDP ports, both ends included; empty for any port, if `protocols` is not empty.
     pub ports: Vec<PortRange>,
     /// IANA protocol numbers; empty for TCP and UDP.
     pub protocols: Vec<u8>,
-    /// Source prefixes; empty for any source, which is open to everyone who forges the port.
+    /// Source prefixes; empty for any source.
     pub from: Vec<Prefix>,
 }
 
@@ -31,14 +32,14 @@ const WITH_PORTS: [(u8, u32); 2] = [(17, 0), (6, maps::PORTS as u32)];
 struct Tables {
     /// Entries by index into [`maps::MANAGEMENT_PORTS`].
     ports: BTreeMap<u32, u32>,
-    sources: Vec<(Prefix, u32)>,
+    sources: Vec<(Prefix, ManagementSource)>,
 }
 
 /// Writes the allow-list into new, empty maps.
 pub(crate) fn write(
     entries: &[ManagementEntry],
     ports: &mut Array<MapData, u32>,
-    sources: &mut Tries<u32>,
+    sources: &mut Tries<ManagementSource>,
 ) -> Result<(), LoadError> {
     let tables = compile(entries)?;
     for (index, bits) in tables.ports {
@@ -54,7 +55,7 @@ pub(crate) fn write(
 fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
     bounded("entries", entries.len(), maps::MANAGEMENT_ENTRIES)?;
     let mut ports: BTreeMap<u32, u32> = BTreeMap::new();
-    let mut of_prefix: BTreeMap<Prefix, Vec<usize>> = BTreeMap::new();
+    let mut of_prefix: BTreeMap<Prefix, Vec<ManagementSource>> = BTreeMap::new();
     for (number, entry) in entries.iter().enumerate() {
         for index in indexes(entry) {
             *ports.entry(index).or_default() |= 1 << number;
@@ -65,16 +66,21 @@ fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
             entry.from.clone()
         };
         for prefix in from {
-            of_prefix.entry(prefix).or_default().push(number);
+            of_prefix.entry(prefix).or_default().push(ManagementSource {
+                entries: 1 << number,
+                named: u32::from(prefix.length() > 0) << number,
+            });
         }
     }
     let sources: Vec<_> = flatten(of_prefix)
         .into_iter()
-        .map(|(prefix, numbers)| {
-            let bits = numbers
-                .into_iter()
-                .fold(0, |bits, number| bits | 1 << number);
-            (prefix, bits)
+        .map(|(prefix, parts)| {
+            let mut all = ManagementSource::default();
+            for part in parts {
+                all.entries |= part.entries;
+                all.named |= part.named;
+            }
+            (prefix, all)
         })
         .collect();
     bounded("source prefixes", sources.len(), maps::MANAGEMENT_PREFIXES)?;
@@ -166,12 +172,12 @@ mod tests {
         let bits: BTreeMap<_, _> = tables
             .sources
             .into_iter()
-            .map(|(prefix, bits)| (prefix.to_string(), bits))
+            .map(|(prefix, bits)| (prefix.to_string(), (bits.entries, bits.named)))
             .collect();
-        assert_eq!(bits["198.18.0.0/15"], 0b101);
-        assert_eq!(bits["198.18.7.0/24"], 0b111);
-        assert_eq!(bits["0.0.0.0/0"], 0b100);
-        assert_eq!(bits["::/0"], 0b100);
+        assert_eq!(bits["198.18.0.0/15"], (0b101, 0b001));
+        assert_eq!(bits["198.18.7.0/24"], (0b111, 0b011));
+        assert_eq!(bits["0.0.0.0/0"], (0b100, 0));
+        assert_eq!(bits["::/0"], (0b100, 0));
     }
 
     #[test]

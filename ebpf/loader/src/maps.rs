@@ -8,12 +8,13 @@ use aya::{
 };
 use weir_abi::{
     GroupCounters, HotKey, LimitCounters, LimitSlot, Plain, PolicyRecord, Rule, Service, Split,
-    Totals, maps,
+    Switches, Totals, maps,
 };
 
 use crate::{
+    ban_maps::BanMaps,
     batch::Batch,
-    error::{LoadError, file_error, refused},
+    error::{DataplaneError, LoadError, file_error, map_error, refused},
     raw::{MappedWords, WordMap},
     sys,
     tries::Tries,
@@ -43,7 +44,7 @@ pub(crate) struct Maps {
     pub(crate) key_lines: u32,
     pub(crate) hot: HashMap<MapData, Raw<HotKey>, u64>,
     pub(crate) events: RingBuf<MapData>,
-    pub(crate) sampling: Array<MapData, u64>,
+    switches: Array<MapData, Raw<Switches>>,
     pub(crate) side: Array<MapData, u64>,
     pub(crate) policies: Array<MapData, Raw<PolicyRecord>>,
     pub(crate) rules: Array<MapData, Raw<Rule>>,
@@ -53,12 +54,24 @@ pub(crate) struct Maps {
     pub(crate) units: MappedWords,
     pub(crate) destinations: Tries<u32>,
     pub(crate) sources: Tries<[u32; 2]>,
+    pub(crate) bans: BanMaps,
 }
 
 impl Maps {
     /// Returns the number of slots for limits. Those for hot keys follow them.
     pub(crate) fn slots(&self) -> u32 {
         self.limits.len() - maps::HOT_SLOTS as u32
+    }
+
+    /// Changes some of the switches, and keeps the others.
+    pub(crate) fn switch(
+        &mut self,
+        change: impl FnOnce(&mut Switches),
+    ) -> Result<(), DataplaneError> {
+        let error = map_error(maps::SWITCHES);
+        let mut switches = self.switches.get(&0, 0).map_err(&error)?;
+        change(&mut switches.0);
+        self.switches.set(0, switches, 0).map_err(error)
     }
 
     /// Opens a pinned map of hot keys, which has the same form in every layout.
@@ -80,7 +93,8 @@ impl Maps {
             key_lines: entries(&path(maps::KEYS))?,
             hot: Self::open_hot(&path(maps::HOT))?,
             events: typed(maps::EVENTS, open(maps::EVENTS)?)?,
-            sampling: typed(maps::SAMPLING, open(maps::SAMPLING)?)?,
+            switches: typed(maps::SWITCHES, open(maps::SWITCHES)?)?,
+            bans: BanMaps::open(open)?,
             side: typed(maps::SIDE, open(maps::SIDE)?)?,
             policies: typed(maps::POLICIES, open(maps::POLICIES)?)?,
             rules: typed(maps::RULES, open(maps::RULES)?)?,

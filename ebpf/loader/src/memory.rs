@@ -13,6 +13,8 @@ use crate::{error::LoadError, object::shape, options::Sizes};
 /// Environment variable with the control group's directory, instead of the one in `/proc`.
 const DIRECTORY: &str = "WEIR_CGROUP";
 const CONTROL_GROUPS: &str = "/sys/fs/cgroup";
+/// Size of a bucket of a hash map: a list and a lock.
+const HASH_BUCKET_BYTES: u64 = 16;
 const MIB: u64 = 1 << 20;
 
 /// Returns an error if the control group has too little memory for the maps.
@@ -36,14 +38,18 @@ pub(crate) fn check(sizes: Sizes) -> Result<(), LoadError> {
     })
 }
 
-/// Returns the bytes of all maps that are allocated at creation. Prefixes need more later.
+/// Returns the bytes of all maps that are allocated at creation. Prefixes and bans need more later.
 fn needed(sizes: Sizes, cpus: usize) -> u64 {
     let bytes = maps::PINNED.into_iter().map(|name| {
         let (_, value, entries) = shape(name, sizes);
         let copies = match name {
             maps::COUNTERS | maps::GROUP_COUNTERS | maps::TOTALS => cpus as u64,
             maps::EVENTS => return u64::from(entries),
+            maps::BANNED_CLIENTS => {
+                return HASH_BUCKET_BYTES * u64::from(entries.next_power_of_two());
+            }
             maps::DESTINATIONS4 | maps::DESTINATIONS6 | maps::SOURCES4 | maps::SOURCES6 => 0,
+            maps::BANNED_PREFIXES4 | maps::BANNED_PREFIXES6 => 0,
             _ => 1,
         };
         u64::from(value.next_multiple_of(8)) * u64::from(entries) * copies

@@ -8,7 +8,7 @@ use std::{
 
 use aya::{
     Ebpf, EbpfLoader,
-    maps::{Array, Map, MapData},
+    maps::{Array, Map, MapData, lpm_trie::Key},
     programs::{ProgramError, Xdp},
 };
 use tracing::debug;
@@ -187,7 +187,7 @@ pub(crate) fn check_shapes(pins: &PinDirectory, sizes: Sizes) -> Result<(), Load
     pinned.try_for_each(|(name, path)| check_shape(name, sizes, path))
 }
 
-fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), LoadError> {
+pub(crate) fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), LoadError> {
     let pinned = sys::open_pinned(path).map_err(|source| file_error(path, source))?;
     let found: sys::MapInfo =
         sys::info(pinned.as_fd()).map_err(|source| file_error(path, source))?;
@@ -208,7 +208,8 @@ fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), LoadError> {
 /// Returns the sizes of key and value in bytes, and the number of entries.
 pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
     use weir_abi::{
-        GroupCounters, HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Totals,
+        Ban, BannedBits, BannedClient, GroupCounters, HotKey, LimitCounters, LimitSlot,
+        PolicyRecord, Rule, Service, Split, Switches, Totals,
     };
     let index = size_of::<u32>();
     let slots = sizes.limit_slots as usize;
@@ -218,7 +219,12 @@ pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
         maps::COUNTERS | maps::INHERITED_COUNTERS => (index, size_of::<LimitCounters>(), all_slots),
         maps::HOT => (size_of::<HotKey>(), size_of::<u64>(), maps::HOT_SLOTS),
         maps::KEYS => (index, size_of::<KeyLine>(), sizes.key_lines() as usize),
-        maps::KEY_SEED | maps::SAMPLING => (index, size_of::<u64>(), 1),
+        maps::KEY_SEED => (index, size_of::<u64>(), 1),
+        maps::SWITCHES => (index, size_of::<Switches>(), 1),
+        maps::BANNED_CLIENTS => (size_of::<BannedClient>(), size_of::<Ban>(), maps::BANS),
+        maps::BANNED_PREFIXES4 | maps::BANNED_PREFIXES6 => {
+            (size_of::<Key<BannedBits>>(), size_of::<Ban>(), maps::BANS)
+        }
         maps::EVENTS => (0, 0, maps::EVENT_RING_BYTES),
         maps::TOTALS | maps::INHERITED_TOTALS => (index, size_of::<Totals>(), 1),
         maps::SIDE => (index, size_of::<u64>(), 1),

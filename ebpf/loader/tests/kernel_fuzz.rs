@@ -11,7 +11,10 @@ use weir_abi::{Event, Reason, Totals};
 use weir_loader::{Clock, Dataplane, GrantRequest, LoadOptions, Sample, Sizes};
 use weir_model::{
     Amount, Cost, HotKey, Limit, LimitId, Nanos, Policy, PolicyVersion, Scale, Units,
-    policy::{Fragments, Key, Mode, OnExpiry, PortRange, Promise, Protocol, TcpFlags, Unparsed},
+    policy::{
+        Fragments, IcmpType, Key, KeyAddress, LengthRange, Match, Mode, OnExpiry, PortRange,
+        Promise, Protocol, TcpFlags, Unparsed,
+    },
     prefix::Prefix,
 };
 
@@ -134,6 +137,10 @@ fn a_limit(random: &mut Random, name: &str) -> Limit {
     if random.below(8) == 0 {
         limit.matches.fragments = Fragments::Only;
     }
+    // Most services have no extended rule.
+    if random.below(12) == 0 {
+        extend(random, &mut limit.matches);
+    }
     limit.cost = *random.pick(&[Cost::Packets, Cost::Packets, Cost::Bits, Cost::Connections]);
     limit.quic = limit.cost == Cost::Connections && random.below(2) == 0;
     if limit.cost == Cost::Bits && random.below(2) == 0 {
@@ -159,14 +166,32 @@ fn a_limit(random: &mut Random, name: &str) -> Limit {
     limit
 }
 
+fn extend(random: &mut Random, matches: &mut Match) {
+    match random.below(4) {
+        0 => matches.ports = (0..10).flat_map(|_| some_ports(random)).collect(),
+        1 => matches.protocol = Protocol::Other(*random.pick(&[47, 58, 132])),
+        2 => matches.icmp_types = vec![random.pick(&IcmpType::NAMES[..4]).1],
+        _ => {
+            let shortest = random.below(100) as u16;
+            let longest = *random.pick(&[shortest + 50, u16::MAX]);
+            matches.length = Some(LengthRange { shortest, longest });
+        }
+    }
+}
+
 fn by_source(random: &mut Random, limit: &mut Limit) {
     let token = if limit.cost == Cost::Bits { 4_000 } else { 1 };
     let units = |tokens: u64| (tokens * token) << limit.scale.fraction_bits;
     limit.promise = *random.pick(&[Promise::Local, Promise::Strict, Promise::Elastic]);
     limit.on_expiry = OnExpiry::Floor;
     limit.per = Some(Key {
-        source_v4: *random.pick(&[32, 32, 24, 1]),
-        source_v6: *random.pick(&[64, 64, 128, 48, 1]),
+        address: if random.below(12) == 0 {
+            KeyAddress::Destination
+        } else {
+            KeyAddress::Source
+        },
+        length_v4: *random.pick(&[32, 32, 24, 1]),
+        length_v6: *random.pick(&[64, 64, 128, 48, 1]),
     });
     limit.smallest_burst = Units(units(1));
     limit.floor = amount(units(1 + random.below(2_000)), units(1 + random.below(20)));
@@ -202,12 +227,12 @@ fn some_hot_keys(random: &mut Random, policy: &Policy) -> Vec<HotKey> {
             let lengths = limit.per.unwrap();
             let key = if random.below(2) == 0 {
                 let source = IpAddr::from(*random.pick(&SOURCES4));
-                Prefix::containing(source, lengths.source_v4)
+                Prefix::containing(source, lengths.length_v4)
             } else {
                 let mut source = [0; 16];
                 source[..4].copy_from_slice(&[0x20, 0x01, 0x0d, 0xb8]);
                 source[4..].copy_from_slice(random.pick(&SOURCES6).as_slice());
-                Prefix::containing(IpAddr::from(source), lengths.source_v6)
+                Prefix::containing(IpAddr::from(source), lengths.length_v6)
             };
             HotKey::new(limit, key.unwrap())
         })
@@ -501,9 +526,15 @@ fn kernel_and_host_agree_on_random_frames() {
         if policies < 20 {
             return;
         }
-        // The random frames must reach every reason, except those that need a second CPU or a socket.
+        // The random frames must reach every reason, except those that need a second CPU, a socket or a ban.
         for reason in Reason::ALL {
-            let never = [Reason::Contended, Reason::Internal, Reason::Answer].contains(&reason);
+            let never = [
+                Reason::Contended,
+                Reason::Internal,
+                Reason::Answer,
+                Reason::Banned,
+            ]
+            .contains(&reason);
             assert_eq!(reasons.contains(&reason), !never, "{reason:?}");
         }
     });

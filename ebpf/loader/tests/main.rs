@@ -19,13 +19,16 @@ mod random;
 
 mod kernel_arms;
 mod kernel_attach;
+mod kernel_bans;
 mod kernel_corpus;
 mod kernel_cost;
 mod kernel_fuzz;
 mod kernel_hot;
 mod kernel_interfaces;
 mod kernel_keyed;
+mod kernel_matches;
 mod kernel_policies;
+mod kernel_replies;
 mod kernel_scale;
 mod kernel_support;
 mod kernel_traffic;

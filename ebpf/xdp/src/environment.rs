@@ -3,23 +3,21 @@
 use core::{ffi::c_void, ptr::NonNull};
 
 use aya_ebpf::{
-    bindings::{BPF_F_CURRENT_NETNS, xdp_md},
+    bindings::xdp_md,
     btf_maps::lpm_trie::Key,
-    helpers::generated::{
-        bpf_jiffies64, bpf_ktime_get_boot_ns, bpf_loop, bpf_sk_lookup_udp, bpf_sk_release,
-    },
+    helpers::generated::{bpf_jiffies64, bpf_ktime_get_boot_ns, bpf_loop},
 };
 use weir_abi::{
-    Event, GroupCounters, HotKey, KeyLine, LimitCounters, PolicyRecord, Rule, Service, Split,
-    Totals,
+    Ban, BannedClient, Event, GroupCounters, HotKey, KeyLine, LimitCounters, ManagementSource,
+    PolicyRecord, Rule, Service, Split, Switches, Totals,
     maps::{SIDE_BITS, UNITS_PER_LINE, sided},
 };
 use weir_bucket::{KeyTable, LimitRef};
 use weir_limiter::{
-    Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, Turn,
+    Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, Socket, Turn,
 };
 
-use crate::{kernel_memory::KernelMemory, maps};
+use crate::{kernel_memory::KernelMemory, maps, sockets};
 
 /// In tests the cheap clock changes every 8.4 ms.
 const TEST_COARSE_CLOCK_BITS: u32 = 23;
@@ -86,13 +84,34 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
-    fn management_source(&self, source: &Address) -> u32 {
+    fn management_source(&self, source: &Address) -> ManagementSource {
         match source.family {
             Family::V4 => maps::MANAGEMENT_SOURCES4.get(&key4(0, source.words[0])),
             Family::V6 => maps::MANAGEMENT_SOURCES6.get(&key6(0, source.words)),
         }
         .copied()
-        .unwrap_or(0)
+        .unwrap_or_default()
+    }
+
+    #[inline(always)]
+    fn switches(&self) -> Switches {
+        maps::SWITCHES.get(0).copied().unwrap_or_default()
+    }
+
+    #[inline(always)]
+    fn banned_client(&self, client: &BannedClient) -> Option<&Ban> {
+        // SAFETY: the kernel may reuse the memory of an entry that was just replaced or removed, but only
+        // for another entry. One packet of a source that was banned until now then reads another end.
+        unsafe { maps::BANNED_CLIENTS.get(client) }
+    }
+
+    #[inline(always)]
+    fn banned_prefix(&self, source: &Address) -> Option<&Ban> {
+        let key = Key::new(u64::BITS, [source.words[0], source.words[1]]);
+        match source.family {
+            Family::V4 => maps::BANNED_PREFIXES4.get(&key),
+            Family::V6 => maps::BANNED_PREFIXES6.get(&key),
+        }
     }
 
     #[inline(always)]
@@ -101,8 +120,8 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
-    fn is_awaited(&self, packet: &Packet) -> bool {
-        is_connected(self.context, packet)
+    fn socket(&self, packet: &Packet, source_port: u16) -> Socket {
+        sockets::find(self.context, packet, source_port)
     }
 
     #[inline(always)]
@@ -177,15 +196,6 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
-    fn sampling(&self) -> u32 {
-        match maps::SAMPLING.get_ptr(0) {
-            // SAFETY: the map's one value; volatile, for user space writes it at any time.
-            Some(word) => (unsafe { word.read_volatile() }) as u32,
-            None => 0,
-        }
-    }
-
-    #[inline(always)]
     fn emit(&self, event: &Event) -> bool {
         // User space reads events at each tick. A wake-up for each event would cost more than the
         // event.
@@ -202,22 +212,28 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn repeat<T: Turn<Self>>(&self, count: u32, state: &mut PacketState) {
+        /// The arguments of each turn. The kernel requires them on the stack.
+        struct Arguments {
+            context: *mut xdp_md,
+            state: *mut PacketState,
+        }
         /// Called by the kernel for each turn. A result of 0 continues.
         unsafe extern "C" fn turn<T: Turn<Surroundings>>(
             number: u32,
-            state: *mut *mut PacketState,
+            arguments: *mut Arguments,
         ) -> i64 {
             // SAFETY: what `repeat` hands over, which nobody else uses meanwhile.
-            let state = unsafe { &mut **state };
-            // Turns use only maps.
-            let context = core::ptr::null_mut();
+            let (context, state) = unsafe { ((*arguments).context, &mut *(*arguments).state) };
             i64::from(!T::take(&Surroundings { context }, state, number))
         }
-        let mut state: *mut PacketState = state;
-        // SAFETY: the kernel hands `work` on to the function, and returns when that has had its last turn.
+        let mut arguments = Arguments {
+            context: self.context,
+            state,
+        };
+        // SAFETY: the kernel hands the arguments on to the function, and returns when that has had its last turn.
         unsafe {
-            let turn = turn::<T> as unsafe extern "C" fn(u32, *mut *mut PacketState) -> i64;
-            bpf_loop(count, turn as *mut c_void, (&raw mut state).cast(), 0);
+            let turn = turn::<T> as unsafe extern "C" fn(u32, *mut Arguments) -> i64;
+            bpf_loop(count, turn as *mut c_void, (&raw mut arguments).cast(), 0);
         }
     }
 
@@ -243,50 +259,6 @@ impl Environment for Surroundings {
             // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
             count(unsafe { &mut *totals });
         }
-    }
-}
-
-/// Returns true if a UDP socket of the interface's network namespace is connected to the packet's source.
-#[inline(never)]
-fn is_connected(context: *mut xdp_md, packet: &Packet) -> bool {
-    /// `TCP_ESTABLISHED`, which connected UDP sockets have as well.
-    const CONNECTED: u32 = 1;
-    const TUPLE_WORDS: usize = 9;
-    // `struct bpf_sock_tuple`: addresses, then ports, in network order.
-    let (source, destination) = (packet.source.words, packet.destination.words);
-    let ports = u32::from(packet.source_port.to_be())
-        | u32::from(packet.destination_port.to_be()) << u16::BITS;
-    let mut tuple = [0; TUPLE_WORDS];
-    let words = match packet.source.family {
-        Family::V4 => {
-            [tuple[0], tuple[1], tuple[2]] = [source[0], destination[0], ports];
-            3
-        }
-        Family::V6 => {
-            tuple[..4].copy_from_slice(&source);
-            tuple[4..8].copy_from_slice(&destination);
-            tuple[8] = ports;
-            TUPLE_WORDS
-        }
-    };
-    // SAFETY: the context is the packet's, and the tuple has as many bytes.
-    let socket = unsafe {
-        bpf_sk_lookup_udp(
-            context.cast(),
-            tuple.as_mut_ptr().cast(),
-            (words * size_of::<u32>()) as u32,
-            BPF_F_CURRENT_NETNS as u64,
-            0,
-        )
-    };
-    if socket.is_null() {
-        return false;
-    }
-    // SAFETY: a socket that the kernel found, until it is released.
-    unsafe {
-        let state = (*socket).state;
-        bpf_sk_release(socket.cast());
-        state == CONNECTED
     }
 }
 

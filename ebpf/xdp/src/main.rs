@@ -14,6 +14,7 @@ mod frame;
 mod kernel_memory;
 mod maps;
 mod requests;
+mod sockets;
 
 use aya_ebpf::{bindings::xdp_action, macros::xdp, programs::XdpContext};
 use weir_limiter::{Frame as _, Packet};

@@ -8,8 +8,8 @@ use aya_ebpf::{
     macros::btf_map,
 };
 use weir_abi::{
-    GroupCounters, HotKey, KeyLine, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split,
-    Totals, maps::*,
+    Ban, BannedBits, BannedClient, GroupCounters, HotKey, KeyLine, LimitCounters, LimitSlot,
+    ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals, maps::*,
 };
 use weir_limiter::{Datagram, DatagramKey, PacketState, SPARED_KINDS};
 
@@ -46,7 +46,7 @@ pub(crate) static HOT: HashMap<HotKey, u64, HOT_SLOTS> = HashMap::new();
 #[btf_map]
 pub(crate) static EVENTS: RingBuf<(), { EVENT_RING_BYTES }> = RingBuf::new();
 #[btf_map]
-pub(crate) static SAMPLING: Array<u64, 1> = Array::new();
+pub(crate) static SWITCHES: Array<Switches, 1> = Array::new();
 #[btf_map]
 pub(crate) static TOTALS: PerCpuArray<Totals, 1> = PerCpuArray::new();
 /// Used by user space only, like the next one.
@@ -86,13 +86,27 @@ pub(crate) static SOURCES4: LpmTrie<Data4, [u32; 2], { PREFIXES }, SPARSE> = Lpm
 #[btf_map]
 pub(crate) static SOURCES6: LpmTrie<Data6, [u32; 2], { PREFIXES }, SPARSE> = LpmTrie::new();
 #[btf_map]
+pub(crate) static BANNED_CLIENTS: HashMap<BannedClient, Ban, { BANS }, SPARSE> = HashMap::new();
+#[btf_map]
+pub(crate) static BANNED_PREFIXES4: LpmTrie<BannedBits, Ban, { BANS }, SPARSE> = LpmTrie::new();
+#[btf_map]
+pub(crate) static BANNED_PREFIXES6: LpmTrie<BannedBits, Ban, { BANS }, SPARSE> = LpmTrie::new();
+#[btf_map]
 pub(crate) static MANAGEMENT_PORTS: Array<u32, { MANAGEMENT_INDEXES }> = Array::new();
 #[btf_map]
-pub(crate) static MANAGEMENT_SOURCES4: LpmTrie<Data4, u32, { MANAGEMENT_PREFIXES }, SPARSE> =
-    LpmTrie::new();
+pub(crate) static MANAGEMENT_SOURCES4: LpmTrie<
+    Data4,
+    ManagementSource,
+    { MANAGEMENT_PREFIXES },
+    SPARSE,
+> = LpmTrie::new();
 #[btf_map]
-pub(crate) static MANAGEMENT_SOURCES6: LpmTrie<Data6, u32, { MANAGEMENT_PREFIXES }, SPARSE> =
-    LpmTrie::new();
+pub(crate) static MANAGEMENT_SOURCES6: LpmTrie<
+    Data6,
+    ManagementSource,
+    { MANAGEMENT_PREFIXES },
+    SPARSE,
+> = LpmTrie::new();
 /// Buckets of essential packets, and records of fragments. Another program does not take them over.
 #[btf_map]
 pub(crate) static SPARED: Array<u64, { SPARED_KINDS }> = Array::new();

@@ -111,10 +111,7 @@ impl Assignment {
     /// Hashes an address as the packet path does, which holds it in the order of memory.
     fn address_hash(&self, seed: u64, address: IpAddr) -> u64 {
         let address = address.to_canonical();
-        let length = match address {
-            IpAddr::V4(_) => self.source.source_v4,
-            IpAddr::V6(_) => self.source.source_v6,
-        };
+        let length = self.source.length_for(address);
         match Prefix::containing(address, length).map_or(address, Prefix::address) {
             IpAddr::V4(v4) => mix(seed ^ u64::from(v4.to_bits().swap_bytes())),
             IpAddr::V6(v6) => mix(mix(seed ^ v6.to_bits().swap_bytes() as u64)),

@@ -116,6 +116,21 @@ pub(super) fn compile(terms: &Terms) -> Result<(Amounts, Vec<TermsWarning>), Vec
     Ok((amounts, warnings(terms, &amounts, burst_tokens)))
 }
 
+/// Returns the amounts of a limit with `block = true`, whose bucket is always empty.
+pub(super) fn block(terms: &Terms) -> Amounts {
+    let scale = Scale::default();
+    Amounts {
+        scale,
+        revision: revision::of(terms, scale),
+        budget: Amount::ZERO,
+        floor: Amount::ZERO,
+        smallest_burst: scale.units(terms.least()).unwrap_or(Units::MAX),
+        is_divisible: false,
+        excess: None,
+        on_expiry: OnExpiry::default(),
+    }
+}
+
 /// Returns a tenth of a second of the rate, and at least one largest packet: the burst of a stored
 /// document without `burst`.
 pub(super) fn default_burst_tokens(rate: Rate, least: u64) -> u64 {

@@ -13,13 +13,15 @@ use std::{
 
 use super::{
     document::Value,
+    host::DEFAULT_MANAGEMENT_PROTOCOLS,
     language::Scope,
     problem::{Diagnostic, Severity},
     syntax::LimitText,
 };
 use crate::{
     policy::{
-        Fragments, Key, Limit, MAX_RULES_PER_SERVICE, Match, Mode, PortRange, Promise, Protocol,
+        Fragments, Key, LengthRange, Limit, MAX_RULES_PER_SERVICE, Match, Mode, PortRange, Promise,
+        Protocol, Replies,
     },
     prefix::Prefix,
 };
@@ -48,7 +50,7 @@ impl Transport {
             Protocol::Any => true,
             Protocol::Tcp => self == Self::Tcp,
             Protocol::Udp => self == Self::Udp,
-            Protocol::Icmp => false,
+            Protocol::Icmp | Protocol::Other(_) => false,
         }
     }
 }
@@ -57,6 +59,7 @@ impl Transport {
 pub(super) struct LimitPositions<'d> {
     name: Value<'d>,
     ports: Option<Value<'d>>,
+    protocol: Option<Value<'d>>,
 }
 
 impl<'d> LimitPositions<'d> {
@@ -64,6 +67,8 @@ impl<'d> LimitPositions<'d> {
         Self {
             name: text.name.value.clone(),
             ports: text.matching.ports.clone(),
+            protocol: (text.matching.protocol.iter().flatten().next())
+                .map(|protocol| protocol.value.clone()),
         }
     }
 }
@@ -93,6 +98,7 @@ pub(super) fn check(limits: &[Limit], positions: &[LimitPositions<'_>], scope: S
                 .warning(idle(&limits[other], positions[other].name.line()));
         }
         check_management(limit, &positions[index], scope);
+        note_default_protocol(limit, &positions[index]);
     }
     match scope {
         Scope::Fleet => note_management(limits, positions),
@@ -161,11 +167,12 @@ fn makes_idle(narrow: &Limit, limit: &Limit) -> bool {
     let is_same_cost = narrow.cost == limit.cost
         && narrow.overhead_bytes == limit.overhead_bytes
         && narrow.quic == limit.quic;
-    narrow.mode == Mode::Enforce
-        && is_same_cost
+    let is_stricter = is_same_cost
         && keys_cover(narrow.per, limit.per)
         && promises_less(narrow, limit)
-        && allows_no_more(narrow, limit)
+        && allows_no_more(narrow, limit);
+    narrow.mode == Mode::Enforce
+        && (narrow.is_block() || is_stricter)
         && covers(&narrow.matches, &limit.matches)
 }
 
@@ -175,7 +182,9 @@ fn keys_cover(wide: Option<Key>, narrow: Option<Key>) -> bool {
         (None, _) => true,
         (Some(_), None) => false,
         (Some(wide), Some(narrow)) => {
-            wide.source_v4 <= narrow.source_v4 && wide.source_v6 <= narrow.source_v6
+            wide.address == narrow.address
+                && wide.length_v4 <= narrow.length_v4
+                && wide.length_v6 <= narrow.length_v6
         }
     }
 }
@@ -209,6 +218,10 @@ fn covers(wide: &Match, narrow: &Match) -> bool {
         from,
         from_file,
         except,
+        except_file,
+        replies,
+        icmp_types,
+        length,
         tcp_flags,
         fragments,
         // Limits files have no arms.
@@ -218,6 +231,20 @@ fn covers(wide: &Match, narrow: &Match) -> bool {
     addresses_cover((to, to_file), (&narrow.to, &narrow.to_file))
         && addresses_cover((from, from_file), (&narrow.from, &narrow.from_file))
         && except.iter().all(|left_out| has_none_of(narrow, *left_out))
+        && (except_file.is_none() || *except_file == narrow.except_file)
+        && (*replies == Replies::Limit || *replies == narrow.replies)
+        && (icmp_types.is_empty()
+            || !narrow.icmp_types.is_empty()
+                && narrow
+                    .icmp_types
+                    .iter()
+                    .all(|kind| icmp_types.contains(kind)))
+        && length.is_none_or(|wide| {
+            let is_within = |narrow: LengthRange| {
+                wide.shortest <= narrow.shortest && narrow.longest <= wide.longest
+            };
+            narrow.length.is_some_and(is_within)
+        })
         && (*protocol == Protocol::Any || *protocol == narrow.protocol)
         && ports_cover(ports, &narrow.ports)
         && ports_cover(source_ports, &narrow.source_ports)
@@ -277,6 +304,23 @@ fn check_management(limit: &Limit, position: &LimitPositions<'_>, scope: Scope) 
              --confirm-within",
         ),
     );
+}
+
+/// Adds a note to a limit on a protocol that passes all limits under the default `management`.
+fn note_default_protocol(limit: &Limit, position: &LimitPositions<'_>) {
+    let protocol = limit.matches.protocol;
+    let is_default = |number| DEFAULT_MANAGEMENT_PROTOCOLS.contains(&number);
+    if let Some(value) = &position.protocol
+        && protocol.number().is_some_and(is_default)
+    {
+        value.remark(
+            Severity::Note,
+            Diagnostic::new(format!(
+                "proto \"{protocol}\" bypasses this limit on a host whose node file has no `management`"
+            ))
+            .suggest("write `management` there, with a `from` for this protocol or without it"),
+        );
+    }
 }
 
 /// Adds a note to each limit without ports about the traffic that bypasses it on a single host.

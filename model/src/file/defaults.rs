@@ -1,10 +1,11 @@
 //! The default burst of a limit.
 
 use core::time::Duration;
+use std::format;
 
 use super::{
-    compile::default_burst_tokens, keyed::MAX_DEBT_NANOS, quantity::counted, syntax::LimitText,
-    terms::Terms,
+    compile::default_burst_tokens, keyed::MAX_DEBT_NANOS, problem::Diagnostic, quantity::counted,
+    syntax::LimitText, terms::Terms,
 };
 use crate::policy::Cost;
 
@@ -14,30 +15,48 @@ const MIN_CONNECTION_BURST: u64 = 10;
 /// The number of segments that TCP sends before the first acknowledgement (RFC 6928).
 const TCP_INITIAL_SEGMENTS: u64 = 10;
 
-/// Adds defaults to the terms of a limit. A default that older versions compute differently is written into
-/// the stored document; without it, a stored document has their meaning.
-pub(super) fn completed(text: &LimitText<'_>, terms: Terms) -> Terms {
-    let rate = &text.rate.value;
-    if !rate.is_draft() || terms.burst_tokens.is_some() {
+/// The lowest default burst of packets in version 2. A telephone or a resolver sends several at once.
+const MIN_PACKET_BURST: u64 = 10;
+
+/// Adds defaults to the terms of a limit in a file of this version.
+pub(super) fn completed(text: &LimitText<'_>, terms: Terms, version: u64) -> Terms {
+    // A rate of zero has its own error.
+    if terms.burst_tokens.is_some() || terms.rate.tokens == 0 {
         return terms;
     }
     let of_old = default_burst_tokens(terms.rate, terms.least());
     let burst = burst_tokens(&terms).max(of_old);
-    if burst == of_old {
-        return terms;
+    let rate = &text.rate.value;
+    if version == 1 {
+        if burst == of_old || !rate.is_draft() {
+            return terms;
+        }
+        if terms.rate.cost == Cost::Packets {
+            rate.warning(small_burst(of_old, burst));
+            return terms;
+        }
+        // Older versions compute this default differently, and a stored document without it has their meaning.
+        rate.store_before("burst", &counted(burst, terms.rate.cost));
     }
-    rate.store_before("burst", &counted(burst, terms.rate.cost));
     Terms {
         burst_tokens: Some(burst),
         ..terms
     }
 }
 
-/// Returns the burst for simultaneous traffic: the connections of one client, or the segments of one TCP
-/// connection.
+fn small_burst(found: u64, better: u64) -> Diagnostic {
+    let [found, better] = [found, better].map(|packets| counted(packets, Cost::Packets));
+    Diagnostic::new(format!(
+        "the default burst is only {found}, so packets that arrive together are dropped far below the rate"
+    ))
+    .suggest(format!("write `burst = \"{better}\"`, which is the default with `version = 2`"))
+}
+
+/// Returns the burst for simultaneous traffic: the packets or connections of one client, or the segments of
+/// one TCP connection.
 fn burst_tokens(terms: &Terms) -> u64 {
     let wanted = match terms.rate.cost {
-        Cost::Packets => 0,
+        Cost::Packets => MIN_PACKET_BURST,
         Cost::Connections => MIN_CONNECTION_BURST,
         Cost::Bits => bits_for_tcp(terms),
     };

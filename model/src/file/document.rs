@@ -218,7 +218,9 @@ impl<'d> Table<'d> {
 
     /// Returns the value of an optional key.
     pub fn optional(&mut self, key: &'static str) -> Option<Value<'d>> {
-        self.known.push(key);
+        if !self.known.contains(&key) {
+            self.known.push(key);
+        }
         self.find(key)
     }
 

@@ -11,6 +11,10 @@ use std::{
 pub use super::network::prefix;
 use super::{document::Value, problem::Diagnostic};
 
+/// The protocols that pass all limits if a node file has no `management`: IGMP, ESP, AH, EIGRP, OSPF, PIM and
+/// VRRP. Multicast groups, VPNs and routes fail without them.
+pub const DEFAULT_MANAGEMENT_PROTOCOLS: [u8; 7] = [2, 50, 51, 88, 89, 103, 112];
+
 /// Reads an address and port of this host. Suggestions show the `usual` port.
 ///
 /// # Errors

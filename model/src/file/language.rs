@@ -11,6 +11,9 @@ pub const LIMITS_VERSION: u64 = 2;
 /// 0.
 pub const LANGUAGE_LEVEL: u32 = 5;
 
+/// The lowest level with `version = 2`, `block`, keys by destination, and the matches that came with them.
+pub(super) const MATCHES_LEVEL: u32 = 5;
+
 /// Maximum number of `to` prefixes, and of `from` prefixes, of one limit.
 pub const MAX_PREFIXES_PER_LIMIT: usize = 1_024;
 /// Maximum number of different `to` prefixes in a file. During a change of the policy the data
@@ -23,7 +26,9 @@ pub const MAX_SOURCE_LISTS: usize = 64;
 /// Maximum number of different prefix lists that a file names.
 pub const MAX_LISTS: usize = 64;
 /// Maximum number of port ranges of one limit, after overlapping and adjacent ones are merged.
-pub const MAX_PORT_RANGES: usize = 8;
+pub const MAX_PORT_RANGES: usize = 32;
+/// The same for hosts below [`MATCHES_LEVEL`].
+pub(super) const MAX_PORT_RANGES_OF_OLD: usize = 8;
 
 const _: () = assert!(MAX_SOURCE_PREFIXES == 65_536);
 

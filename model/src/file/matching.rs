@@ -4,14 +4,15 @@ use std::{format, string::String, vec::Vec};
 
 use super::{
     document::{Table, Value},
-    language::{MAX_PORT_RANGES, MAX_PREFIXES_PER_LIMIT},
+    headers,
+    language::{MATCHES_LEVEL, MAX_PORT_RANGES, MAX_PORT_RANGES_OF_OLD, MAX_PREFIXES_PER_LIMIT},
     problem::{Diagnostic, Severity},
     quantity::Rate,
     reach,
     reading::ParsedValue,
 };
 use crate::{
-    policy::{Cost, Fragments, Match, PortRange, Protocol, TcpFlags},
+    policy::{Cost, Fragments, Match, PortRange, Protocol, Replies, TcpFlags},
     prefix::Prefix,
 };
 
@@ -24,10 +25,12 @@ pub(super) struct MatchText<'d> {
     /// The positions of the prefixes in `matches.to`.
     pub(super) to: Vec<Value<'d>>,
     /// The inner `None` means that the value is invalid.
-    protocol: Option<Option<ParsedValue<'d, Protocol>>>,
+    pub(super) protocol: Option<Option<ParsedValue<'d, Protocol>>>,
     pub(super) ports: Option<Value<'d>>,
     source_ports: Option<Value<'d>>,
     tcp_flags: Option<Value<'d>>,
+    icmp_types: Option<Value<'d>>,
+    replies: Option<Value<'d>>,
 }
 
 /// Reads the keys of a match. [`check`] verifies their combination.
@@ -35,7 +38,8 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
     let (to_places, to) = prefixes(table.optional("to"));
     let (from_places, from) = prefixes(table.optional("from"));
     reach::check_families((&to_places, &to), (&from_places, &from));
-    let [to_file, from_file] = ["to_file", "from_file"].map(|key| list_path(table.optional(key)));
+    let [to_file, from_file] =
+        ["to_file", "from_file"].map(|key| list_path(table.optional(key), 1));
     let known_sources = match &from_file {
         // The content of a host's list is unknown here.
         Some(_) => None,
@@ -43,15 +47,14 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
         None => Some(&from[..]),
     };
     let except = exceptions(table.optional("except"), known_sources);
+    let except_file = list_path(table.optional("except_file"), MATCHES_LEVEL);
+    let replies = table.optional("replies");
     let protocol = table.optional("proto").map(|value| {
-        let meaning = value.one_of(&[
-            ("udp", Protocol::Udp),
-            ("tcp", Protocol::Tcp),
-            ("icmp", Protocol::Icmp),
-            ("any", Protocol::Any),
-        ])?;
+        let meaning = headers::protocol(&value)?;
         Some(ParsedValue { meaning, value })
     });
+    let icmp_types = table.optional("icmp_types");
+    let length = table.optional("length");
     let ports = table.optional("ports");
     let source_ports = table.optional("source_ports");
     if let Some(source_ports) = &source_ports {
@@ -67,6 +70,7 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
             to_file,
             protocol: match &protocol {
                 Some(Some(protocol)) => protocol.meaning,
+                None if icmp_types.is_some() => Protocol::Icmp,
                 _ => Protocol::Any,
             },
             ports: ports.as_ref().map(port_ranges).unwrap_or_default(),
@@ -74,6 +78,16 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
             from,
             from_file,
             except,
+            except_file,
+            replies: replies
+                .as_ref()
+                .and_then(treatment_of_replies)
+                .unwrap_or_default(),
+            icmp_types: icmp_types
+                .as_ref()
+                .map(headers::icmp_types)
+                .unwrap_or_default(),
+            length: length.as_ref().and_then(headers::length),
             tcp_flags: tcp_flags.as_ref().and_then(flags).unwrap_or_default(),
             fragments: fragments.unwrap_or_default(),
             arms: None,
@@ -83,7 +97,14 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
         ports,
         source_ports,
         tcp_flags,
+        icmp_types,
+        replies,
     }
+}
+
+fn treatment_of_replies(value: &Value<'_>) -> Option<Replies> {
+    value.needs(MATCHES_LEVEL, "`replies`");
+    value.one_of(&[("limit", Replies::Limit), ("pass", Replies::Pass)])
 }
 
 /// Checks the combination of protocol, ports, flags, and the unit of the rate. `rate` is `None` if
@@ -106,12 +127,33 @@ pub(super) fn check(
     if let Some(flags) = &text.tcp_flags
         && protocol != Protocol::Tcp
     {
-        let (name, why) = described(protocol);
+        let why = lacks(protocol);
         flags.key_error(
             Diagnostic::new(format!(
-                "`tcp_flags` with proto \"{name}\", which {why} flags"
+                "`tcp_flags` with proto \"{protocol}\", which {why} flags"
             ))
             .suggest("write `proto = \"tcp\"`"),
+        );
+    }
+    if let Some(types) = text
+        .icmp_types
+        .as_ref()
+        .filter(|_| protocol != Protocol::Icmp)
+    {
+        types.key_error(
+            Diagnostic::new(format!("`icmp_types` with proto \"{protocol}\""))
+                .suggest("write `proto = \"icmp\"`, which includes ICMPv6"),
+        );
+    }
+    if let Some(replies) = &text.replies
+        && text.matches.replies == Replies::Pass
+        && matches!(protocol, Protocol::Icmp | Protocol::Other(_))
+    {
+        replies.warning(
+            Diagnostic::new(format!(
+                "`replies` has no effect with proto \"{protocol}\": only TCP and UDP have connections"
+            ))
+            .suggest("remove it; to limit only pings, write `icmp_types = [\"echo-request\"]`"),
         );
     }
     let Some(rate) = rate else { return };
@@ -126,13 +168,12 @@ pub(super) fn check(
     }
 }
 
-/// Returns the name of a protocol, and its relation to ports and flags for messages.
-const fn described(protocol: Protocol) -> (&'static str, &'static str) {
+/// Returns the relation of a protocol to ports and flags, for messages.
+const fn lacks(protocol: Protocol) -> &'static str {
     match protocol {
-        Protocol::Any => ("any", "includes protocols without"),
-        Protocol::Icmp => ("icmp", "has no"),
-        Protocol::Tcp => ("tcp", "has no"),
-        Protocol::Udp => ("udp", "has no"),
+        Protocol::Any => "includes protocols without",
+        Protocol::Icmp | Protocol::Tcp | Protocol::Udp => "has no",
+        Protocol::Other(_) => "limits match without",
     }
 }
 
@@ -142,13 +183,13 @@ fn check_ports(ports: &Value<'_>, protocol: Protocol, counts_quic: bool) {
     let has_ports = match protocol {
         Protocol::Tcp | Protocol::Udp => true,
         Protocol::Any => counts_quic,
-        Protocol::Icmp => false,
+        Protocol::Icmp | Protocol::Other(_) => false,
     };
     if !has_ports {
-        let (name, why) = described(protocol);
+        let why = lacks(protocol);
         ports.key_error(
             Diagnostic::new(format!(
-                "`{}` with proto \"{name}\", which {why} ports",
+                "`{}` with proto \"{protocol}\", which {why} ports",
                 ports.key()
             ))
             .suggest("write `proto = \"udp\"` or `proto = \"tcp\"`"),
@@ -168,7 +209,6 @@ fn check_connections(
         Some(Some(protocol)) => &protocol.value,
         _ => &rate.value,
     };
-    let (name, _) = described(protocol);
     match (protocol, quic.filter(|quic| quic.meaning)) {
         (Protocol::Tcp, None) => {}
         (Protocol::Any | Protocol::Udp, Some(quic)) => quic.value.remark(
@@ -183,9 +223,9 @@ fn check_connections(
             Diagnostic::new("`quic` with proto \"tcp\", which excludes QUIC")
                 .suggest("write `proto = \"any\"`, or remove `quic`"),
         ),
-        (Protocol::Any | Protocol::Udp, None) => place.error(
+        (Protocol::Any | Protocol::Udp, None) | (Protocol::Other(_), _) => place.error(
             Diagnostic::new(format!(
-                "a rate of connections counts those of TCP, and proto is \"{name}\""
+                "a rate of connections counts those of TCP, and proto is \"{protocol}\""
             ))
             .suggest("write `proto = \"tcp\"`, or `quic = true` to count those of QUIC too"),
         ),
@@ -212,7 +252,7 @@ fn check_connections(
 
 /// Returns the prefixes of `to` or `from` with their positions. A prefix inside another one has no
 /// effect: it is left out, with a warning.
-pub(super) fn prefixes(value: Option<Value<'_>>) -> (Vec<Value<'_>>, Vec<Prefix>) {
+fn prefixes(value: Option<Value<'_>>) -> (Vec<Value<'_>>, Vec<Prefix>) {
     let read = value
         .filter(|value| !is_too_long(value))
         .and_then(|value| value.prefixes(MAX_PREFIXES_PER_LIMIT))
@@ -233,9 +273,10 @@ pub(super) fn prefixes(value: Option<Value<'_>>) -> (Vec<Value<'_>>, Vec<Prefix>
         .unzip()
 }
 
-fn list_path(value: Option<Value<'_>>) -> Option<String> {
+/// Returns the path of a list, whose key hosts can read from `level` on.
+fn list_path(value: Option<Value<'_>>, level: u32) -> Option<String> {
     let value = value?;
-    value.needs(1, &format!("`{}`", value.key()));
+    value.needs(level, &format!("`{}`", value.key()));
     value.list_path()
 }
 
@@ -281,12 +322,9 @@ fn is_too_long(value: &Value<'_>) -> bool {
         let diagnostic = Diagnostic::new(format!(
             "`{key}` has {found} entries, expected at most {MAX_PREFIXES_PER_LIMIT}"
         ));
-        value.error(diagnostic.suggest(match key {
-            "except" => "use wider prefixes".into(),
-            _ => format!(
+        value.error(diagnostic.suggest(format!(
                 "write them to a file on each host, one a line, and name it: `{key}_file = \"/etc/weir/{key}.txt\"`"
-            ),
-        }));
+)));
     }
     is_too_long
 }
@@ -313,6 +351,13 @@ fn covers(prefixes: &[(Value<'_>, Prefix)]) -> Vec<Option<Prefix>> {
 /// Returns the port ranges, sorted, with overlapping and adjacent ones merged.
 fn port_ranges(value: &Value<'_>) -> Vec<PortRange> {
     let merged = value.port_ranges(MAX_PORTS).unwrap_or_default();
+    if merged.len() > MAX_PORT_RANGES_OF_OLD {
+        let what = format!(
+            "more than {MAX_PORT_RANGES_OF_OLD} ranges in `{}`",
+            value.key()
+        );
+        value.needs(MATCHES_LEVEL, &what);
+    }
     if merged.len() > MAX_PORT_RANGES {
         value.error(
             Diagnostic::new(format!(

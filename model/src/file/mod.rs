@@ -13,6 +13,7 @@ mod conflict;
 mod defaults;
 pub mod document;
 pub mod experiment;
+mod headers;
 pub mod host;
 mod keyed;
 mod language;

@@ -12,8 +12,11 @@ use super::{
     compile::{self, Amounts},
     conflict, defaults,
     document::{Table, Value},
-    language::{LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_SOURCE_LISTS, Scope},
-    matching, overlap,
+    language::{
+        LIMITS_VERSION, MATCHES_LEVEL, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PREFIXES_PER_LIMIT,
+        MAX_SOURCE_LISTS, Scope,
+    },
+    overlap,
     problem::Diagnostic,
     quantity,
     reading::Reading,
@@ -37,7 +40,7 @@ const MAX_FORGET_AFTER: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Reads the root of a limits file; `None` if an error leaves no policy.
 pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
-    let _version = version(&mut root);
+    let version = version(&mut root);
     let fleet = root.table("fleet").map_or_else(
         || Some(default(scope)),
         |table| fleet_settings(table, scope),
@@ -80,7 +83,7 @@ pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
         texts.iter().map(conflict::LimitPositions::of).collect();
     let limits: Vec<Limit> = texts
         .into_iter()
-        .filter_map(|text| limit(text, fleet.max_members, scope))
+        .filter_map(|text| limit(text, fleet.max_members, scope, version))
         .collect();
     (limits.len() == expected).then(|| {
         conflict::check(&limits, &positions, scope);
@@ -97,7 +100,7 @@ pub(super) fn version(root: &mut Table<'_>) -> u64 {
     let version = value.and_then(|value| {
         let version = value.integer(1..=LIMITS_VERSION)?;
         if version > 1 {
-            value.needs(BANS_LEVEL, "`version = 2`");
+            value.needs(MATCHES_LEVEL, "`version = 2`");
         }
         Some(version)
     });
@@ -149,7 +152,9 @@ fn never_banned(value: &Value<'_>) -> Vec<Prefix> {
         .optional("except")
         .filter(|except| !except.is_empty_list());
     table.finish();
-    matching::prefixes(except).1
+    let prefixes = except.and_then(|except| except.prefixes(MAX_PREFIXES_PER_LIMIT));
+    let prefixes = prefixes.into_iter().flatten();
+    prefixes.map(|(_, prefix)| prefix).collect()
 }
 
 /// Reads `forget_after`. A host alone has nobody to forget, and keeps its limits without a daemon.
@@ -187,14 +192,12 @@ pub fn too_short_to_forget(silence: Duration, lease: Option<Duration>) -> String
 /// gets an error, and the rest of the file is skipped to bound the work.
 fn check_totals(texts: &[LimitText<'_>]) -> Option<()> {
     let mut destinations: BTreeSet<Prefix> = BTreeSet::new();
-    let mut source_lists: BTreeSet<(&[Prefix], &[Prefix], &Option<String>)> = BTreeSet::new();
+    let mut source_lists = BTreeSet::new();
     let mut lists: BTreeSet<&str> = BTreeSet::new();
     for text in texts {
         let matches = &text.matching.matches;
         destinations.extend(&matches.to);
-        if !matches.is_from_any() || !matches.except.is_empty() {
-            source_lists.insert((&matches.from, &matches.except, &matches.from_file));
-        }
+        source_lists.extend(matches.sources());
         lists.extend(matches.lists());
         for (what, found, most) in [
             (
@@ -208,7 +211,7 @@ fn check_totals(texts: &[LimitText<'_>]) -> Option<()> {
                 MAX_SOURCE_LISTS,
             ),
             (
-                "different files of `from_file` and `to_file`",
+                "different files of `from_file`, `except_file` and `to_file`",
                 lists.len(),
                 MAX_LISTS,
             ),
@@ -260,12 +263,16 @@ fn check_names(texts: &[LimitText<'_>]) {
 }
 
 /// Compiles the text of a limit, and adds its errors and warnings.
-fn limit(text: LimitText<'_>, max_members: u32, scope: Scope) -> Option<Limit> {
+fn limit(text: LimitText<'_>, max_members: u32, scope: Scope, version: u64) -> Option<Limit> {
+    if text.blocks {
+        let terms = terms(&text, max_members, scope);
+        return Some(assembled(text, &terms, compile::block(&terms)));
+    }
     if text.rate.meaning.in_plain_words().is_none() {
         let rate = &text.rate.value;
         rate.needs(1, "a rate without whole tokens per s, min or h");
     }
-    let terms = defaults::completed(&text, terms(&text, max_members, scope));
+    let terms = defaults::completed(&text, terms(&text, max_members, scope), version);
     match compile::compile(&terms) {
         Ok((amounts, warnings)) => {
             for warning in warnings {
@@ -290,6 +297,7 @@ fn limit(text: LimitText<'_>, max_members: u32, scope: Scope) -> Option<Limit> {
 fn terms(text: &LimitText<'_>, max_members: u32, scope: Scope) -> Terms {
     let default_promise = match text.per {
         Some(_) => Promise::Elastic,
+        None if text.blocks => Promise::Local,
         None => Promise::Strict,
     };
     Terms {

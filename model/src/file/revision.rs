@@ -4,7 +4,7 @@ use super::terms::Terms;
 use crate::{
     amount::Scale,
     identity::Revision,
-    policy::{Cost, Key, Limit, Promise},
+    policy::{Cost, KeyAddress, Limit, Promise},
 };
 
 /// The position of each part in the number. These positions and the codes are permanent: buckets
@@ -19,11 +19,14 @@ const BITS: u32 = 8;
 const CONNECTIONS: u32 = 12;
 const CONNECTIONS_WITH_QUIC: u32 = 16;
 
+/// The number of pairs of prefix lengths.
+const KEYS_OF_AN_ADDRESS: u32 = 32 * 128;
+
 const _: () = {
     assert!(Scale::MAX_FRACTION_BITS < 1 << COST_SHIFT);
     let largest_cost = CONNECTIONS_WITH_QUIC + Limit::MAX_OVERHEAD_BYTES;
     assert!(largest_cost < 1 << (PROMISE_SHIFT - COST_SHIFT));
-    assert!(32 * 128 < 1 << (u32::BITS - PER_SHIFT));
+    assert!(2 * KEYS_OF_AN_ADDRESS < 1 << (u32::BITS - PER_SHIFT));
 };
 
 /// Returns the revision for these terms. It changes with the token and its scale, since the
@@ -44,12 +47,12 @@ pub(super) fn of(terms: &Terms, scale: Scale) -> Revision {
         Promise::Elastic => 2,
     };
     let per = terms.per.map_or(0, |key| {
-        let Key {
-            source_v4,
-            source_v6,
-        } = key;
-        // From 1 to 4,096, as lengths begin at one.
-        1 + (u32::from(source_v4) - 1) * 128 + (u32::from(source_v6) - 1)
+        let first = match key.address {
+            KeyAddress::Source => 1,
+            KeyAddress::Destination => 1 + KEYS_OF_AN_ADDRESS,
+        };
+        // Lengths begin at one.
+        first + (u32::from(key.length_v4) - 1) * 128 + (u32::from(key.length_v6) - 1)
     });
     Revision(
         per << PER_SHIFT
@@ -74,7 +77,7 @@ mod tests {
     use std::{collections::BTreeSet, vec};
 
     use super::*;
-    use crate::file::quantity::Rate;
+    use crate::{file::quantity::Rate, policy::Key};
 
     fn terms(cost: Cost, promise: Promise) -> Terms {
         Terms {
@@ -126,16 +129,17 @@ mod tests {
                 ..terms(Cost::Bits, Promise::Strict)
             });
         }
-        let key = |(source_v4, source_v6)| Key {
-            source_v4,
-            source_v6,
-        };
         let mut keys = vec![None];
-        keys.extend(
-            [(1, 1), (1, 2), (2, 1), (1, 128), (32, 1), (32, 128)]
-                .map(key)
-                .map(Some),
-        );
+        for address in [KeyAddress::Source, KeyAddress::Destination] {
+            let key = |(length_v4, length_v6)| {
+                Some(Key {
+                    address,
+                    length_v4,
+                    length_v6,
+                })
+            };
+            keys.extend([(1, 1), (1, 2), (2, 1), (1, 128), (32, 1), (32, 128)].map(key));
+        }
         let mut seen = BTreeSet::new();
         let mut all = 0;
         for cost in costs {

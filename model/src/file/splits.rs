@@ -79,8 +79,8 @@ fn table(split: &Split) -> String {
          source = {{ source_v4 = {}, source_v6 = {} }}\nlayer = {}\narms = [{}]\n",
         assignment.salt,
         assignment.layer_salt,
-        assignment.source.source_v4,
-        assignment.source.source_v6,
+        assignment.source.length_v4,
+        assignment.source.length_v6,
         range(&assignment.layer),
         arms.join(", "),
     )
@@ -99,10 +99,15 @@ pub(super) fn check(scope: Scope, stored: &str) -> Outcome<Policy> {
     if !stored.contains(SEPARATOR) {
         return outcome;
     }
-    outcome.need = Some(Need {
+    // A split's table is not a limits document, and has no needs as one.
+    let arms = stored.split(SEPARATOR).skip(1);
+    let needs = arms.filter_map(|arm| read(scope, arm).need);
+    let experiments = Need {
         level: LEVEL,
         what: "experiments".to_owned(),
-    });
+    };
+    let needs = needs.chain(outcome.need).chain([experiments]);
+    outcome.need = needs.max_by_key(|need| need.level);
     match parse(scope, stored) {
         Ok(policy) => outcome.value = Some(policy),
         Err(message) => {
@@ -190,10 +195,13 @@ impl Comparison {
                     limit.name
                 )
             })?;
+            if limit.is_per_destination() {
+                return Err(shared_by_sources(&limit.name));
+            }
             // A key must not have sources in two arms.
             let source = &mut split.assignment.source;
-            source.source_v4 = source.source_v4.min(per.source_v4);
-            source.source_v6 = source.source_v6.min(per.source_v6);
+            source.length_v4 = source.length_v4.min(per.length_v4);
+            source.length_v6 = source.length_v6.min(per.length_v6);
         }
         Ok(Self {
             split,
@@ -206,6 +214,14 @@ impl Comparison {
         let limits = self.replaced.iter().chain(&self.added);
         limits.map(|(limit, _)| limit.name.as_str())
     }
+}
+
+/// Returns the reason why arms cannot differ in a limit with keys by destination.
+pub(super) fn shared_by_sources(name: &str) -> String {
+    format!(
+        "\"{name}\" counts by destination: all sources share its buckets, so it cannot be split between \
+         arms; try it with `mode = \"shadow\"`"
+    )
 }
 
 /// Returns the limits of one policy that another lacks, or has with other settings.
@@ -313,8 +329,7 @@ fn check_capacity(policy: &Policy) -> Result<(), String> {
              {MAX_RULES_PER_SERVICE}; change fewer limits at a time"
         ));
     }
-    let lists = matches().filter(|one| !one.is_from_any() || !one.except.is_empty());
-    let lists = lists.map(|one| (&one.from, &one.except, &one.from_file));
+    let lists = matches().filter_map(|one| one.sources());
     let lists = lists.collect::<BTreeSet<_>>().len();
     if lists > MAX_SOURCE_LISTS {
         return Err(format!(

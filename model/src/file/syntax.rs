@@ -1,24 +1,46 @@
 //! The keys of one `[[limit]]`.
 
-use std::{borrow::ToOwned, format, string::String};
+use core::time::Duration;
+use std::{borrow::ToOwned, format, string::String, vec::Vec};
 
 use super::{
     document::{Table, Value},
+    language::MATCHES_LEVEL,
     matching::{self, MatchText},
     problem::Diagnostic,
     quantity::{self, Fraction, Rate},
     reading::{ParsedValue, Reading},
 };
-use crate::policy::{Cost, Key, Limit, Mode, OnExpiry, Promise};
+use crate::policy::{Cost, Key, KeyAddress, Limit, Mode, OnExpiry, Promise};
 
 /// Maximum length of a name.
 const MAX_NAME_BYTES: usize = 63;
+/// A key for each destination address.
+const EACH_DESTINATION: Key = Key {
+    address: KeyAddress::Destination,
+    length_v4: 32,
+    length_v6: 128,
+};
+/// The keys that a limit with `block = true` cannot have.
+const KEYS_OF_BUDGETS: [&str; 9] = [
+    "rate",
+    "burst",
+    "per",
+    "overhead",
+    "quic",
+    "promise",
+    "excess",
+    "floor",
+    "on_expiry",
+];
 
 /// The content of a `[[limit]]`.
 pub(super) struct LimitText<'d> {
     pub(super) name: ParsedValue<'d, String>,
     pub(super) matching: MatchText<'d>,
     pub(super) per: Option<ParsedValue<'d, Key>>,
+    /// True for `block = true`, which stands in `rate` as no packets a second.
+    pub(super) blocks: bool,
     pub(super) rate: ParsedValue<'d, Rate>,
     pub(super) burst_tokens: Option<ParsedValue<'d, u64>>,
     pub(super) overhead_bytes: u32,
@@ -37,9 +59,18 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
         .and_then(|value| parsed(value, name));
     let matching = matching::read(&mut table);
     let per = table.optional_as("per", |value| placed(value, key));
-    let rate = table
-        .required("rate", "\"100k packets/s\"")
-        .and_then(|value| amount(value, quantity::rate));
+    let block = table.optional_as("block", |value| {
+        value.needs(MATCHES_LEVEL, "`block`");
+        placed(value, Value::boolean)
+    });
+    let blocks = matches!(&block, Some(Some(block)) if block.meaning);
+    let rate = match block {
+        Some(Some(block)) if blocks => no_packets(block.value, &mut table),
+        Some(_) => table
+            .required("rate", "\"100k packets/s\"")
+            .and_then(|value| amount(value, quantity::rate)),
+        None => table.optional("rate").and(None),
+    };
     let burst = table.optional_as("burst", |value| amount(value, quantity::size));
     let overhead = table.optional_as("overhead", |value| {
         placed(value, |value| {
@@ -94,6 +125,7 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
         name: name?,
         matching,
         per: per?,
+        blocks,
         rate,
         burst_tokens,
         overhead_bytes: overhead.map_or(0, |overhead| overhead.meaning),
@@ -103,6 +135,31 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
         floor: floor?,
         on_expiry: on_expiry?,
         mode: mode?,
+    })
+}
+
+/// Returns the rate of a limit that blocks; `None` if the limit also has keys of a budget.
+fn no_packets<'d>(block: Value<'d>, table: &mut Table<'d>) -> Option<ParsedValue<'d, Rate>> {
+    let others: Vec<Value<'_>> = KEYS_OF_BUDGETS
+        .iter()
+        .filter_map(|key| table.optional(key))
+        .collect();
+    for other in &others {
+        other.key_error(
+            Diagnostic::new(format!(
+                "`{}` with `block = true`, which drops all that matches",
+                other.key()
+            ))
+            .suggest("remove one of them"),
+        );
+    }
+    others.is_empty().then_some(ParsedValue {
+        meaning: Rate {
+            cost: Cost::Packets,
+            tokens: 0,
+            period: Duration::from_secs(1),
+        },
+        value: block,
     })
 }
 
@@ -156,20 +213,37 @@ pub(super) fn name(text: &str) -> Result<String, Diagnostic> {
     })
 }
 
-/// Parses `{ source_v4 = 32, source_v6 = 64 }`, with defaults for missing keys.
+/// Parses `{ source_v4 = 32, source_v6 = 64 }` or `{ destination_v4 = 32, destination_v6 = 128 }`. These are
+/// also the defaults for missing keys.
 fn key(value: &Value<'_>) -> Option<Key> {
     let mut table = value.table()?;
-    let default = Key::default();
-    let mut length = |key, default: u8, most| match table.optional(key) {
+    let sources = ["source_v4", "source_v6"].map(|key| table.optional(key));
+    let destinations = ["destination_v4", "destination_v6"].map(|key| table.optional(key));
+    table.finish();
+    let (default, [v4, v6]) = match destinations.iter().flatten().next() {
+        None => (Key::default(), &sources),
+        Some(destination) if sources.iter().any(Option::is_some) => {
+            destination.key_error(
+                Diagnostic::new("`per` has both sources and destinations, expected one of them")
+                    .suggest("write a limit for each"),
+            );
+            return None;
+        }
+        Some(destination) => {
+            destination.needs(MATCHES_LEVEL, "`per` by destination");
+            (EACH_DESTINATION, &destinations)
+        }
+    };
+    let length = |value: &Option<Value<'_>>, default: u8, most| match value {
         Some(value) => u8::try_from(value.integer(1..=most)?).ok(),
         None => Some(default),
     };
-    let source_v4 = length("source_v4", default.source_v4, 32);
-    let source_v6 = length("source_v6", default.source_v6, 128);
-    table.finish();
+    let length_v4 = length(v4, default.length_v4, 32);
+    let length_v6 = length(v6, default.length_v6, 128);
     Some(Key {
-        source_v4: source_v4?,
-        source_v6: source_v6?,
+        address: default.address,
+        length_v4: length_v4?,
+        length_v6: length_v6?,
     })
 }
 

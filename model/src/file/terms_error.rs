@@ -114,7 +114,9 @@ impl TermsError {
     /// Returns a suggestion for the user.
     pub(super) fn suggestion(&self) -> String {
         match self {
-            Self::RateZero => String::from("remove the limit, or leave this to a firewall"),
+            Self::RateZero => {
+                String::from("to drop all that matches, write `block = true` instead")
+            }
             Self::RateTooLarge { .. } => String::from("lower the rate"),
             Self::BurstTooLarge { .. } | Self::BurstOutOfProportion => {
                 String::from("lower the burst")

@@ -101,6 +101,12 @@ impl Limit {
         self.promise == Promise::Local && self.budget == Amount::ZERO
     }
 
+    /// Returns true if the limit has a bucket for each prefix of destinations.
+    #[must_use]
+    pub fn is_per_destination(&self) -> bool {
+        self.per.is_some_and(|key| !key.address.is_source())
+    }
+
     /// Returns true if the leader leases the budget to hosts: an aggregate limit, strict or
     /// elastic. The fleet protocol handles these limits and [hot keys](crate::HotKey) only.
     #[must_use]

@@ -1,10 +1,11 @@
 //! The packet filter of a limit.
 
 use alloc::{string::String, vec::Vec};
+use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::split::Arms;
+use super::{icmp::IcmpType, split::Arms};
 use crate::prefix::Prefix;
 
 /// The packets that a limit applies to. An empty list matches everything; an empty `except`
@@ -31,6 +32,18 @@ pub struct Match {
     /// Source prefixes that are excluded, even if `from` contains them.
     #[serde(default)]
     pub except: Vec<Prefix>,
+    /// The absolute path of a file with further excluded source prefixes, on each host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub except_file: Option<String>,
+    /// The treatment of packets of connections that the host has opened.
+    #[serde(default)]
+    pub replies: Replies,
+    /// Types of ICMP messages, sorted. They require ICMP.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub icmp_types: Vec<IcmpType>,
+    /// The lengths of IP packets; `None` for any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub length: Option<LengthRange>,
     /// Flags of the TCP header. They require TCP.
     pub tcp_flags: TcpFlags,
     /// The fragments that match.
@@ -53,9 +66,16 @@ impl Match {
         self.from.is_empty() && self.from_file.is_none()
     }
 
+    /// Returns the keys that select sources, for counting different ones; `None` if every source matches.
+    #[must_use]
+    pub fn sources(&self) -> Option<impl Ord + '_> {
+        let is_any = self.is_from_any() && self.except.is_empty() && self.except_file.is_none();
+        (!is_any).then_some((&self.from, &self.from_file, &self.except, &self.except_file))
+    }
+
     /// Returns the paths of the prefix lists.
     pub fn lists(&self) -> impl Iterator<Item = &str> {
-        let lists = [&self.to_file, &self.from_file];
+        let lists = [&self.to_file, &self.from_file, &self.except_file];
         lists.into_iter().flatten().map(String::as_str)
     }
 }
@@ -75,17 +95,90 @@ pub enum Protocol {
     Udp,
     /// ICMP for IPv4 destinations, ICMPv6 for IPv6 ones.
     Icmp,
+    /// Any other IANA protocol number, except 0.
+    Other(u8),
 }
 
 impl Protocol {
+    /// The protocols with a name in a limits file.
+    pub const NAMES: [(&'static str, Self); 7] = [
+        ("udp", Self::Udp),
+        ("tcp", Self::Tcp),
+        ("icmp", Self::Icmp),
+        ("gre", Self::Other(47)),
+        ("esp", Self::Other(50)),
+        ("sctp", Self::Other(132)),
+        ("any", Self::Any),
+    ];
+
+    /// Returns the protocol with an IANA number other than 0.
+    #[must_use]
+    pub fn of(number: u8) -> Self {
+        let mut known = [Self::Icmp, Self::Tcp, Self::Udp].into_iter();
+        let known = known.find(|known| known.number() == Some(number));
+        known.unwrap_or(Self::Other(number))
+    }
+
+    /// Returns the IANA number, which for ICMP is that of IPv4; `None` for any protocol.
+    #[must_use]
+    pub const fn number(self) -> Option<u8> {
+        match self {
+            Self::Any => None,
+            Self::Icmp => Some(1),
+            Self::Tcp => Some(6),
+            Self::Udp => Some(17),
+            Self::Other(number) => Some(number),
+        }
+    }
+}
+
+impl fmt::Display for Protocol {
+    /// Writes the name in a limits file, or the number.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match Self::NAMES.iter().find(|(_, named)| named == self) {
+            Some((name, _)) => f.write_str(name),
+            None => write!(f, "{}", self.number().unwrap_or_default()),
+        }
+    }
+}
+
+/// The treatment of packets that belong to a TCP or UDP connection which the host has opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Replies {
+    /// The limit applies to them as to any other packet.
+    #[default]
+    Limit,
+    /// The limit leaves them out.
+    Pass,
+}
+
+impl Replies {
     /// Returns the name in a limits file.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Any => "any",
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-            Self::Icmp => "icmp",
+            Self::Limit => "limit",
+            Self::Pass => "pass",
+        }
+    }
+}
+
+/// Lengths of IP packets in bytes, with their headers. Both ends are included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct LengthRange {
+    /// The shortest length.
+    pub shortest: u16,
+    /// The longest length, at least `shortest`. The largest value includes all longer packets.
+    pub longest: u16,
+}
+
+impl fmt::Display for LengthRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.longest {
+            u16::MAX => write!(f, "{}-", self.shortest),
+            longest if longest == self.shortest => write!(f, "{longest}"),
+            longest => write!(f, "{}-{longest}", self.shortest),
         }
     }
 }

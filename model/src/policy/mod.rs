@@ -3,6 +3,7 @@
 //! A [`Policy`] is the validated content of a limits file. Nothing in it can be malformed, so the
 //! layers below never have to reject a limit.
 
+mod icmp;
 pub(crate) mod key;
 mod limit;
 mod limits;
@@ -14,10 +15,11 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use key::Key;
+pub use icmp::IcmpType;
+pub use key::{Key, KeyAddress};
 pub use limit::{Cost, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
 pub use limits::Limits;
-pub use matching::{Fragments, Match, PortRange, Protocol, TcpFlags};
+pub use matching::{Fragments, LengthRange, Match, PortRange, Protocol, Replies, TcpFlags};
 pub use split::{ArmSources, Arms, MAX_SPLITS, Split};
 
 use crate::{identity::LimitId, prefix::Prefix};

@@ -3,7 +3,7 @@
 use std::{fmt, net::IpAddr};
 
 use weir_model::{
-    file::{Diagnostic, Table, Value},
+    file::{Diagnostic, Table, Value, host::DEFAULT_MANAGEMENT_PROTOCOLS},
     policy::PortRange,
     prefix::Prefix,
 };
@@ -16,11 +16,9 @@ const MAX_ENTRIES: usize = 32;
 const MAX_PARTS: usize = 128;
 /// SSH, BGP, BFD (RFC 5881, RFC 5883, RFC 7130), and the port between gates.
 const ALWAYS_MANAGEMENT: [u16; 7] = [22, 179, 3784, 3785, 4784, 6784, 7947];
-/// IGMP, ESP, AH, EIGRP, OSPF, PIM and VRRP: multicast groups, VPNs and routes fail without them.
-const ALWAYS_PROTOCOLS: [u8; 7] = [2, 50, 51, 88, 89, 103, 112];
 
-/// Packets pass if their protocol is in `protocols`, their source or destination port in `ports`, and their
-/// source in `from`.
+/// Packets pass if their protocol is in `protocols`, their destination port in `ports`, and their source in
+/// `from`. [`weir_loader::ManagementEntry`] says when the source port counts too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManagementEntry {
     /// Empty for any port, if `protocols` is not empty.
@@ -86,7 +84,7 @@ pub(super) fn read(
         root.warning(
             Diagnostic::new(
                 "no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and \
-                 VPNs pass from any source, so forged packets can bypass every limit",
+                 VPNs pass from any source, so no limit or ban applies to them",
             )
             .suggest("add `management = [{ ports = [22], from = [\"…\"] }]`"),
         );
@@ -128,7 +126,7 @@ pub fn default_management(coordination: &[(u16, &'static str)]) -> Vec<Managemen
         },
         ManagementEntry {
             ports: Vec::new(),
-            protocols: ALWAYS_PROTOCOLS.to_vec(),
+            protocols: DEFAULT_MANAGEMENT_PROTOCOLS.to_vec(),
             from: Vec::new(),
         },
     ]
@@ -150,7 +148,7 @@ fn entry(value: &Value<'_>) -> Option<ManagementEntry> {
         Some(value) => value.prefixes(MAX_PARTS),
         None => {
             value.warning(
-                Diagnostic::new("an entry without `from` lets everyone pass who forges its ports")
+                Diagnostic::new("an entry without `from` lets every source reach its ports, in spite of limits and bans")
                     .suggest("add the prefixes of your management hosts"),
             );
             Some(Vec::new())

@@ -14,7 +14,7 @@ use weir_proto::admin::v1;
 use super::{
     arms,
     lists::Lists,
-    observation::{self, DroppedPacket, prefix_of},
+    observation::{self, DroppedPacket, key_of, prefix_of},
     sums::is_endless,
     view::View,
 };
@@ -111,7 +111,9 @@ impl View<'_> {
         let seen = self.enforcement.observation();
         let traffic = seen.of(limit, source, now).filter(|_| exempt.is_empty());
         // The grant takes time to read, and does not matter for limits that do not apply.
-        let hot = self.hot_limit(limit, prefix_of(limit, source));
+        let hot = self
+            .hot_limit(limit, prefix_of(limit, source))
+            .filter(|_| !limit.is_per_destination());
         let allowance = match &hot {
             _ if !exempt.is_empty() => Allowance::of_policy(limit),
             None => self.allowance(limit, now),
@@ -197,7 +199,7 @@ impl View<'_> {
         let limit = self.policy().limit(dropped.limit);
         let limit = limit.filter(|limit| limit.revision == dropped.revision);
         let rate = limit.map(|limit| {
-            let hot = self.hot_limit(limit, prefix_of(limit, dropped.source));
+            let hot = self.hot_limit(limit, key_of(limit, dropped.source, dropped.destination));
             self.allowance(hot.as_ref().unwrap_or(limit), now)
                 .amount
                 .rate
@@ -287,6 +289,16 @@ fn reason_for_no_effect(limit: &Limit, source: IpAddr, lists: &Lists) -> Option<
     }
     if matches.except.iter().any(|prefix| prefix.contains(host)) {
         return Some("the source is in one of the prefixes of `except`".to_owned());
+    }
+    if let Some(list) = &matches.except_file {
+        if is_listed(list) {
+            return Some(format!("the source is in one of the prefixes of {list}"));
+        }
+        if limit.is_block() && lists.is_missing(list) {
+            return Some(format!(
+                "the list {list} cannot be used on this host; see the daemon's log"
+            ));
+        }
     }
     let is_same_family = |prefix: &Prefix| prefix.address().is_ipv4() == source.is_ipv4();
     if !matches.is_to_any() && matches.to_file.is_none() && !matches.to.iter().any(is_same_family) {

@@ -96,18 +96,27 @@ impl Lists {
         }
     }
 
-    /// Returns the policy with the prefixes of its lists in `to` and `from`. Unknown lists are read first.
+    /// Returns the policy with the prefixes of its lists in `to`, `from` and `except`. Unknown lists are read
+    /// first.
     pub(super) fn expand<'p>(&mut self, policy: &'p Policy) -> Cow<'p, Policy> {
         if listed_paths(policy).next().is_none() {
             return Cow::Borrowed(policy);
         }
         let limits = policy.limits.iter().cloned().map(|mut limit| {
+            let is_block = limit.is_block();
             let matches = &mut limit.matches;
             if let Some(path) = &matches.to_file {
                 matches.to.extend_from_slice(self.prefixes(path));
             }
             if let Some(path) = &matches.from_file {
                 matches.from.extend_from_slice(self.prefixes(path));
+            }
+            if let Some(path) = &matches.except_file {
+                matches.except.extend_from_slice(self.prefixes(path));
+                // Without its exceptions, "all but these" would close the service to everybody.
+                if is_block && self.is_missing(path) {
+                    matches.except.extend(Prefix::ANYWHERE);
+                }
             }
             limit
         });

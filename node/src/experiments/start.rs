@@ -66,7 +66,11 @@ pub(super) async fn start(
         let (start, limits) = (start.clone(), in_force.limits.clone());
         let admitted = in_thread(move || Ok((admit(start, &mut all.records, &limits)?, all)));
         let admitted: Result<_, String> = admitted.await;
-        let (record, all) = admitted.map_err(Status::failed_precondition)?;
+        let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
+        if let Some(need) = need.filter(|need| need.level > LEVEL) {
+            copy.check_readers(need.level, &format!("read {}", need.what))
+                .await?;
+        }
         if request.dry_run {
             return Ok((record, warnings));
         }
@@ -117,9 +121,15 @@ fn definition(
     }
 }
 
-/// Adds an experiment to the records, if the packet path has room for it too.
-fn admit(start: Start, records: &mut Vec<Record>, limits: &str) -> Result<Record, String> {
+/// Adds an experiment to the records, if the packet path has room for it too. Returns its record, and the
+/// newest key that hosts must be able to read in the limits of all arms.
+fn admit(
+    start: Start,
+    records: &mut Vec<Record>,
+    limits: &str,
+) -> Result<(Record, Option<file::Need>), String> {
     let position = start.admit(records)?;
+    let mut need = None;
     if records[position].experiment.changes_packets() {
         let stored = with_arms(limits, records)?;
         if let bytes @ RECORD_BYTES_MAX.. = stored.len() {
@@ -129,13 +139,15 @@ fn admit(start: Start, records: &mut Vec<Record>, limits: &str) -> Result<Record
             ));
         }
         // Gates must take the same prefixes for one source as the packet path.
-        let policy = file::parse(&stored).unwrap_or_default();
+        let outcome = file::check(&stored);
+        need = outcome.need;
+        let policy = outcome.value.unwrap_or_default();
         let record = &mut records[position];
         if let Some(split) = policy.splits().iter().find(|split| split.id == record.id.0) {
             record.assignment.source = split.assignment.source;
         }
     }
-    Ok(records[position].clone())
+    Ok((records[position].clone(), need))
 }
 
 /// Checks that the gates' rate limit service has the limits that arms change, and can divide their users.

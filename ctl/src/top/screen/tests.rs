@@ -61,7 +61,7 @@ fn share(limit: &str, offered: f64) -> NodeLimit {
 /// broken, one quiet.
 pub(in crate::top) fn fleet() -> Overview {
     let keyed = |mut state: LimitState| {
-        state.limit.per = Some(Key {
+        state.limit.per = Some(Key::Source {
             source_v4: 32,
             source_v6: 64,
         });

@@ -48,6 +48,12 @@ pub fn from6(mut frame: Vec<u8>, source: [u8; 16]) -> Vec<u8> {
     frame
 }
 
+/// Replaces the destination of a frame from [`ipv6`].
+pub fn to6(mut frame: Vec<u8>, destination: [u8; 16]) -> Vec<u8> {
+    frame[38..54].copy_from_slice(&destination);
+    frame
+}
+
 /// Returns a UDP datagram from port 4000, without data after the ports.
 pub fn udp(port: u16) -> Vec<u8> {
     ipv4(17, 0, 5, &ports(port))

@@ -7,13 +7,14 @@ use std::{
 };
 
 use weir_abi::{
-    Event, GroupCounters, HotKey, InstallRequest, InstallStatus, LimitCounters, LimitSlot,
-    Operation, PolicyRecord, PortRange, Protocol, Reason, Rule, Service, Split, Totals, maps,
+    Ban, BannedClient, Event, GroupCounters, HotKey, InstallRequest, InstallStatus, LimitCounters,
+    LimitSlot, ManagementSource, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule,
+    Service, Split, Switches, Totals, maps,
 };
 use weir_bucket::{LimitRef, Memory, SharedMemory, install, multiplier};
 use weir_limiter::{
-    Address, Clock, Datagram, DatagramKey, Environment, Packet, PacketState, SPARED_KINDS, decide,
-    parse,
+    Address, Clock, Datagram, DatagramKey, Environment, Packet, PacketState, SPARED_KINDS, Socket,
+    decide, parse,
 };
 
 use super::{START, table::Table};
@@ -55,6 +56,14 @@ pub fn keyed(interval: u64, burst: u64) -> Rule {
     }
 }
 
+/// Returns these entries of the allow-list for a source that their `from` names.
+pub const fn named(entries: u32) -> ManagementSource {
+    ManagementSource {
+        entries,
+        named: entries,
+    }
+}
+
 /// Number of slots for leased buckets.
 const HOT_SLOTS: usize = 8;
 
@@ -84,9 +93,15 @@ pub struct Host<M: Memory = SharedMemory> {
     pub source_sets: u64,
     /// The allow-list's entries, by index into the table of ports.
     pub management_ports: Vec<(u32, u32)>,
-    pub management_sources: u32,
-    /// True if a socket is waiting for answers.
-    pub is_asking: bool,
+    pub management_sources: ManagementSource,
+    /// True if a socket is connected to the sender of every packet.
+    pub is_connected: bool,
+    /// True if a socket listens on the destination port of every packet.
+    pub is_listening: bool,
+    pub ban_maps: u32,
+    pub banned_clients: BTreeMap<BannedClient, Ban>,
+    /// The ban of a prefix that contains every source.
+    pub banned_prefix: Option<Ban>,
     spared: Vec<UnsafeCell<u64>>,
     datagrams: RefCell<BTreeMap<DatagramKey, Datagram>>,
     state: RefCell<PacketState>,
@@ -108,9 +123,13 @@ impl<M: Memory> Host<M> {
         let (rules, tokens): (Vec<Rule>, Vec<u64>) = rules.into_iter().unzip();
         let slots: Vec<u32> = (0..rules.len() as u32).collect();
         let service = |first: usize| {
+            let extended = rules
+                .iter()
+                .any(Rule::is_extended)
+                .then_some(Service::EXTENDED);
             let mut service = Service {
                 count: (slots.len() - first) as u32,
-                asks_source: 1,
+                needs: Service::SOURCE_SETS | extended.unwrap_or_default(),
                 ..Service::default()
             };
             for (place, slot) in service.slots.iter_mut().zip(&slots[first..]) {
@@ -139,8 +158,12 @@ impl<M: Memory> Host<M> {
             services: parts.map(service).collect(),
             source_sets: 0,
             management_ports: Vec::new(),
-            management_sources: 0,
-            is_asking: false,
+            management_sources: ManagementSource::default(),
+            is_connected: false,
+            is_listening: false,
+            ban_maps: 0,
+            banned_clients: BTreeMap::new(),
+            banned_prefix: None,
             spared: (0..SPARED_KINDS).map(|_| UnsafeCell::default()).collect(),
             datagrams: RefCell::default(),
             state: RefCell::default(),
@@ -273,7 +296,7 @@ impl<M: Memory> Environment for Host<M> {
             .fold(0, |bits, (_, entry)| bits | entry)
     }
 
-    fn management_source(&self, _: &Address) -> u32 {
+    fn management_source(&self, _: &Address) -> ManagementSource {
         self.management_sources
     }
 
@@ -281,8 +304,22 @@ impl<M: Memory> Environment for Host<M> {
         Some(self.spared.get(kind as usize)?.get())
     }
 
-    fn is_awaited(&self, _: &Packet) -> bool {
-        self.is_asking
+    fn socket(&self, packet: &Packet, source_port: u16) -> Socket {
+        if self.is_connected && source_port == packet.source_port {
+            Socket::Connected
+        } else if self.is_listening {
+            Socket::Listening
+        } else {
+            Socket::None
+        }
+    }
+
+    fn banned_client(&self, client: &BannedClient) -> Option<&Ban> {
+        self.banned_clients.get(client)
+    }
+
+    fn banned_prefix(&self, _: &Address) -> Option<&Ban> {
+        self.banned_prefix.as_ref()
     }
 
     fn datagram(&self, key: &DatagramKey) -> Option<Datagram> {
@@ -348,8 +385,11 @@ impl<M: Memory> Environment for Host<M> {
         self.hot.get(key).copied()
     }
 
-    fn sampling(&self) -> u32 {
-        self.sampling
+    fn switches(&self) -> Switches {
+        Switches {
+            sampling: self.sampling,
+            ban_maps: self.ban_maps,
+        }
     }
 
     fn emit(&self, event: &Event) -> bool {

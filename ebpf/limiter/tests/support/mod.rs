@@ -10,4 +10,4 @@ pub mod host;
 
 pub use bucket::{START, keys, limit, random::Random, table};
 pub use frames::{from4, ipv4, ipv6, tcp, udp};
-pub use host::{Host, any, keyed, on_port};
+pub use host::{Host, any, keyed, named, on_port};

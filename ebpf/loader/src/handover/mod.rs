@@ -1,9 +1,9 @@
 //! Replaces a data plane with another layout of maps, while packets arrive.
 //!
 //! No version needs to know the maps of another. The old layout's `install` program, which is pinned with it,
-//! exports each bucket, and the new one imports it. Counters are words that can be added. Key lines and hot-key
-//! entries have the same form in every layout that has such a map. So any version can finish a handover that
-//! another one began.
+//! exports each bucket, and the new one imports it. Counters are words that can be added. Key lines, hot-key
+//! entries and bans have the same form in every layout that has such a map. So any version can finish a handover
+//! that another one began.
 //!
 //! Nothing that was spent is granted again: once the new program decides, the old buckets no longer change, and
 //! a limit admits nothing until its bucket was transferred. What accrues meanwhile goes to the old bucket, so

@@ -13,6 +13,8 @@ use crate::{
     error::{LoadError, file_error, refused},
     hot_keys,
     maps::Maps,
+    object::check_shape,
+    options::Sizes,
     pins::{PinDirectory, PinGroup},
     raw::WordMap,
     sys,
@@ -120,12 +122,22 @@ impl Predecessor {
         } else {
             &[maps::KEY_SEED]
         };
-        for name in shared {
-            let fd = sys::open_pinned(&self.pins.pin(name));
-            let pinned = fd.and_then(|fd| sys::pin(fd.as_fd(), &new.pin(name)));
-            pinned.map_err(|source| file_error(&new.pin(name), source))?;
-        }
+        shared.iter().try_for_each(|name| self.share(name, new))?;
         Ok(is_shared)
+    }
+
+    /// Pins the maps of bans in the new layout, if this one has them. So no ban has a gap.
+    pub(crate) fn share_bans(&self, new: &PinDirectory, sizes: Sizes) -> Result<(), LoadError> {
+        let names = maps::OF_BANS.iter();
+        let mut usable =
+            names.filter(|name| check_shape(name, sizes, &self.pins.pin(name)).is_ok());
+        usable.try_for_each(|name| self.share(name, new))
+    }
+
+    fn share(&self, name: &str, new: &PinDirectory) -> Result<(), LoadError> {
+        let fd = sys::open_pinned(&self.pins.pin(name));
+        let pinned = fd.and_then(|fd| sys::pin(fd.as_fd(), &new.pin(name)));
+        pinned.map_err(|source| file_error(&new.pin(name), source))
     }
 
     /// Renames the prepared `next` to its final name, marked as taking over. From now on, every version's start

@@ -9,14 +9,14 @@ use std::{
 };
 
 use weir_abi::{
-    Cost, Event, GroupCounters, HotKey as Entry, InstallRequest, InstallStatus, KeyLine,
-    LimitCounters, LimitSlot, OnExpiry, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule,
-    Service, Split, Totals, maps,
+    Ban, BannedClient, Cost, Event, GroupCounters, HotKey as Entry, InstallRequest, InstallStatus,
+    KeyLine, LimitCounters, LimitSlot, ManagementSource, OnExpiry, Operation, PolicyRecord,
+    PortRange, Protocol, Reason, Rule, Service, Split, Switches, Totals, maps,
 };
 use weir_bucket::{LimitRef, SharedMemory, multiplier};
 use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, SPARED_KINDS,
-    decide, parse,
+    Socket, decide, parse,
 };
 use weir_loader::{GrantRequest, InstallOutcome};
 use weir_model::{
@@ -195,6 +195,7 @@ impl HostKernel {
 }
 
 fn rule(index: usize, limit: &policy::Limit) -> Rule {
+    let icmp_types = limit.matches.icmp_types.iter();
     let mut rule = Rule {
         limit: limit.id.0,
         // Each limit with a source list gets its own set.
@@ -203,12 +204,19 @@ fn rule(index: usize, limit: &policy::Limit) -> Rule {
         } else {
             index as u16 + 1
         },
-        protocol: match limit.matches.protocol {
-            policy::Protocol::Any => Protocol::Any,
-            policy::Protocol::Tcp => Protocol::Tcp,
-            policy::Protocol::Udp => Protocol::Udp,
-            policy::Protocol::Icmp => Protocol::Icmp,
-        } as u8,
+        protocol: limit
+            .matches
+            .protocol
+            .number()
+            .unwrap_or(Protocol::Any as u8),
+        has_lengths: u8::from(limit.matches.length.is_some()),
+        lengths: (limit.matches.length).map_or([0, 0], |range| [range.shortest, range.longest]),
+        has_icmp_types: u8::from(!limit.matches.icmp_types.is_empty()),
+        icmp_types: [
+            icmp_types.clone().filter_map(|kind| kind.v4).collect(),
+            icmp_types.filter_map(|kind| kind.v6).collect(),
+        ],
+        by_destination: u8::from(limit.is_per_destination()),
         cost: match limit.cost {
             policy::Cost::Packets => Cost::Packets,
             policy::Cost::Bits => Cost::Bits,
@@ -262,7 +270,7 @@ fn key(index: usize, limit: &policy::Limit) -> Rule {
     };
     let largest = u128::from(limit.smallest_burst.0 >> limit.scale.fraction_bits);
     let largest = cost(largest);
-    let mask6 = !0_u128 << (128 - u32::from(key.source_v6));
+    let mask6 = !0_u128 << (128 - u32::from(key.length_v6));
     let mask6 = mask6.to_be_bytes();
     let word = |at: usize| u32::from_ne_bytes(mask6[at..at + 4].try_into().unwrap());
     Rule {
@@ -273,7 +281,7 @@ fn key(index: usize, limit: &policy::Limit) -> Rule {
         key_burst_ns: burst.max(largest).min(u128::from(KeyLine::MAX_DEBT_NS)) as u64,
         // The kernel's seeds are secret. Any values work that are different for each limit.
         key_seed: (index as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
-        key_mask4: (!0_u32 << (32 - u32::from(key.source_v4))).to_be(),
+        key_mask4: (!0_u32 << (32 - u32::from(key.length_v4))).to_be(),
         key_mask6: [word(0), word(4), word(8), word(12)],
         ..Rule::default()
     }
@@ -348,8 +356,19 @@ impl Environment for HostKernel {
         Some(hot.find(|(entry, _)| entry == key)?.1 as u32)
     }
 
-    fn sampling(&self) -> u32 {
-        self.sampling
+    fn switches(&self) -> Switches {
+        Switches {
+            sampling: self.sampling,
+            ban_maps: 0,
+        }
+    }
+
+    fn banned_client(&self, _: &BannedClient) -> Option<&Ban> {
+        None
+    }
+
+    fn banned_prefix(&self, _: &Address) -> Option<&Ban> {
+        None
     }
 
     fn emit(&self, event: &Event) -> bool {
@@ -361,16 +380,16 @@ impl Environment for HostKernel {
         0
     }
 
-    fn management_source(&self, _: &Address) -> u32 {
-        0
+    fn management_source(&self, _: &Address) -> ManagementSource {
+        ManagementSource::default()
     }
 
     fn spared(&self, kind: u32) -> Option<*mut u64> {
         Some(self.spared.get(kind as usize)?.get())
     }
 
-    fn is_awaited(&self, _: &Packet) -> bool {
-        false
+    fn socket(&self, _: &Packet, _: u16) -> Socket {
+        Socket::None
     }
 
     fn datagram(&self, key: &DatagramKey) -> Option<Datagram> {
@@ -392,7 +411,8 @@ impl Environment for HostKernel {
             let rest = &found[first..];
             let mut service = Service {
                 count: rest.len() as u32,
-                asks_source: 1,
+                // The kernel must come to the same results if it skips this work.
+                needs: Service::SOURCE_SETS | Service::EXTENDED,
                 ..Service::default()
             };
             for (place, slot) in service.slots.iter_mut().zip(rest) {

@@ -34,7 +34,8 @@ const MAX_LISTED_NAMES: usize = 16;
 const KINDS: [&str; 3] = ["rate", "quota", "concurrent"];
 /// The other keys of packet limits and request limits that an arm may change.
 const LIMIT_KEYS: &str = "burst per promise excess mode plans routes cost reserve wait drop_for to to_file \
-    from from_file except proto ports source_ports tcp_flags fragments overhead quic";
+    from from_file except except_file replies proto ports source_ports tcp_flags icmp_types length fragments \
+    overhead quic";
 /// The periods that the rate limit service has, in seconds.
 const DESCRIPTOR_PERIODS: [u64; 4] = [1, 60, 3_600, 86_400];
 
@@ -302,7 +303,7 @@ mod tests {
     use crate::file::Problem;
 
     /// The keys of limits that arms must not change.
-    const FIXED_KEYS: [&str; 3] = ["name", "floor", "on_expiry"];
+    const FIXED_KEYS: [&str; 4] = ["name", "block", "floor", "on_expiry"];
 
     /// Returns the keys that a reader asked for, which it lists in its error about an unknown key.
     fn known_keys(problems: &[Problem]) -> impl Iterator<Item = &str> {

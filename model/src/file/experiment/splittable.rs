@@ -4,6 +4,7 @@ use std::{format, string::String, vec::Vec};
 
 use crate::{
     change::Change,
+    file::splits::shared_by_sources,
     policy::Policy,
     requests::{EntryChange, Per, RequestLimit, Requests, Source},
 };
@@ -21,11 +22,16 @@ fn aggregate(name: &str) -> String {
 
 /// Checks that a packet limit has a bucket for each source, wherever it exists.
 pub(super) fn check_packet_limit(name: &str, policies: [&Policy; 2]) -> Result<(), String> {
-    let mut limits = policies.into_iter().flat_map(|policy| &policy.limits);
-    match limits.any(|limit| limit.name == name && limit.per.is_none()) {
-        true => Err(aggregate(name)),
-        false => Ok(()),
+    let limits = policies.into_iter().flat_map(|policy| &policy.limits);
+    for limit in limits.filter(|limit| limit.name == name) {
+        if limit.per.is_none() {
+            return Err(aggregate(name));
+        }
+        if limit.is_per_destination() {
+            return Err(shared_by_sources(name));
+        }
     }
+    Ok(())
 }
 
 /// Returns a request limit as it is in each of two documents that has it.

@@ -14,7 +14,8 @@ use tracing::error;
 use weir_abi::{Reason, Totals};
 use weir_loader::{Dataplane, DataplaneError, Sample};
 use weir_model::{
-    HeavyKey, HotKey, Limit, LimitId, Nanos, Policy, Term, UnitsPerSecond, policy::Key,
+    HeavyKey, HotKey, Limit, LimitId, Nanos, Policy, Term, UnitsPerSecond,
+    policy::{Key, KeyAddress},
     prefix::Prefix,
 };
 
@@ -49,16 +50,22 @@ pub(super) struct Rates {
 
 /// Returns the prefix by which a limit's sources are told apart: that of its keys, or a single address.
 pub(super) fn prefix_of(limit: &Limit, source: IpAddr) -> Prefix {
-    let Key {
-        source_v4,
-        source_v6,
-    } = limit.per.unwrap_or_default();
-    let length = if source.is_ipv4() {
-        source_v4
-    } else {
-        source_v6
-    };
-    Prefix::containing(source, length).expect("a key is no longer than an address")
+    let key = limit.per.filter(|key| key.address.is_source());
+    masked(key.unwrap_or_default(), source)
+}
+
+/// Returns the prefix under which a limit counts a packet: its key, or else a single source.
+pub(super) fn key_of(limit: &Limit, source: IpAddr, destination: IpAddr) -> Prefix {
+    let key = limit.per.unwrap_or_default();
+    match key.address {
+        KeyAddress::Source => masked(key, source),
+        KeyAddress::Destination => masked(key, destination),
+    }
+}
+
+fn masked(key: Key, address: IpAddr) -> Prefix {
+    Prefix::containing(address, key.length_for(address))
+        .expect("a key is no longer than an address")
 }
 
 impl Observation {
@@ -149,7 +156,7 @@ impl Observation {
                 at: sample.at,
                 limit: limit.id,
                 revision: limit.revision,
-                source: prefix_of(limit, sample.source),
+                source: key_of(limit, sample.source, sample.destination),
                 offered,
                 dropped: if is_dropped && sample.limit == limit.id {
                     offered
@@ -176,6 +183,9 @@ impl Observation {
 
     /// Returns the rates of one source; `None` if the limit's sources are not counted.
     pub(super) fn of(&self, limit: &Limit, source: IpAddr, now: Nanos) -> Option<Rates> {
+        if limit.is_per_destination() {
+            return None;
+        }
         let span = self.span(limit.id, now);
         let known = self.heaviest.of(limit.id, prefix_of(limit, source));
         known.map(|known| rates(known, span))

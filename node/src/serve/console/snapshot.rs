@@ -260,6 +260,10 @@ fn unit(unit: v1::Unit) -> &'static str {
 fn key(key: Option<&v1::Key>) -> Option<String> {
     let key = key?;
     Some(match (key.source_v4, key.source_v6) {
+        (0, _) => match (key.destination_v4, key.destination_v6) {
+            (32, 128) => "destination".to_owned(),
+            (v4, v6) => format!("destination /{v4}, IPv6 /{v6}"),
+        },
         (32, 128) => "source".to_owned(),
         (v4, v6) => format!("source /{v4}, IPv6 /{v6}"),
     })

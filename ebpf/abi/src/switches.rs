@@ -1,0 +1,18 @@
+//! Settings that change without a new policy.
+
+use crate::Plain;
+
+/// The value of [`crate::maps::SWITCHES`]. It is one word, so that a packet needs one lookup for all of it.
+#[repr(C, align(8))]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Switches {
+    /// The sampling interval, in packets to which limits apply; 0 for no events.
+    pub sampling: u32,
+    /// A bit for each [`BanMap`](crate::BanMap) that may have entries. Packets skip the others.
+    pub ban_maps: u32,
+}
+
+// SAFETY: u32 throughout.
+unsafe impl Plain for Switches {}
+
+const _: () = assert!(size_of::<Switches>() == 8);

@@ -1,0 +1,66 @@
+//! Management traffic, which passes before bans and limits.
+//!
+//! An entry of the allow-list has ports or protocols, and sources. Packets *to* one of its ports can only
+//! reach that port. Packets *from* one are replies to the host's own connections, but any sender can choose
+//! its source port. So they pass only if the entry names their source, or if the host has opened the
+//! connection.
+
+use core::hint::cold_path;
+
+use weir_abi::maps;
+
+use crate::{
+    connections::is_reply,
+    environment::Environment,
+    packet::{Packet, Transport, protocol},
+};
+
+/// The relation of a packet to the allow-list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Management {
+    /// No entry contains it.
+    No,
+    /// An entry contains its source, and its destination port or its protocol.
+    Request,
+    /// It passes by its source port.
+    Reply,
+}
+
+/// Looks a packet up in the allow-list.
+#[inline(always)]
+pub(crate) fn management<E: Environment>(environment: &E, packet: &Packet) -> Management {
+    let (requested, replying) = if packet.transport == Transport::Ports {
+        let table = table_of(packet);
+        (
+            environment.management_port(table + u32::from(packet.destination_port)),
+            environment.management_port(table + u32::from(packet.source_port)),
+        )
+    } else {
+        let index = maps::management_protocol(packet.protocol);
+        (environment.management_port(index), 0)
+    };
+    if requested | replying == 0 {
+        return Management::No;
+    }
+    cold_path();
+    let source = environment.management_source(&packet.source);
+    if requested & source.entries != 0 {
+        Management::Request
+    } else if replying & source.named != 0
+        || (replying & source.entries != 0 && is_reply(environment, packet))
+    {
+        Management::Reply
+    } else {
+        Management::No
+    }
+}
+
+/// Returns the first index of the packet's protocol in the allow-list.
+#[inline(always)]
+const fn table_of(packet: &Packet) -> u32 {
+    if packet.protocol == protocol::TCP {
+        maps::PORTS as u32
+    } else {
+        0
+    }
+}

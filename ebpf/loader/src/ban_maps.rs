@@ -1,0 +1,125 @@
+//! The kernel's maps of bans, by prefix.
+
+use std::{io, net::IpAddr};
+
+use aya::maps::{HashMap, LpmTrie, Map, MapData, MapError, lpm_trie::Key};
+use weir_abi::{Ban, BanMap, BannedBits, BannedClient, maps};
+use weir_model::{ban::MAX_LENGTH_V6, prefix::Prefix};
+
+use crate::{
+    error::{DataplaneError, LoadError, map_error},
+    maps::{Raw, typed},
+};
+
+/// The length of an IPv4 prefix that is one client.
+const CLIENT_LENGTH_V4: u8 = 32;
+
+type Trie = LpmTrie<MapData, Raw<BannedBits>, Raw<Ban>>;
+
+/// The three maps.
+pub(crate) struct BanMaps {
+    clients: HashMap<MapData, Raw<BannedClient>, Raw<Ban>>,
+    prefixes4: Trie,
+    prefixes6: Trie,
+}
+
+impl BanMaps {
+    /// Opens the maps by name.
+    pub(crate) fn open(
+        open: impl Fn(&'static str) -> Result<Map, LoadError>,
+    ) -> Result<Self, LoadError> {
+        let trie = |name| typed(name, open(name)?);
+        Ok(Self {
+            clients: typed(maps::BANNED_CLIENTS, open(maps::BANNED_CLIENTS)?)?,
+            prefixes4: trie(maps::BANNED_PREFIXES4)?,
+            prefixes6: trie(maps::BANNED_PREFIXES6)?,
+        })
+    }
+
+    /// Returns all entries.
+    pub(crate) fn read(&self) -> Result<Vec<(Prefix, Ban)>, DataplaneError> {
+        let mut entries = Vec::new();
+        for entry in &self.clients {
+            let (Raw(client), Raw(ban)) = entry.map_err(map_error(maps::BANNED_CLIENTS))?;
+            let is_v4 = client.family == 4;
+            let length = if is_v4 {
+                CLIENT_LENGTH_V4
+            } else {
+                MAX_LENGTH_V6
+            };
+            entries.extend(prefix_of(is_v4, client.bits, length).map(|prefix| (prefix, ban)));
+        }
+        for (name, trie, is_v4) in [
+            (maps::BANNED_PREFIXES4, &self.prefixes4, true),
+            (maps::BANNED_PREFIXES6, &self.prefixes6, false),
+        ] {
+            for entry in trie {
+                let (key, Raw(ban)) = entry.map_err(map_error(name))?;
+                let prefix = prefix_of(is_v4, key.data().0, key.prefix_len() as u8);
+                entries.extend(prefix.map(|prefix| (prefix, ban)));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Sets the entry of a prefix, or removes it.
+    pub(crate) fn write(&mut self, prefix: Prefix, ban: Option<Ban>) -> Result<(), DataplaneError> {
+        let (name, trie) = match map_of(prefix) {
+            BanMap::Clients => return self.write_client(prefix.address(), ban),
+            BanMap::Prefixes4 => (maps::BANNED_PREFIXES4, &mut self.prefixes4),
+            BanMap::Prefixes6 => (maps::BANNED_PREFIXES6, &mut self.prefixes6),
+        };
+        let key = Key::new(prefix.length().into(), Raw(bits_of(prefix.address())));
+        let written = match ban {
+            Some(ban) => trie.insert(&key, Raw(ban), 0),
+            None => trie.remove(&key).or_else(ignore_absence),
+        };
+        written.map_err(map_error(name))
+    }
+
+    fn write_client(&mut self, address: IpAddr, ban: Option<Ban>) -> Result<(), DataplaneError> {
+        let key = Raw(BannedClient {
+            bits: bits_of(address),
+            family: if address.is_ipv4() { 4 } else { 6 },
+        });
+        let written = match ban {
+            Some(ban) => self.clients.insert(key, Raw(ban), 0),
+            None => self.clients.remove(&key).or_else(ignore_absence),
+        };
+        written.map_err(map_error(maps::BANNED_CLIENTS))
+    }
+}
+
+/// Returns the map for a prefix.
+pub(crate) const fn map_of(prefix: Prefix) -> BanMap {
+    match prefix.address() {
+        IpAddr::V4(_) if prefix.length() < CLIENT_LENGTH_V4 => BanMap::Prefixes4,
+        IpAddr::V6(_) if prefix.length() < MAX_LENGTH_V6 => BanMap::Prefixes6,
+        _ => BanMap::Clients,
+    }
+}
+
+/// Accepts the failed removal of an entry that was never written.
+fn ignore_absence(error: MapError) -> Result<(), MapError> {
+    match error {
+        MapError::SyscallError(call) if call.io_error.kind() == io::ErrorKind::NotFound => Ok(()),
+        error => Err(error),
+    }
+}
+
+fn bits_of(address: IpAddr) -> BannedBits {
+    let first = match address {
+        IpAddr::V4(address) => u64::from(address.to_bits()) << u32::BITS,
+        IpAddr::V6(address) => (address.to_bits() >> u64::BITS) as u64,
+    };
+    [(first >> u32::BITS) as u32, first as u32].map(u32::to_be)
+}
+
+fn prefix_of(is_v4: bool, bits: BannedBits, length: u8) -> Option<Prefix> {
+    let [high, low] = bits.map(u32::from_be);
+    let address = match is_v4 {
+        true => IpAddr::V4(high.into()),
+        false => IpAddr::V6((u128::from(high) << 96 | u128::from(low) << 64).into()),
+    };
+    Prefix::containing(address, length)
+}

@@ -1,0 +1,205 @@
+//! Bans in the kernel's maps.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use weir_abi::Reason;
+use weir_loader::{BanEnds, Clock, Dataplane, LoadOptions, ManagementEntry};
+use weir_model::{LimitId, Nanos, PolicyVersion, policy::PortRange, prefix::Prefix};
+
+use crate::{
+    kernel_support::{
+        TestHost, frames, policy, stingy,
+        upgrade::{Build, Loaded},
+    },
+    random::Random,
+};
+
+const SECOND: u64 = 1_000_000_000;
+const START: Nanos = Nanos(1_000 * SECOND);
+
+fn prefix(text: &str) -> Prefix {
+    text.parse().unwrap()
+}
+
+fn frame(source: IpAddr, port: u16) -> Vec<u8> {
+    let destination = if source.is_ipv4() {
+        "192.0.2.1"
+    } else {
+        "2001:db8::1"
+    };
+    frames::udp(source, destination.parse().unwrap(), (4_000, port), 80)
+}
+
+fn passes(dataplane: &Dataplane, source: &str) -> bool {
+    dataplane
+        .run_frame(&frame(source.parse().unwrap(), 53))
+        .unwrap()
+}
+
+fn write_all(dataplane: &mut Dataplane, now: Nanos) {
+    while dataplane.write_bans(now).unwrap() > 0 {}
+}
+
+/// Returns one of few addresses, which differ in bits all over the range that bans can have.
+fn an_address(random: &mut Random) -> IpAddr {
+    match random.below(2) {
+        0 => IpAddr::V4((0xc612_0000 | random.word() as u32 & 0x8481).into()),
+        // The first word is that of an IPv4 address, which must stay another client.
+        _ => IpAddr::V6(
+            (u128::from(0xc612_0000_0000_0000 | random.word() & 0x8040_0201) << 64 | 9).into(),
+        ),
+    }
+}
+
+fn a_prefix(random: &mut Random) -> Prefix {
+    let address = an_address(random);
+    let lengths: &[u8] = match address {
+        IpAddr::V4(_) => &[16, 17, 22, 25, 31, 32, 32],
+        IpAddr::V6(_) => &[32, 33, 42, 55, 63, 64, 64],
+    };
+    Prefix::containing(address, *random.pick(lengths)).unwrap()
+}
+
+#[test]
+fn verdicts_equal_a_linear_search_of_nested_prefixes() {
+    TestHost::run(|host| {
+        let seed = 0xba22;
+        let mut random = Random(seed);
+        let mut dataplane = host.load_detached();
+        let mut expected: BTreeMap<Prefix, BanEnds> = BTreeMap::new();
+        let mut now = START;
+        let mut verdicts = [0; 2];
+        for step in 0..3_000 {
+            let prefix = a_prefix(&mut random);
+            let end = match random.below(3) {
+                0 => Nanos::ZERO,
+                _ => Nanos(now.0 + random.below(4 * SECOND)),
+            };
+            let ends = expected.entry(prefix).or_default();
+            if matches!(prefix.length(), 64) && random.below(2) == 0 {
+                ends.offence = end;
+                dataplane.set_offence(prefix, end);
+            } else {
+                ends.ban = end;
+                dataplane.set_ban(prefix, end);
+            }
+            write_all(&mut dataplane, now);
+            // Bans also end without user space.
+            now.0 += random.below(SECOND / 2);
+            dataplane.set_test_clock(now).unwrap();
+            if step % 500 == 499 {
+                drop(dataplane);
+                dataplane = host.load_detached();
+                dataplane.set_test_clock(now).unwrap();
+            }
+            for _ in 0..8 {
+                let source = an_address(&mut random);
+                let client = Prefix::containing(source, if source.is_ipv4() { 32 } else { 128 });
+                let is_banned = expected.iter().any(|(prefix, ends)| {
+                    prefix.contains(client.unwrap()) && now < ends.ban.max(ends.offence)
+                });
+                let passes = dataplane.run_frame(&frame(source, 53)).unwrap();
+                assert_eq!(passes, !is_banned, "seed {seed}, step {step}: {source}");
+                verdicts[usize::from(passes)] += 1;
+            }
+        }
+        assert!(verdicts.iter().all(|count| *count > 3_000), "{verdicts:?}");
+        write_all(&mut dataplane, Nanos(now.0 + 5 * SECOND));
+        drop(dataplane);
+        assert_eq!(host.load_detached().bans(), &BTreeMap::new());
+    });
+}
+
+#[test]
+fn a_ban_spares_management_costs_no_token_and_ends_on_time() {
+    TestHost::run(|host| {
+        let ssh = ManagementEntry {
+            ports: vec![PortRange {
+                first: 22,
+                last: 22,
+            }],
+            ..ManagementEntry::default()
+        };
+        let options = LoadOptions {
+            clock: Clock::Test,
+            management: vec![ssh],
+            ..host.options(&[])
+        };
+        let mut dataplane = host.load(&options).unwrap();
+        dataplane.set_test_clock(START).unwrap();
+        dataplane
+            .activate(&policy([stingy(100)]), PolicyVersion(1))
+            .unwrap();
+        let end = Nanos(START.0 + 60 * SECOND);
+        dataplane.set_ban(prefix("198.18.0.7"), end);
+        dataplane.set_offence(prefix("198.18.0.8"), end);
+        write_all(&mut dataplane, START);
+        for now in [START.0, end.0 - 5_000_000, end.0 - 1] {
+            dataplane.set_test_clock(Nanos(now)).unwrap();
+            assert!(!passes(&dataplane, "198.18.0.7") && !passes(&dataplane, "198.18.0.8"));
+        }
+        let to_ssh = frame("198.18.0.7".parse().unwrap(), 22);
+        assert!(dataplane.run_frame(&to_ssh).unwrap());
+        let counters = dataplane.counters().unwrap();
+        assert_eq!(counters.of(Reason::Banned).packets, 6);
+        assert_eq!(counters.totals.offender_packets, 3);
+        let limit = dataplane.count(LimitId::of("stingy")).unwrap().unwrap();
+        assert_eq!(limit.offered_tokens(), 0);
+
+        dataplane.set_test_clock(end).unwrap();
+        assert!(passes(&dataplane, "198.18.0.7") && passes(&dataplane, "198.18.0.8"));
+    });
+}
+
+#[test]
+fn an_import_is_written_in_parts_and_keeps_the_sampling() {
+    TestHost::run(|host| {
+        let mut dataplane = host.load_detached();
+        dataplane
+            .activate(&policy([stingy(1)]), PolicyVersion(1))
+            .unwrap();
+        dataplane.set_sampling(1).unwrap();
+        for number in 0..4_500_u32 {
+            let address = IpAddr::V4((0xc612_0000 + number).into());
+            dataplane.set_ban(Prefix::containing(address, 32).unwrap(), Nanos::NEVER);
+        }
+        let waiting = [(); 3].map(|()| dataplane.write_bans(START).unwrap());
+        assert_eq!(waiting, [2_500, 500, 0]);
+        for source in ["198.18.0.0", "198.18.17.147", "198.18.17.148"] {
+            passes(&dataplane, source);
+        }
+        assert_eq!(dataplane.counters().unwrap().of(Reason::Banned).packets, 2);
+        assert_eq!(dataplane.samples(10).len(), 1);
+    });
+}
+
+#[test]
+fn another_layout_drops_banned_sources_from_its_first_packet() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let load = |build: Build| build.load(&build.options(host, None)).unwrap();
+        let Loaded::Own(mut dataplane) = load(Build::current(64, 1_024)) else {
+            unreachable!("the current build has this layout");
+        };
+        let banned = ["198.18.0.7/32", "198.19.0.0/16", "2001:db8:7::/48"].map(prefix);
+        for prefix in banned {
+            dataplane.set_ban(prefix, Nanos::NEVER);
+        }
+        write_all(&mut dataplane, weir_loader::now());
+        let before = dataplane.bans().clone();
+        drop(dataplane);
+        for build in [Build::other(64, 1_024), Build::current(128, 2_048)] {
+            let loaded = load(build);
+            for prefix in banned {
+                assert!(
+                    !loaded.passes(&frame(prefix.address(), 53)),
+                    "{build:?}: {prefix}"
+                );
+            }
+            assert!(loaded.passes(&frame("198.18.0.8".parse().unwrap(), 53)));
+            if let Loaded::Own(dataplane) = loaded {
+                assert_eq!(dataplane.bans(), &before);
+            }
+        }
+    });
+}
