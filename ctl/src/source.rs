@@ -56,13 +56,19 @@ impl Source {
     /// Reads the whole text. Fails if it is larger than `most` bytes.
     pub(crate) fn read(&self, most: u64) -> Result<String, SourceError> {
         let name = self.to_string();
+        file::decoded(self.read_bytes(most)?).map_err(|error| SourceError::NoText { name, error })
+    }
+
+    /// Reads all bytes. Fails if there are more than `most`.
+    pub(crate) fn read_bytes(&self, most: u64) -> Result<Vec<u8>, SourceError> {
+        let name = self.to_string();
         let mut bytes = Vec::new();
         let read = self
             .open()
             .and_then(|reader| reader.take(most + 1).read_to_end(&mut bytes));
         match read {
             Ok(bytes) if bytes as u64 > most => Err(SourceError::TooLarge { name, most }),
-            Ok(_) => file::decoded(bytes).map_err(|error| SourceError::NoText { name, error }),
+            Ok(_) => Ok(bytes),
             Err(error) => Err(SourceError::Unreadable { name, error }),
         }
     }

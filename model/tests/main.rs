@@ -11,6 +11,7 @@ mod limits_file_keys;
 mod limits_file_problems;
 mod limits_file_size;
 mod limits_file_sources;
+mod lists;
 mod one_host;
 mod requests_file;
 mod splits;

@@ -13,7 +13,7 @@ use weir_loader::Sizes;
 use weir_model::file::{self, Draft, Scope, Severity};
 use weir_node::{
     config::{self, Host, NodeConfig, Overrides},
-    daemon::list_text,
+    daemon::read_list,
     logs,
     privileges::{Account, Unprivileged},
     start::{
@@ -223,7 +223,7 @@ fn run_alone(args: RunArgs) -> anyhow::Result<ExitCode> {
     } = Scope::OneHost.draft(&text);
     // The unprivileged daemon must be able to read the lists, also when they change.
     let user = Unprivileged::choose(None)?;
-    let outcome = user.run_as_user(|| outcome.with_lists(Severity::Error, list_text))?;
+    let outcome = user.run_as_user(|| outcome.with_lists(Severity::Error, read_list))?;
     for problem in &outcome.problems {
         eprintln!("{}:{problem}", args.limits.display());
     }

@@ -118,13 +118,13 @@ fn print<T>(
 }
 
 /// Reads this host's copy of a prefix list.
-pub(super) fn read_list(path: &str) -> Result<String, String> {
+pub(super) fn read_list(path: &str) -> Result<Vec<u8>, String> {
     // Opening a pipe could block.
     if std::fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         return Err("it is not a regular file".to_owned());
     }
-    let text = Source::File(path.into()).read(file::MAX_LIST_BYTES);
-    text.map_err(|error| error.to_string())
+    let bytes = Source::File(path.into()).read_bytes(file::MAX_LIST_BYTES);
+    bytes.map_err(|error| error.to_string())
 }
 
 /// Returns the problem of a gate's host file, which another program checks.

@@ -19,6 +19,7 @@ mod keyed;
 mod language;
 mod list;
 mod matching;
+mod misspelt_prefix;
 mod mistake;
 mod network;
 mod number;
@@ -28,6 +29,7 @@ mod policy;
 mod position;
 mod problem;
 pub mod quantity;
+mod range;
 mod reach;
 mod reading;
 pub mod requests;
@@ -48,7 +50,7 @@ pub use language::{
     LANGUAGE_LEVEL, LANGUAGE_VERSION, LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS,
     MAX_PORT_RANGES, MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, MAX_SOURCE_PREFIXES, Scope,
 };
-pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, prefix_list};
+pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, list_entries, prefix_list};
 pub use outcome::{NamedList, Need, Outcome};
 pub use policy::too_short_to_forget;
 pub use problem::{Diagnostic, Problem, Severity};

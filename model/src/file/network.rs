@@ -7,7 +7,7 @@ use std::{
     vec::Vec,
 };
 
-use super::{document::Value, problem::Diagnostic, reach};
+use super::{document::Value, misspelt_prefix::correction, problem::Diagnostic, reach};
 use crate::{
     policy::PortRange,
     prefix::{Prefix, PrefixError},
@@ -115,6 +115,9 @@ fn mask_length(mask: Ipv4Addr) -> Option<u32> {
 
 /// Returns a suggestion for a text that is not a prefix.
 fn meant(text: &str) -> String {
+    if let Some(correction) = correction(text) {
+        return correction;
+    }
     let parts: Vec<&str> = text
         .split([',', ' '])
         .filter(|part| !part.is_empty())

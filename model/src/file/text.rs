@@ -8,7 +8,7 @@ use std::{
 use thiserror::Error;
 use toml_parser::Source;
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
+pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The position of a byte that is not valid text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -27,14 +27,9 @@ pub struct NoText {
 ///
 /// Returns the position of the first invalid byte.
 pub fn decoded(bytes: Vec<u8>) -> Result<String, NoText> {
-    let text = match *bytes.as_slice() {
-        [0xff, 0xfe, ref text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, ref text @ ..] => utf16(text, u16::from_be_bytes),
-        // UTF-16 without a byte order mark: the first letter of a TOML file has a zero byte beside
-        // it.
-        [1..=u8::MAX, 0, ..] => utf16(&bytes, u16::from_le_bytes),
-        [0, 1..=u8::MAX, ..] => utf16(&bytes, u16::from_be_bytes),
-        _ => String::from_utf8(bytes).map_err(|error| place(&error))?,
+    let text = match utf16_unit(&bytes) {
+        Some(unit) => utf16(&bytes, unit),
+        None => String::from_utf8(bytes).map_err(|error| place(&error))?,
     };
     let text = match text.strip_prefix(BYTE_ORDER_MARK) {
         Some(text) => text.into(),
@@ -47,6 +42,16 @@ pub fn decoded(bytes: Vec<u8>) -> Result<String, NoText> {
         text.replace('\r', "\n")
     };
     Ok(with_ordinary_blanks(text))
+}
+
+/// Returns the function that reads a code unit, if the text is UTF-16. Without a byte order mark, its first letter
+/// has a zero byte beside it.
+pub(super) fn utf16_unit(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
+    match bytes {
+        [0xff, 0xfe, ..] | [1..=u8::MAX, 0, ..] => Some(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=u8::MAX, ..] => Some(u16::from_be_bytes),
+        _ => None,
+    }
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {

@@ -23,7 +23,7 @@ use weir_proto::admin::v1;
 use super::{
     Coordination, Daemon,
     experiments::{authored_policy, check_trial, with_running_arms},
-    list_text,
+    read_list,
 };
 use crate::{
     experiments::Follower,
@@ -242,9 +242,9 @@ async fn check_lists(lists: Vec<NamedList>, node: String) -> Result<(), Status> 
 /// The text quotes no lines: the client may see limits, but not this host's files.
 fn list_errors(lists: &[NamedList], node: &str) -> Option<String> {
     let paths = lists.iter().map(|list| &list.path);
-    let mut texts = paths.filter_map(|path| Some((path, list_text(path).ok()?)));
-    texts.find_map(|(path, text)| {
-        let problems = file::prefix_list(&text).err()?;
+    let mut files = paths.filter_map(|path| Some((path, read_list(path).ok()?)));
+    files.find_map(|(path, content)| {
+        let problems = file::prefix_list(content).err()?;
         for problem in &problems {
             error!("{path}:{problem}");
         }

@@ -19,8 +19,8 @@ use tracing::{error, info, warn};
 use weir_loader::DataplaneError;
 use weir_model::{LimitId, Policy, file::prefix_list, message::ListReport, prefix::Prefix};
 
-pub use file::text;
 use file::{CheckRequest, CheckResult, Content, Stamp, copy, next, read, stamp};
+pub use file::read_list;
 
 /// The lists of all policies that this daemon has enforced.
 #[derive(Debug)]
@@ -344,8 +344,8 @@ impl Lists {
 
     /// Returns the last good copy.
     fn last_good_copy(&self, path: &str) -> Option<Content> {
-        let text = fs::read_to_string(self.copy_of(path)).ok()?;
-        prefix_list(&text).ok().map(Content::new)
+        let copy = fs::read(self.copy_of(path)).ok()?;
+        prefix_list(copy).ok().map(Content::new)
     }
 
     fn copy_of(&self, path: &str) -> PathBuf {

@@ -10,7 +10,7 @@ use std::{
 use tracing::warn;
 use weir_model::{
     LimitId,
-    file::{MAX_LIST_BYTES, decoded, prefix_list},
+    file::{MAX_LIST_BYTES, prefix_list},
     prefix::Prefix,
 };
 
@@ -51,7 +51,7 @@ pub(super) struct CheckResult {
 }
 
 /// Metadata that changes with the file; `None` if it cannot be read.
-pub(super) type Stamp = Option<[i64; 6]>;
+pub(crate) type Stamp = Option<[i64; 6]>;
 
 /// Returns the path of a list's last good copy.
 pub(super) fn copy(directory: &Path, path: &str) -> PathBuf {
@@ -98,8 +98,8 @@ impl CheckRequest {
     }
 }
 
-/// Reads the text of a list.
-pub fn text(path: &str) -> Result<String, String> {
+/// Reads the file of a list.
+pub fn read_list(path: &str) -> Result<Vec<u8>, String> {
     let read = || {
         // Reading from a pipe would block.
         if !fs::metadata(path)?.is_file() {
@@ -113,14 +113,14 @@ pub fn text(path: &str) -> Result<String, String> {
                 "it has more than {MAX_LIST_BYTES} bytes"
             )));
         }
-        decoded(bytes).map_err(|error| io::Error::other(error.to_string()))
+        Ok(bytes)
     };
     read().map_err(|error| error.to_string())
 }
 
 /// Reads a list, and writes a copy that becomes the valid one once the kernel has accepted it.
 pub(super) fn read(path: &str, copy: &Path) -> Result<Content, String> {
-    let prefixes = prefix_list(&text(path)?).map_err(|problems| {
+    let prefixes = prefix_list(read_list(path)?).map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         lines.join("\n")
     })?;
@@ -135,7 +135,8 @@ fn size(stamp: Stamp) -> Option<i64> {
     stamp.map(|[_, _, size, ..]| size)
 }
 
-pub(super) fn stamp(path: &str) -> Stamp {
+/// Returns the present metadata of a file.
+pub(crate) fn stamp(path: impl AsRef<Path>) -> Stamp {
     let found = fs::metadata(path).ok()?;
     Some([
         found.dev().cast_signed(),
