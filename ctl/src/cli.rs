@@ -206,7 +206,9 @@ pub(crate) enum Command {
                       answering node are used. Numbers in brackets are from limits in shadow mode.")]
     Replay(Replay),
     /// Enforce a limits file on this host alone, without ZooKeeper, until interrupted.
-    #[command(after_help = "Example: sudo weir run --iface eth0 limits.toml")]
+    #[command(after_help = "Example: sudo weir run --iface eth0 limits.toml\n\n\
+                      With `version = 2`, a changed file is in force within a second. If it has errors, the \
+                      old one stays.")]
     Run(Run),
     /// Run the API gateway of a requests file on this host, without root and ZooKeeper, until interrupted.
     #[command(after_help = "Examples:\n  weir gate edge.toml\n  \

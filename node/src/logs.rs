@@ -1,10 +1,14 @@
 //! Sets up logs on standard error, filtered by `RUST_LOG`, and traces in builds that support them.
 
-use std::io::{self, IsTerminal as _};
+use std::{
+    io::{self, IsTerminal as _, Write as _},
+    path::Path,
+};
 
 use tracing_subscriber::{
     EnvFilter, Layer as _, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _,
 };
+use weir_model::file::Problem;
 
 /// The default filter. Weir has its own messages for the warnings of ZooKeeper's client library.
 const DEFAULT: &str = "info,zookeeper_client=error";
@@ -21,4 +25,9 @@ pub fn start() {
     #[cfg(feature = "otlp")]
     let subscriber = subscriber.with(crate::traces::layer());
     subscriber.with(text).init();
+}
+
+/// Prints a problem of a file as compilers do. Unlike `eprintln`, it does not panic if the reader has gone.
+pub fn print_problem(path: &Path, problem: &Problem) {
+    let _ = writeln!(io::stderr(), "{}:{problem}", path.display());
 }

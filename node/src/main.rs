@@ -10,14 +10,13 @@ use anyhow::{Context, anyhow};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use weir_abi::maps;
 use weir_loader::Sizes;
-use weir_model::file::{self, Draft, Scope, Severity};
+use weir_model::file;
 use weir_node::{
     config::{self, Host, NodeConfig, Overrides},
-    daemon::read_list,
     logs,
     privileges::{Account, Unprivileged},
     start::{
-        self,
+        self, LimitsFile,
         systemd::{self, NeedsOperator},
     },
     version::Commit,
@@ -88,7 +87,7 @@ struct RunArgs {
     /// The interface to enforce limits on.
     #[arg(long, value_name = "IF")]
     iface: String,
-    /// The limits file.
+    /// The limits file. With `version = 2` it is read again when it changes, and on SIGHUP.
     #[arg(long, value_name = "FILE")]
     limits: PathBuf,
     /// The point in the packet's path at which the XDP program runs.
@@ -190,7 +189,7 @@ fn read_config(path: &Path, overrides: &Overrides) -> anyhow::Result<Option<Node
     };
     let checked = config::check(&text, &host, overrides);
     for problem in &checked.problems {
-        eprintln!("{}:{problem}", path.display());
+        logs::print_problem(path, problem);
     }
     Ok(checked.value)
 }
@@ -218,21 +217,14 @@ fn table_slots(text: &str) -> Result<u32, String> {
 
 fn run_alone(args: RunArgs) -> anyhow::Result<ExitCode> {
     let text = read_text(&args.limits, "select another file with --limits")?;
-    let Draft {
-        outcome, document, ..
-    } = Scope::OneHost.draft(&text);
     // The unprivileged daemon must be able to read the lists, also when they change.
     let user = Unprivileged::choose(None)?;
-    let outcome = user.run_as_user(|| outcome.with_lists(Severity::Error, read_list))?;
-    for problem in &outcome.problems {
-        eprintln!("{}:{problem}", args.limits.display());
-    }
-    if outcome.value.is_none() {
+    let Some(limits) = user.run_as_user(|| LimitsFile::check(&args.limits, text))? else {
         return Ok(ExitCode::from(EXIT_USAGE));
-    }
+    };
     start::alone(&start::Alone {
         interface: args.iface,
-        document,
+        limits,
         mode: args.xdp_mode,
         bpffs: args.bpffs,
         sizes: Sizes {

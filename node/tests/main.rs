@@ -13,6 +13,7 @@ mod interfaces;
 mod observe;
 mod privileges;
 mod registry;
+mod run_reload;
 mod secured;
 mod secured_support;
 mod without_interfaces;

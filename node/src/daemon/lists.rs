@@ -20,7 +20,7 @@ use weir_loader::DataplaneError;
 use weir_model::{LimitId, Policy, file::prefix_list, message::ListReport, prefix::Prefix};
 
 use file::{CheckRequest, CheckResult, Content, Stamp, copy, next, read, stamp};
-pub use file::read_list;
+pub(crate) use file::{read_list, stamp as file_stamp};
 
 /// The lists of all policies that this daemon has enforced.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, Write as _},
-    os::unix::net::UnixListener,
+    os::unix::net::{UnixListener, UnixStream},
     path::PathBuf,
     process::ExitCode,
     time::Duration,
@@ -22,6 +22,7 @@ use weir_proto::admin::v1;
 
 use super::{
     descriptors,
+    limits_file::LimitsFile,
     options::{attach_mode, management, sizes},
     resources,
     services::{runtime, serve_locally},
@@ -48,8 +49,8 @@ const FIRST_VERSION: PolicyVersion = PolicyVersion(1);
 pub struct Alone {
     /// The interface.
     pub interface: String,
-    /// The text of a limits file without errors.
-    pub document: String,
+    /// The limits.
+    pub limits: LimitsFile,
     /// The point in the packet's path at which the program runs.
     pub mode: XdpMode,
     /// The mount point of bpffs, which is mounted if it is not yet.
@@ -81,7 +82,7 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
     let state = tempfile::tempdir()?;
     let node = NodeId::from_u128(1);
     let mut state_file = resources::state_file(state.path(), node, &how.interface, &user)?;
-    user.run_as_user(|| state_file.set_policy(FIRST_VERSION, &how.document))??;
+    user.run_as_user(|| state_file.set_policy(FIRST_VERSION, &how.limits.document))??;
     let socket = sockets::unix(&how.admin_socket, sockets::OPERATORS, &user)?;
     let unlink = sockets::Unlink::on_drop(&how.admin_socket);
     let policy = user.run_as_user(|| state_file.expanded_policy(Scope::OneHost))?;
@@ -101,6 +102,7 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
         "SSH, BGP, BFD, and protocols of routing and VPNs pass from any source, except for limits that have the \
          port in `ports`: forged packets bypass the other limits; a node file can restrict the sources"
     );
+    let (to_child, from_parent) = UnixStream::pair().context("no pair of sockets")?;
     let mut dataplane = weir_loader::load(&options)?;
     dataplane.limit_management();
     let ended = match supervise::split() {
@@ -109,11 +111,21 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
             let _directory = state.keep();
             std::mem::forget(unlink);
             user.drop_privileges()?;
-            let ticking = enforce(how, node, dataplane, state_file, socket, parent_watch);
+            let ticking = enforce(
+                how,
+                node,
+                dataplane,
+                state_file,
+                socket,
+                parent_watch,
+                from_parent,
+            );
             runtime()?.block_on(ticking)?;
             return Ok(ExitCode::SUCCESS);
         }
-        Ok(ProcessRole::Parent(child)) => child.wait(),
+        Ok(ProcessRole::Parent(child)) => {
+            child.wait(how.limits.hangup(), how.limits.send_changes(to_child))
+        }
         Err(error) => Err(error),
     };
     // The lock is needed until here.
@@ -136,8 +148,10 @@ async fn enforce(
     state_file: StateFile,
     socket: UnixListener,
     parent_watch: ParentWatch,
+    changes: UnixStream,
 ) -> anyhow::Result<()> {
-    let (told, cut) = (signals::stop()?, parent_watch.stop_requested()?);
+    let told = signals::stop(how.limits.hangup())?;
+    let cut = parent_watch.stop_requested()?;
     let stop = async {
         tokio::select! {
             () = told => {}
@@ -157,6 +171,7 @@ async fn enforce(
         None,
         GateRelay::default(),
     )?;
+    how.limits.apply_changes(changes, request_sender.clone());
     let printer = tokio::spawn(print(request_sender, how.json));
     let node_info = NodeInfo {
         node,

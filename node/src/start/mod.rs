@@ -2,6 +2,7 @@
 
 mod alone;
 mod descriptors;
+mod limits_file;
 mod options;
 mod resources;
 mod services;
@@ -25,6 +26,7 @@ use weir_loader::Dataplane;
 use weir_model::file;
 
 pub use alone::{Alone, alone};
+pub use limits_file::LimitsFile;
 use resources::OpenedResources;
 use services::{
     runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks, serve_registries,
@@ -119,7 +121,7 @@ fn log_detached(interfaces: &[String]) {
 
 async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> anyhow::Result<()> {
     let config = &config;
-    let stop = signals::stop()?;
+    let stop = signals::stop(signals::Hangup::Stops)?;
     #[cfg(feature = "otlp")]
     let traces = match &config.otlp {
         Some(settings) => Some(Exporter::start(config, settings)?),

@@ -8,6 +8,15 @@ use nix::sys::signal::{SigSet, Signal};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
 
+/// The meaning of SIGHUP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hangup {
+    /// It stops the daemon like the other signals.
+    Stops,
+    /// The parent process reads the limits file again, and the daemon ignores the signal.
+    Reloads,
+}
+
 /// Returns the signals that stop the daemon.
 pub(super) fn stopping() -> SigSet {
     SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP])
@@ -20,7 +29,7 @@ pub(super) fn block() -> anyhow::Result<()> {
 
 /// Returns a future that is ready after such a signal, including one that was blocked. Call it in the event
 /// loop, before any service starts.
-pub(super) fn stop() -> anyhow::Result<impl Future<Output = ()>> {
+pub(super) fn stop(meaning: Hangup) -> anyhow::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate()).context("no signal handler")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("no signal handler")?;
     let mut hangup = signal(SignalKind::hangup()).context("no signal handler")?;
@@ -29,7 +38,7 @@ pub(super) fn stop() -> anyhow::Result<impl Future<Output = ()>> {
         tokio::select! {
             _ = terminate.recv() => info!("stopping on SIGTERM"),
             _ = interrupt.recv() => info!("interrupted"),
-            _ = hangup.recv() => info!("terminal closed"),
+            _ = hangup.recv(), if meaning == Hangup::Stops => info!("terminal closed"),
         }
     })
 }

@@ -1,5 +1,5 @@
-//! Runs the daemon as an unprivileged child process. The parent keeps its privileges to clean up, and only
-//! waits.
+//! Runs the daemon as an unprivileged child process. The parent keeps its privileges to clean up, and passes
+//! signals on.
 
 use std::{net::Shutdown, os::unix::net::UnixStream};
 
@@ -14,7 +14,7 @@ use nix::{
 use tokio::io::AsyncReadExt as _;
 use tracing::info;
 
-use super::signals;
+use super::signals::{self, Hangup};
 
 /// The role of this process after the split.
 pub(super) enum ProcessRole {
@@ -83,7 +83,8 @@ pub(super) enum ChildExit {
 
 impl Child {
     /// Waits until the child has ended. The first signal asks the child to stop, the second one kills it.
-    pub(super) fn wait(self) -> anyhow::Result<ChildExit> {
+    /// A SIGHUP that means a reload calls `reload` instead.
+    pub(super) fn wait(self, hangup: Hangup, reload: impl Fn()) -> anyhow::Result<ChildExit> {
         let mut is_told = false;
         loop {
             match self.awaited.wait().context("waiting for a signal")? {
@@ -92,6 +93,7 @@ impl Child {
                         return Ok(ended);
                     }
                 }
+                Signal::SIGHUP if hangup == Hangup::Reloads => reload(),
                 _ if is_told => {
                     // The child may have ended already.
                     let _ = kill(self.process, Signal::SIGKILL);

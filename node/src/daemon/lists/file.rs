@@ -99,7 +99,7 @@ impl CheckRequest {
 }
 
 /// Reads the file of a list.
-pub fn read_list(path: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn read_list(path: &str) -> Result<Vec<u8>, String> {
     let read = || {
         // Reading from a pipe would block.
         if !fs::metadata(path)?.is_file() {

@@ -1,0 +1,166 @@
+//! The limits file of `weir-node run`, which is followed from version 2 on.
+//!
+//! The file may be readable only by root. So the parent process reads it, and passes each new text to the daemon,
+//! which checks and applies it. Polling works on every file system, and with editors that replace the file.
+
+use std::{
+    fs,
+    io::{self, BufReader, IsTerminal as _, Write as _},
+    os::unix::net::UnixStream,
+    path::{Path, PathBuf},
+    sync::mpsc::{self, RecvTimeoutError},
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use tokio::sync::oneshot;
+use tracing::{error, info};
+use weir_model::file::{self, Draft, Scope, Severity};
+use weir_proto::admin::v1;
+
+use super::signals::Hangup;
+use crate::{
+    daemon::{file_stamp, read_list},
+    logs,
+    serve::{DaemonRequest, Reply, RequestSender},
+};
+
+/// The first version of the limits file with which the command follows its file.
+const FOLLOWED_VERSION: u64 = 2;
+/// Time between two looks at the file. A change counts when the next look finds no further one, so that a
+/// half-written file is not read.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A limits file without errors.
+#[derive(Clone, Debug)]
+pub struct LimitsFile {
+    path: PathBuf,
+    text: String,
+    version: u64,
+    /// The document to enforce.
+    pub(super) document: String,
+}
+
+impl LimitsFile {
+    /// Checks the text of a file and its lists, and prints every problem. Returns `None` if one is an error.
+    #[must_use]
+    pub fn check(path: &Path, text: String) -> Option<Self> {
+        let Draft {
+            outcome,
+            document,
+            version,
+            ..
+        } = Scope::OneHost.draft(&text);
+        let outcome = outcome.with_lists(Severity::Error, read_list);
+        for problem in &outcome.problems {
+            logs::print_problem(path, problem);
+        }
+        outcome.value.map(|_| Self {
+            path: path.to_owned(),
+            text,
+            version,
+            document,
+        })
+    }
+
+    /// Returns the meaning of SIGHUP. In a terminal it says that the terminal has closed, and limits must not stay
+    /// behind unseen.
+    pub(super) fn hangup(&self) -> Hangup {
+        let has_terminal = io::stdin().is_terminal() || io::stderr().is_terminal();
+        if self.version >= FOLLOWED_VERSION && !has_terminal {
+            Hangup::Reloads
+        } else {
+            Hangup::Stops
+        }
+    }
+
+    /// Starts the parent's thread, which sends the text whenever it has changed. Returns a function that makes it
+    /// send the text in any case.
+    pub(super) fn send_changes(&self, daemon: UnixStream) -> impl Fn() + use<> {
+        let (reload, reloads) = mpsc::sync_channel(1);
+        // A pipe, such as standard input, cannot be read again.
+        if self.version >= FOLLOWED_VERSION && self.path.is_file() {
+            let file = self.clone();
+            thread::spawn(move || file.follow(&daemon, &reloads));
+        }
+        // If a reload waits already, it will read the same file.
+        move || reload.try_send(()).unwrap_or(())
+    }
+
+    fn follow(mut self, daemon: &UnixStream, reloads: &mpsc::Receiver<()>) {
+        let (mut read, mut seen) = (None, None);
+        loop {
+            let is_forced = match reloads.recv_timeout(POLL_INTERVAL) {
+                Ok(()) => true,
+                Err(RecvTimeoutError::Timeout) => false,
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+            let now = Some(file_stamp(&self.path));
+            if is_forced || (now == seen && now != read) {
+                read = now;
+                if let Err(error) = self.send(daemon, is_forced) {
+                    report_failure(&self.path, &error);
+                }
+            }
+            seen = now;
+        }
+    }
+
+    /// Reads the file, and sends its text as a JSON string.
+    fn send(&mut self, mut daemon: &UnixStream, is_forced: bool) -> anyhow::Result<()> {
+        // Reading from a pipe would block.
+        ensure!(
+            fs::metadata(&self.path)?.is_file(),
+            "it is not a regular file"
+        );
+        let text = file::decoded(fs::read(&self.path)?)
+            .map_err(|error| anyhow!("line {}: {error}", error.line))?;
+        if is_forced || text != self.text {
+            daemon.write_all(&serde_json::to_vec(&text)?)?;
+            self.text = text;
+        }
+        Ok(())
+    }
+
+    /// Starts the daemon's thread, which applies each text from the parent.
+    pub(super) fn apply_changes(&self, parent: UnixStream, request_sender: RequestSender) {
+        let path = self.path.clone();
+        thread::spawn(move || {
+            let texts = serde_json::Deserializer::from_reader(BufReader::new(parent));
+            for text in texts.into_iter().map_while(Result::ok) {
+                match apply(&path, text, &request_sender) {
+                    Ok(version) => info!(
+                        "read {} again; version {version} is in force",
+                        path.display()
+                    ),
+                    Err(error) => report_failure(&path, &error),
+                }
+            }
+        });
+    }
+}
+
+/// Applies a text as `weir apply` does, and returns the new version.
+fn apply(path: &Path, text: String, request_sender: &RequestSender) -> anyhow::Result<u64> {
+    let file = LimitsFile::check(path, text).context("it has errors")?;
+    let request = v1::ApplyRequest {
+        document: file.text,
+        ..v1::ApplyRequest::default()
+    };
+    let (reply_to, reply) = oneshot::channel();
+    // If the daemon has ended, there is no reply either.
+    let _ = request_sender.blocking_send(DaemonRequest::Apply(request, reply_to));
+    match reply.blocking_recv() {
+        Ok(Reply::Complete(reply)) => Ok(reply.version),
+        Ok(Reply::Refused(status)) => bail!("{}", status.message()),
+        _ => bail!("the daemon is stopping"),
+    }
+}
+
+fn report_failure(path: &Path, error: &anyhow::Error) {
+    error!(
+        "{} cannot be used: {error}; the previous limits stay in force",
+        path.display()
+    );
+}

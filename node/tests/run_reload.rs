@@ -1,0 +1,74 @@
+//! `weir-node run` follows a limits file of version 2.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, process::Stdio};
+
+use weir_proto::admin::v1::LimitsRequest;
+
+use crate::daemon_support::{Daemon, Host, ask};
+
+/// Replaces the limits file with one that only root can read.
+fn write(host: &Host, version: u32, rate: &str) {
+    let text =
+        format!("version = {version}\n[[limit]]\nname = \"a\"\nrate = \"{rate} packets/s\"\n");
+    let next = host.path("limits.next");
+    fs::write(&next, text).unwrap();
+    fs::set_permissions(&next, fs::Permissions::from_mode(0o600)).unwrap();
+    fs::rename(next, host.path("limits.toml")).unwrap();
+}
+
+fn start(host: &Host) -> Daemon {
+    let arguments = "run --iface eth0 --limits limits.toml --bpffs bpf --admin-socket node.sock";
+    let mut command = host.command(&Vec::from_iter(arguments.split(' ')));
+    command.current_dir(host.path(".")).stdin(Stdio::null());
+    let daemon = host.start_command(command);
+    daemon.wait_for_log("policy in force");
+    daemon
+}
+
+fn rate(host: &Host) -> f64 {
+    ask(host, async |mut client| {
+        let reply = client.limits(LimitsRequest::default()).await.unwrap();
+        reply.into_inner().limits[0].rate.round()
+    })
+}
+
+#[test]
+fn changes_are_applied_and_a_broken_file_keeps_the_limits() {
+    let host = Host::new();
+    write(&host, 2, "100");
+    let daemon = start(&host);
+    write(&host, 2, "200");
+    daemon.wait_for_log("version 2 is in force");
+    assert_eq!(rate(&host), 200.0);
+
+    write(&host, 2, "fast");
+    daemon.wait_for_log("limits.toml:4:8: error");
+    daemon.wait_for_log("it has errors; the previous limits stay in force");
+    fs::remove_file(host.path("limits.toml")).unwrap();
+    daemon.wait_for_log("No such file");
+    assert_eq!(rate(&host), 200.0);
+
+    write(&host, 2, "300");
+    daemon.wait_for_log("version 3 is in force");
+    // A signal to the process group also reaches the child.
+    for process in host.processes() {
+        // SAFETY: the call has no pointers.
+        unsafe { libc::kill(process.cast_signed(), libc::SIGHUP) };
+    }
+    daemon.wait_for_log("version 4 is in force");
+    assert_eq!(rate(&host), 300.0);
+    daemon.signal(libc::SIGTERM);
+    daemon.ended().expect(0, &[]);
+    assert!(!host.is_attached());
+}
+
+#[test]
+fn a_file_of_version_1_is_read_once() {
+    let host = Host::new();
+    write(&host, 1, "100");
+    let daemon = start(&host);
+    write(&host, 1, "200");
+    // Statistics are printed after a second, which is many looks at a followed file.
+    daemon.wait_for_log("offered");
+    assert_eq!(rate(&host), 100.0);
+}
