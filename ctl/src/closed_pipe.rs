@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The exit code that shells report for a program that SIGPIPE has ended.
-const EXIT_CODE: u8 = 141;
+pub(crate) const EXIT_CODE: u8 = 141;
 
 /// Runs a program whose `println!` and `eprintln!` may find a closed pipe.
 pub(crate) fn end_quietly(program: impl FnOnce() -> ExitCode + UnwindSafe) -> ExitCode {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use tempfile::TempDir;
+use weir_testkit::closed_pipe;
 
 const GOOD: &str = "version = 1\n[fleet]\nmax_members = 16\n\
                     [[limit]]\nname = \"dns\"\nrate = \"100k packets/s\"\nfloor = \"0.5%\"\n\
@@ -385,21 +386,15 @@ fn run_reports_where_it_searched_for_the_daemon() {
 #[test]
 fn the_command_ends_quietly_when_its_reader_has_gone() {
     let files = Files::new();
-    let closed = || {
-        let (_, mut pipe) = std::io::pipe().expect("a pipe");
-        // A process that another test is starting holds a copy of the reading end for a moment.
-        weir_testkit::wait_until("the pipe is closed", || pipe.write(b"\n").is_err());
-        pipe
-    };
     let mut summary = weir();
     summary.arg("check").arg(files.path("good"));
-    let output = summary.stdout(closed()).output().expect("weir runs");
+    let output = summary.stdout(closed_pipe()).output().expect("weir runs");
     assert_eq!(
         (output.status.code(), text(&output.stderr)),
         (Some(141), "")
     );
     let mut errors = weir();
     errors.arg("check").arg(files.path("absent"));
-    let output = errors.stderr(closed()).output().expect("weir runs");
+    let output = errors.stderr(closed_pipe()).output().expect("weir runs");
     assert_eq!(output.status.code(), Some(141));
 }

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weir_testkit::{Options, Ran, ZooKeeperServer, http::get, wait_until};
+use weir_testkit::{Options, Ran, ZooKeeperServer, closed_pipe, http::get, wait_until};
 
 use crate::daemon_support::{Daemon, Host};
 
@@ -311,6 +311,17 @@ fn missing_privileges_are_reported() {
     let config = host.node_file(EMBEDDED);
     let ended = host.run_unprivileged(&["--config", config.to_str().unwrap()]);
     ended.expect(1, &["CAP_NET_ADMIN", "CAP_BPF"]);
+}
+
+#[test]
+fn an_invalid_file_is_wrong_usage_even_if_nobody_reads_the_errors() {
+    let host = Host::new();
+    fs::write(host.path("bad.toml"), "version = 1\ncolour = 1\n").unwrap();
+    for arguments in ["--config bad.toml", "run --iface eth0 --limits bad.toml"] {
+        let mut command = host.command(&Vec::from_iter(arguments.split(' ')));
+        command.current_dir(host.path(".")).stderr(closed_pipe());
+        assert_eq!(command.status().unwrap().code(), Some(2), "{arguments}");
+    }
 }
 
 /// Trying a file on one host leaves nothing behind, whenever it is stopped. Paths may be relative.

@@ -96,3 +96,12 @@ impl Ran {
         serde_json::from_str(&self.text()).expect("JSON")
     }
 }
+
+/// Returns the writing end of a pipe whose reader has gone.
+#[must_use]
+pub fn closed_pipe() -> std::io::PipeWriter {
+    let (_, mut pipe) = std::io::pipe().expect("a pipe");
+    // A process that another test is starting holds a copy of the reading end for a moment.
+    crate::wait_until("the pipe is closed", || pipe.write(b"\n").is_err());
+    pipe
+}

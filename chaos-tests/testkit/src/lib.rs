@@ -18,7 +18,7 @@ use std::{error::Error, thread, time::Duration};
 
 use zookeeper_client::{Acls, Client, CreateMode};
 
-pub use command::{Ran, program};
+pub use command::{Ran, closed_pipe, program};
 pub use ensemble::Ensemble;
 pub use gate::GateLauncher;
 pub use nodes::Node;

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, thread, time::Duration};
 
 use serde_json::{Value, json};
-use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, Ran, ZooKeeperServer, closed_pipe, wait_until};
 
 use super::{
     support::{
@@ -134,6 +134,12 @@ fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
     }
     let [kept, revoked] = ["kept", "revoked"].map(|customer| add_key(&node, customer));
     let backup = weir(&node, "backup -").text();
+    let unread = node.weir(&["backup", "-"]).stdout(closed_pipe()).output();
+    let unread = unread.expect("weir runs");
+    assert_eq!(
+        (unread.status.code(), &*unread.stderr),
+        (Some(141), &[][..])
+    );
     with_file(&node, "apply -", &with_quota("3")).text();
     weir(&node, "key revoke partners revoked").text();
     let added = add_key(&node, "added");

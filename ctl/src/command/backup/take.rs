@@ -21,6 +21,7 @@ use super::file::{self, MAX_FILE_BYTES};
 use crate::{
     cli::{Backup, Cli},
     client::{self, ClientError},
+    closed_pipe,
     command::{WRONG_USAGE, print_json, with_runtime},
     table::printable,
 };
@@ -67,6 +68,12 @@ pub(in crate::command) fn take(cli: &Cli, arguments: &Backup) -> anyhow::Result<
         true => io::stdout().write_all(text.as_bytes()),
         false => replace(&arguments.file, &text),
     };
+    if written
+        .as_ref()
+        .is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+    {
+        return Ok(ExitCode::from(closed_pipe::EXIT_CODE));
+    }
     written.with_context(|| format!("cannot write {name}"))?;
     if cli.json {
         print_json(&taken)?;

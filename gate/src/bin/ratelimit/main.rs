@@ -3,7 +3,13 @@
 
 mod check;
 
-use std::{env, fmt::Display, path::Path, process::ExitCode};
+use std::{
+    env,
+    fmt::Display,
+    io::{self, Write as _},
+    path::Path,
+    process::ExitCode,
+};
 
 use tracing::warn;
 use weir_gate::{
@@ -54,6 +60,7 @@ fn main() -> ExitCode {
 }
 
 fn fail(status: u8, message: impl Display) -> ExitCode {
-    eprintln!("{message}");
+    // The status must be right even if the reader of the message has gone.
+    let _ = writeln!(io::stderr(), "{message}");
     ExitCode::from(status)
 }
