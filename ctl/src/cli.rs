@@ -1,6 +1,7 @@
 //! The command line.
 
 mod backup;
+mod ban;
 mod experiment;
 mod key;
 mod questions;
@@ -13,6 +14,7 @@ use weir_model::file::quantity;
 
 pub(crate) use self::{
     backup::{Backup, Restore},
+    ban::{Ban, Targets, Unban},
     experiment::{ExperimentCommand, Experiments, Rollout},
     key::{AddKey, KeyCommand, Keys},
     questions::{Explain, LimitsCommand, Subject},
@@ -113,6 +115,13 @@ pub(crate) enum Command {
     /// List the stored versions of the limits, latest first.
     #[command(after_help = "Example: weir history --json | jq '.versions[0].version'")]
     History(DocumentChoice),
+    /// Drop the packets and refuse the requests of addresses on all hosts, for a limited time.
+    Ban(Ban),
+    /// Lift bans before their end.
+    Unban(Unban),
+    /// List the bans: prefix, time left, origin and reason.
+    #[command(after_help = "Example: weir bans --json | jq -r '.bans[].prefix'")]
+    Bans,
     /// Compare limits, backends or timeouts on real users.
     Experiment(Experiments),
     /// Add, list or revoke the API keys that gates accept.

@@ -44,6 +44,14 @@ pub(crate) fn about(least: f64, most: f64) -> String {
     }
 }
 
+/// Formats a number with a noun that has a regular plural: `1 host`, `3 hosts`.
+pub(crate) fn counted(number: usize, what: &str) -> String {
+    match number {
+        1 => format!("1 {what}"),
+        more => format!("{more} {what}s"),
+    }
+}
+
 /// Formats a duration: `80 ms`, `2.5 s`, `3 min`, `2 h`, `5 days`.
 pub(crate) fn span(milliseconds: u64) -> String {
     let seconds = Duration::from_millis(milliseconds).as_secs();

@@ -1,5 +1,6 @@
 //! The output of `--json`: the daemon's replies, with names that scripts rely on.
 
+mod ban;
 mod basic;
 mod changes;
 mod explained;
@@ -12,6 +13,7 @@ pub(crate) mod problems;
 mod requests;
 mod status;
 
+pub(crate) use ban::Ban;
 pub(crate) use basic::{Key, Node, UNKNOWN};
 pub(crate) use changes::{Applied, Change, Entry};
 pub(crate) use explained::{Dropped, Explained, ExplainedExperiment, ExplainedLimit, PastMinute};

@@ -1,6 +1,7 @@
 //! `weir explain`.
 
 mod advice;
+mod bans;
 mod unjudged;
 
 use std::{fmt::Write as _, net::IpAddr, process::ExitCode};
@@ -79,6 +80,7 @@ const MAX_OTHER_HOSTS: usize = 8;
 /// Returns true if packets of the source were sampled here.
 fn is_seen(explained: &Explained) -> bool {
     explained.offence.is_some()
+        || bans::is_banned(explained)
         || !explained.drops.is_empty()
         || explained.limits.iter().any(has_offered)
 }
@@ -89,7 +91,7 @@ fn has_offered(limit: &ExplainedLimit) -> bool {
 
 fn page(explained: &Explained, has_colour: bool) -> String {
     let mut page = String::new();
-    for line in verdict(explained) {
+    for line in bans::before(verdict(explained), explained) {
         let _ = writeln!(page, "{line}");
     }
     if !explained.limits.is_empty() {

@@ -2,6 +2,7 @@
 
 mod apply;
 mod backup;
+mod ban;
 mod cert;
 mod check;
 mod child;
@@ -54,6 +55,9 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Confirm(arguments) => reporting(&cli, confirm::run(&cli, arguments)),
         Command::Rollback(arguments) => reporting(&cli, rollback::run(&cli, arguments)),
         Command::History(arguments) => history::run(&cli, arguments),
+        Command::Ban(arguments) => reporting(&cli, ban::add(&cli, arguments)),
+        Command::Unban(arguments) => reporting(&cli, ban::remove(&cli, arguments)),
+        Command::Bans => reporting(&cli, ban::list(&cli)),
         Command::Key(arguments) => key::run(&cli, arguments),
         Command::Backup(arguments) => reporting(&cli, backup::take(&cli, arguments)),
         Command::Restore(arguments) => reporting(&cli, backup::restore(&cli, arguments)),

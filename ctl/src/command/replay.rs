@@ -12,7 +12,7 @@ use crate::{
     address::Address,
     cli::{self, Certificates, Cli},
     client::{self, Client, ClientError},
-    number::{short, span},
+    number::{counted, short, span},
     replay::{LimitOutcome, NodeRecord, Outcome, Record, SourceRecord, replay},
     source::{MAX_BYTES, MAX_FLEET_BYTES},
     table::{Align, Cell, Table, Tone, output_has_colour},
@@ -201,13 +201,6 @@ fn page(outcome: &Outcome, has_colour: bool) -> String {
         page += &format!("\n{}", sources(outcome, has_colour));
     }
     page
-}
-
-fn counted(number: usize, what: &str) -> String {
-    match number {
-        1 => format!("1 {what}"),
-        more => format!("{more} {what}s"),
-    }
 }
 
 fn limits(outcome: &Outcome, has_colour: bool) -> Table {

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use weir_proto::admin::v1;
 
-use super::basic::{Key, Node, UNKNOWN};
+use super::{
+    ban::Ban,
+    basic::{Key, Node, UNKNOWN},
+};
 
 /// `weir explain`.
 #[derive(Clone, Debug, Serialize)]
@@ -28,6 +31,9 @@ pub(crate) struct Explained {
     /// The reason why all its packets are dropped for a time; left out if they are not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) offence: Option<Offence>,
+    /// The bans that cover it, the narrowest first; left out if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) bans: Vec<Ban>,
     /// The experiments that change packet limits; left out if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) experiments: Vec<ExplainedExperiment>,
@@ -147,6 +153,7 @@ impl From<v1::ExplainReply> for Explained {
             samples_lost: reply.samples_lost,
             management: reply.management,
             experiments: reply.experiments.into_iter().map(Into::into).collect(),
+            bans: reply.bans.into_iter().map(Into::into).collect(),
             offence: reply.offence.map(
                 |v1::Offence {
                      source,

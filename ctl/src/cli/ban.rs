@@ -1,0 +1,105 @@
+//! The command line of `weir ban` and `weir unban`.
+
+use std::time::Duration;
+
+use clap::Args;
+use weir_model::{
+    ban::{MAX_DURATION, MIN_DURATION, banned_prefix},
+    file,
+    prefix::Prefix,
+};
+use weir_proto::bans::check_label;
+
+use super::timeout;
+use crate::source::Source;
+
+/// The duration that fail2ban writes for a permanent ban.
+const PERMANENT: &str = "-1s";
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  weir ban 198.51.100.7 2001:db8:7::/48 --for 1h --reason scanner\n  \
+                  weir ban --for 1day --file attackers.txt\n\n\
+                  A ban is identified by its prefix and its origin; repeating it replaces its end. If any \
+                  prefix is invalid or protected, nothing is stored.\n\n\
+                  Management traffic still passes. By default that includes SSH from every source: a ban \
+                  closes SSH only if its entry in `management` of the node file has a `from`."
+)]
+pub(crate) struct Ban {
+    #[command(flatten)]
+    pub(crate) targets: Targets,
+    /// Duration of the bans, 1s to 365day. -1s, which fail2ban writes for a permanent ban, is 365day.
+    #[arg(
+        long = "for",
+        value_name = "DURATION",
+        value_parser = duration,
+        allow_hyphen_values = true,
+        required_unless_present = "crowdsec"
+    )]
+    pub(crate) duration: Option<Duration>,
+    /// The owner of the bans, at most 64 bytes [default: the name of the answering node].
+    #[arg(long, value_name = "NAME", value_parser = origin)]
+    pub(crate) origin: Option<String>,
+    /// The reason that `weir bans` shows, at most 64 bytes.
+    #[arg(long, value_name = "TEXT", value_parser = label)]
+    pub(crate) reason: Option<String>,
+    /// Follow the decisions of crowdsec-custom-bouncer on standard input, until it ends.
+    #[arg(long, group = "Targets", conflicts_with_all = ["prefixes", "file", "duration", "reason"])]
+    pub(crate) crowdsec: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  weir unban 198.51.100.7                        all of its bans\n  \
+                  weir unban 198.51.100.7 --origin edge-1/sshd   only one of them\n\n\
+                  Wider bans stay, and are named. A prefix without a ban is no error."
+)]
+pub(crate) struct Unban {
+    #[command(flatten)]
+    pub(crate) targets: Targets,
+    /// Remove only the bans of this origin [default: those of all origins].
+    #[arg(long, value_name = "NAME", value_parser = origin)]
+    pub(crate) origin: Option<String>,
+}
+
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+pub(crate) struct Targets {
+    /// Addresses, or prefixes no wider than /16 in IPv4 and /32 in IPv6. An IPv6 address stands for its /64.
+    #[arg(value_name = "PREFIX", value_parser = prefix)]
+    pub(crate) prefixes: Vec<Prefix>,
+    /// A list with one prefix on each line; - for standard input.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) file: Option<Source>,
+}
+
+fn prefix(text: &str) -> Result<Prefix, String> {
+    if text == "-" {
+        return Err(String::from("write `--file -` to read standard input"));
+    }
+    let written = file::host::prefix(text).map_err(|diagnostic| diagnostic.to_string())?;
+    banned_prefix(written).map_err(|error| error.to_string())
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    match text {
+        PERMANENT => Ok(MAX_DURATION),
+        _ => match timeout(text)? {
+            time if (MIN_DURATION..=MAX_DURATION).contains(&time) => Ok(time),
+            _ => Err(String::from("expected 1s to 365day")),
+        },
+    }
+}
+
+fn label(text: &str) -> Result<String, String> {
+    check_label(text).map_err(|error| error.to_string())?;
+    Ok(text.to_owned())
+}
+
+/// Refuses an empty origin, as from a variable that a script has not set.
+fn origin(text: &str) -> Result<String, String> {
+    match text {
+        "" => Err(String::from("expected a name")),
+        _ => label(text),
+    }
+}

@@ -1,0 +1,97 @@
+//! `weir unban`.
+
+use std::{collections::BTreeSet, process::ExitCode};
+
+use serde::Serialize;
+use weir_proto::admin::v1;
+
+use super::{
+    change::{self, Shortfall},
+    targets::{Problem, Targets},
+};
+use crate::{
+    cli::{Cli, Unban},
+    command::{print_json, with_runtime},
+    number::counted,
+    table::printable,
+    view::Ban,
+};
+
+/// Maximum number of lines of each kind in the text. The JSON has all bans.
+const MAX_LINES: usize = 20;
+
+/// The output of `--json`.
+#[derive(Serialize)]
+struct Outcome<'a> {
+    ok: bool,
+    removed: Vec<Ban>,
+    /// The bans that still cover a prefix of the command.
+    remaining: Vec<Ban>,
+    problems: &'a [Problem],
+    #[serde(flatten)]
+    shortfall: &'a Shortfall,
+}
+
+pub(in crate::command) fn run(cli: &Cli, arguments: &Unban) -> anyhow::Result<ExitCode> {
+    let mut targets = Targets::read(&arguments.targets)?;
+    targets.print_problems();
+    let origin = arguments.origin.as_deref();
+    let (reply, shortfall) = with_runtime(async { Ok(remove(cli, &targets, origin).await) })?;
+    let outcome = Outcome {
+        ok: shortfall.error.is_none(),
+        removed: reply.removed.into_iter().map(Ban::from).collect(),
+        remaining: reply.remaining.into_iter().map(Ban::from).collect(),
+        problems: &targets.problems,
+        shortfall: &shortfall,
+    };
+    if cli.json {
+        print_json(&outcome)?;
+    } else {
+        print_page(&outcome, &targets, origin);
+    }
+    Ok(shortfall.report())
+}
+
+async fn remove(cli: &Cli, targets: &Targets, origin: Option<&str>) -> (v1::UnbanReply, Shortfall) {
+    let entries = targets.prefixes().len();
+    let nothing = v1::UnbanReply::default();
+    if !targets.problems.is_empty() {
+        return (nothing, Shortfall::refused(targets.refusal(), entries));
+    }
+    let selectors = targets.prefixes().map(|prefix| v1::BanSelector {
+        prefix: prefix.to_string(),
+        origin: origin.map(str::to_owned),
+    });
+    match change::unban(cli, selectors.collect()).await {
+        Ok(mut reply) => {
+            let shortfall = Shortfall::of_reply(reply.failure.take());
+            (reply, shortfall)
+        }
+        Err(error) => (nothing, Shortfall::of_call(error, entries)),
+    }
+}
+
+fn print_page(outcome: &Outcome<'_>, targets: &Targets, origin: Option<&str>) {
+    let removed = outcome.removed.iter();
+    print_some(removed.clone().map(|ban| format!("lifted: {ban}")));
+    if outcome.ok {
+        let removed: BTreeSet<&str> = removed.map(|ban| &*ban.prefix).collect();
+        let by = origin.map(|origin| format!(" by {}", printable(origin)));
+        let by = by.unwrap_or_default();
+        let prefixes = targets.prefixes().map(|prefix| prefix.to_string());
+        let absent = prefixes.filter(|prefix| !removed.contains(&**prefix));
+        print_some(absent.map(|prefix| format!("{prefix} has no ban of its own{by}")));
+    }
+    let remaining = outcome.remaining.iter();
+    let enforced = remaining.filter(|ban| ban.protected_by.is_none());
+    print_some(enforced.map(|ban| format!("still banned: {ban}")));
+}
+
+fn print_some(mut lines: impl Iterator<Item = String>) {
+    for line in lines.by_ref().take(MAX_LINES) {
+        println!("{line}");
+    }
+    if let more @ 1.. = lines.count() {
+        println!("and {} of this kind", counted(more, "more line"));
+    }
+}
