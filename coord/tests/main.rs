@@ -23,4 +23,5 @@ mod zookeeper_refusals;
 mod zookeeper_repair;
 mod zookeeper_requests;
 mod zookeeper_secrets;
+mod zookeeper_table;
 mod zookeeper_tls;

@@ -19,6 +19,7 @@
 
 mod active_policy;
 pub mod backup;
+mod bans;
 mod confirmation;
 mod context;
 mod document_cache;
@@ -48,6 +49,7 @@ mod retries;
 mod roster;
 mod session;
 mod settings;
+pub mod table;
 
 use std::{sync::Arc, time::Duration};
 
@@ -61,6 +63,7 @@ use weir_model::{NodeId, PolicyVersion, Term, partition::Table};
 use zookeeper_client::Acls;
 
 pub use active_policy::{ActivePolicy, Next};
+pub use bans::Ban;
 pub use event::{Busy, Event, Refusal, TakeOverFailure};
 pub use lock::{Guard, LockError, LockName};
 pub use mailbox::{ANSWERS_MAX, Events};

@@ -5,6 +5,8 @@ use weir_model::{NodeId, PolicyVersion};
 
 /// One child for each API key, named by its id.
 pub(super) const API_KEYS: &str = "/api-keys";
+/// The table of bans. Created with the first one.
+pub(super) const BANS: &str = "/bans";
 pub(super) const ELECTION: &str = "/election";
 pub(super) const ENVELOPE: &str = "/envelope";
 /// The records of all experiments, as its own data. Created with the first one.

@@ -31,7 +31,7 @@ pub(super) struct Changes {
 impl Changes {
     pub(super) fn new(store: &RequestsStore, path: &'static str, part: Part) -> Self {
         Self {
-            session: SharedSession(store.link.clone()),
+            session: store.session(),
             path,
             part,
             watcher: None,

@@ -10,7 +10,7 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWrit
 use super::copies::Copies;
 use crate::locks::FenceBase;
 use crate::zookeeper::leader_term::LeaderTerm;
-use crate::zookeeper::link::{Access, Link, parse, read_all};
+use crate::zookeeper::link::{Access, Link, SharedSession, parse, read_all};
 use crate::zookeeper::outcome::{Failure, explain};
 use crate::zookeeper::path;
 use crate::zookeeper::policy::{PolicyError, unread};
@@ -109,6 +109,10 @@ impl RequestsStore {
 
     pub(in crate::zookeeper) fn access(&self) -> Access {
         Access::new(&self.link, PATIENCE)
+    }
+
+    pub(in crate::zookeeper) fn session(&self) -> SharedSession {
+        SharedSession(self.link.clone())
     }
 
     /// Returns a fence above all that were given out, and raises later ones above `earlier`.

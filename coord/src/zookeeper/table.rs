@@ -1,0 +1,118 @@
+//! A table of rows with an end, in 256 znodes. Every node has a copy, and any node changes it without a leader.
+//!
+//! One znode for each row would make every node list all children after each change, and a listing ends at 1 MB.
+//!
+//! The first write creates the directory, and older nodes never read it. The time of its creation identifies the
+//! table. If ZooKeeper comes back without that directory, the nodes store their copies again. If it comes back
+//! with an older state of it, that state counts.
+
+mod follow;
+mod replica;
+mod rows;
+mod snapshot;
+mod write;
+
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
+
+pub use rows::{Change, MAX_ROWS_PER_SHARD, Outcome, Row, SHARDS, Shard};
+pub use snapshot::{Freshness, Snapshot};
+pub use write::ChangeError;
+
+pub(super) use replica::RECOVERED;
+#[cfg(test)]
+pub(super) use rows::Unreadable;
+pub(super) use rows::shard_index;
+
+use super::{PolicyError, RequestsStore};
+use replica::Replica;
+use write::{Call, MAX_WAITING_CALLS};
+
+/// The table of one kind of row. Its tasks run until the node's ZooKeeper shell ends.
+#[derive(Clone, Debug)]
+pub struct Table<R: Row> {
+    /// Reads and writes take turns, so that the copy never returns to an earlier state of a znode.
+    replica: Arc<Mutex<Replica<R>>>,
+    calls: mpsc::Sender<Call<R>>,
+    copy: watch::Receiver<Snapshot<R>>,
+}
+
+impl<R: Row> Table<R> {
+    /// Follows the table, beginning with the copy from this host's disk.
+    #[must_use]
+    pub fn start(store: RequestsStore, saved: Snapshot<R>) -> Self {
+        let (sender, copy) = watch::channel(saved);
+        let replica = Arc::new(Mutex::new(Replica::new(store.clone(), sender.clone())));
+        let (calls, waiting) = mpsc::channel(MAX_WAITING_CALLS);
+        tokio::spawn(follow::follow(store, Arc::clone(&replica), sender));
+        tokio::spawn(write::serve(Arc::clone(&replica), waiting));
+        Self {
+            replica,
+            calls,
+            copy,
+        }
+    }
+
+    /// Returns this host's copy, with notice of its changes.
+    #[must_use]
+    pub fn copy(&self) -> watch::Receiver<Snapshot<R>> {
+        self.copy.clone()
+    }
+
+    /// Makes changes, and returns the result of each. The copy has the successful ones by then. The changes of one
+    /// shard are made in their order and in one write.
+    pub async fn change(&self, changes: Vec<Change<R>>) -> Vec<Result<Outcome<R>, ChangeError>> {
+        let stopped = ChangeError::Unknown("the node is stopping".into());
+        let mut results = Vec::from_iter(changes.iter().map(|_| Err(stopped.clone())));
+        let mut replies = Vec::new();
+        for (shard, positions, changes) in in_background(|| rows::by_shard(changes)).await {
+            let (reply_to, reply) = oneshot::channel();
+            // A call that is not accepted gets no reply.
+            let _ = self.calls.send(Call::new(shard, changes, reply_to)).await;
+            replies.push((positions, reply));
+        }
+        for (positions, reply) in replies {
+            match reply.await {
+                Ok(Ok(outcomes)) => {
+                    for (position, outcome) in positions.into_iter().zip(outcomes) {
+                        results[position] = Ok(outcome);
+                    }
+                }
+                Ok(Err(error)) => {
+                    for position in positions {
+                        results[position] = Err(error.clone());
+                    }
+                }
+                Err(_) => {}
+            }
+        }
+        results
+    }
+
+    /// Stores this host's copy again if ZooKeeper has lost the table.
+    ///
+    /// # Errors
+    ///
+    /// If ZooKeeper may still lack it.
+    pub async fn recover(&self) -> Result<(), PolicyError> {
+        self.replica.lock().await.open().await.map(drop)
+    }
+}
+
+/// Runs work on many rows in another thread, since it would delay the daemon's tick.
+pub async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down, and drops this task next.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// Returns the wall clock in milliseconds since 1970, on which rows end.
+#[must_use]
+pub fn unix_ms() -> u64 {
+    let since_1970 = std::time::SystemTime::UNIX_EPOCH.elapsed();
+    weir_model::time::millis(since_1970.unwrap_or_default())
+}

@@ -1,0 +1,93 @@
+//! All rows of a table at one time.
+
+use std::sync::Arc;
+
+use super::rows::{Change, Outcome, Row, SHARDS, Shard, by_shard};
+
+/// The relation of a copy to its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// The store has never been read in full, so any row may be missing.
+    Incomplete,
+    /// The copy may lack the latest changes.
+    Stale,
+    /// The copy follows the store.
+    Current,
+}
+
+/// A copy of a table. Clones share their shards, and a shard that has not changed stays the same [`Arc`].
+#[derive(Clone, Debug)]
+pub struct Snapshot<R> {
+    shards: Vec<Arc<Shard<R>>>,
+    generation: u64,
+    /// The time at which ZooKeeper created the table of which this is a copy, in milliseconds since 1970.
+    pub created_at_ms: Option<i64>,
+    /// The relation to the store.
+    pub freshness: Freshness,
+    /// The number of znodes that cannot be read. Their shards have the last good rows.
+    pub unreadable: usize,
+}
+
+impl<R: Row> Default for Snapshot<R> {
+    fn default() -> Self {
+        Self {
+            shards: (0..SHARDS).map(|_| Arc::default()).collect(),
+            generation: 0,
+            created_at_ms: None,
+            freshness: Freshness::Incomplete,
+            unreadable: 0,
+        }
+    }
+}
+
+impl<R: Row> Snapshot<R> {
+    /// Returns all shards, by index.
+    #[must_use]
+    pub fn shards(&self) -> &[Arc<Shard<R>>] {
+        &self.shards
+    }
+
+    /// Returns a number that grows with each change of the rows.
+    #[must_use]
+    pub const fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Returns the rows that have not ended, shard by shard.
+    pub fn rows(&self, now_ms: u64) -> impl Iterator<Item = &R> {
+        let rows = self.shards.iter().flat_map(|shard| shard.rows());
+        rows.filter(move |row| row.ends_at_ms() > now_ms)
+    }
+
+    /// Returns the rows of a key that have not ended.
+    pub fn rows_of(&self, key: &R::Key, now_ms: u64) -> impl Iterator<Item = &R> + use<'_, R> {
+        let rows = self.shards[usize::from(R::shard_of(key))].rows_of(key);
+        rows.iter().filter(move |row| row.ends_at_ms() > now_ms)
+    }
+
+    /// Adds a row, unless its shard is full.
+    pub fn put(&mut self, row: R) {
+        Arc::make_mut(&mut self.shards[usize::from(R::shard_of(row.key()))]).put(row);
+        self.generation += 1;
+    }
+
+    /// Makes changes as [`Table::change`](super::Table::change) does, and returns the outcome of each.
+    pub fn apply(&mut self, changes: Vec<Change<R>>, now_ms: u64) -> Vec<Outcome<R>> {
+        let mut outcomes = Vec::with_capacity(changes.len());
+        for (index, positions, changes) in by_shard(changes) {
+            let mut shard = Shard::clone(&self.shards[usize::from(index)]);
+            outcomes.extend(positions.into_iter().zip(shard.apply(&changes, now_ms)));
+            self.set_shard(index, Arc::new(shard));
+        }
+        outcomes.sort_unstable_by_key(|(position, _)| *position);
+        outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+
+    pub(super) fn set_shard(&mut self, index: u8, shard: Arc<Shard<R>>) {
+        let present = &mut self.shards[usize::from(index)];
+        if *present != shard {
+            *present = shard;
+            self.generation += 1;
+        }
+    }
+}
