@@ -6,6 +6,7 @@
 
 pub mod attachment;
 pub mod backup;
+pub mod bans;
 pub mod config;
 pub mod daemon;
 pub mod experiments;

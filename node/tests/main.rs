@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
 
 mod alone;
+mod bans;
 mod console;
 mod console_browser;
 mod console_support;

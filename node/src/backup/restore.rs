@@ -1,14 +1,21 @@
 //! The course of a restore: all checks first, and then the changes.
 
+use std::fmt::Display;
+
 use tokio::task::spawn_blocking;
 use tonic::{Code, Request, Status};
 use tracing::info;
-use weir_coord::zookeeper::backup::{Action, Activation, Contents, Plan, Step, Subject};
+use weir_coord::zookeeper::{
+    Ban,
+    backup::{Action, Activation, Contents, Plan, Step, Subject},
+    table::{Change, ChangeError, Outcome, unix_ms},
+};
 use weir_model::{experiment, file::splits};
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
 use super::service::read_fleet;
 use crate::{
+    bans::Bans,
     requests::{LocalCopy, status},
     serve::{admin::AdminService, author},
 };
@@ -16,6 +23,7 @@ use crate::{
 /// Restores the whole backup in a request, unless that needs a `force` which the request lacks.
 pub(super) async fn restore(
     copy: LocalCopy,
+    bans: Bans,
     admin: AdminService,
     request: Request<v1::RestoreRequest>,
 ) -> Result<v1::RestoreReply, Status> {
@@ -28,7 +36,7 @@ pub(super) async fn restore(
             author,
         },
     ) = request.into_parts();
-    let plan = plan(&copy, &admin, part.unwrap_or_default(), force).await?;
+    let mut plan = plan(&copy, &bans, &admin, part.unwrap_or_default(), force).await?;
     let mut reply = check(&copy, &admin, &plan).await?;
     if plan.replaces_data() && !force {
         return Ok(reply);
@@ -46,15 +54,15 @@ pub(super) async fn restore(
             .await?;
     }
     let name = author.as_ref().map(|author| author.name.clone());
+    let missing_bans = std::mem::take(&mut plan.bans);
     let restored = copy
         .store()
         .restore(plan, author.and_then(author::from_proto))
         .await;
-    restored.map_err(|error| {
-        Status::internal(format!(
-            "{error}; the restore is incomplete, and a second one completes it"
-        ))
-    })?;
+    restored.map_err(incomplete)?;
+    // Bans come after the limits file, whose `except` may protect some of their prefixes.
+    let warning = restore_bans(&bans, missing_bans).await;
+    reply.warnings.extend(warning.map_err(incomplete)?);
     info!(
         steps = reply.steps.len(),
         force,
@@ -65,9 +73,26 @@ pub(super) async fn restore(
     Ok(reply)
 }
 
+fn incomplete(error: impl Display) -> Status {
+    Status::internal(format!(
+        "{error}; the restore is incomplete, and a second one completes it"
+    ))
+}
+
+/// Stores bans. Returns a warning if some have found no room.
+async fn restore_bans(bans: &Bans, missing: Vec<Ban>) -> Result<Option<String>, ChangeError> {
+    let changes = missing.into_iter().map(Change::Put).collect();
+    let mut refused = 0;
+    for outcome in bans.store().change(changes).await {
+        refused += usize::from(outcome? == Outcome::Full);
+    }
+    Ok((refused > 0).then(|| format!("the fleet has no room for {refused} of the bans")))
+}
+
 /// Checks a backup, and compares it with the fleet.
 async fn plan(
     copy: &LocalCopy,
+    bans: &Bans,
     admin: &AdminService,
     backup: v1::Backup,
     is_forced: bool,
@@ -79,13 +104,13 @@ async fn plan(
             copy.fleet()
         )));
     }
-    let (_, fleet) = read_fleet(copy, admin).await?;
+    let (_, fleet) = read_fleet(copy, bans, admin).await?;
     // A large backup would delay the daemon's tick.
     let planned = spawn_blocking(move || {
         let contents = Contents::parse(&backup.znodes).map_err(Status::invalid_argument)?;
         Plan::new(
             &contents,
-            backup.taken_at_ms,
+            (backup.taken_at_ms, unix_ms()),
             &fleet,
             is_forced,
             splits::base,
@@ -166,6 +191,7 @@ const fn name(subject: Subject) -> &'static str {
         Subject::RequestsHistory => "requests_history",
         Subject::ApiKeys => "api_keys",
         Subject::Experiments => "experiments",
+        Subject::Bans => "bans",
         Subject::Other => "other",
     }
 }

@@ -21,6 +21,7 @@ use weir_tls::Role;
 
 use super::restore::restore;
 use crate::{
+    bans::Bans,
     requests::{LocalCopy, status},
     serve::{
         RequestSender,
@@ -37,26 +38,26 @@ const LIMITS_POLL_PERIOD: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct BackupsService {
     /// `None` on a host without ZooKeeper.
-    copy: Option<LocalCopy>,
+    copies: Option<(LocalCopy, Bans)>,
     admin: AdminService,
 }
 
 impl BackupsService {
-    /// Creates the gRPC server. Without a copy it refuses all calls.
+    /// Creates the gRPC server. Without the copies of a fleet's data it refuses all calls.
     #[must_use]
     pub fn server(
-        copy: Option<LocalCopy>,
+        copies: Option<(LocalCopy, Bans)>,
         request_sender: RequestSender,
         security: Security,
     ) -> BackupsServer<Self> {
         let admin = AdminService::new(request_sender, security);
-        BackupsServer::new(Self { copy, admin }).max_decoding_message_size(MAX_PART_BYTES)
+        BackupsServer::new(Self { copies, admin }).max_decoding_message_size(MAX_PART_BYTES)
     }
 
-    /// Returns the copy, if the caller may operate. Calls have no other way to it.
-    fn permitted<T>(&self, request: &Request<T>) -> Result<&LocalCopy, Status> {
+    /// Returns the copies, if the caller may operate. Calls have no other way to them.
+    fn permitted<T>(&self, request: &Request<T>) -> Result<&(LocalCopy, Bans), Status> {
         check_permission(request, Role::Operate)?;
-        self.copy.as_ref().ok_or_else(|| {
+        self.copies.as_ref().ok_or_else(|| {
             Status::failed_precondition(
                 "this host has no fleet, so it stores nothing in ZooKeeper; copy its limits file instead",
             )
@@ -72,8 +73,8 @@ impl Backups for BackupsService {
         &self,
         request: Request<v1::TakeBackupRequest>,
     ) -> Result<Response<Self::TakeStream>, Status> {
-        let copy = self.permitted(&request)?;
-        let (znodes, _) = read_fleet(copy, &self.admin).await?;
+        let (copy, bans) = self.permitted(&request)?;
+        let (znodes, _) = read_fleet(copy, bans, &self.admin).await?;
         info!(znodes = znodes.len(), "backup taken");
         let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let backup = v1::Backup {
@@ -90,12 +91,12 @@ impl Backups for BackupsService {
         &self,
         request: Request<Streaming<v1::RestoreRequest>>,
     ) -> Result<Response<v1::RestoreReply>, Status> {
-        let copy = self.permitted(&request)?.clone();
+        let (copy, bans) = self.permitted(&request)?.clone();
         let (metadata, extensions, parts) = request.into_parts();
         let mut request = Request::from_parts(metadata, extensions, receive(parts).await?);
         set_author(&mut request, |message| &mut message.author)?;
         // In a task of its own, a restore goes on if its client stops waiting.
-        let restored = tokio::spawn(restore(copy, self.admin.clone(), request)).await;
+        let restored = tokio::spawn(restore(copy, bans, self.admin.clone(), request)).await;
         let reply = restored.map_err(|error| Status::internal(error.to_string()))?;
         reply.map(Response::new)
     }
@@ -122,6 +123,7 @@ async fn receive(mut parts: Streaming<v1::RestoreRequest>) -> Result<v1::Restore
 /// ZooKeeper they would show an empty fleet.
 pub(super) async fn read_fleet(
     copy: &LocalCopy,
+    bans: &Bans,
     admin: &AdminService,
 ) -> Result<(Vec<v1::Znode>, Contents), Status> {
     let own = admin.status(Request::new(v1::StatusRequest {})).await?;
@@ -130,6 +132,7 @@ pub(super) async fn read_fleet(
     loop {
         let stored = copy.store().limits_version().await.map_err(status);
         if stored.as_ref().is_ok_and(|stored| stored.0 >= enforced) {
+            bans.store().recover().await.map_err(status)?;
             return copy.store().back_up().await.map_err(status);
         }
         if Instant::now() >= deadline {
@@ -153,7 +156,10 @@ mod tests {
     #[test]
     fn readers_neither_take_nor_restore_backups() {
         let admin = AdminService::new(tokio::sync::mpsc::channel(1).0, Security::Plain);
-        let service = BackupsService { copy: None, admin };
+        let service = BackupsService {
+            copies: None,
+            admin,
+        };
         let code = |request| service.permitted(&request).unwrap_err().code();
         assert_eq!(code(by_reader(())), Code::PermissionDenied);
         assert_eq!(code(Request::new(())), Code::FailedPrecondition);

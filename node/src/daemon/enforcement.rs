@@ -28,10 +28,9 @@ use super::{
     arms,
     lists::Lists,
     observation::Observation,
-    offenders::Offenders,
     state_file::{LocalTrial, StateFile},
 };
-use crate::{config::ManagementEntry, judging::PendingTallies, serve::Offender};
+use crate::judging::PendingTallies;
 use host::LocalHost;
 
 /// The limits that this host enforces.
@@ -71,6 +70,7 @@ impl Enforcement {
         let saved = state_file.policy();
         let saved = saved.and_then(|(version, text)| parse(scope, version, &text));
         let mut host = LocalHost::new(node, dataplane, state_file);
+        host.remove_offender_limit();
         Self {
             scope,
             limits: HostLimits::new(config, saved, &mut host, weir_loader::now()),
@@ -106,6 +106,11 @@ impl Enforcement {
     /// Returns the kernel's maps; `None` on a host without interfaces.
     pub const fn dataplane(&self) -> Option<&Dataplane> {
         self.host.dataplane.as_ref()
+    }
+
+    /// Returns the kernel's maps for the writes of bans, which do not depend on the policy.
+    pub(super) const fn dataplane_mut(&mut self) -> Option<&mut Dataplane> {
+        self.host.dataplane.as_mut()
     }
 
     /// Returns what the kernel holds of a limit. If that cannot be read, returns the whole budget.
@@ -208,22 +213,6 @@ impl Enforcement {
         self.limits.retry_preparation(&mut self.host);
     }
 
-    /// Records offenders that a gate has reported. A host without interfaces cannot drop them.
-    pub fn add_offenders(&mut self, offenders: Vec<Offender>, management: &[ManagementEntry]) {
-        if self.host.dataplane.is_some() {
-            for offender in offenders {
-                self.host
-                    .offenders
-                    .add(offender, management, weir_loader::now());
-            }
-        }
-    }
-
-    /// Lets the kernel drop the present offenders. Call it about once a second.
-    pub fn drop_offenders(&mut self) {
-        self.host.drop_offenders(self.limits.policy());
-    }
-
     /// Adds the packets that the kernel has counted for experiments. Call it about once a second.
     pub fn tally_arms(&mut self, tallies: &PendingTallies) {
         let Some(dataplane) = &mut self.host.dataplane else {
@@ -237,11 +226,6 @@ impl Enforcement {
             }
             Err(error) => error!(%error, "could not read the counts of experiments"),
         }
-    }
-
-    /// Returns the addresses that are dropped because of `drop_for`.
-    pub(super) const fn offenders(&self) -> &Offenders {
-        &self.host.offenders
     }
 
     /// Returns the saved policy, which a restart would activate.

@@ -68,11 +68,11 @@ impl View<'_> {
                 .map(|split| arms::explained(split, shows_arms.then_some(source)))
                 .collect(),
             management: self.managed_from(source),
-            bans: Vec::new(),
+            bans: self.bans.explain(source),
             offence: self
-                .enforcement
+                .bans
                 .offenders()
-                .find(source)
+                .find(source, now)
                 .map(|(prefix, offence)| v1::Offence {
                     source: prefix.to_string(),
                     limit: offence.limit.clone(),

@@ -27,8 +27,8 @@ pub(super) fn registries(discovered: &Discovered, text: &mut Exposition) {
     }
 }
 
-/// Adds the metrics of `drop_for`.
-pub(super) fn offenders(counts: OffenderCounts, text: &mut Exposition) {
+/// Adds the metrics of `drop_for`. `dropped` is the kernel's count of packets, if it could be read.
+pub(super) fn offenders(counts: OffenderCounts, dropped: Option<u64>, text: &mut Exposition) {
     text.gauge(
         "weir_offenders",
         "Addresses whose packets are dropped now because of drop_for.",
@@ -40,9 +40,9 @@ pub(super) fn offenders(counts: OffenderCounts, text: &mut Exposition) {
         "Offenders that gates have reported, by outcome.",
     );
     for (outcome, count) in [
-        ("accepted", counts.accepted),
-        ("protected", counts.protected),
-        ("too_many", counts.too_many),
+        ("accepted", counts.reports.accepted),
+        ("protected", counts.reports.protected),
+        ("too_many", counts.reports.too_many),
     ] {
         reports.sample(&[("outcome", outcome)], count);
     }
@@ -51,5 +51,7 @@ pub(super) fn offenders(counts: OffenderCounts, text: &mut Exposition) {
         Kind::Counter,
         "Packets dropped because of drop_for.",
     );
-    packets.sample(&[], counts.packets);
+    if let Some(dropped) = dropped {
+        packets.sample(&[], dropped);
+    }
 }

@@ -16,8 +16,8 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::{
-    coordination::LeaderView, experiment_metrics, gateway_metrics, offenders::OffenderCounts,
-    outages::OutageCounts, view::View,
+    bans::BanMetrics, coordination::LeaderView, experiment_metrics, gateway_metrics,
+    offenders::OffenderCounts, outages::OutageCounts, view::View,
 };
 use crate::attachment::Attachments;
 
@@ -83,6 +83,7 @@ pub(super) struct Snapshot {
     discovered: Discovered,
     experiments: Vec<(Record, Option<Report>)>,
     offenders: OffenderCounts,
+    bans: BanMetrics,
 }
 
 impl Snapshot {
@@ -124,7 +125,8 @@ impl Snapshot {
             clock_error: view.clock.error(),
             discovered,
             experiments,
-            offenders: enforcement.offenders().counts,
+            offenders: view.bans.offenders().counts(weir_loader::now()),
+            bans: view.bans.metrics(),
         }
     }
 
@@ -137,8 +139,11 @@ impl Snapshot {
         if let Some(key_table) = self.key_table {
             Self::table(key_table, &mut text);
             self.grants(&mut text);
-            gateway_metrics::offenders(self.offenders, &mut text);
+            let counters = self.counters.as_ref();
+            let dropped = counters.map(|counters| counters.totals.offender_packets);
+            gateway_metrics::offenders(self.offenders, dropped, &mut text);
         }
+        self.bans.write(&mut text);
         gateway_metrics::registries(&self.discovered, &mut text);
         experiment_metrics::add(&self.experiments, &mut text);
         self.fleet(&mut text);

@@ -4,6 +4,7 @@
 mod alone;
 mod apply;
 mod arms;
+mod bans;
 mod clock;
 mod coordination;
 mod enforcement;
@@ -47,6 +48,7 @@ use weir_coord::{
 use weir_coord_core::{member::HostUpdate, trial::Countdown};
 use weir_model::{
     Incarnation,
+    ban::BANS_LEVEL,
     message::{FromNode, ToNode},
 };
 use weir_proto::admin::v1;
@@ -60,11 +62,13 @@ pub use view::NodeInfo;
 
 use crate::{
     attachment::{AttachmentError, Attachments},
+    bans::Bans,
     experiments::Follower,
     judging::{Judging, PendingTallies},
     requests::LocalCopy,
     serve::{DaemonRequest, Leader, Reply, gate::Leases},
 };
+use bans::BanWriter;
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
 use metrics::{Snapshot, TickTimes};
 use outages::OutageTracker;
@@ -83,6 +87,7 @@ pub struct Daemon {
     enforcement: Enforcement,
     coordination: Coordination,
     attachments: Attachments,
+    bans: BanWriter,
     /// `None` on a host alone.
     gates: Option<Leases>,
     /// `None` on a host alone.
@@ -123,6 +128,7 @@ enum DaemonEvent {
     FromNode(FromNode),
     ToNode(ToNode),
     Request(DaemonRequest),
+    Bans,
     ClockCheck,
     Stop,
 }
@@ -132,12 +138,14 @@ impl Daemon {
     #[must_use]
     pub fn new(
         node_info: NodeInfo,
-        enforcement: Enforcement,
+        mut enforcement: Enforcement,
         coordination: Coordination,
         attachments: Attachments,
+        bans: Bans,
     ) -> Self {
         let ticks = TickTimes::default();
         let mut daemon = Self {
+            bans: BanWriter::new(bans, enforcement.dataplane_mut()),
             node_info,
             enforcement,
             coordination,
@@ -225,6 +233,7 @@ impl Daemon {
                 Some(message) = next_inbound(&mut inputs.inbound) => DaemonEvent::FromNode(message),
                 Some(message) = next_message(&mut self.coordination) => DaemonEvent::ToNode(message),
                 Some(request) = inputs.requests.recv() => DaemonEvent::Request(request),
+                () = self.bans.due() => DaemonEvent::Bans,
                 () = sleep(CLOCK_CHECK_PERIOD) => DaemonEvent::ClockCheck,
             };
             self.handle(event)?;
@@ -241,11 +250,11 @@ impl Daemon {
         match event {
             DaemonEvent::Tick => {
                 self.tick();
+                self.bans.step(self.enforcement.dataplane_mut());
                 if self.last_maintenance.elapsed() >= MAINTENANCE_PERIOD {
                     self.last_maintenance = Instant::now();
                     self.save_memory();
                     self.enforcement.retry_persisting();
-                    self.enforcement.drop_offenders();
                     self.enforcement.tally_arms(&self.tallies);
                     self.attachments.check()?;
                 }
@@ -264,6 +273,7 @@ impl Daemon {
             }
             DaemonEvent::ToNode(message) => self.receive(message),
             DaemonEvent::Request(request) => self.handle_request(request),
+            DaemonEvent::Bans => self.bans.step(self.enforcement.dataplane_mut()),
             DaemonEvent::ClockCheck => {}
             DaemonEvent::Stop => self.coordination.begin_stop(now),
         }
@@ -271,6 +281,8 @@ impl Daemon {
         while let Some(message) = self.coordination.poll_message() {
             self.receive(message);
         }
+        self.bans
+            .follow_policy(&mut self.enforcement, &self.node_info.management);
         Ok(())
     }
 
@@ -392,6 +404,7 @@ impl Daemon {
             coordination: &self.coordination,
             clock: &self.clock,
             traffic_history: &self.traffic_history,
+            bans: &self.bans,
         }
     }
 
@@ -450,9 +463,21 @@ impl Daemon {
             DaemonRequest::Ready(reply_to) => {
                 let _ = reply_to.send(self.readiness());
             }
-            DaemonRequest::Drop(offenders) => self
-                .enforcement
-                .add_offenders(offenders, &self.node_info.management),
+            DaemonRequest::Drop(offenders) => {
+                if let Some(dataplane) = self.enforcement.dataplane_mut() {
+                    self.bans.add_offenders(offenders, dataplane);
+                }
+            }
+            DaemonRequest::Release(prefixes, reply_to) => {
+                let dataplane = self.enforcement.dataplane_mut();
+                let released = dataplane.map(|maps| self.bans.release_offenders(&prefixes, maps));
+                let _ = reply_to.send(released.unwrap_or_default());
+            }
+            DaemonRequest::WithoutBans(reply_to) => {
+                let live = self.coordination.fleet().map_or(&[][..], Fleet::live);
+                let old = live.iter().filter(|live| live.record.reads < BANS_LEVEL);
+                let _ = reply_to.send(old.map(|live| live.record.name.clone()).collect());
+            }
             DaemonRequest::Metrics(reply_to) => {
                 let snapshot = Snapshot::take(
                     &self.view(),

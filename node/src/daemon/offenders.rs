@@ -1,32 +1,19 @@
 //! The addresses whose packets this host drops for a time, because a request limit has `drop_for`.
 //!
-//! The kernel has them as the sources of one more limit, after those of the policy. Its grant is empty, and it fails
-//! open when that ends. So no packet pays for it while there are no offenders, and the drops end without the daemon.
+//! The kernel has them in the maps of bans, so a drop lasts until its end also without the daemon. They never
+//! reach the store of bans: a gate parses hostile input, and must not ban for the fleet.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr};
 
-use tracing::{error, info};
-use weir_loader::{Dataplane, DataplaneError, GrantRequest};
-use weir_model::{
-    Amount, Limit, LimitId, Nanos, Policy, Scale,
-    policy::{Match, OnExpiry},
-    prefix::Prefix,
-};
+use weir_loader::Dataplane;
+use weir_model::{Nanos, ban::MAX_LENGTH_V6, prefix::Prefix};
 
-use crate::{config::ManagementEntry, serve::Offender};
+use crate::{bans::Protection, serve::Offender};
 
-/// The name of the kernel's limit. No limit of a file can have it.
-const LIMIT_NAME: &str = "drop_for";
 /// Maximum number of offenders. Further ones are only refused by the gate.
 const MAX_OFFENDERS: usize = 4_096;
-/// Time for which the drops outlive the daemon.
-const LEASE: Duration = Duration::from_secs(3);
-/// Each change writes the whole policy. The pause before the next one is this many times as long as that took.
-const PAUSE_FACTOR: u32 = 20;
-/// Maximum length of that pause. One stall of the host must not keep new offenders out for long.
-const MAX_PAUSE: Duration = Duration::from_secs(10);
-/// The pause after a change that failed.
-const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// Stands for the limit of an offence from before the daemon's start, since the kernel has no names.
+const UNKNOWN_LIMIT: &str = "(unknown)";
 
 /// The reason and the end of a drop.
 #[derive(Clone, Debug)]
@@ -38,165 +25,121 @@ pub(super) struct Offence {
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Offenders {
+    /// Some of them may have ended.
     known: BTreeMap<Prefix, Offence>,
-    /// The sources of the kernel's limit, as long as it has one.
-    loaded: Vec<Prefix>,
-    next_change: Nanos,
-    /// The kernel's count of dropped packets at the latest reading.
-    reading: u64,
-    pub(super) counts: OffenderCounts,
+    reports: ReportCounts,
 }
 
-/// Numbers for metrics.
+/// The numbers of reported offenders, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct OffenderCounts {
-    /// Offenders that are dropped now.
-    pub(super) current: usize,
+pub(super) struct ReportCounts {
     pub(super) accepted: u64,
-    /// Offenders within `management`.
+    /// Offenders within `management` or `except`.
     pub(super) protected: u64,
     /// Offenders beyond [`MAX_OFFENDERS`].
     pub(super) too_many: u64,
-    pub(super) packets: u64,
+}
+
+/// Numbers for metrics.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OffenderCounts {
+    /// Offenders that are dropped now.
+    pub(super) current: usize,
+    pub(super) reports: ReportCounts,
 }
 
 impl Offenders {
-    /// Records an offender, unless its prefix overlaps one of `management`.
-    pub(super) fn add(&mut self, offender: Offender, management: &[ManagementEntry], now: Nanos) {
-        let prefix = prefix_of(offender.address);
-        // An entry for all sources protects its ports only.
-        let mut protected = management
-            .iter()
-            .flat_map(|entry| &entry.from)
-            .filter(|from| from.length() > 0);
-        if protected.any(|from| from.contains(prefix) || prefix.contains(*from)) {
-            self.counts.protected += 1;
-        } else if self.known.len() >= MAX_OFFENDERS && !self.known.contains_key(&prefix) {
-            self.counts.too_many += 1;
-        } else {
-            self.counts.accepted += 1;
-            let until = now + offender.drop_for;
-            // The longer one of two drops counts.
-            if self
-                .known
-                .get(&prefix)
-                .is_none_or(|known| known.until < until)
-            {
-                self.known.insert(
-                    prefix,
-                    Offence {
-                        limit: offender.limit,
-                        until,
-                    },
-                );
-            }
+    /// Takes over the offenders that an earlier daemon has left in the kernel.
+    pub(super) fn held_by(dataplane: &Dataplane) -> Self {
+        let held = dataplane.bans().iter();
+        let held = held.filter(|(_, ends)| ends.offence != Nanos::ZERO);
+        let known = held.map(|(prefix, ends)| {
+            let offence = Offence {
+                limit: UNKNOWN_LIMIT.to_owned(),
+                until: ends.offence,
+            };
+            (*prefix, offence)
+        });
+        Self {
+            known: known.collect(),
+            reports: ReportCounts::default(),
         }
+    }
+
+    /// Records an offender unless it is protected. Returns its prefix and its end if the kernel needs them.
+    pub(super) fn add(
+        &mut self,
+        offender: Offender,
+        protection: &Protection,
+        now: Nanos,
+    ) -> Option<(Prefix, Nanos)> {
+        let prefix = prefix_of(offender.address);
+        let known = self.known.get(&prefix);
+        if protection.of(prefix).is_some() {
+            self.reports.protected += 1;
+            return None;
+        }
+        if known.is_none() && self.known.len() >= MAX_OFFENDERS {
+            self.reports.too_many += 1;
+            return None;
+        }
+        self.reports.accepted += 1;
+        let until = now + offender.drop_for;
+        // The longer one of two drops counts.
+        if known.is_some_and(|known| known.until >= until) {
+            return None;
+        }
+        let limit = offender.limit;
+        self.known.insert(prefix, Offence { limit, until });
+        Some((prefix, until))
+    }
+
+    /// Makes room for new offenders. The loader removes ended entries from the kernel by itself.
+    pub(super) fn forget_ended(&mut self, now: Nanos) {
+        self.known.retain(|_, offence| offence.until > now);
+    }
+
+    /// Ends the drops of some offenders, and returns them.
+    pub(super) fn release(
+        &mut self,
+        is_selected: impl Fn(Prefix) -> bool,
+        dataplane: &mut Dataplane,
+    ) -> Vec<(Prefix, Offence)> {
+        let released = Vec::from_iter(self.known.extract_if(.., |prefix, _| is_selected(*prefix)));
+        for (prefix, _) in &released {
+            dataplane.set_offence(*prefix, Nanos::ZERO);
+        }
+        released
     }
 
     /// Returns the prefix and the reason for which the kernel drops an address.
-    pub(super) fn find(&self, address: IpAddr) -> Option<(&Prefix, &Offence)> {
+    pub(super) fn find(&self, address: IpAddr, now: Nanos) -> Option<(&Prefix, &Offence)> {
         let found = self.known.get_key_value(&prefix_of(address));
-        found.filter(|(prefix, _)| self.loaded.binary_search(prefix).is_ok())
+        found.filter(|(_, offence)| offence.until > now)
     }
 
-    /// Brings the kernel up to date. Call it about once a second. Returns true if it has written the policy, which
-    /// `active` returns with the prefixes of its lists.
-    pub(super) fn enforce(
-        &mut self,
-        dataplane: &mut Dataplane,
-        active: impl FnOnce() -> Option<Policy>,
-        now: Nanos,
-    ) -> bool {
-        self.known.retain(|_, offence| offence.until > now);
-        let reading = dropped_packets(dataplane);
-        self.counts.packets += reading.unwrap_or_default().saturating_sub(self.reading);
-        // A new policy removes the limit, and an earlier daemon may have left one.
-        if reading.is_none() {
-            self.loaded.clear();
-        }
-        let is_current =
-            self.known.keys().eq(&self.loaded) && reading.is_none() == self.known.is_empty();
-        let policy = (!is_current && now >= self.next_change)
-            .then(active)
-            .flatten();
-        let is_written = policy.is_some();
-        if let Some(policy) = policy {
-            let pause = match self.load(dataplane, policy) {
-                Ok(()) => MAX_PAUSE.min((weir_loader::now() - now) * PAUSE_FACTOR),
-                Err(error) => {
-                    error!(%error, "cannot change the addresses that `drop_for` drops; will retry");
-                    RETRY_PAUSE
-                }
-            };
-            self.next_change = now + pause;
-        }
-        self.reading = dropped_packets(dataplane).unwrap_or_default();
-        self.counts.current = self.loaded.len();
-        self.renew(dataplane);
-        is_written
-    }
-
-    fn load(
-        &mut self,
-        dataplane: &mut Dataplane,
-        mut policy: Policy,
-    ) -> Result<(), DataplaneError> {
-        let sources: Vec<Prefix> = self.known.keys().copied().collect();
-        // Without sources it would match every packet.
-        let limit = (!sources.is_empty()).then(|| Limit {
-            matches: Match {
-                from: sources.clone(),
-                ..Match::default()
-            },
-            on_expiry: OnExpiry::Open,
-            ..Limit::strict(LIMIT_NAME, Scale { fraction_bits: 0 }, Amount::ZERO)
-        });
-        policy.limits = policy.limits.into_iter().chain(limit).collect();
-        dataplane.activate(&policy, dataplane.active_policy())?;
-        info!(
-            offenders = sources.len(),
-            "changed the addresses that `drop_for` drops"
-        );
-        self.loaded = sources;
-        Ok(())
-    }
-
-    fn renew(&self, dataplane: &mut Dataplane) {
-        let ends = self
-            .loaded
-            .iter()
-            .filter_map(|prefix| self.known.get(prefix));
-        let Some(last) = ends.map(|offence| offence.until).max() else {
-            return;
-        };
-        let nothing = GrantRequest {
-            limit: LimitId::of(LIMIT_NAME),
-            amount: Amount::ZERO,
-            floor: Amount::ZERO,
-            expires: last.min(weir_loader::now() + LEASE),
-        };
-        if let Err(error) = dataplane.install(&[nothing]) {
-            error!(%error, "could not renew the drops of `drop_for`");
+    pub(super) fn counts(&self, now: Nanos) -> OffenderCounts {
+        let lasting = self.known.values().filter(|offence| offence.until > now);
+        OffenderCounts {
+            current: lasting.count(),
+            reports: self.reports,
         }
     }
-}
-
-/// Returns the number of packets that the kernel's limit has dropped; `None` if there is no such limit.
-fn dropped_packets(dataplane: &Dataplane) -> Option<u64> {
-    let counted = dataplane.count(LimitId::of(LIMIT_NAME)).ok()??;
-    Some(counted.counters.over_limit.packets)
 }
 
 /// Returns the prefix that gates count as one address.
-fn prefix_of(address: IpAddr) -> Prefix {
+pub(super) fn prefix_of(address: IpAddr) -> Prefix {
     let address = address.to_canonical();
-    let length = if address.is_ipv4() { 32 } else { 64 };
+    let length = if address.is_ipv4() { 32 } else { MAX_LENGTH_V6 };
     Prefix::containing(address, length).expect("the length fits the family")
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::config::ManagementEntry;
 
     fn offender(address: IpAddr) -> Offender {
         Offender {
@@ -215,6 +158,7 @@ mod tests {
             protocols: Vec::new(),
             from: from.into(),
         }];
+        let protection = Protection::new(&[], &management);
         let mut offenders = Offenders::default();
         for address in [
             "192.0.2.7",
@@ -223,12 +167,12 @@ mod tests {
             "198.51.100.7",
             "2001:db8:0:1::9",
         ] {
-            offenders.add(offender(address.parse().unwrap()), &management, Nanos::ZERO);
+            offenders.add(offender(address.parse().unwrap()), &protection, Nanos::ZERO);
         }
         let known: Vec<String> = offenders.known.keys().map(Prefix::to_string).collect();
         assert_eq!(known, ["198.51.100.7/32", "2001:db8:0:1::/64"]);
         assert_eq!(
-            (offenders.counts.accepted, offenders.counts.protected),
+            (offenders.reports.accepted, offenders.reports.protected),
             (2, 3)
         );
     }
@@ -237,10 +181,14 @@ mod tests {
     fn offenders_are_bounded() {
         let mut offenders = Offenders::default();
         for number in (0..=MAX_OFFENDERS as u32).chain([0]) {
-            offenders.add(offender(IpAddr::V4(number.into())), &[], Nanos::ZERO);
+            offenders.add(
+                offender(IpAddr::V4(number.into())),
+                &Protection::default(),
+                Nanos::ZERO,
+            );
         }
         assert_eq!(
-            (offenders.known.len(), offenders.counts.too_many),
+            (offenders.known.len(), offenders.reports.too_many),
             (MAX_OFFENDERS, 1)
         );
     }

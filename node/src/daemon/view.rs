@@ -16,6 +16,7 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::{
+    bans::BanWriter,
     clock::HostClock,
     coordination::{Coordination, LeaderView, MEMBER_REPORT_TIMEOUT},
     enforcement::Enforcement,
@@ -53,6 +54,8 @@ pub(super) struct View<'a> {
     pub(super) clock: &'a HostClock,
     /// The history of traffic.
     pub(super) traffic_history: &'a TrafficHistory,
+    /// The bans and the offenders.
+    pub(super) bans: &'a BanWriter,
 }
 
 /// Maximum number of rows about pending members in a reply, over all limits. Each takes up to 100 bytes. Beyond

@@ -1,4 +1,4 @@
-//! Sends the document and the keys to the gates of this host.
+//! Sends the document, the keys and the bans to the gates of this host.
 
 use std::sync::Arc;
 
@@ -12,16 +12,20 @@ use weir_proto::gate::v1::{
 };
 
 use super::copy::LocalCopy;
+use crate::bans::{BanFeed, Bans};
 
 /// The gRPC service.
 #[derive(Debug)]
-pub struct FeedService(LocalCopy);
+pub struct FeedService {
+    copy: LocalCopy,
+    bans: Bans,
+}
 
 impl FeedService {
     /// Creates the gRPC server.
     #[must_use]
-    pub fn server(copy: LocalCopy) -> FeedServer<Self> {
-        FeedServer::new(Self(copy))
+    pub fn server(copy: LocalCopy, bans: Bans) -> FeedServer<Self> {
+        FeedServer::new(Self { copy, bans })
     }
 }
 
@@ -31,14 +35,15 @@ impl Feed for FeedService {
 
     async fn follow(
         &self,
-        _: Request<FeedRequest>,
+        request: Request<FeedRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         // While an update waits for a slow gate, later changes merge into one.
         let (sender, updates) = mpsc::channel(1);
-        let copy = self.0.clone();
+        let copy = self.copy.clone();
+        let bans = request.get_ref().wants_bans.then(|| self.bans.clone());
         tokio::spawn(async move {
             tokio::select! {
-                _ = send_changes(copy, &sender) => {}
+                _ = send_changes(copy, bans, &sender) => {}
                 () = sender.closed() => {}
             }
         });
@@ -48,23 +53,32 @@ impl Feed for FeedService {
 
 async fn send_changes(
     mut copy: LocalCopy,
+    bans: Option<Bans>,
     sender: &mpsc::Sender<Result<FeedUpdate, Status>>,
 ) -> Option<()> {
     copy.keys.wait_for(Option::is_some).await.ok()?;
+    let mut bans = BanFeed::open(bans).await;
     let (mut sent_keys, mut sent_document) = (None, None);
     loop {
         let permit = sender.reserve().await.ok()?;
         let keys = unsent(&copy.keys.borrow_and_update(), &mut sent_keys);
         let document = unsent(&copy.document.borrow_and_update(), &mut sent_document);
-        permit.send(Ok(FeedUpdate {
+        let update = FeedUpdate {
             keys: keys.map(|all| all.keys.iter().map(line).collect()),
             document: document.map(|document| FeedDocument {
                 version: document.stored.version.0,
                 text: document.stored.text.clone(),
             }),
-            ban_shards: Vec::new(),
-        }));
-        copy.changed().await.then_some(())?;
+            ban_shards: bans.take_unsent().await,
+        };
+        match update == FeedUpdate::default() {
+            true => drop(permit),
+            false => permit.send(Ok(update)),
+        }
+        tokio::select! {
+            is_running = copy.changed() => is_running.then_some(())?,
+            () = bans.changed() => {}
+        }
     }
 }
 

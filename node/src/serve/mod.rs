@@ -16,6 +16,7 @@ mod request_limiter;
 pub mod sockets;
 pub(crate) mod versions;
 
+pub(crate) use request::ask;
 pub use request::{
     DaemonRequest, ExperimentsReply, Leader, MAX_WAITING_REQUESTS, Offender, Reply, RequestSender,
     TimeLine,

@@ -1,10 +1,10 @@
 //! Requests to the daemon's loop, and its replies.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use tokio::sync::{mpsc, oneshot};
 use weir_experiment::Report;
-use weir_model::{NodeId, experiment::Record};
+use weir_model::{NodeId, experiment::Record, prefix::Prefix};
 use weir_proto::admin::v1;
 
 /// Maximum number of requests that wait for the daemon. Further callers wait to send theirs.
@@ -58,6 +58,10 @@ pub enum DaemonRequest {
     Experiments(oneshot::Sender<ExperimentsReply>),
     /// Drop the packets of these addresses for a time.
     Drop(Vec<Offender>),
+    /// End the drops of the offenders with these prefixes, and list them.
+    Release(BTreeSet<Prefix>, oneshot::Sender<Vec<v1::Ban>>),
+    /// Get the names of the running members that are too old to enforce bans.
+    WithoutBans(oneshot::Sender<Vec<String>>),
     /// Get the metrics.
     Metrics(oneshot::Sender<String>),
     /// Check that the daemon's loop runs.
@@ -117,7 +121,7 @@ pub enum Reply<T> {
 pub type RequestSender = mpsc::Sender<DaemonRequest>;
 
 /// Sends a request and waits for the reply; `None` if the daemon has ended.
-pub(super) async fn ask<T>(
+pub(crate) async fn ask<T>(
     request_sender: RequestSender,
     request: impl FnOnce(oneshot::Sender<T>) -> DaemonRequest,
 ) -> Option<T> {

@@ -3,12 +3,13 @@
 use std::{
     io::{self, Write as _},
     os::unix::net::{UnixListener, UnixStream},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
 };
 
 use anyhow::{Context as _, bail};
+use nix::unistd::gethostname;
 use tokio::{
     sync::{mpsc, oneshot},
     time::interval,
@@ -18,7 +19,7 @@ use weir_coord::grpc::Security;
 use weir_coord_core::timing::Timing;
 use weir_loader::{Clock, Dataplane, LoadOptions, Sizes};
 use weir_model::{NodeId, PolicyVersion, file::Scope};
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, bans::check_label};
 
 use super::{
     descriptors,
@@ -31,6 +32,7 @@ use super::{
 };
 use crate::{
     attachment::Attachments,
+    bans::{BanHost, Bans},
     config::{self, XdpMode},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
     privileges::Unprivileged,
@@ -108,14 +110,14 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
     let ended = match supervise::split() {
         Ok(ProcessRole::Child(parent_watch)) => {
             // The parent process removes the directory.
-            let _directory = state.keep();
+            let directory = state.keep();
             std::mem::forget(unlink);
             user.drop_privileges()?;
             let ticking = enforce(
                 how,
                 node,
                 dataplane,
-                state_file,
+                (&directory, state_file),
                 socket,
                 parent_watch,
                 from_parent,
@@ -145,7 +147,7 @@ async fn enforce(
     how: &Alone,
     node: NodeId,
     dataplane: Dataplane,
-    state_file: StateFile,
+    (state_dir, state_file): (&Path, StateFile),
     socket: UnixListener,
     parent_watch: ParentWatch,
     changes: UnixStream,
@@ -163,12 +165,21 @@ async fn enforce(
     if enforcement.policy().is_none() {
         bail!("the kernel refused this policy; see above");
     }
+    let host_name = gethostname().unwrap_or_default();
+    let name = host_name.to_str().filter(|name| check_label(name).is_ok());
+    let host = BanHost {
+        fleet: &how.interface,
+        name: name.unwrap_or(&how.interface),
+        state_dir,
+        management: &config::default_management(&[]),
+    };
+    let bans = Bans::start(host, None, enforcement.inherited_bans()).await;
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);
     serve_locally(
         socket,
         request_sender.clone(),
         Security::Plain,
-        None,
+        (None, bans.clone()),
         GateRelay::default(),
     )?;
     how.limits.apply_changes(changes, request_sender.clone());
@@ -187,7 +198,7 @@ async fn enforce(
         timing: Timing::DEFAULT,
         embedded: None,
     };
-    let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments);
+    let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments, bans);
     let mut inputs = Inputs {
         ticks: Ticks::new(Timing::DEFAULT.tick).context("no timer")?,
         events: None,

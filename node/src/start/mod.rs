@@ -37,6 +37,7 @@ use systemd::NeedsOperator;
 use crate::traces::Exporter;
 use crate::{
     attachment::Attachments,
+    bans::{BanHost, Bans},
     config::{Coordinator, GrpcSettings, NodeConfig},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, Ticks},
     judging::{Judging, PendingTallies},
@@ -156,6 +157,13 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     };
     weir_durable::remove_leftovers(&config.state_dir);
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
+    let host = BanHost {
+        fleet: &config.fleet,
+        name: &config.node.name,
+        state_dir: &config.state_dir,
+        management: &config.management,
+    };
+    let bans = Bans::start(host, store.clone(), enforcement.inherited_bans()).await;
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
     let relay = GateRelay::default();
     let tunnels = Tunnels::new(request_sender.clone(), security.clone());
@@ -166,7 +174,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         sockets.local,
         request_sender.clone(),
         security.clone(),
-        copy.clone(),
+        (copy.clone(), bans.clone()),
         relay.clone(),
     )?;
     let locks = ensemble.clone().zip(session.as_ref());
@@ -215,7 +223,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 streams.clone(),
                 request_sender.clone(),
                 security.clone(),
-                copy.clone(),
+                (copy.clone(), bans.clone()),
                 (relay.clone(), tunnels.clone()),
                 tallies.clone(),
             )?;
@@ -251,7 +259,13 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         ),
     };
     let advertise = node_info.address.clone();
-    let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments);
+    let mut daemon = Daemon::new(
+        node_info,
+        enforcement,
+        coordination,
+        attachments,
+        bans.clone(),
+    );
     if let Some(judging) = judging {
         daemon.set_judging(judging);
     }
@@ -265,7 +279,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
             serve_gates(
                 listener,
                 &leases,
-                copy,
+                (copy, bans),
                 discovered,
                 request_sender,
                 relay,

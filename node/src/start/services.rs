@@ -15,6 +15,7 @@ use weir_coord::{
 
 use crate::{
     backup::BackupsService,
+    bans::{Bans, BansService},
     experiments::ExperimentsService,
     judging::{PendingTallies, TalliesService},
     requests::{FeedService, LocalCopy, RequestsService, services_of},
@@ -49,7 +50,7 @@ pub(super) fn serve_locally(
     listener: UnixListener,
     request_sender: RequestSender,
     security: Security,
-    copy: Option<LocalCopy>,
+    (copy, bans): (Option<LocalCopy>, Bans),
     relay: GateRelay,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
@@ -67,10 +68,11 @@ pub(super) fn serve_locally(
                 security.clone(),
             ))
             .add_service(BackupsService::server(
-                copy.clone(),
+                copy.clone().map(|copy| (copy, bans.clone())),
                 request_sender.clone(),
                 security.clone(),
             ))
+            .add_service(BansService::server(bans, request_sender.clone()))
             .add_service(AdminService::server(request_sender, security))
             .add_service(RequestsService::server(copy));
         let incoming = UnixListenerStream::new(listener);
@@ -98,7 +100,7 @@ pub(super) fn serve_locks(listener: UnixListener, locks: LocksService) -> anyhow
 pub(super) fn serve_gates(
     listener: UnixListener,
     leases: &Leases,
-    copy: LocalCopy,
+    (copy, bans): (LocalCopy, Bans),
     discovered: watch::Receiver<Discovered>,
     request_sender: RequestSender,
     relay: GateRelay,
@@ -113,7 +115,7 @@ pub(super) fn serve_gates(
         .add_service(EndpointsService::server(discovered))
         .add_service(ExperimentFeedService::server(copy.experiments()))
         .add_service(OffendersService::server(copy.document(), request_sender))
-        .add_service(FeedService::server(copy));
+        .add_service(FeedService::server(copy, bans));
     tokio::spawn(async move {
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = services.serve_with_incoming(incoming).await {
@@ -165,7 +167,7 @@ pub(super) fn serve_fleet(
     streams: Streams,
     request_sender: RequestSender,
     security: Security,
-    copy: Option<LocalCopy>,
+    (copy, bans): (Option<LocalCopy>, Bans),
     (relay, tunnels): (GateRelay, Tunnels),
     tallies: PendingTallies,
 ) -> anyhow::Result<Inbound> {
@@ -191,10 +193,11 @@ pub(super) fn serve_fleet(
                 security.clone(),
             ))
             .add_service(BackupsService::server(
-                copy.clone(),
+                copy.clone().map(|copy| (copy, bans.clone())),
                 request_sender.clone(),
                 security.clone(),
             ))
+            .add_service(BansService::server(bans, request_sender.clone()))
             .add_service(AdminService::server(request_sender, security.clone()))
             .add_service(RequestsService::server(copy));
         let incoming = grpc::incoming(listener, security);

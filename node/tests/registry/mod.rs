@@ -4,4 +4,4 @@ mod changes;
 mod formats;
 mod offenders;
 mod registration;
-mod support;
+pub(crate) mod support;

@@ -9,7 +9,10 @@ use weir_proto::{
 use weir_testkit::{Options, Ran, ZooKeeperServer, wait_until};
 
 use super::support::{apply, get, orders, serve, start_gate, weir};
-use crate::daemon_support::{Daemon, Host, ask};
+use crate::{
+    bans::support::Operator,
+    daemon_support::{Daemon, Host, ask},
+};
 
 const LIMITS: &str = r#"
 [[limit]]
@@ -115,12 +118,12 @@ impl Testbed {
 }
 
 #[test]
-fn a_persistent_offender_is_dropped_until_the_daemon_ends() {
+fn a_persistent_offender_is_dropped_also_without_the_daemon() {
     let testbed = Testbed::start();
     let host = &testbed.host;
     let listen = host.socket_address(8080);
     let [enter, namespace] = host.wrapper();
-    let _gate = start_gate(&[&enter, &namespace], &host.path(""), listen);
+    let gate = start_gate(&[&enter, &namespace], &host.path(""), listen);
     let status = || get(listen, Duration::from_millis(500));
     wait_until("the gate refuses", || matches!(status(), Ok((429, _))));
     assert!(!testbed.is_dropped());
@@ -146,9 +149,16 @@ fn a_persistent_offender_is_dropped_until_the_daemon_ends() {
     wait_until("the drop continues beside a new policy", || {
         has_policy() && testbed.is_dropped()
     });
-    testbed.daemon.signal(libc::SIGKILL);
-    wait_until("the drop ends without the daemon", || host.flood(10) == 10);
-    assert!(host.is_attached());
+    drop(gate);
+    drop(testbed.daemon);
+    assert_eq!(host.flood(10), 0);
+
+    let daemon = host.start(&host.path("node.toml"));
+    daemon.wait_for_log("leading");
+    assert_eq!(host.flood(10), 0);
+    let unbanned = Operator::of(host).unban(&testbed.client, None);
+    assert_eq!(unbanned.removed[0].origin, "(drop_for)");
+    assert_eq!(host.flood(10), 10);
 }
 
 #[test]
@@ -175,7 +185,6 @@ fn drops_end_by_themselves_and_spare_others() {
         testbed.report(&testbed.client, "brief");
         testbed.is_dropped()
     });
-    // Packets also pass while the daemon is late with the renewal of all drops.
     wait_until("only its drop ends", || {
         testbed.host.flood(10) == 10 && testbed.metric("weir_offenders") == 2
     });

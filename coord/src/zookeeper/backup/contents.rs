@@ -6,7 +6,10 @@ use weir_coord_core::trial::Trial;
 use weir_model::{PolicyVersion, experiment::Record, requests::ApiKey};
 use weir_proto::{admin::v1::Znode, partitions::decode_table};
 
-use super::tree::{HIGHEST_FENCE, is_left_out};
+use super::{
+    bans::BanTable,
+    tree::{HIGHEST_FENCE, is_left_out},
+};
 use crate::locks::MAX_SAVED_FENCE;
 use crate::zookeeper::{
     active_policy::ActivePolicy,
@@ -34,6 +37,7 @@ pub struct Contents {
     pub(super) experiments_age: Age,
     /// The results of experiments by name.
     pub(super) results: BTreeMap<String, Vec<u8>>,
+    pub(super) bans: BanTable,
     /// The seed of the partition table.
     pub(super) seed: Option<[u64; 2]>,
     /// A fence above all that locks had; 0 in a backup of an older release.
@@ -140,6 +144,8 @@ impl Contents {
             (_, path::EXPERIMENT_RESULTS) => {
                 drop(self.results.insert(name.to_owned(), data.clone()))
             }
+            (path::BANS, _) => self.bans.set_directory(znode),
+            (_, path::BANS) => self.bans.add(znode),
             (HIGHEST_FENCE, _) => {
                 self.highest_fence = parse(data).ok().filter(|fence| *fence <= MAX_SAVED_FENCE)?;
             }

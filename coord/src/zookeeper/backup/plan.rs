@@ -13,6 +13,7 @@ use weir_model::{
 
 use super::contents::{Contents, Stored, Versions};
 use crate::zookeeper::{
+    Ban,
     origin::Origin,
     path,
     policy::{HISTORY_MAX, json},
@@ -34,6 +35,8 @@ pub enum Subject {
     ApiKeys,
     /// The records of experiments.
     Experiments,
+    /// Bans that have not ended.
+    Bans,
     /// All other znodes.
     Other,
 }
@@ -56,7 +59,7 @@ pub struct Step {
     pub subject: Subject,
     /// Its treatment.
     pub action: Action,
-    /// The number of versions, keys, experiments or znodes.
+    /// The number of versions, keys, experiments, bans or znodes.
     pub count: usize,
     /// The data, for people. It contains names from the backup as they are.
     pub description: String,
@@ -88,6 +91,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// Warnings, one line each.
     pub warnings: Vec<String>,
+    /// The bans to add. The caller stores them in their table.
+    pub bans: Vec<Ban>,
     pub(super) limits: DocumentPlan,
     pub(super) requests: DocumentPlan,
     pub(super) keys: KeyChanges,
@@ -139,7 +144,7 @@ impl Plan {
     /// The reason why the backup cannot be restored now.
     pub fn new(
         backup: &Contents,
-        taken_at_ms: i64,
+        (taken_at_ms, now_ms): (i64, u64),
         fleet: &Contents,
         is_forced: bool,
         without_arms: fn(&str) -> &str,
@@ -172,6 +177,7 @@ impl Plan {
         plan.requests = plan.compare_document(&sides, &requests)?;
         plan.compare_keys(&sides)?;
         plan.compare_experiments(&sides);
+        plan.compare_bans(&sides, now_ms);
         plan.compare_other(&sides);
         if backup
             .seed
@@ -475,6 +481,31 @@ impl Plan {
             self.created
                 .push((path::EXPERIMENT_RESULTS.to_owned(), Vec::new()));
             self.created.extend(results);
+        }
+    }
+
+    /// Compares the bans that last. Where both sides have one, that of the fleet stays.
+    fn compare_bans(&mut self, sides: &Sides<'_>, now_ms: u64) {
+        let Sides { backup, fleet, .. } = sides;
+        let (lost, lifted) = backup.bans.missing_in(&fleet.bans, now_ms);
+        let description = counted(lost.len(), "ban");
+        self.step(Subject::Bans, Action::Add, lost.len(), description);
+        self.bans = lost;
+        let action = sides.conflict(fleet.bans.is_carried_over_from(&backup.bans));
+        let prefixes = join_names(lifted.iter().map(|ban| ban.prefix.to_string()));
+        let description = format!(
+            "the removal of {} that only the backup has: {}",
+            counted(lifted.len(), "ban"),
+            prefixes.unwrap_or_default()
+        );
+        self.step(Subject::Bans, action, lifted.len(), description);
+        if action == Action::Replace {
+            self.bans.extend(lifted);
+        }
+        if let Some(paths) = join_names(&backup.bans.unreadable) {
+            self.warnings.push(format!(
+                "the bans in {paths} are malformed or from a newer version of Weir, and are left out"
+            ));
         }
     }
 

@@ -14,9 +14,7 @@ use weir_model::{
 };
 
 use super::trace::PolicyTrace;
-use crate::daemon::{
-    observation::Observation, offenders::Offenders, rates::LocalRates, state_file::StateFile,
-};
+use crate::daemon::{observation::Observation, rates::LocalRates, state_file::StateFile};
 
 /// The kernel's maps and the state file, with what the daemon reads from the kernel.
 pub(super) struct LocalHost {
@@ -26,7 +24,6 @@ pub(super) struct LocalHost {
     pub(super) state_file: StateFile,
     pub(super) rates: LocalRates,
     pub(super) observation: Observation,
-    pub(super) offenders: Offenders,
     /// The tables of the prepared policy, until something overwrites them.
     prepared: Option<(PolicyDocument, PreparedTables)>,
     /// The saved policy before the latest change.
@@ -53,7 +50,6 @@ impl LocalHost {
             state_file,
             rates: LocalRates::new(),
             observation: Observation::new(weir_loader::now()),
-            offenders: Offenders::default(),
             prepared: None,
             former: None,
             trace: None,
@@ -70,22 +66,16 @@ impl LocalHost {
         }
     }
 
-    /// Adds the present offenders to the active policy.
-    pub(super) fn drop_offenders(&mut self, active: Option<&PolicyDocument>) {
-        let Some(dataplane) = &mut self.dataplane else {
-            return;
+    /// Removes the limit in which older versions of Weir keep the offenders of `drop_for`, from a kernel without a
+    /// policy. Otherwise it goes with the next activation of one.
+    pub(super) fn remove_offender_limit(&mut self) {
+        let has_only_that = |maps: &Dataplane| {
+            maps.active_policy() == PolicyVersion(0) && maps.limits().eq([LimitId::of("drop_for")])
         };
-        let version = dataplane.active_policy();
-        let whole = || match active {
-            Some(active) if active.version == version => {
-                Some(self.state_file.lists.expand(&active.policy).into_owned())
-            }
-            None if version == PolicyVersion(0) => Some(Policy::default()),
-            // The kernel has a policy that this daemon could not activate. It has to stay.
-            _ => None,
-        };
-        if self.offenders.enforce(dataplane, whole, weir_loader::now()) {
-            self.prepared = None;
+        if self.dataplane.as_ref().is_some_and(has_only_that)
+            && let Err(error) = self.remove_limits()
+        {
+            error!(%error, "could not remove the limit that an older version has left for `drop_for`");
         }
     }
 

@@ -6,6 +6,8 @@ use super::*;
 
 /// The time of the backups.
 const TAKEN_AT_MS: i64 = 100;
+/// The time of the restores.
+const NOW_MS: u64 = 1_000;
 const RECOVERED: &str = r#"{"is_recovered":true}"#;
 
 fn znodes<P: AsRef<str>, D: AsRef<str>>(at_ms: i64, all: &[(P, D)]) -> Vec<Znode> {
@@ -45,12 +47,48 @@ fn keys(at_ms: i64, record: &str, ids: &[&str]) -> Vec<Znode> {
 
 fn plan(backup: &[Znode], fleet: &[Znode], is_forced: bool) -> Result<Plan, String> {
     let (backup, fleet) = (Contents::parse(backup)?, Contents::parse(fleet)?);
-    Plan::new(&backup, TAKEN_AT_MS, &fleet, is_forced, |text| text)
+    Plan::new(&backup, (TAKEN_AT_MS, NOW_MS), &fleet, is_forced, |text| {
+        text
+    })
 }
 
 fn steps(plan: &Plan) -> String {
     let step = |step: &Step| format!("{:?} {} {:?}", step.action, step.count, step.subject);
     Vec::from_iter(plan.steps.iter().map(step)).join(", ")
+}
+
+/// Returns a table of bans in which these origins ban one address until these times.
+fn bans(created_at_ms: i64, record: &str, changed_at_ms: i64, ends: &[(&str, u64)]) -> Vec<Znode> {
+    let row = |(origin, end): &(&str, u64)| format!(r#"["198.51.100.7/32","{origin}",{end},""]"#);
+    let rows = Vec::from_iter(ends.iter().map(row)).join(",");
+    let shard = [("/bans/8d", format!(r#"{{"format":1,"rows":[{rows}]}}"#))];
+    let directory = znodes(created_at_ms, &[("/bans", record)]);
+    [directory, znodes(changed_at_ms, &shard)].concat()
+}
+
+#[test]
+fn lost_bans_return_and_lifted_ones_need_force() {
+    let backup = bans(10, "", 50, &[("a", 2_000), ("ended", NOW_MS)]);
+    let carried_over = bans(200, RECOVERED, 200, &[]);
+    for (fleet, is_forced, expected, added) in [
+        (Vec::new(), false, "Add 1 Bans", 1),
+        (bans(10, "", 40, &[]), false, "Add 1 Bans", 1),
+        (bans(200, "", 200, &[("b", 2_000)]), false, "Add 1 Bans", 1),
+        (bans(10, "", 200, &[("a", 1_500)]), false, "", 0),
+        (bans(10, "", 200, &[]), false, "Replace 1 Bans", 1),
+        (carried_over.clone(), false, "Keep 1 Bans", 0),
+        (carried_over, true, "Replace 1 Bans", 1),
+    ] {
+        let plan = plan(&backup, &fleet, is_forced).unwrap();
+        assert_eq!((&*steps(&plan), plan.bans.len()), (expected, added));
+        assert!(plan.created.is_empty() && plan.overwritten.is_empty());
+    }
+    let damaged = znodes(50, &[("/bans", ""), ("/bans/8d", "{")]);
+    assert_eq!(
+        steps(&plan(&backup, &damaged, false).unwrap()),
+        "Add 1 Bans"
+    );
+    assert!(plan(&damaged, &[], false).unwrap().warnings[0].contains("/bans/8d"));
 }
 
 #[test]

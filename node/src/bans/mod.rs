@@ -1,0 +1,148 @@
+//! Bans on this host: their store, those that are in force, and the operators' service.
+//!
+//! A change passes three stages, each of which shares its unchanged shards with its previous state: the copy of
+//! the [`Store`], the bans [`InForce`], and then the kernel and the gates. Only the writes to the kernel pass
+//! through the daemon's loop.
+
+mod feed;
+mod in_force;
+mod messages;
+mod protection;
+mod saved;
+mod service;
+mod store;
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use tokio::{sync::watch, time::timeout};
+use weir_coord::zookeeper::{
+    RequestsStore,
+    table::{Freshness, in_background},
+};
+use weir_model::prefix::Prefix;
+
+pub(crate) use feed::BanFeed;
+pub(crate) use in_force::{BannedPrefixes, InForce};
+pub(crate) use protection::Protection;
+pub use service::BansService;
+pub(crate) use store::Store;
+
+use crate::config::ManagementEntry;
+use saved::SavedFile;
+
+/// Time that a reader waits for the first load of the store.
+const FIRST_LOAD_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The properties of a host that concern bans.
+#[derive(Debug)]
+pub struct BanHost<'h> {
+    /// The name of its fleet.
+    pub fleet: &'h str,
+    /// Its name, which is the default origin.
+    pub name: &'h str,
+    /// Its state directory.
+    pub state_dir: &'h Path,
+    /// Its management traffic.
+    pub management: &'h [ManagementEntry],
+}
+
+/// The state of a host before its daemon runs.
+#[derive(Debug)]
+pub struct Inherited {
+    /// The bans that the kernel holds, with their ends in milliseconds since 1970; `None` without interfaces.
+    pub(crate) held: Option<Vec<(Prefix, u64)>>,
+    /// The `except` of the saved policy.
+    pub(crate) except: Vec<Prefix>,
+}
+
+/// The bans of this host. All clones share them.
+#[derive(Clone, Debug)]
+pub struct Bans {
+    store: Store,
+    protection: watch::Sender<Arc<Protection>>,
+    in_force: watch::Receiver<InForce>,
+    /// The generation of the copy that the kernel has.
+    enforced: watch::Sender<u64>,
+    default_origin: Arc<str>,
+    /// The entries of `management` that banned sources pass.
+    open_management: Arc<[String]>,
+}
+
+impl Bans {
+    /// Reads the state directory, and follows ZooKeeper from there. Without ZooKeeper that directory is the store.
+    pub async fn start(
+        host: BanHost<'_>,
+        zookeeper: Option<RequestsStore>,
+        inherited: Inherited,
+    ) -> Self {
+        let has_interfaces = inherited.held.is_some();
+        let file = SavedFile::new(host.state_dir, host.fleet);
+        let store = Store::open(file, zookeeper, inherited.held.unwrap_or_default()).await;
+        let protection = Protection::new(&inherited.except, host.management);
+        let protection = watch::Sender::new(Arc::new(protection));
+        let first = store.copy().borrow().clone();
+        let first_protection = protection.borrow().clone();
+        let first = in_background(|| InForce::new(first, first_protection)).await;
+        let (sender, in_force) = watch::channel(first);
+        tokio::spawn(in_force::follow(
+            store.copy(),
+            protection.subscribe(),
+            sender,
+        ));
+        let is_open = |entry: &&ManagementEntry| {
+            let from_anywhere = entry.from.iter().any(|from| from.length() == 0);
+            has_interfaces && (entry.from.is_empty() || from_anywhere)
+        };
+        let open = host.management.iter().filter(is_open);
+        Self {
+            store,
+            protection,
+            in_force,
+            enforced: watch::Sender::new(0),
+            default_origin: host.name.into(),
+            open_management: open.map(ToString::to_string).collect(),
+        }
+    }
+
+    pub(crate) const fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Returns the bans in force, with notice of their changes.
+    pub(crate) fn in_force(&self) -> watch::Receiver<InForce> {
+        self.in_force.clone()
+    }
+
+    /// Returns the prefixes that are never banned.
+    pub(crate) fn protection(&self) -> Arc<Protection> {
+        self.protection.borrow().clone()
+    }
+
+    /// Replaces the prefixes that are never banned.
+    pub(crate) fn set_protection(&self, protection: Protection) {
+        if *self.protection() != protection {
+            self.protection.send_replace(Arc::new(protection));
+        }
+    }
+
+    /// Records that the kernel has the bans of this generation of the copy.
+    pub(crate) fn set_enforced(&self, generation: u64) {
+        self.enforced.send_replace(generation);
+    }
+
+    /// Waits until this host enforces the present copy. Returns false after `patience`.
+    async fn wait_until_enforced(&self, patience: Duration) -> bool {
+        let generation = self.store.copy().borrow().generation();
+        let mut enforced = self.enforced.subscribe();
+        let reached = enforced.wait_for(|enforced| *enforced >= generation);
+        timeout(patience, reached).await.is_ok()
+    }
+
+    /// Waits briefly until the store has been read in full. Returns false if it has not.
+    async fn wait_until_loaded(&self) -> bool {
+        let mut in_force = self.in_force();
+        let loaded = in_force.wait_for(|bans| bans.stored.freshness != Freshness::Incomplete);
+        let loaded = timeout(FIRST_LOAD_TIMEOUT, loaded).await;
+        loaded.is_ok_and(|loaded| loaded.is_ok())
+    }
+}

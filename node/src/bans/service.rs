@@ -1,0 +1,208 @@
+//! The operators' gRPC service for bans.
+
+use std::{time::Duration, vec};
+
+use tonic::{Request, Response, Status};
+use tracing::info;
+use weir_coord::zookeeper::{
+    Ban,
+    table::{Change, Freshness, Outcome, in_background, unix_ms},
+};
+use weir_proto::{
+    admin::v1::{self, bans_server::BansServer},
+    bans::MAX_REQUEST_BYTES,
+};
+use weir_tls::Role;
+
+use super::{
+    Bans,
+    messages::{self, Admitted, Selected},
+    store::Changed,
+};
+use crate::serve::{
+    DaemonRequest, RequestSender,
+    admin::{check_permission, set_author},
+    ask,
+};
+
+/// Time that a reply waits until the kernel has a change.
+const ENFORCEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum number of bans in one part of a list.
+const BANS_PER_PART: usize = 1_024;
+
+/// The gRPC service.
+#[derive(Debug)]
+pub struct BansService {
+    bans: Bans,
+    request_sender: RequestSender,
+}
+
+impl BansService {
+    /// Creates the gRPC server.
+    #[must_use]
+    pub fn server(bans: Bans, request_sender: RequestSender) -> BansServer<Self> {
+        BansServer::new(Self {
+            bans,
+            request_sender,
+        })
+        .max_decoding_message_size(MAX_REQUEST_BYTES)
+    }
+
+    /// Makes changes, and waits until this host enforces those that have succeeded.
+    async fn change(&self, changes: Vec<Change<Ban>>) -> (Vec<Changed>, Option<v1::BanFailure>) {
+        let results = self.bans.store.change(changes).await;
+        let is_enforced = !results.iter().any(Result::is_ok)
+            || self.bans.wait_until_enforced(ENFORCEMENT_TIMEOUT).await;
+        let unenforced = (!is_enforced).then(|| v1::BanFailure {
+            message: "the change is stored, but this host does not enforce it yet; see its log"
+                .to_owned(),
+            ..v1::BanFailure::default()
+        });
+        let failure = messages::failure(&results).or(unenforced);
+        (results, failure)
+    }
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl v1::bans_server::Bans for BansService {
+    type ListStream = tokio_stream::Iter<vec::IntoIter<Result<v1::ListBansReply, Status>>>;
+
+    async fn ban(&self, mut request: Request<v1::BanRequest>) -> Answer<v1::BanReply> {
+        check_permission(&request, Role::Operate)?;
+        set_author(&mut request, |message| &mut message.author)?;
+        let request = request.into_inner();
+        let origin = self.bans.default_origin.clone();
+        let protection = self.bans.protection();
+        let admitted = in_background(move || {
+            let now_ms = unix_ms();
+            let check = |ban| messages::check_ban(ban, &origin, now_ms);
+            messages::check_all(request.bans, check).map(|bans| Admitted::new(bans, &protection))
+        });
+        let admitted = admitted.await?;
+        let old_members = ask(self.request_sender.clone(), DaemonRequest::WithoutBans).await;
+        let mut reply = v1::BanReply {
+            protected: admitted.protected,
+            default_origin: self.bans.default_origin.to_string(),
+            old_members: old_members.unwrap_or_default(),
+            open_management: self.bans.open_management.to_vec(),
+            ..v1::BanReply::default()
+        };
+        if request.only_checks || !(reply.protected.is_empty() || request.skips_protected) {
+            return Ok(Response::new(reply));
+        }
+        let first = match admitted.changes.first() {
+            Some(Change::Put(ban)) => Some(ban.prefix.to_string()),
+            _ => None,
+        };
+        let (results, failure) = self.change(admitted.changes).await;
+        for (position, result) in admitted.positions.into_iter().zip(results) {
+            match result {
+                Ok(Outcome::Full) => reply.without_room.push(position),
+                Ok(_) => reply.stored += 1,
+                Err(_) => {}
+            }
+        }
+        reply.failure = failure;
+        if reply.stored > 0 {
+            let author = request.author.map(|author| author.name);
+            info!(count = reply.stored, first, author, "bans stored");
+        }
+        Ok(Response::new(reply))
+    }
+
+    async fn unban(&self, mut request: Request<v1::UnbanRequest>) -> Answer<v1::UnbanReply> {
+        check_permission(&request, Role::Operate)?;
+        set_author(&mut request, |message| &mut message.author)?;
+        let v1::UnbanRequest { bans, author } = request.into_inner();
+        let selected = in_background(|| {
+            messages::check_all(bans, messages::check_selector).map(Selected::new)
+        });
+        let Selected {
+            changes,
+            prefixes,
+            of_all_origins,
+        } = selected.await?;
+        let release = |reply_to| DaemonRequest::Release(of_all_origins, reply_to);
+        let released = ask(self.request_sender.clone(), release).await;
+        let (results, failure) = self.change(changes).await;
+        let in_force = self.bans.in_force.borrow().clone();
+        let reply = in_background(move || {
+            let now_ms = unix_ms();
+            let removed = messages::removed(&results).map(|ban| in_force.describe(ban, now_ms));
+            v1::UnbanReply {
+                removed: removed.chain(released.unwrap_or_default()).collect(),
+                remaining: in_force.describe_covering(&prefixes, now_ms),
+                failure,
+            }
+        });
+        let reply = reply.await;
+        if let Some(first) = reply.removed.first() {
+            let author = author.map(|author| author.name);
+            let count = reply.removed.len();
+            info!(count, first = first.prefix, author, "bans removed");
+        }
+        Ok(Response::new(reply))
+    }
+
+    async fn list(&self, request: Request<v1::ListBansRequest>) -> Answer<Self::ListStream> {
+        check_permission(&request, Role::Read)?;
+        if !self.bans.wait_until_loaded().await {
+            return Err(Status::unavailable(
+                "this node has not read the bans from ZooKeeper yet",
+            ));
+        }
+        let in_force = self.bans.in_force.borrow().clone();
+        let parts = in_background(move || {
+            let bans = in_force.describe_all(unix_ms());
+            let total = bans.len();
+            let mut bans = bans.into_iter();
+            let part = |_| {
+                Ok(v1::ListBansReply {
+                    bans: bans.by_ref().take(BANS_PER_PART).collect(),
+                    total: total as u64,
+                    is_stale: in_force.stored.freshness != Freshness::Current,
+                })
+            };
+            Vec::from_iter((0..total.div_ceil(BANS_PER_PART).max(1)).map(part))
+        });
+        Ok(Response::new(tokio_stream::iter(parts.await)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+    use v1::bans_server::Bans as _;
+
+    use super::*;
+    use crate::{
+        bans::{BanHost, Inherited},
+        serve::author::by_reader,
+    };
+
+    #[tokio::test]
+    async fn readers_only_list() {
+        let directory = tempfile::tempdir().unwrap();
+        let host = BanHost {
+            fleet: "edge",
+            name: "edge-1",
+            state_dir: directory.path(),
+            management: &[],
+        };
+        let inherited = Inherited {
+            held: None,
+            except: Vec::new(),
+        };
+        let service = BansService {
+            bans: Bans::start(host, None, inherited).await,
+            request_sender: tokio::sync::mpsc::channel(1).0,
+        };
+        let banned = service.ban(by_reader(Default::default())).await;
+        assert_eq!(banned.unwrap_err().code(), Code::PermissionDenied);
+        let unbanned = service.unban(by_reader(Default::default())).await;
+        assert_eq!(unbanned.unwrap_err().code(), Code::PermissionDenied);
+        assert!(service.list(by_reader(Default::default())).await.is_ok());
+    }
+}
