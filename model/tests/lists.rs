@@ -27,7 +27,10 @@ const FORMS: [(&str, &str); 20] = [
         "192.0.2.7 - scanner\n198.51.100.9 // seen 12:30:01\n",
         HOSTS,
     ),
-    ("192.0.2.0/24,DE,DE-BY,München,\n2001:db8::/32,,,,\n", BOTH),
+    (
+        "192.0.2.0/24,DE,DE-BY,München,\n,,,,\n2001:db8::/32,,,,\n",
+        BOTH,
+    ),
     ("\"192.0.2.0/24\",\"DE\"\n2001:db8::/32;DE;Köln\n", BOTH),
     (
         "// ipfilter.dat\n192.000.002.000 - 192.000.002.255 , 000 , A site, #2\n\
@@ -207,6 +210,7 @@ fn lines_that_could_be_misread_are_refused() {
         ("10.0.0.1/8", "did you mean \"10.0.0.0/8\"?"),
         ("10.0.0.1:80", "write one prefix on each line"),
         ("0.0.0.0 example.org", "hosts file"),
+        (",US,10.0.0.1", "does not begin with a prefix"),
         ("network,country", "`#` before other text"),
         ("create a hash:ip,port", "hash:net"),
         ("create a hash:ip bitmask 255.0.255.0", "`bitmask`"),
@@ -283,7 +287,7 @@ fn list_warnings(keys: &str, list: &str) -> Vec<String> {
 
 #[test]
 fn a_list_that_blocks_local_addresses_causes_a_warning() {
-    const BLOCKS: &str = "from_file = \"/a\"\nrate = \"1 packets/day\"";
+    const BLOCKS: &str = "from_file = \"/a\"\nblock = true";
     let list = "10.0.0.0/8\n169.254.1.0/24\n192.0.2.0/24\n192.168.0.0/15\n";
     assert_eq!(
         list_warnings(BLOCKS, list),
@@ -292,12 +296,15 @@ fn a_list_that_blocks_local_addresses_causes_a_warning() {
              network; add them to `except`: [\"10.0.0.0/8\", \"169.254.0.0/16\", \"192.168.0.0/16\"]"
         ]
     );
+    let by_rate = list_warnings("from_file = \"/a\"\nrate = \"1 packets/day\"", list);
+    assert_eq!(by_rate, list_warnings(BLOCKS, list));
     let except =
         "except = [\"10.0.0.0/9\", \"10.128.0.0/9\", \"169.254.1.0/24\", \"192.168.0.0/17\"]";
     let partly = list_warnings(&format!("{BLOCKS}\n{except}"), list);
     assert!(partly[0].ends_with(": [\"192.168.0.0/16\"]"), "{partly:?}");
     for (keys, list) in [
         (BLOCKS, "192.0.2.0/24"),
+        (&format!("{BLOCKS}\nexcept_file = \"/b\""), list),
         (&format!("{BLOCKS}\nexcept = [\"fe80::/10\"]"), "fe80::/64"),
         ("from_file = \"/a\"\nrate = \"1 packets/s\"", list),
         ("to_file = \"/a\"\nrate = \"1 packets/day\"", list),

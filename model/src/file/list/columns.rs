@@ -43,6 +43,9 @@ pub(super) fn read(line: &str, prefixes: &mut Vec<Prefix>) -> Result<(), Diagnos
 /// Parses a word as a prefix.
 pub(super) fn prefix(word: &str) -> Result<Prefix, Diagnostic> {
     let advice = "write one prefix on each line, and `#` before other text";
+    if word.is_empty() {
+        return Err(Diagnostic::new("the line does not begin with a prefix").suggest(advice));
+    }
     check_length(word)?;
     network::prefix(word).map_err(|diagnostic| match correction(word) {
         Some(_) => diagnostic,

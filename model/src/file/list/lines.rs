@@ -100,12 +100,13 @@ pub(super) fn visit(
 impl<'t> Content<'t> {
     fn add(&mut self, line: &'t str) -> Result<(), Diagnostic> {
         match line.as_bytes() {
-            [] => Ok(()),
             [b'#' | b';', ..] | [b'/', b'/', ..] => {
                 self.has_comment = true;
                 Ok(())
             }
             [b'0'..=b'9', ..] => columns::read(line, &mut self.prefixes),
+            // The line is empty, or is a spreadsheet's empty row.
+            bytes if bytes.iter().all(|byte| *byte == b',') => Ok(()),
             _ => self.add_with_keyword(line),
         }
     }

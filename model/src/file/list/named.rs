@@ -114,7 +114,12 @@ fn blocked_local_ranges(
     local_parts: &BTreeMap<&str, Vec<Prefix>>,
 ) -> Option<Diagnostic> {
     let listed = local_parts.get(path)?;
-    let except = widest(limit.matches.except.clone());
+    let mut except = limit.matches.except.clone();
+    if let Some(path) = &limit.matches.except_file {
+        // Without a copy here, the exceptions are unknown.
+        except.extend(local_parts.get(path.as_str())?);
+    }
+    let except = widest(except);
     let is_blocked = |range: &Prefix| {
         let overlapping = listed.iter().filter(|prefix| prefix.overlaps(*range));
         // Of two prefixes that overlap, the greater one is the narrower.
