@@ -12,6 +12,7 @@ mod gate;
 mod goodput;
 mod idle;
 mod laboratory;
+mod lists;
 mod plan;
 mod plot;
 mod processor;
@@ -48,6 +49,10 @@ enum Bench {
     ///
     /// Example: bench idle --seconds 60
     Idle(Idle),
+    /// Measure the time and memory that a daemon needs to load a long list in each form
+    ///
+    /// Example: bench lists --entries 100000
+    Lists(lists::Lists),
 }
 
 #[derive(Debug, Args)]
@@ -125,6 +130,7 @@ impl Bench {
         match self {
             Self::DataPlane(data_plane) => data_plane.run(),
             Self::Idle(idle) => idle.run(),
+            Self::Lists(lists) => lists.run(),
         }
     }
 }

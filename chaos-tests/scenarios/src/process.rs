@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -44,7 +44,7 @@ impl Process {
     }
 
     /// Returns the first child of a process with one thread.
-    pub(crate) fn child(&self) -> Option<Self> {
+    pub fn child(&self) -> Option<Self> {
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.pid)).ok()?;
         Self::of(children.split(' ').next()?.parse().ok()?)
     }
@@ -58,6 +58,20 @@ impl Process {
             let _ended = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
     }
+}
+
+/// Finds a program of Weir in the directory that `WEIR_PROGRAMS` names, or else beside this one.
+pub fn program(name: &str) -> Result<PathBuf> {
+    let path = match env::var_os("WEIR_PROGRAMS") {
+        Some(directory) => PathBuf::from(directory).join(name),
+        None => own_directory()?.join(name),
+    };
+    ensure!(
+        path.is_file(),
+        "no {}: build it with `cargo build -p {name}`",
+        path.display()
+    );
+    Ok(path)
 }
 
 /// Returns the directory of this program, which has the other programs of this build.

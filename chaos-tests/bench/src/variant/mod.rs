@@ -12,5 +12,5 @@ pub(crate) use self::{
     allowance::Allowance,
     choice::{Variant, count_behind},
     installed::Installed,
-    weir::{Bucket, Weir},
+    weir::{Bucket, Daemon, Weir},
 };

@@ -9,7 +9,11 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use nix::sys::signal::Signal;
-use weir_chaos::{clock, process, resources};
+use weir_chaos::{
+    clock,
+    process::{self, Process},
+    resources,
+};
 
 use super::{allowance::Allowance, installed::Installed, kernel::XdpDrops};
 use crate::{
@@ -158,12 +162,34 @@ impl Weir {
         allowance: Allowance,
         weir_node: &Path,
     ) -> Result<Daemon> {
-        let name = format!("{}-{}", self.name, site.interface);
+        let limits = self.limits(allowance);
+        Daemon::start(self.name, &limits, self.table_slots, site, weir_node)
+    }
+}
+
+/// A running `weir-node run`, which is stopped when this is dropped.
+pub(crate) struct Daemon {
+    child: Child,
+    bpffs: PathBuf,
+    log: PathBuf,
+    drops: XdpDrops,
+}
+
+impl Daemon {
+    /// Starts a daemon with the text of a limits file, and waits until that is in force.
+    pub(crate) fn start(
+        name: &str,
+        text: &str,
+        table_slots: Option<u32>,
+        site: &Site,
+        weir_node: &Path,
+    ) -> Result<Self> {
+        let name = format!("{name}-{}", site.interface);
         let file = |ending: &str| Path::new(DIRECTORY).join(format!("{name}.{ending}"));
         let bpffs = file("bpf");
         resources::mount_bpffs(&bpffs)?;
         let limits = file("toml");
-        fs::write(&limits, self.limits(allowance))?;
+        fs::write(&limits, text)?;
         let log = file("log");
         let mut command = site.namespace.command(weir_node);
         command
@@ -177,13 +203,13 @@ impl Weir {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(File::create(&log)?);
-        if let Some(slots) = self.table_slots {
+        if let Some(slots) = table_slots {
             command.arg("--table-slots").arg(slots.to_string());
         }
         let child = command
             .spawn()
             .with_context(|| format!("cannot start {}", weir_node.display()))?;
-        let mut daemon = Daemon {
+        let mut daemon = Self {
             child,
             bpffs,
             log,
@@ -192,17 +218,15 @@ impl Weir {
         daemon.wait_until_in_force()?;
         Ok(daemon)
     }
-}
 
-/// A running `weir-node run`, which is stopped when this is dropped.
-pub(super) struct Daemon {
-    child: Child,
-    bpffs: PathBuf,
-    log: PathBuf,
-    drops: XdpDrops,
-}
+    /// Returns the peak of the resident memory in KiB, of the larger of its two processes.
+    pub(crate) fn peak_kib(&self) -> Result<u64> {
+        let parent = Process::of(self.child.id()).context("weir-node ended")?;
+        let child = parent.child().context("weir-node has no child")?;
+        let peak = |process: Process| process::memory_kib(process.pid, "VmHWM");
+        Ok(peak(parent)?.max(peak(child)?))
+    }
 
-impl Daemon {
     /// Waits until the daemon has activated its limits. The program is attached earlier, and passes all packets until then.
     fn wait_until_in_force(&mut self) -> Result<()> {
         let log = || fs::read_to_string(&self.log).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! The operator's commands: the real `weir`, connected to a daemon's socket.
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -10,10 +10,8 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use tempfile::NamedTempFile;
 
-use crate::command;
+use crate::{command, process};
 
-/// Environment variable with the directory of the programs; the default is this program's directory.
-const PROGRAMS: &str = "WEIR_PROGRAMS";
 /// Daemon with the feature `broken-rules`.
 const BROKEN_DAEMON: &str = "weir-node-broken";
 /// Timeout for queries, in seconds; an answer normally takes milliseconds.
@@ -89,23 +87,9 @@ impl FleetStatus {
 impl Operator {
     /// Finds the programs beside this one or in `WEIR_PROGRAMS`.
     pub(crate) fn new(sockets: Vec<PathBuf>) -> Result<Self> {
-        let directory = match env::var_os(PROGRAMS) {
-            Some(directory) => PathBuf::from(directory),
-            None => crate::process::own_directory()?,
-        };
-        let find = |name: &str| {
-            let path = directory.join(name);
-            if path.is_file() {
-                return Ok(path);
-            }
-            bail!(
-                "no {}: build it with `cargo build -p {name}`",
-                path.display()
-            )
-        };
         Ok(Self {
-            weir: find("weir")?,
-            daemon: find("weir-node")?,
+            weir: process::program("weir")?,
+            daemon: process::program("weir-node")?,
             sockets,
         })
     }
