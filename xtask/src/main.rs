@@ -93,6 +93,14 @@ enum Chore {
 
 #[derive(Debug, Subcommand)]
 enum Bench {
+    /// Measure how quickly bans reach three hosts, and how exactly they end
+    ///
+    /// Example: cargo xtask bench bans
+    Bans {
+        /// Print one JSON object on standard output
+        #[arg(long)]
+        json: bool,
+    },
     /// Compare the CPU time for each packet with an empty program and with other limiters
     ///
     /// Example: cargo xtask bench data-plane --quick
@@ -120,6 +128,11 @@ enum Bench {
     /// Example: cargo xtask bench idle
     #[command(disable_help_flag = true)]
     Idle(ForwardedArguments),
+    /// Measure the time and memory that a daemon needs to load a long list in each form
+    ///
+    /// Example: cargo xtask bench lists --entries 100000
+    #[command(disable_help_flag = true)]
+    Lists(ForwardedArguments),
     /// Measure the rate limit service beside its rivals
     ///
     /// Example: cargo xtask bench ratelimit --parts speed
@@ -179,7 +192,12 @@ fn run(chore: Chore) -> Result<bool> {
 /// Runs a benchmark. Returns false if a figure misses its bar.
 fn measure(bench: Bench) -> Result<bool> {
     match bench {
-        Bench::DataPlane(_) | Bench::Idle(_) => {
+        Bench::Bans { json } => {
+            let words = "chaos --scenario ban-figures --events 100".split(' ');
+            let words = words.chain(json.then_some("--json"));
+            programs::become_lab("weir-chaos", words.map(OsString::from).collect())
+        }
+        Bench::DataPlane(_) | Bench::Idle(_) | Bench::Lists(_) => {
             programs::become_lab("weir-bench", env::args_os().skip(2).collect())
         }
         Bench::Control(rest) => programs::become_pure("weir-control-bench", &rest.arguments, true),

@@ -55,7 +55,8 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             package::run(&package::Options { development: true })?;
             command.env(ALREADY_BUILT, "1");
         }
-        ["idle", ..] => {
+        ["idle" | "lists", ..] | ["chaos", "--scenario", "ban-figures", "--events", ..] => {
+            build(&[program])?;
             // Daemons are optimised, as in a release.
             shell::run(&mut shell::cargo(
                 "build --release --package weir-node --package weir",
@@ -113,7 +114,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
             Need::Documents,
         ],
         ["systemd", ..] => &[Need::Debian, Need::Packager, Need::Machines],
-        ["data-plane", ..] => &[Need::Netfilter],
+        ["data-plane" | "lists", ..] => &[Need::Netfilter],
         ["documents", ..] => &[
             Need::ZooKeeper,
             Need::Packager,

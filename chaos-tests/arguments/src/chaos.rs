@@ -55,6 +55,9 @@ pub const SCENARIOS: &[&str] = &[
     "operations",
     "experiment",
     "zookeeper-lost",
+    "bans",
+    "bans-often",
+    "ban-figures",
 ];
 /// The rules that `--broken` breaks. The same test compares them.
 pub const RULES: &[&str] = &[

@@ -91,7 +91,7 @@ impl Finding {
     pub(crate) fn line(&self) -> String {
         let digits = match self.unit {
             "%" | "ticks" => 1,
-            "ms" => 0,
+            "ms" | "packets" | "bans" => 0,
             _ => 4,
         };
         let (measured, unit) = match self.measured {

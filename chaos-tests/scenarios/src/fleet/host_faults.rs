@@ -1,6 +1,6 @@
 //! Faults of a host, besides killing and pausing its daemon.
 
-use std::{process::Command, time::Duration};
+use std::{fs, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
@@ -18,6 +18,18 @@ impl Fleet {
     pub fn restart(&mut self, host: usize) -> Result<()> {
         self.daemons[host].stop()?;
         self.start(host)
+    }
+
+    /// Restarts a host's daemon with a further port for management, from every source.
+    pub(crate) fn open_for_management(&mut self, host: usize, port: u16) -> Result<()> {
+        const LIST: &str = "management = [";
+        let path = self.daemons[host].configuration();
+        let text = fs::read_to_string(&path)?;
+        fs::write(
+            &path,
+            text.replacen(LIST, &format!("{LIST}{{ ports = [{port}] }}, "), 1),
+        )?;
+        self.restart(host)
     }
 
     /// Restarts a host's daemon and gate with the programs of this build.

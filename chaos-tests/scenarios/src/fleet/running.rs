@@ -110,6 +110,18 @@ impl Fleet {
         })
     }
 
+    /// Waits until every daemon reports that it is connected to ZooKeeper, or that it is not.
+    pub(crate) fn wait_for_zookeeper(&self, is_connected: bool) -> Result<()> {
+        let wanted = f64::from(is_connected);
+        let what = format!("every host to say that ZooKeeper is {wanted}");
+        let is_so = |host| {
+            let found = self.metric(host, "weir_zookeeper_connected");
+            found.is_ok_and(|found| found == wanted)
+        };
+        let all = || (0..self.plan.hosts.len()).all(is_so).then_some(());
+        clock::wait_for(&what, SETTLED_WITHIN, all)
+    }
+
     /// Kills the daemon of a host with SIGKILL.
     pub(crate) fn kill(&mut self, host: usize) -> Result<()> {
         self.daemons[host]

@@ -1,5 +1,6 @@
 //! Fault scenarios, judged by the receivers' counts.
 
+mod bans;
 mod broken;
 mod catalogue;
 mod declared;

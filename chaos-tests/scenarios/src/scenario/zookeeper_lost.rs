@@ -78,7 +78,7 @@ fn leader_changes(fleet: &mut Fleet) -> Result<()> {
     })?;
     fleet.ensemble.start(leader)?;
     fleet.ensemble.wait_until_serving()?;
-    wait_until_connected(fleet, 1.0)
+    fleet.wait_for_zookeeper(true)
 }
 
 /// Stops two of three servers without closing their connections.
@@ -87,21 +87,11 @@ fn quorum_is_lost(fleet: &mut Fleet) -> Result<()> {
         fleet.ensemble.pause(server)?;
     }
     let begun = clock::this_bin();
-    wait_until_connected(fleet, 0.0)?;
+    fleet.wait_for_zookeeper(false)?;
     clock::sleep_until(begun + OUTAGE.as_millis() as u64);
     for server in 1..fleet.ensemble.len() {
         fleet.ensemble.resume(server)?;
     }
     fleet.ensemble.wait_until_serving()?;
-    wait_until_connected(fleet, 1.0)
-}
-
-fn wait_until_connected(fleet: &Fleet, wanted: f64) -> Result<()> {
-    let what = format!("every host to say that ZooKeeper is {wanted}");
-    let is_so = |host| {
-        let found = fleet.metric(host, "weir_zookeeper_connected");
-        found.is_ok_and(|found| found == wanted)
-    };
-    let all = || (0..fleet.plan.hosts.len()).all(is_so).then_some(());
-    clock::wait_for(&what, TIMEOUT, all)
+    fleet.wait_for_zookeeper(true)
 }

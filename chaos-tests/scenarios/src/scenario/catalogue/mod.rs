@@ -13,6 +13,7 @@ mod random;
 use std::time::Duration;
 
 use super::{
+    bans,
     declared::Declared,
     expect::Expect,
     experiment, locks, operations,
@@ -40,7 +41,7 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
     scripts.into_iter().flatten().chain(&PROCEDURES)
 }
 
-const PROCEDURES: [Scenario; 6] = [
+const PROCEDURES: [Scenario; 9] = [
     Scenario {
         name: "lock-cut-off",
         story: "The ZooKeeper server of a lock's holder is cut off, and still answers reads.",
@@ -99,6 +100,36 @@ const PROCEDURES: [Scenario; 6] = [
             hosts: 3,
             servers: 3,
             run: zookeeper_lost::run,
+        },
+    },
+    Scenario {
+        name: "bans",
+        story: "Bans begin, are lifted and end while a daemon, the leader and ZooKeeper are killed.",
+        is_short: true,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 1,
+            run: bans::each_fault_once,
+        },
+    },
+    Scenario {
+        name: "bans-often",
+        story: "Bans begin, are lifted and end while daemons, leaders and three ZooKeeper servers are killed in turn.",
+        is_short: false,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 3,
+            run: bans::many_faults,
+        },
+    },
+    Scenario {
+        name: "ban-figures",
+        story: "Single bans spread, one ends without its daemon, and 100,000 are imported.",
+        is_short: false,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 3,
+            run: bans::measure,
         },
     },
 ];
