@@ -1,4 +1,4 @@
-//! Decides about logged requests as a gate would: address limits, authentication, customer limits.
+//! Decides about logged requests as a gate would: bans, address limits, authentication, customer limits.
 
 use std::{collections::HashMap, net::IpAddr};
 
@@ -26,6 +26,8 @@ pub(crate) struct Outcome {
     pub(crate) requests: u64,
     /// Requests that a limit would have refused.
     pub(crate) limited: u64,
+    /// Requests that the log shows as banned. No limit counts them.
+    pub(crate) banned: u64,
     /// Of the others, those without a route.
     pub(crate) without_route: u64,
     /// Those that the log shows without a customer whom their route accepts.
@@ -97,6 +99,10 @@ impl<'r> Replay<'r> {
         );
         self.now = self.now.max(entry.time);
         self.outcome.requests += 1;
+        if entry.reason.as_deref() == Some("banned") {
+            self.outcome.banned += 1;
+            return Ok(());
+        }
         let requests = self.requests;
         let path = normalize_path(&entry.path);
         let route = match path.map(|path| self.table.find(&entry.host, &entry.method, &path)) {

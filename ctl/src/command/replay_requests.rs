@@ -88,6 +88,7 @@ fn page(outcome: &Outcome) -> String {
     } = outcome;
     let mut text = format!("{table}\n{limited} of {requests} requests would have been limited\n");
     for (count, what) in [
+        (outcome.banned, "requests of banned clients"),
         (outcome.without_route, "requests without a route"),
         (
             outcome.without_customer,

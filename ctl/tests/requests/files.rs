@@ -158,6 +158,12 @@ fn a_replay_applies_costs_plans_windows_and_slots() {
         line("26T00:00:00", "/v1/assistant", "chatty", ""),
         line("26T00:00:00", "/unknown", "acme", ""),
         line("26T00:00:00", "/v1/orders", "acme", "").replace("partners", "former"),
+        line(
+            "26T00:00:00",
+            "/v1/assistant",
+            "chatty",
+            ",\"reason\":\"banned\"",
+        ),
         "\r\nhalf a li".to_owned(),
     ];
     let directory = with_edge(EDGE);
@@ -177,12 +183,17 @@ fn a_replay_applies_costs_plans_windows_and_slots() {
         *keys(3),
         json!([{"key": "partners/chatty", "requests": 4, "limited": 1}])
     );
-    let others = ["without_route", "without_customer", "unreadable_lines"];
-    assert_eq!(others.map(|field| outcome[field].as_u64()), [Some(1); 3]);
+    let others = [
+        "banned",
+        "without_route",
+        "without_customer",
+        "unreadable_lines",
+    ];
+    assert_eq!(others.map(|field| outcome[field].as_u64()), [Some(1); 4]);
 
     let text = weir_in(directory.path(), "replay edge.toml --log log").text();
     assert!(
-        text.contains("6 of 29 requests would have been limited"),
+        text.contains("6 of 30 requests would have been limited"),
         "{text}"
     );
     weir_in(directory.path(), "replay edge.toml --log edge.toml")

@@ -1,10 +1,11 @@
-//! The decision about a request: address limits, authentication, customer limits.
+//! The decision about a request: bans, address limits, authentication, customer limits.
 //!
 //! [`Admission`] lives as long as the gate, and compiles the [`Rules`] of each policy.
 //! [`Rules::admit`] returns a [`Refusal`], or a [`Pass`] that lasts until the answer has ended.
 
 mod api_keys;
 mod authentication;
+mod bans;
 mod cost;
 mod deadline;
 mod figures;
@@ -22,6 +23,12 @@ mod shared;
 mod standing;
 mod step;
 
+pub(crate) use self::{
+    bans::Ban,
+    limit::client_network,
+    preview::{LimitPreview, Preview},
+    reset::ResetError,
+};
 pub use self::{
     deadline::client_timeout,
     figures::LimitFigures,
@@ -31,11 +38,6 @@ pub use self::{
     refusal::Refusal,
     rules::{Arrival, Rules},
     shared::Admission,
-};
-pub(crate) use self::{
-    limit::client_network,
-    preview::{LimitPreview, Preview},
-    reset::ResetError,
 };
 
 impl Admission {

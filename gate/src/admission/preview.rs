@@ -7,6 +7,7 @@ use serde::Serialize;
 use weir_model::requests::Per;
 
 use super::{
+    bans::Ban,
     identity::Identity,
     limit::{RouteRule, Subject},
     refusal::Refusal,
@@ -21,6 +22,9 @@ use crate::{
 /// The result of [`Rules::preview`].
 #[derive(Serialize)]
 pub(crate) struct Preview {
+    /// The ban of the client's address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ban: Option<Ban>,
     /// The names of the route's `[[auth]]` entries.
     pub(crate) auths: Vec<String>,
     pub(crate) identity: Option<Identity>,
@@ -96,7 +100,9 @@ impl Rules {
         let outside = Enrolment::default();
         let enrolment = enrolment.as_deref().unwrap_or(&outside);
         let time_left = route.time_allowed(headers);
-        let (mut limits, mut refusal) = (Vec::new(), None);
+        let ban = self.admission.bans().find(address);
+        let mut refusal = ban.map(|_| Ban::REFUSAL);
+        let mut limits = Vec::new();
         for (step, then) in [
             (&route.address_limits, denied),
             (&route.customer_limits, None),
@@ -112,6 +118,7 @@ impl Rules {
             refusal = refusal.or(then);
         }
         Preview {
+            ban,
             auths: access
                 .entries
                 .iter()

@@ -11,6 +11,7 @@ use weir_model::requests::{Allowance, Route};
 
 use super::{
     authentication::{Access, Entry},
+    bans::Ban,
     deadline::client_timeout,
     limit::{RouteRule, Rule, Subject},
     pass::{HeaderTemplates, Held, Pass},
@@ -90,6 +91,7 @@ impl Rules {
     ///
     /// The [`Refusal`].
     pub async fn admit(&self, arrival: Arrival<'_>) -> Result<Pass, Refusal> {
+        self.refuse_banned(arrival.client)?;
         let route = self.route(arrival.route);
         if route.is_open {
             self.remove_api_keys(arrival.headers);
@@ -106,11 +108,19 @@ impl Rules {
     ///
     /// The [`Refusal`].
     pub async fn authorize(&self, arrival: Arrival<'_>) -> Result<Pass, Refusal> {
+        self.refuse_banned(arrival.client)?;
         let needs_no_answer = |rule: &Rule| {
             rule.cost_path.is_none()
                 && !matches!(rule.limit.allowance, Allowance::Concurrent { .. })
         };
         Box::pin(self.decide(self.route(arrival.route), arrival, needs_no_answer)).await
+    }
+
+    fn refuse_banned(&self, client: IpAddr) -> Result<(), Refusal> {
+        match self.admission.bans().find(client) {
+            Some(_) => Err(Ban::REFUSAL),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn route(&self, index: Option<usize>) -> &RouteRules {

@@ -14,6 +14,7 @@ use weir_model::{
 
 use super::{
     api_keys::ApiKeys,
+    bans::Bans,
     figures::{self, Counters, LimitFigures},
     in_use::InUse,
     jwt::{Issuer, KeySource},
@@ -24,13 +25,14 @@ use crate::counting::Counting;
 /// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
 const MAX_WAITING: usize = 10_000;
 
-/// A gate's API keys, keys of issuers and figures. Clones share them.
+/// A gate's bans, API keys, keys of issuers and figures. Clones share them.
 #[derive(Clone)]
 pub struct Admission(Arc<Shared>);
 
 struct Shared {
     counting: Counting,
     runtime: Handle,
+    bans: Bans,
     api_keys: ArcSwap<ApiKeys>,
     issuers: InUse<KeySource, Issuer>,
     counters: InUse<Arc<str>, Counters>,
@@ -49,6 +51,7 @@ impl Admission {
         Self(Arc::new(Shared {
             counting,
             runtime: Handle::current(),
+            bans: Bans::default(),
             api_keys: ArcSwap::default(),
             issuers: InUse::default(),
             counters: InUse::default(),
@@ -81,6 +84,10 @@ impl Admission {
     pub fn metrics(&self, page: &mut Exposition) {
         let waiting = MAX_WAITING - self.0.waiting_room.available_permits();
         figures::write_metrics(page, &self.figures(), waiting);
+    }
+
+    pub(crate) fn bans(&self) -> &Bans {
+        &self.0.bans
     }
 
     pub(super) fn counting(&self) -> &Counting {

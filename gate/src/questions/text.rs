@@ -20,6 +20,10 @@ pub(super) fn page(explanation: &Explanation) -> String {
     } = explanation;
     let route = explanation.route.as_deref().unwrap_or("none");
     let mut rows = vec![("route", format!("{route}, in version {policy_version}"))];
+    rows.extend(admission.ban.map(|ban| {
+        let (prefix, seconds) = (ban.prefix, ban.left_ms().div_ceil(1_000));
+        ("ban", format!("{prefix} is banned for another {seconds} s"))
+    }));
     if explanation.route.is_some() {
         rows.push(("client", client(admission)));
     }

@@ -1,5 +1,5 @@
-//! The path of a request: head, route, address limits, authentication, customer limits, throttle,
-//! service.
+//! The path of a request: head, route, bans, address limits, authentication, customer limits,
+//! throttle, service.
 
 use std::{borrow::Cow, pin::pin, rc::Rc, time::Duration};
 
@@ -220,7 +220,7 @@ fn plan<'a>(
     Ok(Plan::Forward(index, Some(target.into())))
 }
 
-/// Applies authentication and limits; without a route only the address limits.
+/// Applies bans, authentication and limits; without a route only bans and the address limits.
 async fn admit(
     exchange: &mut Exchange,
     policy: &Policy,

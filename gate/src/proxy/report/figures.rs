@@ -17,6 +17,7 @@ pub(super) const DURATION_BOUNDS: [u64; 13] = [
 
 /// The reasons of [`Verdict::Refused`].
 pub(super) const REFUSALS: &[&str] = &[
+    "banned",
     "body_too_large",
     "headers_too_large",
     "issuer_unavailable",

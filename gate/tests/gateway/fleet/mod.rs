@@ -1,6 +1,7 @@
 //! Gates of a real fleet: ZooKeeper, nodes without interfaces, and a gate beside each.
 
 mod arms;
+mod bans;
 mod cut_off;
 mod figures;
 mod files;

@@ -1,0 +1,107 @@
+//! The bans from the node's feed, with a copy for a gate that starts while the node is down.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use prost::Message as _;
+use tokio::{sync::watch, time::sleep};
+use tracing::warn;
+use weir_durable::save_each;
+use weir_proto::gate::v1::{FeedBanShard, FeedUpdate};
+
+use crate::admission::{Admission, Ban};
+
+/// The name of the copy in the state directory.
+const FILE: &str = "bans";
+/// Minimum time between two writes of the copy, so that a storm of bans leaves the disk to the counters.
+const SAVE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The shards that have bans, each encoded as a [`FeedUpdate`]. Joined, they are one such message.
+type EncodedShards = BTreeMap<u8, Bytes>;
+
+/// Puts the bans of updates in force, and saves them.
+#[derive(Clone)]
+pub(super) struct Follower {
+    admission: Admission,
+    shards: watch::Sender<EncodedShards>,
+}
+
+impl Follower {
+    /// Puts the saved bans in force, and saves later changes in a task.
+    pub(super) fn start(state_dir: &Path, admission: Admission) -> Self {
+        let file = state_dir.join(FILE);
+        let follower = Self {
+            admission,
+            shards: watch::Sender::default(),
+        };
+        match FeedUpdate::decode(&*fs::read(&file).unwrap_or_default()) {
+            Ok(saved) => follower.apply(saved.ban_shards),
+            Err(error) => {
+                warn!(file = %file.display(), %error, "the saved bans are damaged; waiting for weir-node");
+            }
+        }
+        tokio::spawn(save(follower.shards.subscribe(), file));
+        follower
+    }
+
+    /// Replaces these shards.
+    pub(super) fn apply(&self, shards: Vec<FeedBanShard>) {
+        for shard in shards {
+            match checked(&shard) {
+                Some((index, bans)) => self.replace(index, &bans, shard),
+                None => warn!(
+                    shard = shard.index,
+                    "cannot read a shard of the bans; keeping its last ones"
+                ),
+            }
+        }
+    }
+
+    /// Lifts all bans.
+    pub(super) fn clear(&self) {
+        let empty = |index: u8| FeedBanShard {
+            index: index.into(),
+            bans: Vec::new(),
+        };
+        self.apply((0..=u8::MAX).map(empty).collect());
+    }
+
+    fn replace(&self, index: u8, bans: &[Ban], shard: FeedBanShard) {
+        self.admission.bans().replace(index, bans);
+        let update = FeedUpdate {
+            ban_shards: vec![shard],
+            ..FeedUpdate::default()
+        };
+        let encoded = (!bans.is_empty()).then(|| Bytes::from(update.encode_to_vec()));
+        self.shards.send_if_modified(|shards| match encoded {
+            Some(encoded) => shards.insert(index, encoded.clone()) != Some(encoded),
+            None => shards.remove(&index).is_some(),
+        });
+    }
+}
+
+fn checked(shard: &FeedBanShard) -> Option<(u8, Vec<Ban>)> {
+    let bans = shard.bans.iter().map(|ban| {
+        Some(Ban {
+            prefix: ban.prefix().ok()?,
+            ends_at_ms: ban.ends_at_ms,
+        })
+    });
+    Some((shard.index.try_into().ok()?, bans.collect::<Option<_>>()?))
+}
+
+/// Writes the latest shards to a file, at most once in [`SAVE_PAUSE`].
+async fn save(mut changes: watch::Receiver<EncodedShards>, file: PathBuf) {
+    let (due, to_save) = watch::channel(Vec::<Bytes>::new());
+    let join = |shards: &Vec<Bytes>| Ok(shards.concat());
+    tokio::spawn(save_each(to_save, join, file, "the bans"));
+    while changes.changed().await.is_ok() {
+        due.send_replace(changes.borrow_and_update().values().cloned().collect());
+        sleep(SAVE_PAUSE).await;
+    }
+}
