@@ -326,7 +326,8 @@ fn every_command_has_help_with_an_example() {
     let top = help(&[]);
     assert!(top.contains("Example"), "{top}");
     for command in [
-        "check", "apply", "status", "limits", "nodes", "top", "explain", "replay", "run",
+        "check", "apply", "status", "limits", "nodes", "top", "explain", "replay", "run", "ban",
+        "unban", "bans",
     ] {
         assert!(top.contains(&format!("\n  {command} ")), "{command}: {top}");
         let text = help(&[command]);

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
 
+mod bans;
 mod cert;
 mod check;
 mod fleet;

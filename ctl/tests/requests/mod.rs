@@ -12,7 +12,7 @@ mod messages;
 mod questions;
 mod recovery;
 mod start;
-mod support;
+pub(crate) mod support;
 mod verdicts;
 mod versions;
 mod znodes;
