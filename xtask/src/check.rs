@@ -70,7 +70,7 @@ const QUICK: [Step; 10] = [
     }),
 ];
 
-const FLEETS: [Step; 6] = [
+const FLEETS: [Step; 7] = [
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
@@ -80,6 +80,9 @@ const FLEETS: [Step; 6] = [
     ("commands in documents", || {
         package::run(&package::Options { development: true })?;
         lab("weir-chaos", &["documents"])
+    }),
+    ("fail2ban and CrowdSec", || {
+        lab("weir-chaos", &["bans", "test"])
     }),
     ("containers with Compose", compose),
     ("demonstration, short", || {
@@ -101,11 +104,11 @@ const FLEETS: [Step; 6] = [
 /// Runs all steps. The last line on standard output is `N passed, N failed`, with `, N skipped` if there are any.
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let further = if options.quick {
-        &[]
+        Vec::new()
     } else {
-        Need::COMPOSE_TEST
+        [Need::COMPOSE_TEST, &[Need::BanSources]].concat()
     };
-    setup::run(&[&[Need::Kernel], Need::CHECKS, further].concat())?;
+    setup::run(&[&[Need::Kernel], Need::CHECKS, &further].concat())?;
     let fleets: &[Step] = if options.quick { &[] } else { &FLEETS };
     let steps: Vec<&Step> = QUICK.iter().chain(fleets).collect();
     let mut sum = Tally::default();

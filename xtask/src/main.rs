@@ -167,7 +167,8 @@ fn main() -> ExitCode {
 fn run(chore: Chore) -> Result<bool> {
     match chore {
         Chore::Setup => {
-            setup::run(&[Need::CHECKS, &[Need::Containers, Need::Compose]].concat()).map(|()| true)
+            let further = [Need::Containers, Need::Compose, Need::BanSources];
+            setup::run(&[Need::CHECKS, &further].concat()).map(|()| true)
         }
         Chore::Ebpf => ebpf::run().map(|()| true),
         Chore::OldKernel(options) => old_kernel::run(&options),

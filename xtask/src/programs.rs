@@ -105,6 +105,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
     let further: &[Need] = match words {
         ["fleet", "status", ..] => return vec![Need::BpfCompiler, Need::Namespaces],
         ["chaos", ..] => &[Need::ZooKeeper, Need::Faults],
+        ["bans", ..] => &[Need::Debian, Need::ZooKeeper, Need::BanSources],
         ["compose", ..] => Need::COMPOSE_TEST,
         ["kubernetes", ..] => &[
             Need::Debian,

@@ -32,6 +32,26 @@ pub enum Systemd {
     Test(SystemdTest),
 }
 
+/// The commands of `bans`.
+#[derive(Debug, Subcommand)]
+pub enum Bans {
+    /// Ban, prolong and unban through fail2ban and CrowdSec, and check the packets that each host receives
+    ///
+    /// Example: cargo xtask bans test --json
+    Test(BansTest),
+}
+
+/// The options of `bans test`.
+#[derive(Debug, Args)]
+pub struct BansTest {
+    /// Also compare the delays with those of CrowdSec's firewall bouncer, which takes some minutes
+    #[arg(long)]
+    pub rival: bool,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// The options of a test with images.
 #[derive(Debug, Args)]
 pub struct ContainerTest {

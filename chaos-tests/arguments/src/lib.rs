@@ -17,7 +17,7 @@ use clap::{Args, Subcommand};
 use self::{
     chaos::Chaos,
     demo::Demo,
-    deployment::{Compose, Kubernetes, Systemd},
+    deployment::{Bans, Compose, Kubernetes, Systemd},
     fleet::Fleet,
 };
 
@@ -54,6 +54,11 @@ pub enum Command {
     /// Example: cargo xtask systemd test
     #[command(subcommand, version, propagate_version = true)]
     Systemd(Systemd),
+    /// Test the files for fail2ban and CrowdSec with Debian's programs on three hosts
+    ///
+    /// Example: cargo xtask bans test
+    #[command(subcommand, version, propagate_version = true)]
+    Bans(Bans),
     /// Run every command that a document shows
     ///
     /// Example: cargo xtask documents docs/tutorial.md
@@ -68,7 +73,11 @@ impl Command {
             Self::Demo(demo) => demo.check(),
             Self::Fleet(fleet) => fleet.check(),
             Self::Systemd(Systemd::Test(test)) => test.check(),
-            Self::Chaos(_) | Self::Compose(_) | Self::Kubernetes(_) | Self::Documents(_) => Ok(()),
+            Self::Bans(_)
+            | Self::Chaos(_)
+            | Self::Compose(_)
+            | Self::Kubernetes(_)
+            | Self::Documents(_) => Ok(()),
         }
     }
 }

@@ -37,6 +37,9 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
             Need::BpfCompiler if machine.is_debian_12 => tools::bpf_linker()?,
             Need::Envoy => tools::envoy().context("cannot install Envoy")?,
             Need::Proxies => tools::proxies().context("cannot install nginx, Caddy and Traefik")?,
+            Need::BanSources => {
+                tools::ban_sources().context("cannot unpack fail2ban and CrowdSec")?
+            }
             Need::RivalProxies => drop(unpacked("haproxy", "usr/sbin/haproxy")?),
             Need::RivalLimiter => tools::throttlecrab().context("cannot install throttlecrab")?,
             Need::Compose if conda::is_available() => conda::COMPOSE.install()?,

@@ -39,6 +39,8 @@ pub(crate) enum Need {
     Envoy,
     /// nginx, Caddy and Traefik, among the unpacked tools.
     Proxies,
+    /// fail2ban, and CrowdSec with its bouncers, among the unpacked tools.
+    BanSources,
     /// HAProxy and `h2load`, for the benchmarks of the gateway.
     RivalProxies,
     /// `throttlecrab-server`, for the benchmark of the rate limit service.
@@ -159,6 +161,12 @@ impl Need {
             ],
             Self::Envoy => &[PIP],
             Self::Proxies => &[PIP, ("apt", "apt-get", "downloads nginx")],
+            Self::BanSources => &[
+                ("python3", "/usr/bin/python3", "runs fail2ban"),
+                ("libsqlite3-0", "/usr/lib/ARCH-linux-gnu/libsqlite3.so.0", "a library of CrowdSec"),
+                ("bsdutils", "logger", "logs for CrowdSec's bouncer"),
+                NFTABLES,
+            ],
             Self::RivalProxies => &[
                 ("nghttp2-client", "h2load", "the load of a benchmark"),
                 ("liblua5.3-0", "/usr/lib/ARCH-linux-gnu/liblua5.3.so.0", "a library of HAProxy"),

@@ -69,6 +69,20 @@ pub(super) fn proxies() -> Result<()> {
     TRAEFIK.install()
 }
 
+/// Unpacks fail2ban, and CrowdSec with its bouncers, among the tools. Installing CrowdSec would register the
+/// machine with its vendor's service.
+pub(super) fn ban_sources() -> Result<()> {
+    for (package, program) in [
+        ("fail2ban", "fail2ban-server"),
+        ("crowdsec", "cscli"),
+        ("crowdsec-custom-bouncer", "crowdsec-custom-bouncer"),
+        ("crowdsec-firewall-bouncer", "crowdsec-firewall-bouncer"),
+    ] {
+        unpacked(package, &format!("usr/bin/{program}"))?;
+    }
+    Ok(())
+}
+
 /// Unpacks a package from PyPI into a directory.
 fn wheel(directory: &Path, requirement: &str) -> Result<()> {
     let options = "-m pip install --quiet --upgrade --no-deps --only-binary :all: --target";

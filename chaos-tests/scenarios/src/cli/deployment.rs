@@ -1,4 +1,4 @@
-//! `compose`, `kubernetes` and `systemd`: test the files of `deploy/`.
+//! `compose`, `kubernetes`, `systemd` and `bans`: test the files of `deploy/`.
 
 use anyhow::Result;
 use serde_json::json;

@@ -14,11 +14,11 @@ use anyhow::Result;
 use clap::Parser;
 use weir_chaos_arguments::{
     Command,
-    deployment::{Compose, Kubernetes, Systemd},
+    deployment::{Bans, Compose, Kubernetes, Systemd},
 };
 
 use crate::{
-    deployment::{compose, kubernetes, systemd},
+    deployment::{bans, compose, kubernetes, systemd},
     interrupt,
 };
 
@@ -52,6 +52,9 @@ fn run(command: Command) -> Result<bool> {
         Command::Systemd(Systemd::Test(test)) => deployment::run(test.json, |findings| {
             systemd::test(test.from.as_deref(), findings)
         }),
+        Command::Bans(Bans::Test(test)) => {
+            deployment::run(test.json, |findings| bans::test(test.rival, findings))
+        }
         Command::Documents(arguments) => documents::run(&arguments),
     }
 }

@@ -1,8 +1,9 @@
-//! Tests of the files in `deploy/`, with a real Docker, Kubernetes and systemd.
+//! Tests of the files in `deploy/`, with a real Docker, Kubernetes and systemd. `bans` needs only a fleet.
 //!
-//! Each test starts its servers in a `sandbox`, opens a `terminal` there, and follows the commands of a `manual`.
+//! Each other test starts its servers in a `sandbox`, opens a `terminal` there, and follows the commands of a `manual`.
 //! Between the manual's sections it adds load and faults.
 
+pub(crate) mod bans;
 pub(crate) mod compose;
 mod docker;
 pub(crate) mod kubernetes;

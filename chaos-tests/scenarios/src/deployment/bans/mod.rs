@@ -1,0 +1,12 @@
+//! Tests of `deploy/examples/bans` with Debian's fail2ban and CrowdSec, on three hosts with XDP.
+//!
+//! The programs are unpacked among the tools, and run in the namespaces of the fleet, which have no route out.
+
+mod crowdsec;
+mod fail2ban;
+mod probe;
+mod programs;
+mod rival;
+mod test;
+
+pub(crate) use test::test;
