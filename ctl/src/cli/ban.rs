@@ -37,7 +37,7 @@ pub(crate) struct Ban {
         required_unless_present = "crowdsec"
     )]
     pub(crate) duration: Option<Duration>,
-    /// The owner of the bans, at most 64 bytes [default: the name of the answering node].
+    /// The owner of the bans, at most 64 bytes [default: the name of the answering host].
     #[arg(long, value_name = "NAME", value_parser = origin)]
     pub(crate) origin: Option<String>,
     /// The reason that `weir bans` shows, at most 64 bytes.

@@ -38,6 +38,7 @@ fn unusable_lists_are_refused_before_the_daemon_is_asked() {
     for (list, expected) in [
         (&*too_long, "131073 different prefixes"),
         ("<!DOCTYPE html>\n<html>404</html>\n", "list:1"),
+        ("\n", "list: the list is empty"),
         ("192.0.2.7\nnonsense\n", "list:2: error: \"nonsense\""),
     ] {
         fs::write(directory.path().join("list"), list).unwrap();

@@ -41,6 +41,11 @@ impl Targets {
         }
         if let Some(list) = &arguments.file {
             let bytes = list.read_bytes(MAX_LIST_BYTES)?;
+            // A failed download leaves an empty file.
+            ensure!(
+                !bytes.trim_ascii().is_empty(),
+                "{list}: the list is empty; write a comment such as `# none` if it should be"
+            );
             let read = file::list_entries(bytes, |line, entry| {
                 let written = entry.map_err(|diagnostic| diagnostic.to_string());
                 match written
