@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 use weir_coord::zookeeper::{
     Ban,
-    table::{Change, Freshness, Outcome, in_background, unix_ms},
+    table::{Change, Freshness, Outcome, unix_ms},
 };
 use weir_proto::{
     admin::v1::{self, bans_server::BansServer},
@@ -23,6 +23,7 @@ use crate::serve::{
     DaemonRequest, RequestSender,
     admin::{check_permission, set_author},
     ask,
+    worker::OnWorker,
 };
 
 /// Time that a reply waits until the kernel has a change.
@@ -40,12 +41,12 @@ pub struct BansService {
 impl BansService {
     /// Creates the gRPC server.
     #[must_use]
-    pub fn server(bans: Bans, request_sender: RequestSender) -> BansServer<Self> {
-        BansServer::new(Self {
+    pub fn server(bans: Bans, request_sender: RequestSender) -> OnWorker<BansServer<Self>> {
+        let server = BansServer::new(Self {
             bans,
             request_sender,
-        })
-        .max_decoding_message_size(MAX_REQUEST_BYTES)
+        });
+        OnWorker(server.max_decoding_message_size(MAX_REQUEST_BYTES))
     }
 
     /// Makes changes, and waits until this host enforces those that have succeeded.
@@ -73,14 +74,10 @@ impl v1::bans_server::Bans for BansService {
         check_permission(&request, Role::Operate)?;
         set_author(&mut request, |message| &mut message.author)?;
         let request = request.into_inner();
-        let origin = self.bans.default_origin.clone();
-        let protection = self.bans.protection();
-        let admitted = in_background(move || {
-            let now_ms = unix_ms();
-            let check = |ban| messages::check_ban(ban, &origin, now_ms);
-            messages::check_all(request.bans, check).map(|bans| Admitted::new(bans, &protection))
-        });
-        let admitted = admitted.await?;
+        let now_ms = unix_ms();
+        let check = |ban| messages::check_ban(ban, &self.bans.default_origin, now_ms);
+        let bans = messages::check_all(request.bans, check)?;
+        let admitted = Admitted::new(bans, &self.bans.protection());
         let old_members = ask(self.request_sender.clone(), DaemonRequest::WithoutBans).await;
         let mut reply = v1::BanReply {
             protected: admitted.protected,
@@ -116,28 +113,22 @@ impl v1::bans_server::Bans for BansService {
         check_permission(&request, Role::Operate)?;
         set_author(&mut request, |message| &mut message.author)?;
         let v1::UnbanRequest { bans, author } = request.into_inner();
-        let selected = in_background(|| {
-            messages::check_all(bans, messages::check_selector).map(Selected::new)
-        });
         let Selected {
             changes,
             prefixes,
             of_all_origins,
-        } = selected.await?;
+        } = Selected::new(messages::check_all(bans, messages::check_selector)?);
         let release = |reply_to| DaemonRequest::Release(of_all_origins, reply_to);
         let released = ask(self.request_sender.clone(), release).await;
         let (results, failure) = self.change(changes).await;
         let in_force = self.bans.in_force.borrow().clone();
-        let reply = in_background(move || {
-            let now_ms = unix_ms();
-            let removed = messages::removed(&results).map(|ban| in_force.describe(ban, now_ms));
-            v1::UnbanReply {
-                removed: removed.chain(released.unwrap_or_default()).collect(),
-                remaining: in_force.describe_covering(&prefixes, now_ms),
-                failure,
-            }
-        });
-        let reply = reply.await;
+        let now_ms = unix_ms();
+        let removed = messages::removed(&results).map(|ban| in_force.describe(ban, now_ms));
+        let reply = v1::UnbanReply {
+            removed: removed.chain(released.unwrap_or_default()).collect(),
+            remaining: in_force.describe_covering(&prefixes, now_ms),
+            failure,
+        };
         if let Some(first) = reply.removed.first() {
             let author = author.map(|author| author.name);
             let count = reply.removed.len();
@@ -154,20 +145,18 @@ impl v1::bans_server::Bans for BansService {
             ));
         }
         let in_force = self.bans.in_force.borrow().clone();
-        let parts = in_background(move || {
-            let bans = in_force.describe_all(unix_ms());
-            let total = bans.len();
-            let mut bans = bans.into_iter();
-            let part = |_| {
-                Ok(v1::ListBansReply {
-                    bans: bans.by_ref().take(BANS_PER_PART).collect(),
-                    total: total as u64,
-                    is_stale: in_force.stored.freshness != Freshness::Current,
-                })
-            };
-            Vec::from_iter((0..total.div_ceil(BANS_PER_PART).max(1)).map(part))
-        });
-        Ok(Response::new(tokio_stream::iter(parts.await)))
+        let bans = in_force.describe_all(unix_ms());
+        let total = bans.len();
+        let mut bans = bans.into_iter();
+        let part = |_| {
+            Ok(v1::ListBansReply {
+                bans: bans.by_ref().take(BANS_PER_PART).collect(),
+                total: total as u64,
+                is_stale: in_force.stored.freshness != Freshness::Current,
+            })
+        };
+        let parts = Vec::from_iter((0..total.div_ceil(BANS_PER_PART).max(1)).map(part));
+        Ok(Response::new(tokio_stream::iter(parts)))
     }
 }
 

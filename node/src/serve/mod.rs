@@ -15,6 +15,7 @@ mod request;
 mod request_limiter;
 pub mod sockets;
 pub(crate) mod versions;
+pub mod worker;
 
 pub(crate) use request::ask;
 pub use request::{

@@ -37,7 +37,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_CONCURRENT_REQUESTS: u32 = 32;
 
 /// One thread is enough: a tick takes microseconds, and nothing may run concurrently. The threads for name
-/// resolution are started later, so they have the same privileges.
+/// resolution and for large requests are started later, so they have the same privileges.
 pub(super) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

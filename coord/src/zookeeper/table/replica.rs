@@ -105,18 +105,16 @@ impl<R: Row> Replica<R> {
             "ZooKeeper lost a table; storing this host's copy again"
         );
         let options = &self.store.persistent();
-        let create = |index: &u8| {
-            let (path, shard) = (shard_path::<R>(*index), self.shard(*index));
-            async move {
-                let data = in_background(move || shard.encode()).await;
-                let store = &self.store;
-                store
-                    .write(|writer| writer.add_create(&path, &data, options))
-                    .await
-            }
-        };
-        for indexes in Vec::from_iter(0..=u8::MAX).chunks(SHARDS_PER_ROUND) {
-            try_join_all(indexes.iter().map(create)).await?;
+        let shards = self.copy.borrow().shards().to_vec();
+        let encode_all =
+            move || Vec::from_iter((0..=u8::MAX).zip(shards.iter().map(|one| one.encode())));
+        for znodes in in_background(encode_all).await.chunks(SHARDS_PER_ROUND) {
+            let creations = znodes.iter().map(|(index, data)| {
+                let path = shard_path::<R>(*index);
+                self.store
+                    .write(move |writer| writer.add_create(&path, data, options))
+            });
+            try_join_all(creations).await?;
         }
         Ok(())
     }

@@ -64,6 +64,31 @@ impl<R: Row> Call<R> {
     }
 }
 
+/// A shard after the changes of its calls.
+struct Edit<R> {
+    shard: Shard<R>,
+    /// The outcomes of each call.
+    outcomes: Vec<Vec<Outcome<R>>>,
+    /// The new data of the znode; `None` if it needs no write.
+    data: Option<Vec<u8>>,
+}
+
+/// A shard, the changes of each of its calls, and true if its znode is malformed.
+type EditInput<R> = (Arc<Shard<R>>, Vec<Arc<[Change<R>]>>, bool);
+
+impl<R: Row> Edit<R> {
+    fn new((before, calls, is_malformed): EditInput<R>) -> Self {
+        let mut shard = Shard::clone(&before);
+        let now_ms = unix_ms();
+        let outcomes = Vec::from_iter(calls.iter().map(|changes| shard.apply(changes, now_ms)));
+        Self {
+            data: (is_malformed || shard != *before).then(|| shard.encode()),
+            shard,
+            outcomes,
+        }
+    }
+}
+
 /// The result of one attempt at the calls of a shard.
 enum Attempt<R> {
     /// The znode has the changes. Each call has its outcomes.
@@ -135,10 +160,16 @@ async fn write_round<R: Row>(
     round: BTreeMap<u8, Vec<Call<R>>>,
     waiting: &mut VecDeque<Call<R>>,
 ) {
-    let attempts = round
-        .iter()
-        .map(|(index, calls)| write_shard(replica, *index, calls));
-    let attempts = join_all(attempts).await;
+    let input = |(index, calls): (&u8, &Vec<Call<R>>)| {
+        let changes = Vec::from_iter(calls.iter().map(|call| Arc::clone(&call.changes)));
+        let is_malformed = matches!(replica.znode(*index), Znode::Malformed(_));
+        (replica.shard(*index), changes, is_malformed)
+    };
+    let inputs = Vec::from_iter(round.iter().map(input));
+    // One thread for the whole round leaves a core to the daemon's loop.
+    let edits = in_background(|| Vec::from_iter(inputs.into_iter().map(Edit::new))).await;
+    let attempts = round.keys().zip(edits);
+    let attempts = join_all(attempts.map(|(index, edit)| write_shard(replica, *index, edit))).await;
     for (calls, attempt) in round.into_values().zip(attempts) {
         match attempt {
             Attempt::Done(state, outcomes) => {
@@ -165,7 +196,7 @@ async fn write_round<R: Row>(
     }
 }
 
-async fn write_shard<R: Row>(replica: &Replica<R>, index: u8, calls: &[Call<R>]) -> Attempt<R> {
+async fn write_shard<R: Row>(replica: &Replica<R>, index: u8, edit: Edit<R>) -> Attempt<R> {
     let path = shard_path::<R>(index);
     let znode = replica.znode(index);
     let version = match znode {
@@ -173,17 +204,11 @@ async fn write_shard<R: Row>(replica: &Replica<R>, index: u8, calls: &[Call<R>])
         Znode::Missing | Znode::Unread => None,
         Znode::Closed(reason) => return Attempt::Failed(unchanged(&format!("{path}: {reason}"))),
     };
-    let before = replica.shard(index);
-    let changes = Vec::from_iter(calls.iter().map(|call| Arc::clone(&call.changes)));
-    let is_malformed = matches!(znode, Znode::Malformed(_));
-    let (shard, outcomes, data) = in_background(move || {
-        let mut shard = Shard::clone(&before);
-        let now_ms = unix_ms();
-        let outcomes = Vec::from_iter(changes.iter().map(|one| shard.apply(one, now_ms)));
-        let data = (is_malformed || shard != *before).then(|| shard.encode());
-        (shard, outcomes, data)
-    })
-    .await;
+    let Edit {
+        shard,
+        outcomes,
+        data,
+    } = edit;
     let Some(data) = data else {
         return Attempt::Done((index, znode.clone(), None), outcomes);
     };
@@ -196,7 +221,9 @@ async fn write_shard<R: Row>(replica: &Replica<R>, index: u8, calls: &[Call<R>])
     match written.await {
         Ok(results) => {
             let znode = match results.first() {
-                Some(MultiWriteResult::SetData { stat }) => Znode::Read(*stat),
+                Some(
+                    MultiWriteResult::SetData { stat } | MultiWriteResult::Create { stat, .. },
+                ) if !stat.is_invalid() => Znode::Read(*stat),
                 // Some servers return no valid state for a new znode.
                 _ => Znode::Unread,
             };
