@@ -20,6 +20,16 @@ fn node_file(host: &Host, tables: &str, port: &str) {
     fs::write(config, text).unwrap();
 }
 
+/// Writes the node file of a member.
+fn join(host: &Host, zookeeper: &ZooKeeperServer) {
+    let servers = host.forward(&zookeeper.connect_string());
+    let here = format!("{}:7946", host.address());
+    let tables = format!(
+        "[zookeeper]\nservers = \"{servers}\"\n[grpc]\nlisten = \"{here}\"\nadvertise = \"{here}\"\n"
+    );
+    node_file(host, &tables, servers.split_once(':').unwrap().1);
+}
+
 fn start(host: &Host) -> Daemon {
     let daemon = host.start(&host.path("node.toml"));
     daemon.wait_for_log("enforcing");
@@ -29,7 +39,7 @@ fn start(host: &Host) -> Daemon {
 /// Removes the program and its maps, as a reboot does.
 fn detach(host: &Host) {
     let config = host.path("node.toml");
-    host.run(&["detach", "--config", config.to_str().unwrap()])
+    host.run(&["--config", config.to_str().unwrap(), "--detach"])
         .text();
     assert_eq!(host.flood(10), 10);
 }
@@ -90,15 +100,29 @@ fn a_host_alone_keeps_its_bans_in_the_state_directory() {
 }
 
 #[test]
+fn weir_run_takes_bans() {
+    let host = Host::new();
+    let limits = "version = 2\n[[limit]]\nname = \"all\"\nrate = \"10k packets/s\"\n";
+    fs::write(host.path("limits.toml"), limits).unwrap();
+    let mut run = host.command(&["run", "--iface", "eth0", "--limits", "limits.toml"]);
+    run.args(["--bpffs", "bpf", "--admin-socket", "node.sock"]);
+    run.current_dir(host.path(""));
+    let daemon = host.start_command(run);
+    let operator = Operator::of(&host);
+    wait_until("the daemon answers", || operator.lists(&[]));
+    wait_until("the client passes", || host.flood(10) == 10);
+    let reply = operator.ban(&client_of(&host));
+    assert_eq!(host.flood(10), 0);
+    assert!(reply.open_management[0].starts_with("ports 22, "));
+    daemon.signal(libc::SIGTERM);
+    daemon.ended().expect(0, &["bans stored"]);
+}
+
+#[test]
 fn a_member_holds_bans_over_restarts_without_zookeeper() {
     let mut zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let host = Host::new();
-    let servers = host.forward(&zookeeper.connect_string());
-    let here = format!("{}:7946", host.address());
-    let tables = format!(
-        "[zookeeper]\nservers = \"{servers}\"\n[grpc]\nlisten = \"{here}\"\nadvertise = \"{here}\"\n"
-    );
-    node_file(&host, &tables, servers.split_once(':').unwrap().1);
+    join(&host, &zookeeper);
     let daemon = start(&host);
     let other = Node::start(&zookeeper.connect_string(), "other", "");
     let operator = Operator::at(&other);
