@@ -5,6 +5,7 @@ use weir_coord::zookeeper::{
     Ban, Credentials, Event,
     table::{Change, ChangeError, Freshness, Outcome, Snapshot, Table},
 };
+use weir_testkit::{Fault, Proxy, request};
 use zookeeper_client::{Acl, AuthId, Error, Permission};
 
 use crate::support::{Node, SESSION, candidates, observer, overwrite, server, settings, until};
@@ -119,4 +120,32 @@ async fn a_lost_table_is_stored_again_with_its_acl() {
     for path in ["/bans", ZNODE] {
         assert_eq!(stranger.get_data(path).await, Err(Error::NoAuth));
     }
+}
+
+#[tokio::test]
+async fn a_lost_reply_is_an_unknown_outcome_and_missed_changes_arrive() {
+    let server = server();
+    let proxy = Proxy::start(server.connect_string()).await.unwrap();
+    let mut node = Node::spawn(1, settings(&proxy.connect_string(), SESSION));
+    node.until_event(Event::Standing).await;
+    let bans = table(&node, Snapshot::default());
+    bans.change(put("a")).await;
+
+    proxy.set_at(request::MULTI, Fault::LoseReplies);
+    let observer = observer(&server).await;
+    let reset = async {
+        until("the write has arrived", async || {
+            observer.get_data(ZNODE).await.unwrap().1.version == 1
+        })
+        .await;
+        proxy.set(Fault::None);
+    };
+    let (results, ()) = tokio::join!(bans.change(put("b")), reset);
+    assert!(matches!(&results[..], [Err(ChangeError::Unknown(_))]));
+    until_origins(&bans, &["a", "b"], 0).await;
+    assert_eq!(bans.change(put("b")).await, [Ok(Outcome::Stored)]);
+
+    // The watch works on the new connection too.
+    observer.delete(ZNODE, None).await.unwrap();
+    until_origins(&bans, &[], 0).await;
 }

@@ -15,14 +15,14 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 use weir_model::requests::{Endpoint, Registry, RegistryFormat, Scheme};
-use zookeeper_client::{AddWatchMode, Client, Error, EventType, PersistentWatcher, WatchedEvent};
+use zookeeper_client::{Client, Error, EventType, PersistentWatcher, WatchedEvent};
 
 use super::{
     curator, dubbo,
     instance::{Instance, Unused},
     names::Names,
 };
-use crate::zookeeper::{FailureLog, PlainSession, explain};
+use crate::zookeeper::{FailureLog, PlainSession, explain, watch_below};
 
 /// Maximum number of znodes that are read in one directory. Further ones are counted.
 const MAX_ZNODES: usize = 4_096;
@@ -125,9 +125,7 @@ struct Follower {
 impl Follower {
     /// Follows the directory until a read fails or the session ends.
     async fn watch(&mut self, client: &Client) -> Result<Infallible, Error> {
-        let mut watcher = client
-            .watch(&self.directory.path, AddWatchMode::PersistentRecursive)
-            .await?;
+        let mut watcher = watch_below(client, &self.directory.path).await?;
         // `None` stands for all znodes.
         let mut changed: Option<BTreeSet<String>> = None;
         let (mut next_listing, mut publish_from) = (Instant::now(), Instant::now());
@@ -152,6 +150,9 @@ impl Follower {
                 publish_from
             };
             changed = self.changes(&mut watcher, wake).await?;
+            if changed.is_none() {
+                watcher = watch_below(client, &self.directory.path).await?;
+            }
         }
     }
 

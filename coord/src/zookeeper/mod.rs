@@ -41,6 +41,7 @@ mod plain;
 mod plain_session;
 mod policy;
 pub(crate) mod queue;
+mod recursive_watch;
 mod registration;
 mod relay;
 mod requests;
@@ -83,6 +84,7 @@ pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
 pub(crate) use outcome::{FailureLog, explain, is_definite_no};
 pub(crate) use path::{LIVE, LOCKS as INTERNAL_LOCKS, live as live_path, member as member_path};
 pub(crate) use plain_session::keep_session;
+pub(crate) use recursive_watch::watch_below;
 
 use document_cache::DocumentCache;
 use leader_term::LeaderTerm;

@@ -163,4 +163,12 @@ fn changes_during_a_lost_connection_are_found() {
     wait_for(&node, "orders", "http://192.0.2.1:80");
     network.set(Fault::None);
     wait_for(&node, "orders", "http://192.0.2.2:80");
+
+    // The watch works on the new connection too.
+    for port in 81..84 {
+        kazoo.ask(&format!(
+            r#"put /services/orders/2 {{"address":"192.0.2.2","port":{port}}}"#
+        ));
+        wait_for(&node, "orders", &format!("http://192.0.2.2:{port}"));
+    }
 }

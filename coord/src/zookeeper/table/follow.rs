@@ -1,13 +1,13 @@
 //! Follows a table with one persistent recursive watch.
 
-use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use tokio::{
     sync::{Mutex, watch},
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
-use zookeeper_client::{AddWatchMode, Client, EventType, PersistentWatcher, SessionState};
+use zookeeper_client::{Client, EventType, PersistentWatcher};
 
 use super::{
     replica::{Replica, SHARDS_PER_ROUND},
@@ -17,6 +17,7 @@ use super::{
 use crate::zookeeper::{
     outcome::FailureLog,
     policy::{PolicyError, unread},
+    recursive_watch::watch_below,
     requests::RequestsStore,
 };
 
@@ -33,94 +34,70 @@ pub(super) async fn follow<R: Row>(
     replica: Arc<Mutex<Replica<R>>>,
     copy: watch::Sender<Snapshot<R>>,
 ) {
+    let mut session = store.session();
     let mut follower = Follower {
+        store,
         replica,
         copy,
+        watcher: None,
         changed: VecDeque::new(),
         overdue: 0,
-        next_comparison: None,
-        next_read: Instant::now(),
+        next_comparison: Instant::now(),
+        next_round: Instant::now(),
         is_loaded: false,
         reported: FailureLog::default(),
     };
-    let mut session = store.session();
     while session.client().await.is_some() {
-        let watch = |client: Client| async move {
-            let mode = AddWatchMode::PersistentRecursive;
-            client.watch(R::DIRECTORY, mode).await
-        };
-        match store.access().read(watch).await {
-            Ok(watcher) => drop(follower.follow_session(watcher).await),
-            Err(failure) => follower.failed(&unread(failure)),
+        match follower.catch_up().await {
+            Ok(()) => follower.reported.clear(),
+            Err(error) => follower.failed(&error),
         }
-        sleep(RETRY_PAUSE).await;
+        follower.wait_for_work().await;
     }
 }
 
-/// The end of the session of a watch.
-struct SessionEnded;
-
 struct Follower<R> {
+    store: RequestsStore,
     replica: Arc<Mutex<Replica<R>>>,
     copy: watch::Sender<Snapshot<R>>,
+    /// `None` at first, and after the end of its session.
+    watcher: Option<PersistentWatcher>,
     /// The shards to read, each once, the oldest change first.
     changed: VecDeque<u8>,
     /// The number of those that have waited since the last comparison. The copy is current once they are read.
     overdue: usize,
-    /// The time at which all znodes are compared; `None` without a connection.
-    next_comparison: Option<Instant>,
+    /// The time at which all znodes are compared, under a new watch.
+    next_comparison: Instant,
     /// The earliest time of the next round.
-    next_read: Instant,
+    next_round: Instant,
     /// True after the first load.
     is_loaded: bool,
     reported: FailureLog,
 }
 
 impl<R: Row> Follower<R> {
-    async fn follow_session(
-        &mut self,
-        mut watcher: PersistentWatcher,
-    ) -> Result<Infallible, SessionEnded> {
-        self.next_comparison = Some(Instant::now());
-        loop {
-            self.wait_for_work(&mut watcher).await?;
-            match self.catch_up().await {
-                Ok(()) => self.reported.clear(),
-                Err(error) => {
-                    self.failed(&error);
-                    self.next_read = Instant::now() + RETRY_PAUSE;
-                    self.next_comparison = Some(self.next_read);
-                }
-            }
-        }
-    }
-
     /// Collects events until a round is due.
-    async fn wait_for_work(&mut self, watcher: &mut PersistentWatcher) -> Result<(), SessionEnded> {
+    async fn wait_for_work(&mut self) {
         loop {
-            let due = self
-                .next_comparison
-                .map(|at| match self.changed.is_empty() {
-                    true => at.max(self.next_read),
-                    false => self.next_read,
-                });
-            let event = match due {
-                // A timer would add a millisecond.
-                Some(due) if due <= Instant::now() => watcher.changed().now_or_never(),
-                Some(due) => timeout_at(due, watcher.changed()).await.ok(),
-                None => Some(watcher.changed().await),
+            let due = match self.changed.is_empty() {
+                true => self.next_round.max(self.next_comparison),
+                false => self.next_round,
             };
-            let Some(event) = event else { return Ok(()) };
+            let event = match &mut self.watcher {
+                None => return sleep_until(due).await,
+                // A timer would add a millisecond.
+                Some(watcher) if due <= Instant::now() => watcher.changed().now_or_never(),
+                Some(watcher) => timeout_at(due, watcher.changed()).await.ok(),
+            };
+            let Some(event) = event else { return };
             if event.event_type == EventType::Session {
                 // Events are lost while there is no connection.
-                let is_connected = event.session_state == SessionState::SyncConnected;
-                self.next_comparison = is_connected.then(Instant::now);
+                self.next_comparison = Instant::now();
                 self.set_current(false);
-                if event.session_state.is_terminated() {
-                    return Err(SessionEnded);
-                }
+                self.watcher
+                    .take_if(|_| event.session_state.is_terminated());
             } else if event.path == R::DIRECTORY {
-                self.next_comparison = Some(Instant::now());
+                self.next_comparison = Instant::now();
             } else if let Some(index) = shard_index::<R>(&event.path) {
                 self.note(index);
             }
@@ -135,15 +112,19 @@ impl<R: Row> Follower<R> {
 
     /// Compares all znodes if that is due, and reads some of the changed ones.
     async fn catch_up(&mut self) -> Result<(), PolicyError> {
-        let replica = Arc::clone(&self.replica);
-        let mut replica = replica.lock().await;
         let start = Instant::now();
-        if self.next_comparison.is_some_and(|at| at <= start) {
+        let compares = self.next_comparison <= start;
+        if compares {
+            let watch = |client: Client| async move { watch_below(&client, R::DIRECTORY).await };
+            self.watcher = Some(self.store.access().read(watch).await.map_err(unread)?);
+        }
+        let mut replica = Arc::clone(&self.replica).lock_owned().await;
+        if compares {
             for index in replica.compare().await? {
                 self.note(index);
             }
             self.overdue = self.changed.len();
-            self.next_comparison = Some(start + COMPARISON_PERIOD);
+            self.next_comparison = start + COMPARISON_PERIOD;
         } else {
             replica.open().await?;
         }
@@ -151,7 +132,7 @@ impl<R: Row> Follower<R> {
         let indexes = Vec::from_iter(self.changed.drain(..count));
         let bytes = replica.read(&indexes).await?;
         if self.is_loaded {
-            self.next_read = start + Duration::from_secs_f64(bytes as f64 / MAX_BYTES_PER_SECOND);
+            self.next_round = start + Duration::from_secs_f64(bytes as f64 / MAX_BYTES_PER_SECOND);
         }
         self.overdue = self.overdue.saturating_sub(count);
         if self.overdue == 0 {
@@ -174,6 +155,8 @@ impl<R: Row> Follower<R> {
     }
 
     fn failed(&mut self, error: &PolicyError) {
+        self.next_round = Instant::now() + RETRY_PAUSE;
+        self.next_comparison = self.next_round;
         self.set_current(false);
         if self.reported.is_new(error.to_string()) {
             tracing::warn!(path = R::DIRECTORY, %error, "cannot read a table; its last rows stay in force");
