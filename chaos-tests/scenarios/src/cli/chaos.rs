@@ -15,6 +15,8 @@ use crate::{
 
 /// Name of the scenario with random faults.
 const RANDOM: &str = "random";
+/// Name of the scenario that runs only on request, since its bars are for optimised daemons.
+const BAN_FIGURES: &str = "ban-figures";
 
 pub(super) fn run(chaos: &Chaos) -> Result<bool> {
     ensure!(
@@ -61,7 +63,7 @@ fn options(chaos: &Chaos) -> Options {
 fn wanted(chaos: &Chaos) -> Vec<&'static Scenario> {
     let is_wanted = |scenario: &&Scenario| {
         if chaos.scenario.is_empty() {
-            !chaos.short || scenario.is_short
+            scenario.name != BAN_FIGURES && (!chaos.short || scenario.is_short)
         } else {
             chaos.scenario.iter().any(|name| name == scenario.name)
         }

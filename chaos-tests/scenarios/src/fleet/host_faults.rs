@@ -5,7 +5,7 @@ use std::{fs, process::Command, time::Duration};
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 
-use super::running::Fleet;
+use super::{plan::ZOOKEEPER_PORT, running::Fleet};
 use crate::{clock, command, process};
 
 /// Default limit of a daemon's open descriptors.
@@ -38,6 +38,13 @@ impl Fleet {
         self.daemons[host].former = None;
         self.restart(host)?;
         self.start_gate(host)
+    }
+
+    /// Resets the connections of a host to ZooKeeper.
+    pub(crate) fn reset_zookeeper_connections(&self, host: usize) -> Result<()> {
+        let mut ss = self.plan.hosts[host].namespace.command("ss");
+        let port = format!(":{ZOOKEEPER_PORT}");
+        command::run(ss.args(["--kill", "--tcp", "dport", "=", &port])).map(drop)
     }
 
     /// Takes the host's link down or up. Without it the host is unreachable.

@@ -10,7 +10,7 @@ use super::{
     operator::{ADDRESS, NETWORK, Operator},
     probes::Probe,
 };
-use crate::{clock, finding::Finding, fleet::Fleet, progress, scenario::Options};
+use crate::{clock, finding::Finding, fleet::Fleet, progress, scenario::Options, series::Bin};
 
 /// Management traffic from the address that gets banned.
 const MANAGEMENT: Probe = Probe {
@@ -27,16 +27,23 @@ const OF_MANAGEMENT: &str = "198.18.1.0/24";
 /// An address without traffic. A ban that fails without ZooKeeper may still be stored later.
 const SILENT: &str = "198.19.3.7";
 
-/// The process that is killed.
+/// The target of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Victim {
     Follower,
     Leader,
+    /// The connections of all daemons to ZooKeeper. Their sessions go on.
+    Connections,
     /// All its servers.
     ZooKeeper,
 }
 
-const VICTIMS: [Victim; 3] = [Victim::Follower, Victim::Leader, Victim::ZooKeeper];
+const VICTIMS: [Victim; 4] = [
+    Victim::Follower,
+    Victim::Leader,
+    Victim::Connections,
+    Victim::ZooKeeper,
+];
 
 pub(in crate::scenario) fn each_fault_once(
     fleet: &mut Fleet,
@@ -65,7 +72,9 @@ fn run(fleet: &mut Fleet, faults: usize) -> Result<Vec<Finding>> {
     progress::step("exceptions", || protect(&mut operator))?;
     operator.set(ADDRESS, Verdict::Drop, 0)?;
     let changes = [Verdict::Pass, Verdict::Drop].into_iter().cycle();
-    for (victim, change) in VICTIMS.into_iter().cycle().zip(changes).take(faults) {
+    for (index, change) in changes.take(faults).enumerate() {
+        // Each round begins with the next victim, so that each of them meets both changes.
+        let victim = VICTIMS[(index + index / VICTIMS.len()) % VICTIMS.len()];
         progress::step(&format!("{victim:?} killed"), || {
             play(&mut operator, victim, change)
         })?;
@@ -93,30 +102,47 @@ fn protect(operator: &mut Operator<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Lets a ban end during a fault, and changes the verdict about [`ADDRESS`] as early as the fault allows. A host
-/// without its daemon owes the old verdict until that starts again.
+/// Lets a ban end during a fault, and changes the verdict about [`ADDRESS`] as early as the fault allows.
 pub(super) fn play(operator: &mut Operator<'_>, victim: Victim, change: Verdict) -> Result<()> {
     let hosts = operator.running();
     let leader = operator.fleet.leader()?;
     let [follower, survivor] = [1, 2].map(|step| (leader + step) % hosts.len());
     let deadline = operator.ban_briefly(follower)?;
-    if victim == Victim::ZooKeeper {
-        let mut servers = 0..operator.fleet.ensemble.len();
-        servers
-            .clone()
-            .try_for_each(|server| operator.fleet.ensemble.kill(server))?;
-        operator.try_in_vain(SILENT, survivor);
-        operator.observer.expect_end(NETWORK, &hosts, deadline)?;
-        servers.try_for_each(|server| operator.fleet.ensemble.start(server))?;
-        operator.fleet.ensemble.wait_until_serving()?;
-        operator.fleet.wait_for_zookeeper(true)?;
-        return operator.set(ADDRESS, change, survivor).map(drop);
+    match victim {
+        Victim::Follower => {
+            return without_daemon(operator, [follower, survivor], deadline, change);
+        }
+        Victim::Leader => return without_daemon(operator, [leader, survivor], deadline, change),
+        Victim::Connections => {
+            hosts
+                .iter()
+                .try_for_each(|host| operator.fleet.reset_zookeeper_connections(*host))?;
+            operator.observer.expect_end(NETWORK, &hosts, deadline)?;
+        }
+        Victim::ZooKeeper => {
+            let mut servers = 0..operator.fleet.ensemble.len();
+            servers
+                .clone()
+                .try_for_each(|server| operator.fleet.ensemble.kill(server))?;
+            operator.try_in_vain(SILENT, survivor);
+            operator.observer.expect_end(NETWORK, &hosts, deadline)?;
+            servers.try_for_each(|server| operator.fleet.ensemble.start(server))?;
+            operator.fleet.ensemble.wait_until_serving()?;
+        }
     }
-    let host = if victim == Victim::Leader {
-        leader
-    } else {
-        follower
-    };
+    operator.fleet.wait_for_zookeeper(true)?;
+    operator.set(ADDRESS, change, survivor).map(drop)
+}
+
+/// Kills a daemon before a ban's deadline, and makes the change at another host. The host without its daemon owes
+/// the old verdict until that starts again.
+fn without_daemon(
+    operator: &mut Operator<'_>,
+    [host, survivor]: [usize; 2],
+    deadline: Bin,
+    change: Verdict,
+) -> Result<()> {
+    let hosts = operator.running();
     operator.fleet.kill(host)?;
     operator.set(ADDRESS, change, survivor)?;
     operator.observer.expect_end(NETWORK, &hosts, deadline)?;

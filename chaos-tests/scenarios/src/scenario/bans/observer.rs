@@ -10,8 +10,9 @@ use super::{
 };
 use crate::{clock, finding::Finding, fleet::Plan, series::Bin};
 
-/// Time after which a host counts as stuck, however busy the machine is.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which a host counts as stuck, however busy the machine is. It is less than the minute after which
+/// daemons compare all bans, which would hide a lost watch.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Watches probes. Between [`Self::release`] and [`Self::expect`], a host may treat a probe either way.
 pub(super) struct Observer {

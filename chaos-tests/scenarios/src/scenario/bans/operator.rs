@@ -18,7 +18,7 @@ pub(super) const NETWORK: Probe = Probe {
     port: 5_421,
 };
 /// Durations of a ban that ends by itself. On a busy machine one may end before every host was seen to drop.
-const SHORT_BANS: [&str; 3] = ["3s", "12s", "48s"];
+const SHORT_BANS: [&str; 3] = ["2s", "8s", "24s"];
 /// Time after a command in which a packet that the limiter has passed may still be on its way to the receiver.
 const IN_FLIGHT_MS: Bin = 10;
 /// Time for which a failing command is repeated, as while daemons reconnect.
