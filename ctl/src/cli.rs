@@ -127,7 +127,7 @@ pub(crate) enum Command {
     /// Add, list or revoke the API keys that gates accept.
     #[command(after_help = "Example: weir key add partners acme --plan gold --scopes orders")]
     Key(Keys),
-    /// Save the fleet's documents with their history, its API keys, seeds and experiments.
+    /// Save the fleet's documents with their history, its API keys, bans, seeds and experiments.
     Backup(Backup),
     /// Give the fleet what a backup has and the fleet lacks.
     Restore(Restore),

@@ -27,7 +27,7 @@ pub(crate) struct Restore {
     /// A file from `weir backup`; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
-    /// Replace data of the fleet that differs from the backup, and accept revoked API keys again.
+    /// Replace data of the fleet that differs from the backup, accept revoked API keys again, and renew lifted bans.
     #[arg(long)]
     pub(crate) force: bool,
 }

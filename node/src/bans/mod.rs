@@ -1,7 +1,7 @@
 //! Bans on this host: their store, those that are in force, and the operators' service.
 //!
 //! A change passes three stages, each of which shares its unchanged shards with its previous state: the copy of
-//! the [`Store`], the bans [`InForce`], and then the kernel and the gates. Only the writes to the kernel pass
+//! the store, the bans in force, and then the kernel and the gates. Only the writes to the kernel pass
 //! through the daemon's loop.
 
 mod feed;
