@@ -72,6 +72,10 @@ impl Probe {
         Ok(dropping)
     }
 
+    pub(super) fn is_dropped_by_all(&self) -> Result<bool> {
+        Ok(self.count_dropping()? == self.receivers.len())
+    }
+
     /// Waits until all hosts drop the source, and returns the time that this took.
     pub(super) fn wait_until_dropped(&self) -> Result<Duration> {
         self.wait_until_dropping(self.receivers.len())

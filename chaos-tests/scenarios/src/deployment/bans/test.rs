@@ -96,10 +96,20 @@ impl Findings {
     /// Adds the time until all hosts have followed. It depends on the machine and on the timers of the
     /// programs, so it is not judged.
     pub(super) fn delay(&self, what: impl Into<String>, delay: Duration) {
-        let bar = (0.0, EFFECT_WITHIN.as_secs_f64() * 1e3);
+        self.delay_within(what, Some(delay), EFFECT_WITHIN);
+    }
+
+    /// Adds such a time, which is `None` if the wait for it has ended after `within`.
+    pub(super) fn delay_within(
+        &self,
+        what: impl Into<String>,
+        delay: Option<Duration>,
+        within: Duration,
+    ) {
+        let in_ms = |time: Duration| time.as_secs_f64() * 1e3;
         self.add(Finding {
             judged: false,
-            ..Finding::new(what, delay.as_secs_f64() * 1e3, bar, "ms")
+            ..Finding::new(what, delay.map(in_ms), (0.0, in_ms(within)), "ms")
         });
     }
 
