@@ -123,6 +123,7 @@ impl Rule {
         self.by_destination | self.passes_replies | self.has_icmp_types | self.has_lengths != 0
             || self.port_ranges as usize > maps::PORT_RANGES_PER_PLAIN_RULE
             || self.source_port_ranges as usize > maps::PORT_RANGES_PER_PLAIN_RULE
+            || self.other_splits != 0
             || self.has_other_protocol()
     }
 

@@ -18,20 +18,22 @@ use crate::{
 };
 
 /// Returns the slot and the rule for the packet's source, among a matching limit under experiment and
-/// its [alternatives](Rule::alternative); `None` if none applies to its arms.
+/// its [alternatives](Rule::alternative); `None` if none applies to its arms. `EXTENDED` must be true
+/// for a limit in several experiments.
 #[inline(always)]
-pub(crate) fn limit_of_arm<'e, E: Environment>(
+pub(crate) fn limit_of_arm<'e, E: Environment, const EXTENDED: bool>(
     environment: &'e E,
     mut slot: u32,
     mut rule: &'e Rule,
     state: &mut PacketState,
 ) -> Option<(u32, &'e Rule)> {
     assign(environment, u32::from(rule.split).wrapping_sub(1), state);
-    if rule.other_splits != 0 {
+    if EXTENDED && rule.other_splits != 0 {
         cold_path();
         assign_all(environment, rule.other_splits, state);
     }
-    for _ in 0..SPLITS_PER_SIDE * ARMS_PER_SPLIT {
+    let splits = if EXTENDED { SPLITS_PER_SIDE } else { 1 };
+    for _ in 0..splits * ARMS_PER_SPLIT {
         if !state.arms.get().meets(rule.excluded) {
             return Some((slot, rule));
         }

@@ -11,8 +11,9 @@ use crate::{
 };
 
 /// Returns the verdict for a packet from a banned source; `None` for any other. `maps` has a bit for each
-/// [`BanMap`] with entries.
-#[inline(always)]
+/// [`BanMap`] with entries. A separate function in the kernel, so that the verifier checks the rest of the
+/// program once for all of its paths.
+#[inline(never)]
 pub(crate) fn judge_by_bans<E: Environment>(
     environment: &E,
     maps: u32,

@@ -197,26 +197,30 @@ fn find<E: Environment>(
     state.clear();
     state.sets = 0;
     let needs = state.service_cache.at(position).service.needs;
-    if needs != 0 {
-        if needs & Service::SOURCE_SETS != 0 {
-            state.sets = environment.source_sets(state.side, &state.packet.source);
+    let mut checked_entries = 0;
+    'inline: {
+        if needs != 0 {
+            if needs & Service::SOURCE_SETS != 0 {
+                state.sets = environment.source_sets(state.side, &state.packet.source);
+            }
+            if needs & Service::EXTENDED != 0 {
+                break 'inline;
+            }
         }
-        if needs & Service::EXTENDED != 0 {
-            return find_in_loop(environment, position, 0, state);
+        for index in 0..maps::SLOTS_PER_SERVICE {
+            let service = &state.service_cache.at(position).service;
+            if index as u32 >= service.count {
+                return Ok(());
+            }
+            if !match_limit::<E, false>(environment, service.slots[index], state) {
+                return Err(Reason::Internal);
+            }
         }
+        // Few destinations have more limits.
+        checked_entries = 1;
     }
-    for index in 0..maps::SLOTS_PER_SERVICE {
-        let service = &state.service_cache.at(position).service;
-        if index as u32 >= service.count {
-            return Ok(());
-        }
-        if !match_limit::<E, false>(environment, service.slots[index], state) {
-            return Err(Reason::Internal);
-        }
-    }
-    // Few destinations have more limits.
     cold_path();
-    find_in_loop(environment, position, 1, state)
+    find_in_loop(environment, position, checked_entries, state)
 }
 
 /// Collects the limits that apply, without those in the first `skipped` entries of the service. The verifier
@@ -276,7 +280,7 @@ fn match_limit<E: Environment, const EXTENDED: bool>(
     }
     let limit = match rule.split {
         0 => Some((slot, rule)),
-        _ => limit_of_arm(environment, slot, rule, state),
+        _ => limit_of_arm::<E, EXTENDED>(environment, slot, rule, state),
     };
     if let Some((slot, rule)) = limit {
         add_match::<E, EXTENDED>(environment, slot, rule, state);

@@ -160,6 +160,10 @@ const fn is_link_local(address: &Address) -> bool {
 
 #[inline(always)]
 fn is_dhcp(packet: &Packet, is_v6: bool) -> bool {
+    // Most packets come from a higher port than any of these.
+    if packet.source_port > DHCP6_SERVER {
+        return false;
+    }
     let (client, server) = if is_v6 {
         (DHCP6_CLIENT, DHCP6_SERVER)
     } else {

@@ -43,6 +43,18 @@ pub(crate) fn management<E: Environment>(environment: &E, packet: &Packet) -> Ma
         return Management::No;
     }
     cold_path();
+    by_source(environment, packet, requested, replying)
+}
+
+/// Compares the source with the entries that contain the packet's destination port or protocol, and with those
+/// that contain its source port. A separate function in the kernel, since few packets have any.
+#[inline(never)]
+fn by_source<E: Environment>(
+    environment: &E,
+    packet: &Packet,
+    requested: u32,
+    replying: u32,
+) -> Management {
     let source = environment.management_source(&packet.source);
     if requested & source.entries != 0 {
         Management::Request

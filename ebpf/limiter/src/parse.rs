@@ -41,6 +41,10 @@ pub fn parse(frame: &impl Frame, packet: &mut Packet) -> Parsed {
     *packet = Packet {
         bytes: frame.length(),
         packets: frame.packets(),
+        // Every IP header replaces these, so clearing them would only take time.
+        source: packet.source,
+        destination: packet.destination,
+        ip_bytes: packet.ip_bytes,
         ..Packet::NONE
     };
     match frame.half(ETHERTYPE) {
