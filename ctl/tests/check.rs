@@ -111,7 +111,7 @@ fn the_summary_of_keyed_limits_is_for_each_key() {
              \n\
              FLOOR is the rate that each of up to 16 members may always admit; together they reserve \
              RESERVED of the rate.\n\
-             RATE and BURST of a limit with PER are those of one source prefix.\n",
+             RATE and BURST of a limit with PER are those of one prefix.\n",
             files.path("keyed").display()
         )
     );

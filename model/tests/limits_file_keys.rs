@@ -62,8 +62,8 @@ fn invalid_keyed_limits_have_errors() {
                 "5:9: error: unknown key `source_ip4` in [per]; did you mean `source_v4`?",
             ),
             (
-                "per = { destination_v4 = 32 }",
-                "5:9: error: unknown key `destination_v4` in [per]; known here: source_v4, source_v6",
+                "per = { port = 16 }",
+                "5:9: error: unknown key `port` in [per]; known here: source_v4, source_v6, destination_v4, destination_v6",
             ),
             // Settings of leased limits only.
             (
@@ -130,7 +130,7 @@ fn invalid_keyed_limits_have_errors() {
         (
             "0 packets/s",
             "per = {}",
-            "4:8: error: a rate of zero; remove the limit, or leave this to a firewall",
+            "4:8: error: a rate of zero; to drop all that matches, write `block = true` instead",
         ),
         (
             "1 packet/h",

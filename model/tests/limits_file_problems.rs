@@ -25,7 +25,7 @@ fn invalid_keys_of_a_limit_have_errors() {
         // Keys.
         (
             "colour = 1",
-            "5:1: error: unknown key `colour` in [[limit]]; known here: name, to, from, to_file, from_file, except, proto, ports, source_ports, tcp_flags, fragments, per, rate, burst, overhead, quic, promise, excess, floor, on_expiry, mode",
+            "5:1: error: unknown key `colour` in [[limit]]; known here: name, to, from, to_file, from_file, except, except_file, replies, proto, icmp_types, length, ports, source_ports, tcp_flags, fragments, per, block, rate, burst, overhead, quic, promise, excess, floor, on_expiry, mode",
         ),
         (
             "brust = \"1k packets\"",
@@ -63,11 +63,11 @@ fn invalid_keys_of_a_limit_have_errors() {
         // Protocol and ports.
         (
             "proto = \"udpp\"",
-            "5:9: error: `proto` is \"udpp\", expected \"udp\", \"tcp\", \"icmp\" or \"any\"; did you mean \"udp\"?",
+            "5:9: error: `proto` is \"udpp\", expected \"udp\", \"tcp\", \"icmp\", \"gre\", \"esp\", \"sctp\" or \"any\"; did you mean \"udp\"?",
         ),
         (
-            "proto = \"sctp\"",
-            "5:9: error: `proto` is \"sctp\", expected \"udp\", \"tcp\", \"icmp\" or \"any\"",
+            "proto = \"quic\"",
+            "5:9: error: `proto` is \"quic\", expected \"udp\", \"tcp\", \"icmp\", \"gre\", \"esp\", \"sctp\" or \"any\"",
         ),
         (
             "proto = 17",
@@ -218,7 +218,7 @@ fn invalid_rates_have_errors() {
         ),
         (
             "\"0 packets/s\"",
-            "4:8: error: a rate of zero; remove the limit, or leave this to a firewall",
+            "4:8: error: a rate of zero; to drop all that matches, write `block = true` instead",
         ),
         (
             "\"0.5 packets/s\"",
@@ -251,11 +251,11 @@ fn invalid_files_have_errors() {
     for (text, expected) in [
         (
             limit.to_owned(),
-            "1:1: error: the file has no `version`; add `version = 1`",
+            "1:1: error: the file has no `version`; add `version = 2`",
         ),
         (
-            format!("version = 2\n{limit}"),
-            "1:11: error: `version` is 2, expected 1",
+            format!("version = 3\n{limit}"),
+            "1:11: error: `version` is 3, expected 1 to 2",
         ),
         (
             format!("version = 1\nlimits = 3\n{limit}"),
@@ -369,11 +369,11 @@ fn too_many_rules_for_an_address_are_listed() {
 #[test]
 fn policies_beyond_the_capacity_are_rejected() {
     let header = "version = 1\n[[limit]]\nname = \"a\"\nrate = \"1k packets/s\"\n";
-    let ports: Vec<u32> = (0..9).map(|index| index * 2).collect();
+    let ports: Vec<u32> = (0..33).map(|index| index * 2).collect();
     assert_eq!(
         messages(&format!("{header}proto = \"udp\"\nports = {ports:?}\n")),
         [
-            "6:9: error: `ports` has 9 separate ranges, expected at most 8; use wider ranges, or several limits"
+            "6:9: error: `ports` has 33 separate ranges, expected at most 32; use wider ranges, or several limits"
         ]
     );
     let prefixes = |first: usize, count: usize| -> Vec<String> {

@@ -110,8 +110,11 @@ fn source_ports_are_written_like_ports() {
             "5:1: error: `source_ports` with proto \"any\", which includes protocols without ports; write `proto = \"udp\"` or `proto = \"tcp\"`",
         ),
         (
-            "proto = \"udp\"\nsource_ports = [1, 3, 5, 7, 9, 11, 13, 15, 17]",
-            "6:16: error: `source_ports` has 9 separate ranges, expected at most 8; use wider ranges, or several limits",
+            &format!(
+                "proto = \"udp\"\nsource_ports = {:?}",
+                Vec::from_iter((1..=65).step_by(2))
+            ),
+            "6:16: error: `source_ports` has 33 separate ranges, expected at most 32; use wider ranges, or several limits",
         ),
     ] {
         assert_eq!(messages(lines), [expected]);

@@ -8,6 +8,7 @@ mod hot_keys;
 mod limits_file;
 mod limits_file_data_plane;
 mod limits_file_keys;
+mod limits_file_matches;
 mod limits_file_problems;
 mod limits_file_size;
 mod limits_file_sources;

@@ -200,7 +200,10 @@ fn summary(policy: &Policy, is_for_fleet: bool) -> String {
                 .map_or_else(Cell::missing, |per| Cell::new(per.to_string(), Tone::Plain)),
             row.promise.name().into(),
             row.mode.name().into(),
-            format!("{}/s", number::short(row.rate)).into(),
+            match row.block {
+                true => "block".into(),
+                false => format!("{}/s", number::short(row.rate)).into(),
+            },
             number::short(row.burst).into(),
             row.unit.name().into(),
             row.floor_rate.map_or_else(Cell::missing, |floor| {
@@ -225,7 +228,7 @@ fn summary(policy: &Policy, is_for_fleet: bool) -> String {
         );
     }
     if has_keys {
-        text += "RATE and BURST of a limit with PER are those of one source prefix.\n";
+        text += "RATE and BURST of a limit with PER are those of one prefix.\n";
     }
     text
 }
@@ -300,11 +303,13 @@ impl Report {
 #[derive(Serialize)]
 struct Row {
     name: String,
-    /// The prefix lengths of a keyed limit's sources.
+    /// The prefix lengths of a keyed limit's keys.
     per: Option<Key>,
     promise: Promise,
     mode: Mode,
     unit: Cost,
+    /// True if the limit drops all that it matches.
+    block: bool,
     /// For each key if the limit is keyed; so is `burst`.
     rate: f64,
     burst: f64,
@@ -349,6 +354,7 @@ impl Row {
             promise: limit.promise,
             mode: limit.mode,
             unit: limit.cost,
+            block: limit.is_block(),
             rate,
             burst: burst - lent,
             excess_tokens: (limit.is_leased() && limit.excess.is_some()).then_some(lent),

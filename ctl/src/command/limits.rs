@@ -9,7 +9,7 @@ use crate::{
     cli::{self, Cli},
     number::{about, for_each, short},
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{HeavySource, Limit, Limits, Top},
+    view::{HeavySource, Key, Limit, Limits, Top},
 };
 
 /// Prints every limit, summed over the fleet, with the heaviest sources if requested.
@@ -30,8 +30,13 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
         println!("no limits; apply some with `weir apply FILE`");
     } else {
         if let Some(node) = &limits.top_of {
+            let by_destination = |limit: &Limit| matches!(limit.per, Some(Key::Destination { .. }));
+            let or_destinations = match limits.limits.iter().any(by_destination) {
+                true => " or destinations",
+                false => "",
+            };
             println!(
-                "limits over the fleet; below each its heaviest sources at {}\n\
+                "limits over the fleet; below each its heaviest sources{or_destinations} at {}\n\
                  (~ marks estimates from sampled packets of the last seconds)\n",
                 node.name
             );

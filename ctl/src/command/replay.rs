@@ -24,7 +24,8 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of sources to request, over all limits.
 const SOURCES: u32 = 100;
 /// Settings of a limit that do not affect which traffic it matches.
-const AMOUNTS: [&str; 7] = [
+const AMOUNTS: [&str; 8] = [
+    "block",
     "rate",
     "burst",
     "promise",

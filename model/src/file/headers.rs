@@ -12,8 +12,11 @@ const EXTENSION_HEADERS: [u8; 5] = [43, 44, 51, 60, 135];
 
 /// Reads `proto`: a name or a number.
 pub(super) fn protocol(value: &Value<'_>) -> Option<Protocol> {
-    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let protocol = if value.is_number() || value.string().is_some_and(digits) {
+    let is_numbered = value.is_integer() || {
+        let text = value.string()?;
+        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let protocol = if is_numbered {
         numbered_protocol(value)?
     } else {
         value.one_of(&Protocol::NAMES)?
@@ -25,7 +28,14 @@ pub(super) fn protocol(value: &Value<'_>) -> Option<Protocol> {
 }
 
 fn numbered_protocol(value: &Value<'_>) -> Option<Protocol> {
-    let number = u8::try_from(value.integer(1..=u64::from(u8::MAX))?).ok()?;
+    let number = match value.is_string() {
+        // `integer` would store a string as a number, which older versions cannot read either.
+        true => value.parsed(|digits| {
+            let number = digits.parse().ok().filter(|number| *number > 0);
+            number.ok_or_else(|| Diagnostic::new(format!("`proto` is {digits}, expected 1 to 255")))
+        })?,
+        false => u8::try_from(value.integer(1..=u64::from(u8::MAX))?).ok()?,
+    };
     let protocol = Protocol::of(number);
     if !matches!(protocol, Protocol::Other(_)) {
         value.store_string(&protocol.to_string());

@@ -89,8 +89,7 @@ impl Scope {
     pub fn draft(self, text: &str) -> Draft {
         let document = Document::draft(text);
         let is_for_fleet = document.has("fleet");
-        let version = policy::version(&mut document.root());
-        let policy = policy::read(document.root(), self);
+        let (version, policy) = policy::read(document.root(), self);
         let stored = document.rewritten();
         Draft {
             outcome: document.finish(policy),

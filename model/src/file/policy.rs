@@ -38,9 +38,13 @@ use crate::{
 const MIN_FORGET_AFTER: Duration = Duration::from_millis(500);
 const MAX_FORGET_AFTER: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// Reads the root of a limits file; `None` if an error leaves no policy.
-pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
+/// Reads the root of a limits file. Returns its version, and its policy unless an error leaves none.
+pub(super) fn read(mut root: Table<'_>, scope: Scope) -> (u64, Option<Policy>) {
     let version = version(&mut root);
+    (version, policy(root, scope, version))
+}
+
+fn policy(mut root: Table<'_>, scope: Scope, version: u64) -> Option<Policy> {
     let fleet = root.table("fleet").map_or_else(
         || Some(default(scope)),
         |table| fleet_settings(table, scope),
@@ -95,7 +99,7 @@ pub(super) fn read(mut root: Table<'_>, scope: Scope) -> Option<Policy> {
 }
 
 /// Reads `version`. An invalid one is an error, and counts as 1 for the rest of the file.
-pub(super) fn version(root: &mut Table<'_>) -> u64 {
+fn version(root: &mut Table<'_>) -> u64 {
     let value = root.required("version", &LIMITS_VERSION.to_string());
     let version = value.and_then(|value| {
         let version = value.integer(1..=LIMITS_VERSION)?;

@@ -89,7 +89,7 @@ fn table(split: &Split) -> String {
 /// Reads one limits document.
 fn read(scope: Scope, text: &str) -> Outcome<Policy> {
     let document = Document::parse(text);
-    let policy = super::policy::read(document.root(), scope);
+    let (_, policy) = super::policy::read(document.root(), scope);
     document.finish(policy)
 }
 
