@@ -115,6 +115,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
             Need::Documents,
         ],
         ["systemd", ..] => &[Need::Debian, Need::Packager, Need::Machines],
+        ["data-plane", ..] if words.contains(&"--bans") => &[Need::Netfilter, Need::XdpFilter],
         ["data-plane" | "lists", ..] => &[Need::Netfilter],
         ["documents", ..] => &[
             Need::ZooKeeper,

@@ -189,11 +189,9 @@ impl Laboratory {
         })
     }
 
-    /// Measures all variants that support the method, which may need an XDP program.
+    /// Measures all variants that support the method.
     fn rounds(&self, subjects: &mut [Subject], conditions: Conditions) -> Result<Vec<Row>> {
-        let suited = |subject: &&mut Subject| {
-            conditions.method == Method::Softirq || subject.program.is_some()
-        };
+        let suited = |subject: &&mut Subject| subject.supports(conditions.method);
         let mut subjects: Vec<_> = subjects.iter_mut().filter(suited).collect();
         let mut samples = vec![Vec::new(); subjects.len()];
         for _ in 0..self.rounds {
@@ -292,6 +290,11 @@ fn statistics(method: Method) -> Result<Option<OwnedFd>> {
 }
 
 impl Subject {
+    /// Returns false if the method needs an XDP program, and the variant is none.
+    pub(crate) fn supports(&self, method: Method) -> bool {
+        method == Method::Softirq || self.program.is_some()
+    }
+
     /// Returns the number of instructions that the kernel's verifier followed through the program.
     pub(crate) fn verified_instructions(&self) -> Result<Option<u32>> {
         let program = self.program.as_ref().context("no XDP program")?;

@@ -3,6 +3,7 @@
 mod accuracy;
 mod against;
 mod attached;
+mod bans;
 mod experiment;
 mod features;
 mod flood;
@@ -76,6 +77,9 @@ struct DataPlane {
     /// Measure only what an experiment adds to the cost of a packet
     #[arg(long, conflicts_with_all = ["against", "gate", "record"])]
     experiment: bool,
+    /// Measure only what 100,000 bans add to the cost of a packet, beside xdp-filter and nftables
+    #[arg(long, conflicts_with_all = ["against", "experiment", "gate", "record"])]
+    bans: bool,
     /// Print one JSON object on standard output; progress goes to standard error
     #[arg(long)]
     json: bool,
@@ -178,6 +182,10 @@ impl DataPlane {
         let form = if self.quick { "--quick " } else { "" };
         let options = format!("{form}--pairs {rounds} --window {}", self.window);
         let open = || Laboratory::open(window, rounds.max(1));
+        if self.bans {
+            print(&bans::Costs::measure(&open()?)?, self.json)?;
+            return Ok(true);
+        }
         if let (Some(commit), Some(other)) = (self.against, self.against_node) {
             let builds = [weir_node.as_path(), &other];
             let pools: &[u32] = match (self.sources.is_empty(), self.quick) {

@@ -19,6 +19,8 @@ pub(crate) enum Need {
     Faults,
     /// The packet limiters that the benchmark compares Weir with.
     Netfilter,
+    /// The program of `xdp-filter`, which the benchmark compares bans with.
+    XdpFilter,
     /// The programs that documents show.
     Documents,
     /// The clients, terminals and browsers of the tests.
@@ -127,6 +129,7 @@ impl Need {
                 NFTABLES,
                 ("iptables", "iptables-legacy", "a limiter in the benchmark"),
             ],
+            Self::XdpFilter => &[("libxdp1", "/usr/lib/ARCH-linux-gnu/bpf/xdpfilt_alw_ip.o", "xdp-filter in the benchmark")],
             Self::Documents => &[
                 ("iputils-ping", "ping", "a client in the tutorial"),
                 ("curl", "curl", "a client in the manual"),

@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::{
     allowance::Allowance,
+    banning::Banning,
     installed::Installed,
     netfilter::{self, Drops},
     program,
@@ -44,6 +45,8 @@ pub(crate) enum Variant {
     Hashlimit,
     /// The same in the manner of [`Self::NftWithin`].
     HashlimitWithin,
+    /// A tool with banned addresses.
+    Banning(Banning),
     /// Weir with a path to its daemon; two builds are two variants.
     Weir(Weir, PathBuf),
 }
@@ -63,6 +66,7 @@ impl Variant {
             Self::Nft | Self::NftWithin => "nft".to_owned(),
             Self::IptablesDrop => "iptables-drop".to_owned(),
             Self::Hashlimit | Self::HashlimitWithin => "hashlimit".to_owned(),
+            Self::Banning(banning) => banning.name(),
             Self::Weir(weir, _) => weir.name.to_owned(),
         }
     }
@@ -71,7 +75,9 @@ impl Variant {
     pub(crate) const fn floor(&self) -> Self {
         match self {
             Self::TcDrop => Self::TcDrop,
-            Self::NftDrop | Self::Nft | Self::NftWithin => Self::NftDrop,
+            Self::NftDrop | Self::Nft | Self::NftWithin | Self::Banning(Banning::NftSet(_)) => {
+                Self::NftDrop
+            }
             Self::IptablesDrop | Self::Hashlimit | Self::HashlimitWithin => Self::IptablesDrop,
             _ => Self::BareDrop,
         }
@@ -122,6 +128,7 @@ impl Variant {
                 Drops::Above(allowance),
             )?),
             Self::HashlimitWithin => Box::new(netfilter::Iptables::hashlimit(site, Drops::Within)?),
+            Self::Banning(banning) => banning.install(site)?,
             Self::Weir(weir, weir_node) => Box::new(weir.start(site, allowance, weir_node)?),
         };
         Ok(installed)

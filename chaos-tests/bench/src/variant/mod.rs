@@ -1,6 +1,7 @@
 //! Measured variants. Each is set up on its own site, and removed when it is dropped.
 
 mod allowance;
+mod banning;
 mod choice;
 mod installed;
 mod kernel;
@@ -10,6 +11,7 @@ mod weir;
 
 pub(crate) use self::{
     allowance::Allowance,
+    banning::Banning,
     choice::{Variant, count_behind},
     installed::Installed,
     weir::{Bucket, Daemon, Weir},

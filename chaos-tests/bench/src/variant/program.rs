@@ -41,7 +41,11 @@ impl Xdp {
             "hash_limit" => &["HASH_BUCKETS"],
             _ => &[],
         };
-        let mut object = load(tables, allowance)?;
+        Self::attach_from(site, load(tables, allowance)?, name)
+    }
+
+    /// Attaches a program of any object.
+    pub(super) fn attach_from(site: &Site, mut object: Ebpf, name: &str) -> Result<Self> {
         let program: &mut aya::programs::Xdp = object
             .program_mut(name)
             .context("the object lacks this program")?
