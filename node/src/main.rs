@@ -102,6 +102,9 @@ struct RunArgs {
     /// The path of the local socket for `weir`.
     #[arg(long, value_name = "PATH", default_value = config::DEFAULT_SOCKET)]
     admin_socket: PathBuf,
+    /// A directory that keeps bans for the next run. Without it they end with this one.
+    #[arg(long, value_name = "DIR")]
+    state_dir: Option<PathBuf>,
     /// Print one line of JSON each second instead of text.
     #[arg(long)]
     json: bool,
@@ -232,6 +235,7 @@ fn run_alone(args: RunArgs) -> anyhow::Result<ExitCode> {
             ..Sizes::default()
         },
         admin_socket: args.admin_socket,
+        state_dir: args.state_dir,
         json: args.json,
     })
 }

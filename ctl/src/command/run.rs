@@ -24,6 +24,9 @@ pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
     if let Some(bpffs) = &arguments.bpffs {
         command.arg("--bpffs").arg(bpffs);
     }
+    if let Some(directory) = &arguments.state_dir {
+        command.arg("--state-dir").arg(directory);
+    }
     if let Address::Socket(socket) = &cli.address {
         command.arg("--admin-socket").arg(socket);
     }

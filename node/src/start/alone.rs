@@ -61,6 +61,8 @@ pub struct Alone {
     pub sizes: Sizes,
     /// The path of the local socket for `weir`.
     pub admin_socket: PathBuf,
+    /// The directory that keeps bans for the next run; `None` if they end with this one.
+    pub state_dir: Option<PathBuf>,
     /// Print one line of JSON each period instead of text.
     pub json: bool,
 }
@@ -85,6 +87,9 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
     let node = NodeId::from_u128(1);
     let mut state_file = resources::state_file(state.path(), node, &how.interface, &user)?;
     user.run_as_user(|| state_file.set_policy(FIRST_VERSION, &how.limits.document))??;
+    if let Some(directory) = &how.state_dir {
+        user.prepare_directory(directory, resources::STATE_MODE)?;
+    }
     let socket = sockets::unix(&how.admin_socket, sockets::OPERATORS, &user)?;
     let unlink = sockets::Unlink::on_drop(&how.admin_socket);
     let policy = user.run_as_user(|| state_file.expanded_policy(Scope::OneHost))?;
@@ -101,8 +106,8 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
         membership_end: state_file.membership_end(),
     };
     warn!(
-        "SSH, BGP, BFD, and protocols of routing and VPNs pass from any source, except for limits that have the \
-         port in `ports`: forged packets bypass the other limits; a node file can restrict the sources"
+        "SSH, BGP, BFD, and protocols of routing and VPNs pass from any source, also a banned one, unless a \
+         limit names their port or protocol; a node file can restrict the sources"
     );
     let (to_child, from_parent) = UnixStream::pair().context("no pair of sockets")?;
     let mut dataplane = weir_loader::load(&options)?;
@@ -170,7 +175,7 @@ async fn enforce(
     let host = BanHost {
         fleet: &how.interface,
         name: name.unwrap_or(&how.interface),
-        state_dir,
+        state_dir: how.state_dir.as_deref().unwrap_or(state_dir),
         management: &config::default_management(&[]),
     };
     let bans = Bans::start(host, None, enforcement.inherited_bans()).await;

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Mode of the state directory.
-const STATE_MODE: u32 = 0o700;
+pub(super) const STATE_MODE: u32 = 0o700;
 /// Minimum length of the access token in bytes; shorter ones could be guessed.
 const MIN_TOKEN_BYTES: usize = 16;
 

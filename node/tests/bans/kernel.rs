@@ -100,14 +100,17 @@ fn a_host_alone_keeps_its_bans_in_the_state_directory() {
 }
 
 #[test]
-fn weir_run_takes_bans() {
+fn weir_run_takes_bans_and_can_keep_them() {
     let host = Host::new();
     let limits = "version = 2\n[[limit]]\nname = \"all\"\nrate = \"10k packets/s\"\n";
     fs::write(host.path("limits.toml"), limits).unwrap();
-    let mut run = host.command(&["run", "--iface", "eth0", "--limits", "limits.toml"]);
-    run.args(["--bpffs", "bpf", "--admin-socket", "node.sock"]);
-    run.current_dir(host.path(""));
-    let daemon = host.start_command(run);
+    let run = || {
+        let mut run = host.command(&["run", "--iface", "eth0", "--limits", "limits.toml"]);
+        run.args(["--bpffs", "bpf", "--admin-socket", "node.sock"]);
+        run.args(["--state-dir", "kept"]).current_dir(host.path(""));
+        host.start_command(run)
+    };
+    let daemon = run();
     let operator = Operator::of(&host);
     wait_until("the daemon answers", || operator.lists(&[]));
     wait_until("the client passes", || host.flood(10) == 10);
@@ -116,6 +119,12 @@ fn weir_run_takes_bans() {
     assert!(reply.open_management[0].starts_with("ports 22, "));
     daemon.signal(libc::SIGTERM);
     daemon.ended().expect(0, &["bans stored"]);
+
+    wait_until("the program is removed", || host.flood(10) == 10);
+    let daemon = run();
+    wait_until("the kept ban is enforced", || host.flood(10) == 0);
+    daemon.signal(libc::SIGTERM);
+    daemon.ended().expect(0, &[]);
 }
 
 #[test]
