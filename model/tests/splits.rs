@@ -137,6 +137,12 @@ fn arms_that_cannot_be_enforced_are_refused_with_the_cause() {
     refused(&now, &[(whole("a"), &now)], "no packet limit differs");
     let aggregate = [limit("login", 10_000, "")];
     refused(&now, &[(whole("a"), &aggregate)], "needs turns");
+    let by_destination = [limit("login", 20, "per = { destination_v4 = 32 }")];
+    refused(
+        &now,
+        &[(whole("a"), &by_destination)],
+        "counts by destination",
+    );
     let fleet = ["[fleet]\nmax_members = 3\n".to_owned(), keyed("login", 20)];
     refused(&now, &[(whole("a"), &fleet)], "[fleet]");
     let both: [(Split, &[String]); 2] = [(whole("a"), &new), (whole("b"), &new)];
@@ -148,4 +154,12 @@ fn arms_that_cannot_be_enforced_are_refused_with_the_cause() {
     refused(&now, &five, "at most 4 experiments");
     let many = |rate| -> Vec<_> { (0..17).map(|n| keyed(&format!("l{n}"), rate)).collect() };
     refused(&many(10), &[(whole("a"), &many(20))], "34 limits apply");
+}
+
+#[test]
+fn a_new_key_of_an_arm_needs_hosts_that_can_read_it() {
+    let arm = document(&[limit("login", 10, "per = {}\nlength = \"0-64\"")]);
+    let splits = [(split("a", 0..10_000), vec![arm])];
+    let stored = with_splits(Scope::Fleet, &document(&[keyed("login", 10)]), &splits);
+    assert_eq!(file::check(&stored.unwrap()).need.unwrap().what, "`length`");
 }

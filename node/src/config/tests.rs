@@ -332,7 +332,7 @@ fn bypasses_and_lock_outs_cause_warnings() {
     assert_eq!(
         warnings(&with("")),
         [
-            "1:1: warning: no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and VPNs pass from any source, so forged packets can bypass every limit; add `management = [{ ports = [22], from = [\"…\"] }]`"
+            "1:1: warning: no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and VPNs pass from any source, so no limit or ban applies to them; add `management = [{ ports = [22], from = [\"…\"] }]`"
         ]
     );
     let config = parse(&with(""), &host(), &Overrides::default()).unwrap();
@@ -346,7 +346,7 @@ fn bypasses_and_lock_outs_cause_warnings() {
         warnings(&with("management = [{ ports = [22, 2181] }]")),
         [
             "3:14: warning: no entry has port 7946 (gRPC): a broad limit would cut this node off; add it",
-            "3:15: warning: an entry without `from` lets everyone pass who forges its ports; add the prefixes of your management hosts",
+            "3:15: warning: an entry without `from` lets every source reach its ports, in spite of limits and bans; add the prefixes of your management hosts",
         ]
     );
 }

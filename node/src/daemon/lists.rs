@@ -417,6 +417,41 @@ mod tests {
     }
 
     #[test]
+    fn a_block_waits_for_the_first_copy_of_its_exceptions() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("home.txt");
+        let keys = format!("except = [\"192.0.2.1\"]\nexcept_file = {file:?}\n");
+        let policy = weir_model::file::parse(&format!(
+            "version = 2\n[[limit]]\nname = \"a\"\nblock = true\n{keys}\
+             [[limit]]\nname = \"b\"\nrate = \"9 packets/s\"\n{keys}"
+        ))
+        .unwrap();
+        let exceptions = |lists: &mut Lists| {
+            let of = |limit: &weir_model::Limit| {
+                limit
+                    .matches
+                    .except
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            };
+            let put = lists.load_policy(&policy, |whole| {
+                Ok(Vec::from_iter(whole.limits.iter().map(of)))
+            });
+            put.unwrap()
+        };
+        let mut lists = Lists::new(directory.path());
+        assert_eq!(
+            exceptions(&mut lists),
+            ["192.0.2.1/32 0.0.0.0/0 ::/0", "192.0.2.1/32"]
+        );
+        fs::write(&file, "10.0.0.0/8\n").unwrap();
+        until(&mut lists, &policy, |_, has_changed| has_changed);
+        assert_eq!(exceptions(&mut lists), ["192.0.2.1/32 10.0.0.0/8"; 2]);
+    }
+
+    #[test]
     fn the_last_good_copy_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("prefixes.txt");

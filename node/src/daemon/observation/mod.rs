@@ -331,6 +331,25 @@ mod tests {
     }
 
     #[test]
+    fn a_limit_by_destination_counts_destinations() {
+        let by_destination = DOCUMENT.replace("source_v", "destination_v");
+        let policy = weir_model::file::parse(&by_destination).unwrap();
+        let mut seen = Observation::new(Nanos::ZERO);
+        for source in ["198.18.7.1", "198.19.7.1"] {
+            seen.observe(
+                &sample(&policy, source, Reason::OverLimit, 4),
+                Some(&policy),
+            );
+        }
+        let now = Nanos(1_000_000_005);
+        let top = seen.top(LimitId::of("clients"), 5, now);
+        let top = Vec::from_iter(top.iter().map(|one| (one.source.to_string(), one.offered)));
+        assert_eq!(top, [("192.0.2.0/24".to_owned(), 8.0)]);
+        let as_source = "192.0.2.53".parse().unwrap();
+        assert!(seen.of(&policy.limits[0], as_source, now).is_none());
+    }
+
+    #[test]
     fn the_latest_drops_are_kept() {
         let policy = weir_model::file::parse(DOCUMENT).unwrap();
         let mut seen = Observation::new(Nanos::ZERO);
