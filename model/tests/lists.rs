@@ -204,6 +204,8 @@ fn lines_that_could_be_misread_are_refused() {
         ("10.0.0.9-10.0.0.1", "the lower one first"),
         ("10.0.0.1 - ::1", "is not a range"),
         ("10.0.0.1 - 10.0.", "is not a range"),
+        ("10.0.0.1 – 10.0.0.9", "write a range as FIRST-LAST"),
+        ("10.0.0.1 to 10.0.0.9", "write a range as FIRST-LAST"),
         ("10.0.0.1 -", "is not a range"),
         ("010.0.0.1", "write \"10.0.0.1\""),
         ("10.0.0.*", "write \"10.0.0.0/24\""),
@@ -283,6 +285,23 @@ fn list_warnings(keys: &str, list: &str) -> Vec<String> {
     assert!(outcome.value.is_some(), "{:?}", outcome.problems);
     let problems = outcome.problems.iter().map(ToString::to_string);
     problems.filter(|one| one.contains("the list")).collect()
+}
+
+#[test]
+fn a_malformed_address_in_a_json_array_is_refused() {
+    let problems = read(r#"["192.0.2.1", "192.0.2.300"]"#).unwrap_err();
+    assert!(problems[0].contains("192.0.2.300"), "{problems:?}");
+    assert!(read(r#"{"version": "1.2.3.400", "list": ["192.0.2.1"]}"#).is_ok());
+}
+
+#[test]
+fn an_empty_list_of_exceptions_from_a_block_causes_a_warning() {
+    let found = list_warnings("except_file = \"/a\"\nblock = true", "# none");
+    assert!(found[0].contains("blocks every source"), "{found:?}");
+    assert_eq!(
+        list_warnings("from_file = \"/a\"\nblock = true", "# none"),
+        [""; 0]
+    );
 }
 
 #[test]

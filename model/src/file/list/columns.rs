@@ -15,6 +15,8 @@ use crate::{
 
 /// Maximum length of a prefix in bytes. Longer words are not repeated in messages: the file may be anything.
 const MAX_PREFIX_BYTES: usize = 100;
+/// The words that people and word processors put between the ends of a range, in place of a hyphen.
+const OTHER_RANGE_MARKS: [&str; 7] = ["–", "—", "to", "..", "...", "…", "~"];
 /// The lowest access level with which `ipfilter.dat` allows a range.
 const LOWEST_ALLOWING_LEVEL: u8 = 128;
 
@@ -113,6 +115,15 @@ fn second_column(rest: &str) -> &str {
 /// entry. To ignore it would silently shorten the list.
 fn check_second_column(rest: &str) -> Result<(), Diagnostic> {
     let second = second_column(rest);
+    if OTHER_RANGE_MARKS.contains(&second)
+        && let Some((_, behind)) = rest.split_once(second)
+        && padded_address(word(behind).0).is_some()
+    {
+        return Err(
+            Diagnostic::new(format!("\"{second}\" stands between two addresses"))
+                .suggest("write a range as FIRST-LAST"),
+        );
+    }
     let (address, _) = second.split_once('/').unwrap_or((second, ""));
     let is_length = matches!(second.as_bytes(), [b'/'] | [b'/', b'0'..=b'9', ..]);
     if !is_length && padded_address(address).is_none() {

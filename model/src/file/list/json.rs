@@ -138,15 +138,17 @@ impl Search<'_> {
     }
 }
 
-/// Parses a string that is meant as a prefix. Returns `None` for any other.
-fn prefix(text: &str) -> Result<Option<Prefix>, Diagnostic> {
+/// Parses a string that is meant as a prefix. Returns `None` for any other. Outside of arrays, four numbers
+/// with dots may be a version.
+fn prefix(text: &str, is_in_array: bool) -> Result<Option<Prefix>, Diagnostic> {
     let is_of_prefix = |byte: u8| byte.is_ascii_hexdigit() || matches!(byte, b'.' | b':' | b'/');
     if !text.bytes().all(is_of_prefix) {
         return Ok(None);
     }
+    let is_meant = || text.contains('/') || (is_in_array && text.split('.').count() == 4);
     match text.parse() {
         Ok(prefix) => Ok(Some(prefix)),
-        Err(_) if text.contains('/') && columns::begins_like_address(text) => {
+        Err(_) if is_meant() && columns::begins_like_address(text) => {
             columns::prefix(text).map(Some)
         }
         Err(_) => Ok(None),
@@ -169,7 +171,7 @@ impl<'de> Visitor<'de> for Search<'_> {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
-        let Some(prefix) = prefix(text).map_err(E::custom)? else {
+        let Some(prefix) = prefix(text, self.is_in_array).map_err(E::custom)? else {
             return Ok(());
         };
         if self.found.listed.len() == MAX_LIST_PREFIXES && self.is_in_array {

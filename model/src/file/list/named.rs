@@ -53,7 +53,19 @@ impl Outcome<Policy> {
         for list in &self.lists {
             let path = list.path.as_str();
             match read(path).map(prefix_list) {
-                Ok(Ok(prefixes)) => drop(local_parts.insert(path, local_part(prefixes))),
+                Ok(Ok(prefixes)) => {
+                    let mut limits = self.value.iter().flat_map(|policy| policy.limits.iter());
+                    if prefixes.is_empty()
+                        && let Some(limit) = limits.find(|limit| blocks_all_but(limit, path))
+                    {
+                        let message = format!(
+                            "the list {path} is empty, so \"{}\" blocks every source that `except` does not name",
+                            limit.name
+                        );
+                        note(list, Severity::Warning, Diagnostic::new(message));
+                    }
+                    local_parts.insert(path, local_part(prefixes));
+                }
                 Ok(Err(problems)) => {
                     for problem in problems {
                         let diagnostic = Diagnostic {
@@ -93,6 +105,12 @@ fn blocks(limit: &Limit) -> bool {
     let budget = limit.key_amount().unwrap_or(limit.budget);
     limit.mode == Mode::Enforce
         && (limit.is_block() || limit.scale.tokens_per_second(budget.rate) < BLOCKING_RATE)
+}
+
+/// Returns true if the limit blocks all sources but its exceptions, with those in the list at `path`.
+fn blocks_all_but(limit: &Limit, path: &str) -> bool {
+    let matches = &limit.matches;
+    matches.except_file.as_deref() == Some(path) && matches.is_from_any() && blocks(limit)
 }
 
 fn local_ranges() -> [Prefix; LOCAL_RANGES.len()] {
