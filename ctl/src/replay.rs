@@ -56,6 +56,9 @@ pub(crate) struct SourceOutcome {
     pub(crate) limit: String,
     pub(crate) unit: &'static str,
     pub(crate) source: String,
+    /// True if `source` is a destination, since the limit counts by them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_destination: bool,
     pub(crate) offered: f64,
     pub(crate) dropped: f64,
 }
@@ -67,6 +70,7 @@ pub(crate) fn replay(policy: &Policy, record: &Record, changed: &[String]) -> Ou
     let sources = policy
         .limits
         .iter()
+        .filter(|limit| !changed.contains(&limit.name))
         .flat_map(|limit| limited_sources(limit, record));
     Outcome {
         seconds: record.seconds(),
@@ -158,6 +162,7 @@ fn limited_sources(limit: &Limit, record: &Record) -> Vec<SourceOutcome> {
             limit: limit.name.clone(),
             unit,
             source: source.source.clone(),
+            is_destination: limit.is_per_destination(),
             offered: source.offered,
             dropped,
         }

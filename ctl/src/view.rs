@@ -14,7 +14,7 @@ mod requests;
 mod status;
 
 pub(crate) use ban::Ban;
-pub(crate) use basic::{Key, Node, UNKNOWN};
+pub(crate) use basic::{Key, Node, UNKNOWN, is_block};
 pub(crate) use changes::{Applied, Change, Entry};
 pub(crate) use explained::{Dropped, Explained, ExplainedExperiment, ExplainedLimit, PastMinute};
 pub(crate) use fleet::{Author, Confirmed, Drained, History, Removed, Version, Voters};

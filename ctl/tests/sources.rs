@@ -414,7 +414,13 @@ fn the_advice_depends_on_the_limit_that_drops() {
         all.traffic = Some(source("198.18.0.7/32", 20_000.0, 15_000.0, 0.0));
         all.expired = v1::Expiry::Closed.into();
     };
+    let block: Change = |all| {
+        all.traffic = Some(source("198.18.0.7/32", 20_000.0, 20_000.0, 0.0));
+        all.promise = v1::Promise::Local.into();
+        all.budget = 0.0;
+    };
     for (change, expected) in [
+        (block, "all blocks all that it matches"),
         (
             dropping,
             "all admits 29.7k packets/s here of 30.0k in the fleet, and all sources together send \
@@ -438,6 +444,29 @@ fn the_advice_depends_on_the_limit_that_drops() {
     }
     let shadow = explaining(|reply| reply.limits[0].mode = v1::Mode::Shadow.into());
     assert!(!output_of(&shadow, &ASK, 0).contains("for it to pass"));
+}
+
+#[test]
+fn a_limit_by_destination_is_named_while_it_drops() {
+    for (ago_ms, is_dropping) in [(20, true), (9_000, false)] {
+        let daemon = explaining(|reply| {
+            reply.limits[0].traffic = None;
+            reply.limits[0].per = Some(v1::Key {
+                destination_v4: 32,
+                destination_v6: 128,
+                ..v1::Key::default()
+            });
+            reply.drops[0].ago_ms = ago_ms;
+        });
+        let page = output_of(&daemon, &ASK, 0);
+        assert!(page.contains("its destination"), "{page}");
+        assert_eq!(page.contains("is being dropped"), is_dropping, "{page}");
+        assert_eq!(
+            page.contains("from all sources together"),
+            is_dropping,
+            "{page}"
+        );
+    }
 }
 
 #[test]

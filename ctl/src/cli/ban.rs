@@ -7,10 +7,10 @@ use weir_model::{
     ban::{MAX_DURATION, MIN_DURATION, banned_prefix},
     file,
     prefix::Prefix,
+    time::go_duration,
 };
 use weir_proto::bans::check_label;
 
-use super::timeout;
 use crate::source::Source;
 
 /// The duration that fail2ban writes for a permanent ban.
@@ -82,13 +82,15 @@ fn prefix(text: &str) -> Result<Prefix, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    match text {
-        PERMANENT => Ok(MAX_DURATION),
-        _ => match timeout(text)? {
-            time if (MIN_DURATION..=MAX_DURATION).contains(&time) => Ok(time),
-            _ => Err(String::from("expected 1s to 365day")),
-        },
+    if text == PERMANENT {
+        return Ok(MAX_DURATION);
     }
+    // CrowdSec prints durations such as `1h30m`.
+    let time = file::quantity::duration(text)
+        .ok()
+        .or_else(|| go_duration(text));
+    let time = time.filter(|time| (MIN_DURATION..=MAX_DURATION).contains(time));
+    time.ok_or_else(|| String::from("expected 1s to 365day, with its unit, like 90s, 10min or 1h"))
 }
 
 fn label(text: &str) -> Result<String, String> {

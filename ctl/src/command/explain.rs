@@ -135,7 +135,7 @@ fn page(explained: &Explained, has_colour: bool) -> String {
             past(limit, has_colour)
         );
     }
-    let advice = advice::of(&explained.limits);
+    let advice = advice::of(explained);
     if !advice.is_empty() {
         page += "\nfor it to pass:\n";
     }
@@ -213,6 +213,9 @@ fn verdict(explained: &Explained) -> Vec<String> {
         .iter()
         .filter(|limit| limit.dropped.is_some_and(|dropped| dropped > 0.0))
         .map(culprit)
+        .chain(explained.drops_by_destination().map(|(limit, dropped)| {
+            format!("{} drops packets to {}", limit.name, dropped.destination)
+        }))
         .collect();
     let first = if !culprits.is_empty() {
         format!(
@@ -297,7 +300,9 @@ fn limits(limits: &[ExplainedLimit], has_colour: bool) -> Table {
         table.row([
             limit.name.clone().into(),
             limit.mode.into(),
-            if limit.hot {
+            if limit.is_per_destination() {
+                "its destination".into()
+            } else if limit.hot {
                 format!("{} (hot)", limit.source).into()
             } else if is_keyed {
                 limit.source.clone().into()

@@ -9,7 +9,7 @@ use crate::{
     cli::{self, Cli},
     number::{about, for_each, short},
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{HeavySource, Key, Limit, Limits, Top},
+    view::{HeavySource, Key, Limit, Limits, Top, is_block},
 };
 
 /// Prints every limit, summed over the fleet, with the heaviest sources if requested.
@@ -30,7 +30,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
         println!("no limits; apply some with `weir apply FILE`");
     } else {
         if let Some(node) = &limits.top_of {
-            let by_destination = |limit: &Limit| matches!(limit.per, Some(Key::Destination { .. }));
+            let by_destination = |limit: &Limit| limit.per.is_some_and(Key::is_destination);
             let or_destinations = match limits.limits.iter().any(by_destination) {
                 true => " or destinations",
                 false => "",
@@ -92,7 +92,10 @@ fn row(limit: &Limit, has_keys: bool) -> Vec<Cell> {
     let per = limit.per.map(|key| key.to_string()).unwrap_or_default();
     let names = [limit.name.clone(), limit.promise.into(), limit.mode.into()];
     let numbers = [
-        for_each(limit.rate, limit.per.is_some()),
+        match is_block(limit.promise, limit.rate) {
+            true => String::from("block"),
+            false => for_each(limit.rate, limit.per.is_some()),
+        },
         short(limit.offered),
         short(limit.admitted),
         short(limit.dropped),

@@ -278,7 +278,10 @@ fn sources(outcome: &Outcome, has_colour: bool) -> Table {
     let mut table = Table::new(&columns, has_colour);
     for source in &outcome.sources {
         table.row([
-            source.source.clone().into(),
+            match source.is_destination {
+                true => format!("all to {}", source.source).into(),
+                false => source.source.clone().into(),
+            },
             source.limit.clone().into(),
             format!("~{}", short(source.offered)).into(),
             Cell::new(format!("~{}", short(source.dropped)), Tone::Bad),

@@ -122,7 +122,7 @@ fn list_problems(list: &ListProblems) -> String {
     let mut text = String::new();
     if !missing.is_empty() {
         text += &format!(
-            "\n{path} cannot be used on {}: none of its prefixes is active there\n",
+            "\n{path} cannot be used on {}: none of its prefixes is active there, and no limit that blocks all but them\n",
             missing.join(", ")
         );
     }

@@ -46,6 +46,15 @@ fn demand_below_the_rate_passes() {
 }
 
 #[test]
+fn a_block_drops_all_demand() {
+    let row = replayed("block = true", &[&[62.5, 0.5], &[3.0, 0.0]]);
+    assert!(
+        is_about(row.offered, 33.0) && row.dropped == row.offered,
+        "{row:?}"
+    );
+}
+
+#[test]
 fn demand_above_rate_and_burst_is_dropped() {
     let rest = "rate = \"1000 packets/s\"\nburst = \"500 packets\"";
     let row = replayed(rest, &[&[2_000.0; 10]]);

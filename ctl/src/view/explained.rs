@@ -10,6 +10,9 @@ use super::{
     basic::{Key, Node, UNKNOWN},
 };
 
+/// The age below which a drop counts as a present one.
+const RECENT_MS: u64 = 5_000;
+
 /// `weir explain`.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Explained {
@@ -105,6 +108,27 @@ pub(crate) struct ExplainedLimit {
     /// The likely reason why it has never matched a packet on this host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) never_matched: Option<String>,
+}
+
+impl ExplainedLimit {
+    pub(crate) fn is_per_destination(&self) -> bool {
+        self.per.is_some_and(Key::is_destination)
+    }
+}
+
+impl Explained {
+    /// Returns the limits by destination that have dropped the source in the last seconds, each with the latest
+    /// of these drops. They have no rates for a source.
+    pub(crate) fn drops_by_destination(&self) -> impl Iterator<Item = (&ExplainedLimit, &Dropped)> {
+        let limits = self
+            .limits
+            .iter()
+            .filter(|limit| limit.is_per_destination());
+        limits.filter_map(|limit| {
+            let latest = self.drops.iter().find(|drop| drop.limit == limit.name)?;
+            (latest.ago_ms < RECENT_MS).then_some((limit, latest))
+        })
+    }
 }
 
 /// A minute of a limit on a host, all sources together. Rates are tokens per second.

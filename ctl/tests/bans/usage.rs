@@ -14,7 +14,7 @@ fn wrong_usage_names_its_cause() {
         ("unban", "PREFIX"),
         ("ban 192.0.2.7 --for 999ms", "expected 1s to 365day"),
         ("ban 192.0.2.7 --for 366day", "expected 1s to 365day"),
-        ("ban 192.0.2.7 --for -2s", "is not a duration"),
+        ("ban 192.0.2.7 --for -2s", "expected 1s to 365day"),
         ("ban 192.0.2.7 --for 600", "write \"600s\""),
         ("ban 192.0.2.7/24 --for 1h", "did you mean \"192.0.2.0/24\""),
         ("ban 10.0.0.0/15 --for 1h", "expected /16 or longer"),

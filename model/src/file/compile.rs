@@ -118,7 +118,8 @@ pub(super) fn compile(terms: &Terms) -> Result<(Amounts, Vec<TermsWarning>), Vec
 
 /// Returns the amounts of a limit with `block = true`, whose bucket is always empty.
 pub(super) fn block(terms: &Terms) -> Amounts {
-    let scale = Scale::default();
+    // A replay computes with parts of a token.
+    let scale = Scale { fraction_bits: 20 };
     Amounts {
         scale,
         revision: revision::of(terms, scale),

@@ -153,7 +153,7 @@ pub(super) fn check(
             Diagnostic::new(format!(
                 "`replies` has no effect with proto \"{protocol}\": only TCP and UDP have connections"
             ))
-            .suggest("remove it; to limit only pings, write `icmp_types = [\"echo-request\"]`"),
+            .suggest("remove it"),
         );
     }
     let Some(rate) = rate else { return };

@@ -68,16 +68,17 @@ pub(crate) fn change_to_proto(table: &str, name: String, change: Change) -> v1::
 /// empty, so nothing is admitted twice there.
 pub(crate) fn lost_buckets(before: &Policy, after: &Policy, name: &str) -> Option<v1::StateLoss> {
     let id = LimitId::of(name);
-    let old = before.limit(id).filter(|limit| limit.per.is_some())?;
+    let old = before.limit(id)?;
+    let key = old.per?.address.name();
     let message = match after.limit(id) {
         None => format!(
-            "the buckets of the limit {name} are dropped; under another name, each source gets a full burst again"
+            "the buckets of the limit {name} are dropped; under another name, each {key} gets a full burst again"
         ),
         Some(new)
             if new.per.is_some()
                 && (new.per, new.cost, new.promise) != (old.per, old.cost, old.promise) =>
         {
-            format!("the limit {name} starts new buckets: each source gets a full burst again")
+            format!("the limit {name} starts new buckets: each {key} gets a full burst again")
         }
         Some(_) => return None,
     };

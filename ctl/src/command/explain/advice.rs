@@ -2,15 +2,22 @@
 
 use crate::{
     number::{about, short},
-    view::ExplainedLimit,
+    view::{Explained, ExplainedLimit, is_block},
 };
 
 /// Returns a line for each limit that drops the source.
-pub(super) fn of(limits: &[ExplainedLimit]) -> Vec<String> {
-    let dropping = limits.iter().filter(|limit| {
+pub(super) fn of(explained: &Explained) -> Vec<String> {
+    let dropping = explained.limits.iter().filter(|limit| {
         limit.mode == "enforce" && limit.dropped.is_some_and(|dropped| dropped > 0.0)
     });
-    dropping.map(line).collect()
+    let by_destination = explained.drops_by_destination().map(|(limit, dropped)| {
+        format!(
+            "{} lets {} receive {} {}/s here from all sources together: they have to send less, or `rate` has to \
+             be higher; `weir limits --top` shows the demand",
+            limit.name, dropped.destination, short(limit.rate), limit.unit
+        )
+    });
+    dropping.map(line).chain(by_destination).collect()
 }
 
 fn line(limit: &ExplainedLimit) -> String {
@@ -24,6 +31,9 @@ fn line(limit: &ExplainedLimit) -> String {
     let [offered, error] = [limit.offered, limit.error].map(Option::unwrap_or_default);
     let sends = about(offered - error, offered);
     match (limit.expired, limit.per) {
+        _ if is_block(limit.promise, limit.budget) => format!(
+            "{name} blocks all that it matches: add the source to its `except`, or take it out of its `from` or its list"
+        ),
         (Some("closed"), _) => format!(
             "{name} admits nothing here since its lease expired: `weir status` shows the leader, \
              and this node's last report"

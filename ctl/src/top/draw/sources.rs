@@ -8,7 +8,11 @@ use super::{
     indented,
     page_table::dropped,
 };
-use crate::{number::short, top::screen::Screen, view::Source};
+use crate::{
+    number::short,
+    top::screen::Screen,
+    view::{Key, Source},
+};
 
 const COLUMNS: [Column; 3] = [
     Column::text("SOURCE", 12, 43, 0),
@@ -25,7 +29,13 @@ pub(super) fn draw(screen: &Screen, limit: &str, area: Rect, pen: &mut Pen<'_>) 
     let sources = overview.sources.iter();
     let sources: Vec<&Source> = sources.filter(|source| source.limit == limit).collect();
     let (heading, rest) = cut(area, 1);
-    pen.heading(heading, &format!("sources at {}", overview.node.name), "");
+    let mut limits = overview.limits.iter().map(|state| &state.limit);
+    let per = limits.find(|one| one.name == limit).and_then(|one| one.per);
+    let keys = match per.is_some_and(Key::is_destination) {
+        true => "destinations",
+        false => "sources",
+    };
+    pen.heading(heading, &format!("{keys} at {}", overview.node.name), "");
     if sources.is_empty() {
         pen.text(indented(rest), "none seen", theme.quiet());
         return;
