@@ -85,6 +85,11 @@ fn duration(text: &str) -> Result<Duration, String> {
     if text == PERMANENT {
         return Ok(MAX_DURATION);
     }
+    if text.parse::<u64>().is_ok() {
+        return Err(format!(
+            "the unit is missing; for seconds, write \"{text}s\""
+        ));
+    }
     // CrowdSec prints durations such as `1h30m`.
     let time = file::quantity::duration(text)
         .ok()
