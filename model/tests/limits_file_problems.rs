@@ -70,8 +70,8 @@ fn invalid_keys_of_a_limit_have_errors() {
             "5:9: error: `proto` is \"quic\", expected \"udp\", \"tcp\", \"icmp\", \"gre\", \"esp\", \"sctp\" or \"any\"",
         ),
         (
-            "proto = 17",
-            "5:9: error: `proto` is a whole number, expected a string",
+            "proto = 1.7",
+            "5:9: error: `proto` is a decimal number, expected a string",
         ),
         (
             "ports = [53]",

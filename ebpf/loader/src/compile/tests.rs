@@ -155,7 +155,7 @@ fn too_many_limits_for_an_address_are_refused() {
 #[test]
 fn too_many_port_ranges_are_refused() {
     let mut many = limit("ports", Vec::new(), Vec::new());
-    many.matches.ports = (0..9)
+    many.matches.ports = (0..33)
         .map(|number| PortRange {
             first: number * 10,
             last: number * 10 + 1,
@@ -164,7 +164,7 @@ fn too_many_port_ranges_are_refused() {
     let error = compile(&policy(vec![many]), CAPACITY)
         .unwrap_err()
         .to_string();
-    assert!(error.contains("limit ports has 9 port ranges"), "{error}");
+    assert!(error.contains("limit ports has 33 port ranges"), "{error}");
 }
 
 #[test]
