@@ -27,6 +27,19 @@ pub struct BannedClient {
     pub family: u32,
 }
 
+impl BannedClient {
+    /// Returns the number of its bit in [`crate::maps::BAN_FILTER`], by multiplicative hashing (Knuth, The Art of
+    /// Computer Programming 3, 6.4). A sender who chooses a set bit only costs the lookup that the filter saves.
+    #[inline(always)]
+    #[must_use]
+    pub const fn filter_bit(&self) -> u32 {
+        const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+        let word = (self.bits[1] as u64) << u32::BITS | self.bits[0] as u64;
+        let bits = (crate::maps::BAN_FILTER_WORDS as u32 * u64::BITS).ilog2();
+        (word.wrapping_mul(GOLDEN) >> (u64::BITS - bits)) as u32
+    }
+}
+
 // SAFETY: u32 throughout.
 unsafe impl Plain for BannedClient {}
 

@@ -61,6 +61,9 @@ pub const BANNED_CLIENTS: &str = "BANNED_CLIENTS";
 pub const BANNED_PREFIXES4: &str = "BANNED_PREFIXES4";
 /// The same for IPv6.
 pub const BANNED_PREFIXES6: &str = "BANNED_PREFIXES6";
+/// `[u64; BAN_FILTER_WORDS]`: the [bit](crate::BannedClient::filter_bit) of each entry in [`BANNED_CLIENTS`]. It
+/// stays in the CPU's cache, so most packets avoid the misses of that map. Each load derives it anew.
+pub const BAN_FILTER: &str = "BAN_FILTER";
 /// The maps of bans.
 pub const OF_BANS: [&str; 3] = [BANNED_CLIENTS, BANNED_PREFIXES4, BANNED_PREFIXES6];
 /// `[u32; MANAGEMENT_INDEXES]`: the allow-list's entries that contain a port, or a protocol without
@@ -78,7 +81,7 @@ pub const TEST_CLOCK_SWITCH: &str = "TEST_CLOCK_SWITCH";
 
 /// Pinned maps. Their state survives a restart of the daemon. The allow-list is not among them,
 /// since it is frozen and created anew with each load.
-pub const PINNED: [&str; 24] = [
+pub const PINNED: [&str; 25] = [
     LIMITS,
     COUNTERS,
     KEYS,
@@ -103,6 +106,7 @@ pub const PINNED: [&str; 24] = [
     BANNED_CLIENTS,
     BANNED_PREFIXES4,
     BANNED_PREFIXES6,
+    BAN_FILTER,
 ];
 
 /// The read-only global (u32): number of lines in [`KEYS`], minus one.
@@ -148,6 +152,8 @@ pub const PORT_RANGES_PER_RULE: usize = 32;
 pub const PORT_RANGES_PER_PLAIN_RULE: usize = 8;
 /// Maximum number of entries in each map of bans: 131,072 bans, and 4,096 offenders of `drop_for`.
 pub const BANS: usize = 131_072 + 4_096;
+/// Size of [`BAN_FILTER`]: 256 KiB, in which 100,000 bans set one bit in 21.
+pub const BAN_FILTER_WORDS: usize = 1 << 15;
 /// Maximum number of prefixes in both policies together, for each address family.
 pub const PREFIXES: usize = 1 << 22;
 /// Maximum number of different source lists in one policy, one bit each.

@@ -1,6 +1,6 @@
 //! The kernel's maps of bans, by prefix.
 
-use std::{io, net::IpAddr};
+use std::{collections::BTreeSet, io, net::IpAddr, sync::atomic::Ordering::Relaxed};
 
 use aya::maps::{HashMap, LpmTrie, Map, MapData, MapError, lpm_trie::Key};
 use weir_abi::{Ban, BanMap, BannedBits, BannedClient, maps};
@@ -9,6 +9,7 @@ use weir_model::{ban::MAX_LENGTH_V6, prefix::Prefix};
 use crate::{
     error::{DataplaneError, LoadError, map_error},
     maps::{Raw, typed},
+    raw::MappedWords,
 };
 
 /// The length of an IPv4 prefix that is one client.
@@ -16,31 +17,41 @@ const CLIENT_LENGTH_V4: u8 = 32;
 
 type Trie = LpmTrie<MapData, Raw<BannedBits>, Raw<Ban>>;
 
-/// The three maps.
+/// The three maps, and the filter before the first one.
 pub(crate) struct BanMaps {
     clients: HashMap<MapData, Raw<BannedClient>, Raw<Ban>>,
     prefixes4: Trie,
     prefixes6: Trie,
+    filter: MappedWords,
+    /// The entries of `clients`, behind their bits in the filter. Exactly these bits are set.
+    filtered: BTreeSet<(u32, BannedClient)>,
 }
 
 impl BanMaps {
     /// Opens the maps by name.
     pub(crate) fn open(
         open: impl Fn(&'static str) -> Result<Map, LoadError>,
+        filter: MappedWords,
     ) -> Result<Self, LoadError> {
         let trie = |name| typed(name, open(name)?);
         Ok(Self {
             clients: typed(maps::BANNED_CLIENTS, open(maps::BANNED_CLIENTS)?)?,
             prefixes4: trie(maps::BANNED_PREFIXES4)?,
             prefixes6: trie(maps::BANNED_PREFIXES6)?,
+            filter,
+            filtered: BTreeSet::new(),
         })
     }
 
-    /// Returns all entries.
-    pub(crate) fn read(&self) -> Result<Vec<(Prefix, Ban)>, DataplaneError> {
+    /// Returns all entries, and derives the filter from them. Call it before the first write.
+    pub(crate) fn read(&mut self) -> Result<Vec<(Prefix, Ban)>, DataplaneError> {
         let mut entries = Vec::new();
+        let mut filter = vec![0; self.filter.len()];
         for entry in &self.clients {
             let (Raw(client), Raw(ban)) = entry.map_err(map_error(maps::BANNED_CLIENTS))?;
+            let (word, mask) = place_of(client.filter_bit());
+            filter[word] |= mask;
+            self.filtered.insert((client.filter_bit(), client));
             let is_v4 = client.family == 4;
             let length = if is_v4 {
                 CLIENT_LENGTH_V4
@@ -48,6 +59,9 @@ impl BanMaps {
                 MAX_LENGTH_V6
             };
             entries.extend(prefix_of(is_v4, client.bits, length).map(|prefix| (prefix, ban)));
+        }
+        for (word, bits) in self.filter.iter().zip(filter) {
+            word.store(bits, Relaxed);
         }
         for (name, trie, is_v4) in [
             (maps::BANNED_PREFIXES4, &self.prefixes4, true),
@@ -86,8 +100,30 @@ impl BanMaps {
             Some(ban) => self.clients.insert(key, Raw(ban), 0),
             None => self.clients.remove(&key).or_else(ignore_absence),
         };
-        written.map_err(map_error(maps::BANNED_CLIENTS))
+        written.map_err(map_error(maps::BANNED_CLIENTS))?;
+        self.update_filter(key.0, ban.is_some());
+        Ok(())
     }
+
+    fn update_filter(&mut self, client: BannedClient, is_banned: bool) {
+        let bit = client.filter_bit();
+        let (word, mask) = place_of(bit);
+        if is_banned {
+            self.filtered.insert((bit, client));
+            self.filter[word].fetch_or(mask, Relaxed);
+            return;
+        }
+        self.filtered.remove(&(bit, client));
+        let next = self.filtered.range((bit, BannedClient::default())..).next();
+        if next.is_none_or(|(other, _)| *other != bit) {
+            self.filter[word].fetch_and(!mask, Relaxed);
+        }
+    }
+}
+
+/// Returns the word of a bit in the filter, and its mask there.
+const fn place_of(bit: u32) -> (usize, u64) {
+    ((bit / u64::BITS) as usize, 1 << (bit % u64::BITS))
 }
 
 /// Returns the map for a prefix.

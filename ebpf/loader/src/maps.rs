@@ -82,6 +82,10 @@ impl Maps {
     /// Opens the pinned maps. `path` returns the path of each.
     pub(crate) fn open(path: impl Fn(&str) -> std::path::PathBuf) -> Result<Self, LoadError> {
         let open = |name| open(&path(name), false);
+        let mapped = |name| {
+            let words = WordMap::open(&path(name)).and_then(|words| words.memory());
+            words.map_err(|source| refused(name, source))
+        };
         Ok(Self {
             limits: typed(maps::LIMITS, self::open(&path(maps::LIMITS), true)?)?,
             counters: typed(maps::COUNTERS, open(maps::COUNTERS)?)?,
@@ -94,16 +98,14 @@ impl Maps {
             hot: Self::open_hot(&path(maps::HOT))?,
             events: typed(maps::EVENTS, open(maps::EVENTS)?)?,
             switches: typed(maps::SWITCHES, open(maps::SWITCHES)?)?,
-            bans: BanMaps::open(open)?,
+            bans: BanMaps::open(open, mapped(maps::BAN_FILTER)?)?,
             side: typed(maps::SIDE, open(maps::SIDE)?)?,
             policies: typed(maps::POLICIES, open(maps::POLICIES)?)?,
             rules: typed(maps::RULES, open(maps::RULES)?)?,
             services: typed(maps::SERVICES, open(maps::SERVICES)?)?,
             splits: typed(maps::SPLITS, open(maps::SPLITS)?)?,
             group_counters: Batch::open(&path(maps::GROUP_COUNTERS))?,
-            units: WordMap::open(&path(maps::UNITS))
-                .and_then(|units| units.memory())
-                .map_err(|source| refused(maps::UNITS, source))?,
+            units: mapped(maps::UNITS)?,
             destinations: Tries::new([maps::DESTINATIONS4, maps::DESTINATIONS6], open)?,
             sources: Self::open_sources(open)?,
         })

@@ -221,6 +221,7 @@ pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
         maps::KEYS => (index, size_of::<KeyLine>(), sizes.key_lines() as usize),
         maps::KEY_SEED => (index, size_of::<u64>(), 1),
         maps::SWITCHES => (index, size_of::<Switches>(), 1),
+        maps::BAN_FILTER => (index, size_of::<u64>(), maps::BAN_FILTER_WORDS),
         maps::BANNED_CLIENTS => (size_of::<BannedClient>(), size_of::<Ban>(), maps::BANS),
         maps::BANNED_PREFIXES4 | maps::BANNED_PREFIXES6 => {
             (size_of::<Key<BannedBits>>(), size_of::<Ban>(), maps::BANS)

@@ -1,8 +1,11 @@
 //! Bans in the kernel's maps.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+};
 
-use weir_abi::Reason;
+use weir_abi::{BannedClient, Reason};
 use weir_loader::{BanEnds, Clock, Dataplane, LoadOptions, ManagementEntry};
 use weir_model::{LimitId, Nanos, PolicyVersion, policy::PortRange, prefix::Prefix};
 
@@ -148,6 +151,36 @@ fn a_ban_spares_management_costs_no_token_and_ends_on_time() {
 
         dataplane.set_test_clock(end).unwrap();
         assert!(passes(&dataplane, "198.18.0.7") && passes(&dataplane, "198.18.0.8"));
+    });
+}
+
+#[test]
+fn an_unban_keeps_a_ban_with_the_same_bit_in_the_filter() {
+    let bit_of = |number: u32| {
+        BannedClient {
+            bits: [number.to_be(), 0],
+            family: 4,
+        }
+        .filter_bit()
+    };
+    let one = 0xc612_0007;
+    let other = (one + 1..).find(|other| bit_of(*other) == bit_of(one));
+    let [one, other] = [one, other.unwrap()].map(|number| Ipv4Addr::from(number).to_string());
+    TestHost::run(|host| {
+        let mut dataplane = host.load_detached();
+        for (address, end, expected) in [
+            (&one, Nanos::NEVER, [false, true]),
+            (&other, Nanos::NEVER, [false, false]),
+            (&one, Nanos::ZERO, [true, false]),
+            (&other, Nanos::ZERO, [true, true]),
+        ] {
+            dataplane.set_ban(prefix(address), end);
+            write_all(&mut dataplane, START);
+            assert_eq!(
+                [&one, &other].map(|source| passes(&dataplane, source)),
+                expected
+            );
+        }
     });
 }
 

@@ -100,6 +100,10 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn banned_client(&self, client: &BannedClient) -> Option<&Ban> {
+        let bit = client.filter_bit();
+        if maps::BAN_FILTER.get(bit / u64::BITS)? >> (bit % u64::BITS) & 1 == 0 {
+            return None;
+        }
         // SAFETY: the kernel may reuse the memory of an entry that was just replaced or removed, but only
         // for another entry. One packet of a source that was banned until now then reads another end.
         unsafe { maps::BANNED_CLIENTS.get(client) }

@@ -92,6 +92,8 @@ pub(crate) static BANNED_PREFIXES4: LpmTrie<BannedBits, Ban, { BANS }, SPARSE> =
 #[btf_map]
 pub(crate) static BANNED_PREFIXES6: LpmTrie<BannedBits, Ban, { BANS }, SPARSE> = LpmTrie::new();
 #[btf_map]
+pub(crate) static BAN_FILTER: Array<u64, BAN_FILTER_WORDS, PAGE_ALIGNED> = Array::new();
+#[btf_map]
 pub(crate) static MANAGEMENT_PORTS: Array<u32, { MANAGEMENT_INDEXES }> = Array::new();
 #[btf_map]
 pub(crate) static MANAGEMENT_SOURCES4: LpmTrie<
