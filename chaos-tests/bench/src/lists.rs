@@ -101,7 +101,7 @@ struct Row {
     file_mb: f64,
     /// Time from the start of `weir-node run` until the list is in force. It checks the list, then loads it.
     seconds: f64,
-    /// That time, divided by the one for the plain list.
+    /// The ratio of that time to the one for the plain list.
     ratio: f64,
     /// Peak of the resident memory, without the kernel's maps.
     peak_mb: f64,
