@@ -3,6 +3,7 @@
 //! - An aggregate limit has a [`LimitSlot`]: a bucket whose budget grows with the entitlement
 //!   clock of its [`Grant`]. [`install`] changes the grant.
 //! - The keys of a keyed limit have buckets in a [`KeyTable`].
+//! - The known sources of a limit have an [`Allowance`] in a [`KnownLine`].
 //!
 //! The crate is compiled for the host and for BPF. It depends on nothing, performs no I/O and
 //! reads no clock: shared words come in through [`Memory`], and time is an argument.
@@ -12,6 +13,7 @@ mod clock;
 mod grant;
 mod install;
 mod key_table;
+mod known_table;
 mod level;
 mod memory;
 mod reserve;
@@ -22,6 +24,12 @@ pub use install::{InstallRequest, InstallStatus, Operation, install};
 pub use key_table::{
     KeyAnswer, KeyCharge, KeyLine, KeySlots, KeyTable, KeyVerdict, check_key, cost_ns, key_seed,
     mix, sweep,
+};
+#[cfg(not(target_arch = "bpf"))]
+pub use known_table::KnownTable;
+pub use known_table::{
+    Allowance, KnownEntry, KnownLine, KnownLineRef, KnownPlace, MAX_REPORTS_PER_SECOND,
+    PACKET_BITS_OF_BIT_LIMITS, headroom, known_hash, may_report,
 };
 pub use level::{charge, level_at, shortfall};
 #[cfg(not(target_arch = "bpf"))]

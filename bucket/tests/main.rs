@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
 
 mod entitlement;
+mod known_table;
 mod support;
 mod table_accuracy;
 mod table_survival;
