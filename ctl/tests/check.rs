@@ -102,9 +102,11 @@ fn the_summary_of_keyed_limits_is_for_each_key() {
     assert_eq!(
         text(&output.stdout),
         format!(
-            "{}:7:7: note: \"strict\" gives a key 1/32 of the limit on each host: 15.625 packets/s, and a \
+            "{0}:7:7: note: \"strict\" gives a key 1/32 of the limit on each host: 15.625 packets/s, and a \
              burst of 1.562 packets; a key with more traffic also gets up to half of the limit, on the \
              hosts that need it\n\
+             {0}:12:8: note: a flood from many sources passes \"clients\" and takes this budget from the usual \
+             clients; add `prefer = \"known\"` to serve them first\n\
              LIMIT    PER          PROMISE  MODE        RATE  BURST  UNIT         FLOOR  RESERVED\n\
              clients  v4/24 v6/64  strict   enforce    500/s     50  packets          -         -\n\
              syn      -            strict   enforce  1.00k/s    100  connections      -         -\n\

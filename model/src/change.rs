@@ -91,7 +91,7 @@ fn fleet_settings(fleet: &FleetSettings) -> [(&'static str, String); 4] {
 
 /// Returns the settings of a limit by key: always the same keys in the same order. A setting that
 /// the limit does not have is empty.
-fn settings(limit: &Limit) -> [(&'static str, String); 25] {
+fn settings(limit: &Limit) -> [(&'static str, String); 27] {
     let unit = match limit.cost {
         Cost::Bits => "bit",
         cost => cost.name(),
@@ -123,6 +123,8 @@ fn settings(limit: &Limit) -> [(&'static str, String); 25] {
     let excess = limit.excess.map_or_else(String::new, |excess| {
         format!("{}%", decimal(f64::from(excess.0) / 10_000.0))
     });
+    let prefer = if limit.prefers_known { "known" } else { "" };
+    let ban_for = limit.ban_for.map(|time| format!("{time:?}"));
     let floor = format!("{} {unit}/s", rate(limit.floor.rate));
     [
         ("to", list(&limit.matches.to)),
@@ -156,6 +158,8 @@ fn settings(limit: &Limit) -> [(&'static str, String); 25] {
         ("floor", if_leased(floor)),
         ("on_expiry", if_leased(limit.on_expiry.name().to_string())),
         ("mode", limit.mode.name().to_string()),
+        ("prefer", prefer.to_string()),
+        ("ban_for", ban_for.unwrap_or_default()),
     ]
 }
 

@@ -119,6 +119,7 @@ impl Policy {
             floor,
             is_divisible: true,
             on_expiry: OnExpiry::Floor,
+            ban_for: None,
             ..limit.clone()
         })
     }

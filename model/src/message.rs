@@ -101,6 +101,9 @@ pub struct LimitReport {
     pub held: Amount,
     /// The end of that grant, on the node's clock.
     pub expires: Nanos,
+    /// The average admitted rate while the limit was calm, in whole tokens per second. It is 0 unless the limit
+    /// [prefers known sources](crate::Limit::prefers_known), and for hosts of older releases.
+    pub usual: u64,
 }
 
 /// The leader's proposal of this node's grants. On receipt the node may only shrink its grants;

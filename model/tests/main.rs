@@ -7,6 +7,7 @@ mod experiment;
 mod hot_keys;
 mod limits_file;
 mod limits_file_data_plane;
+mod limits_file_floods;
 mod limits_file_keys;
 mod limits_file_matches;
 mod limits_file_problems;

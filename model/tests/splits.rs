@@ -163,3 +163,18 @@ fn a_new_key_of_an_arm_needs_hosts_that_can_read_it() {
     let stored = with_splits(Scope::Fleet, &document(&[keyed("login", 10)]), &splits);
     assert_eq!(file::check(&stored.unwrap()).need.unwrap().what, "`length`");
 }
+
+#[test]
+fn limits_that_ban_or_prefer_known_sources_have_no_arms() {
+    let banning = |rate| limit("a", rate, "per = {}\nban_for = \"5min\"");
+    let preferring = |rate| limit("a", rate, "prefer = \"known\"");
+    for (in_force, new, key) in [
+        (keyed("a", 10), banning(10), "ban_for"),
+        (banning(10), keyed("a", 10), "ban_for"),
+        (banning(10), banning(20), "ban_for"),
+        (preferring(10), preferring(20), "prefer"),
+    ] {
+        let error = policy(&[in_force], &[(split("a", 0..10_000), &[new])]).unwrap_err();
+        assert!(error.starts_with(&format!("\"a\" has `{key}`")), "{error}");
+    }
+}

@@ -93,6 +93,7 @@ fn report() -> impl Strategy<Value = Report> {
             dropped,
             held,
             expires: Nanos(expires),
+            usual: 0,
         },
     );
     (
@@ -562,6 +563,7 @@ fn the_largest_messages_fit_the_size_limit() {
         dropped: u64::MAX,
         held: widest,
         expires: Nanos::NEVER,
+        usual: 0,
     };
     let row = Row {
         limit: LimitId(1),

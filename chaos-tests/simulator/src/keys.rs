@@ -87,6 +87,7 @@ impl Host {
                 dropped: counters.offered - counters.admitted,
                 held: grant.map_or(Amount::ZERO, |grant| grant.effective(report.timestamp.at)),
                 expires: grant.map_or(Nanos::ZERO, |grant| grant.expires),
+                usual: 0,
             });
         }
         let (last, term) = self.machine.keys.reported_at;

@@ -211,6 +211,7 @@ fn row() -> impl Strategy<Value = LimitReport> {
             dropped,
             held,
             expires: Nanos(expires),
+            usual: 0,
         },
     )
 }

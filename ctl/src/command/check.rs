@@ -330,6 +330,10 @@ struct Row {
     overhead: u32,
     quic: bool,
     fragments: Fragments,
+    /// The sources that are served first in a flood; `None` if all are equal.
+    prefer: Option<&'static str>,
+    /// The longest time by which a ban outlasts the excess of a key; `None` if the limit bans nobody.
+    ban_for_seconds: Option<f64>,
 }
 
 #[derive(Serialize)]
@@ -366,6 +370,8 @@ impl Row {
             overhead: limit.overhead_bytes,
             quic: limit.quic,
             fragments: limit.matches.fragments,
+            prefer: limit.prefers_known.then_some("known"),
+            ban_for_seconds: limit.ban_for.map(|time| time.as_secs_f64()),
         }
     }
 }

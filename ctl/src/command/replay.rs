@@ -24,7 +24,7 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of sources to request, over all limits.
 const SOURCES: u32 = 100;
 /// Settings of a limit that do not affect which traffic it matches.
-const AMOUNTS: [&str; 8] = [
+const AMOUNTS: [&str; 10] = [
     "block",
     "rate",
     "burst",
@@ -33,6 +33,8 @@ const AMOUNTS: [&str; 8] = [
     "floor",
     "on_expiry",
     "mode",
+    "prefer",
+    "ban_for",
 ];
 
 /// Prints the traffic that a file would have limited.

@@ -13,6 +13,7 @@ use std::{
 
 use super::{
     document::Value,
+    floods,
     host::DEFAULT_MANAGEMENT_PROTOCOLS,
     language::Scope,
     problem::{Diagnostic, Severity},
@@ -57,7 +58,8 @@ impl Transport {
 
 /// The positions of a limit's keys in the file.
 pub(super) struct LimitPositions<'d> {
-    name: Value<'d>,
+    pub(super) name: Value<'d>,
+    pub(super) prefer: Option<Value<'d>>,
     ports: Option<Value<'d>>,
     protocol: Option<Value<'d>>,
 }
@@ -66,6 +68,7 @@ impl<'d> LimitPositions<'d> {
     pub(super) fn of(text: &LimitText<'d>) -> Self {
         Self {
             name: text.name.value.clone(),
+            prefer: text.prefer.clone(),
             ports: text.matching.ports.clone(),
             protocol: (text.matching.protocol.iter().flatten().next())
                 .map(|protocol| protocol.value.clone()),
@@ -100,6 +103,7 @@ pub(super) fn check(limits: &[Limit], positions: &[LimitPositions<'_>], scope: S
         check_management(limit, &positions[index], scope);
         note_default_protocol(limit, &positions[index]);
     }
+    floods::check(limits, positions, &destinations);
     match scope {
         Scope::Fleet => note_management(limits, positions),
         Scope::OneHost => note_spared(limits, positions),
@@ -116,8 +120,10 @@ fn idle(other: &Limit, line: u32) -> Diagnostic {
 }
 
 /// Limits indexed by the prefixes of their `to`.
-struct Destinations {
+pub(super) struct Destinations {
     everywhere: Vec<usize>,
+    /// The limits with `to_file`, whose content is unknown here.
+    listed: Vec<usize>,
     by_prefix: BTreeMap<Prefix, Vec<usize>>,
     /// The prefix lengths that occur: few, even if there are many prefixes.
     lengths: BTreeSet<u8>,
@@ -128,9 +134,13 @@ impl Destinations {
         let mut by_prefix: BTreeMap<Prefix, Vec<usize>> = BTreeMap::new();
         let mut lengths = BTreeSet::new();
         let mut everywhere = Vec::new();
+        let mut listed = Vec::new();
         for (index, limit) in limits.iter().enumerate() {
             if limit.matches.is_to_any() {
                 everywhere.push(index);
+            }
+            if limit.matches.to_file.is_some() {
+                listed.push(index);
             }
             for prefix in &limit.matches.to {
                 by_prefix.entry(*prefix).or_default().push(index);
@@ -139,6 +149,7 @@ impl Destinations {
         }
         Self {
             everywhere,
+            listed,
             by_prefix,
             lengths,
         }
@@ -149,15 +160,27 @@ impl Destinations {
     fn candidates(&self, limit: &Limit) -> Vec<usize> {
         let mut found = self.everywhere.clone();
         if let Some(first) = limit.matches.to.first() {
-            let address: IpAddr = first.address();
-            for &length in self.lengths.range(..=first.length()) {
-                let wider = Prefix::containing(address, length);
-                let wider = wider.and_then(|wider| self.by_prefix.get(&wider));
-                found.extend(wider.into_iter().flatten());
-            }
+            found.extend(self.covering(*first));
         }
         found.truncate(2 * MAX_RULES_PER_SERVICE);
         found
+    }
+
+    /// Returns the limits whose destinations may cover a prefix of this limit's `to`, or any destination. There
+    /// are at most [`MAX_RULES_PER_SERVICE`] for each prefix, or the file has an error.
+    pub(super) fn covering_a_part_of(&self, limit: &Limit) -> BTreeSet<usize> {
+        let anywhere = self.everywhere.iter().chain(&self.listed).copied();
+        let wider = limit.matches.to.iter().flat_map(|to| self.covering(*to));
+        anywhere.chain(wider).collect()
+    }
+
+    /// Returns the limits with a prefix in `to` that covers this one.
+    fn covering(&self, prefix: Prefix) -> impl Iterator<Item = usize> {
+        let address: IpAddr = prefix.address();
+        let lengths = self.lengths.range(..=prefix.length());
+        let wider = lengths.filter_map(move |length| Prefix::containing(address, *length));
+        let limits = wider.filter_map(|wider| self.by_prefix.get(&wider));
+        limits.flatten().copied()
     }
 }
 
@@ -170,10 +193,18 @@ fn makes_idle(narrow: &Limit, limit: &Limit) -> bool {
     let is_stricter = is_same_cost
         && keys_cover(narrow.per, limit.per)
         && promises_less(narrow, limit)
-        && allows_no_more(narrow, limit);
+        && allows_no_more(narrow, limit)
+        && !acts_beside(narrow, limit);
     narrow.mode == Mode::Enforce
         && (narrow.is_block() || is_stricter)
         && covers(&narrow.matches, &limit.matches)
+}
+
+/// Returns true if a limit has an effect even beside one that allows no more: it bans, or its headroom is reached
+/// because the other has the same rate.
+fn acts_beside(narrow: &Limit, limit: &Limit) -> bool {
+    let rate = |limit: &Limit| limit.scale.tokens_per_second(limit.budget.rate);
+    limit.ban_for.is_some() || limit.prefers_known && rate(narrow) >= rate(limit)
 }
 
 /// Returns true if all packets of one bucket of the narrow limit are in one bucket of the wide one.
@@ -265,7 +296,7 @@ fn addresses_cover(wide: Addresses<'_>, narrow: Addresses<'_>) -> bool {
 }
 
 /// Returns true if a limit matches no source of a prefix.
-fn has_none_of(limit: &Match, sources: Prefix) -> bool {
+pub(super) fn has_none_of(limit: &Match, sources: Prefix) -> bool {
     let meets = |from: &Prefix| from.contains(sources) || sources.contains(*from);
     limit.except.iter().any(|except| except.contains(sources))
         || limit.from_file.is_none() && !limit.from.is_empty() && !limit.from.iter().any(meets)

@@ -12,6 +12,7 @@ use super::{
     compile::{self, Amounts},
     conflict, defaults,
     document::{Table, Value},
+    floods,
     language::{
         LIMITS_VERSION, MATCHES_LEVEL, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PREFIXES_PER_LIMIT,
         MAX_SOURCE_LISTS, Scope,
@@ -286,7 +287,12 @@ fn limit(text: LimitText<'_>, max_members: u32, scope: Scope, version: u64) -> O
                 };
                 value_of(&text, warning.key()).remark(warning.severity(), diagnostic);
             }
-            Some(assembled(text, &terms, amounts))
+            let prefer = text.prefer.clone().filter(|_| terms.per.is_none());
+            let limit = assembled(text, &terms, amounts);
+            if let Some(prefer) = prefer {
+                floods::check_burst(&limit, &prefer, max_members);
+            }
+            Some(limit)
         }
         Err(errors) => {
             for error in errors {
@@ -342,6 +348,8 @@ fn assembled(text: LimitText<'_>, terms: &Terms, amounts: Amounts) -> Limit {
         excess: amounts.excess,
         on_expiry: amounts.on_expiry,
         mode: text.mode,
+        prefers_known: text.prefer.is_some(),
+        ban_for: text.ban_for,
     }
 }
 

@@ -187,6 +187,7 @@ impl Comparison {
             return Err("no packet limit differs from those in force".to_owned());
         }
         for (limit, _) in replaced.iter().chain(&added) {
+            check_flood_keys(limit)?;
             let per = limit.per.ok_or_else(|| {
                 format!(
                     "\"{}\" is an aggregate limit: all sources share its budget, so it cannot be \
@@ -222,6 +223,20 @@ pub(super) fn shared_by_sources(name: &str) -> String {
         "\"{name}\" counts by destination: all sources share its buckets, so it cannot be split between \
          arms; try it with `mode = \"shadow\"`"
     )
+}
+
+/// Checks that a limit has neither `prefer` nor `ban_for`. Each arm is a limit of its own in the kernel, with no
+/// history of its sources, and a ban acts on other limits too.
+pub(super) fn check_flood_keys(limit: &Limit) -> Result<(), String> {
+    let key = match (limit.prefers_known, limit.ban_for) {
+        (true, _) => "prefer",
+        (_, Some(_)) => "ban_for",
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "\"{}\" has `{key}`, so it cannot be split between arms; apply the change with --confirm-within",
+        limit.name
+    ))
 }
 
 /// Returns the limits of one policy that another lacks, or has with other settings.

@@ -5,6 +5,7 @@ use std::{borrow::ToOwned, format, string::String, vec::Vec};
 
 use super::{
     document::{Table, Value},
+    floods,
     language::MATCHES_LEVEL,
     matching::{self, MatchText},
     problem::Diagnostic,
@@ -22,7 +23,7 @@ const EACH_DESTINATION: Key = Key {
     length_v6: 128,
 };
 /// The keys that a limit with `block = true` cannot have.
-const KEYS_OF_BUDGETS: [&str; 9] = [
+const KEYS_OF_BUDGETS: [&str; 11] = [
     "rate",
     "burst",
     "per",
@@ -32,6 +33,8 @@ const KEYS_OF_BUDGETS: [&str; 9] = [
     "excess",
     "floor",
     "on_expiry",
+    "prefer",
+    "ban_for",
 ];
 
 /// The content of a `[[limit]]`.
@@ -50,6 +53,9 @@ pub(super) struct LimitText<'d> {
     pub(super) floor: Option<ParsedValue<'d, Fraction>>,
     pub(super) on_expiry: Option<ParsedValue<'d, OnExpiry>>,
     pub(super) mode: Mode,
+    /// The position of `prefer = "known"`.
+    pub(super) prefer: Option<Value<'d>>,
+    pub(super) ban_for: Option<Duration>,
 }
 
 /// Reads a `[[limit]]`; `None` if an error leaves too little to continue.
@@ -102,6 +108,8 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
     let mode = table.optional("mode").map_or(Some(Mode::Enforce), |value| {
         value.one_of(&[("enforce", Mode::Enforce), ("shadow", Mode::Shadow)])
     });
+    let prefer = table.optional_as("prefer", floods::prefer);
+    let ban_for = table.optional_as("ban_for", |value| placed(value, floods::ban_for));
     table.misplaced(&[
         ("max_members", "[fleet]"),
         ("unparsed", "[fleet]"),
@@ -111,6 +119,13 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
 
     if let Some(quic) = &quic {
         matching::check(&matching, rate.as_ref(), quic.as_ref());
+    }
+    if let Some(per) = per.as_ref().filter(|_| !blocks) {
+        floods::check_keys(
+            per.as_ref().map(|per| per.meaning),
+            prefer.as_ref().and_then(Option::as_ref),
+            ban_for.as_ref().and_then(Option::as_ref),
+        );
     }
     let rate = rate?;
     let burst_tokens = match burst? {
@@ -135,6 +150,8 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
         floor: floor?,
         on_expiry: on_expiry?,
         mode: mode?,
+        prefer: prefer?,
+        ban_for: ban_for?.map(|ban_for| ban_for.meaning),
     })
 }
 

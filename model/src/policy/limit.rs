@@ -1,6 +1,7 @@
 //! One limit: the packets that it matches, its budget and its guarantee.
 
 use alloc::string::String;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -63,11 +64,21 @@ pub struct Limit {
     pub on_expiry: OnExpiry,
     /// The mode: enforce, or only count.
     pub mode: Mode,
+    /// True for `prefer = "known"`: half of a host's burst is kept for known sources. Only an aggregate limit
+    /// has it, and no packet matches two limits that have it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub prefers_known: bool,
+    /// The longest time by which the ban of a key outlasts its excess: one second to [`Limit::MAX_BAN_FOR`].
+    /// Only a limit whose keys are sources that [can be banned](crate::ban::banned_prefix) has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ban_for: Option<Duration>,
 }
 
 impl Limit {
     /// Maximum number of overhead bytes of a frame.
     pub const MAX_OVERHEAD_BYTES: u32 = 256;
+    /// Maximum value of `ban_for`.
+    pub const MAX_BAN_FOR: Duration = Duration::from_secs(24 * 3_600);
 
     /// Returns a strict, divisible limit on all packets, without a floor. Tests and simulations start from it;
     /// unlike the limits of a file, it is not validated.
@@ -91,6 +102,8 @@ impl Limit {
             excess: None,
             on_expiry: OnExpiry::Floor,
             mode: Mode::Enforce,
+            prefers_known: false,
+            ban_for: None,
         }
     }
 

@@ -40,6 +40,8 @@ fn limit(name: &str, to: Vec<Prefix>, from: Vec<Prefix>) -> Limit {
         is_divisible: true,
         excess: None,
         on_expiry: policy::OnExpiry::Floor,
+        prefers_known: false,
+        ban_for: None,
     }
 }
 

@@ -317,6 +317,8 @@ pub fn limit(name: &str) -> Limit {
         is_divisible: true,
         excess: None,
         on_expiry: OnExpiry::Floor,
+        prefers_known: false,
+        ban_for: None,
     }
 }
 

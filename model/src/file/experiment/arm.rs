@@ -303,7 +303,7 @@ mod tests {
     use crate::file::Problem;
 
     /// The keys of limits that arms must not change.
-    const FIXED_KEYS: [&str; 4] = ["name", "block", "floor", "on_expiry"];
+    const FIXED_KEYS: [&str; 6] = ["name", "block", "floor", "on_expiry", "prefer", "ban_for"];
 
     /// Returns the keys that a reader asked for, which it lists in its error about an unknown key.
     fn known_keys(problems: &[Problem]) -> impl Iterator<Item = &str> {

@@ -4,7 +4,7 @@ use std::{format, string::String, vec::Vec};
 
 use crate::{
     change::Change,
-    file::splits::shared_by_sources,
+    file::splits::{check_flood_keys, shared_by_sources},
     policy::Policy,
     requests::{EntryChange, Per, RequestLimit, Requests, Source},
 };
@@ -24,6 +24,7 @@ fn aggregate(name: &str) -> String {
 pub(super) fn check_packet_limit(name: &str, policies: [&Policy; 2]) -> Result<(), String> {
     let limits = policies.into_iter().flat_map(|policy| &policy.limits);
     for limit in limits.filter(|limit| limit.name == name) {
+        check_flood_keys(limit)?;
         if limit.per.is_none() {
             return Err(aggregate(name));
         }
