@@ -48,11 +48,13 @@ unsafe impl Plain for BannedClient {}
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ban {
     /// The end that packets check. A trie returns only its longest match, which may end before a wider
-    /// prefix does, so there this is the latest end of all prefixes that cover the entry.
+    /// prefix does, so there this is the latest end of all prefixes that cover the entry. For a client it is
+    /// the end of a ban by `ban_for`, if it is later than both others.
     pub end_ns: u64,
     /// The end of the prefix's own ban, which a restarted daemon reads.
     pub own_end_ns: u64,
-    /// The end of its drops for a request limit with `drop_for`.
+    /// For a client, the end of its drops for a request limit with `drop_for`. Wider prefixes have no such
+    /// drops, so in a trie this is the end of the prefix's ban by `ban_for`.
     pub offence_end_ns: u64,
 }
 

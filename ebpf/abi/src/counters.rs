@@ -123,6 +123,8 @@ pub enum Reason {
     Answer = 14,
     /// Dropped: the source is banned, or a request limit with `drop_for` has refused it.
     Banned = 15,
+    /// Dropped: a keyed limit with `ban_for` has banned the source. Such packets are sampled.
+    BannedByLimit = 16,
 }
 
 impl Reason {
@@ -130,7 +132,7 @@ impl Reason {
     pub const COUNT: usize = Self::ALL.len();
 
     /// All reasons, in the order of their numbers.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Admitted,
         Self::NoMatch,
         Self::Management,
@@ -147,6 +149,7 @@ impl Reason {
         Self::Fragment,
         Self::Answer,
         Self::Banned,
+        Self::BannedByLimit,
     ];
 
     /// Returns true if the packet passes.
@@ -168,7 +171,8 @@ impl Reason {
             | Self::Internal
             | Self::Closed
             | Self::TooManyHeaders
-            | Self::Banned => false,
+            | Self::Banned
+            | Self::BannedByLimit => false,
         }
     }
 
@@ -200,6 +204,7 @@ impl Reason {
             Self::Fragment => "fragment_without_ports",
             Self::Answer => "answer_to_host",
             Self::Banned => "banned",
+            Self::BannedByLimit => "banned_by_limit",
         }
     }
 }

@@ -150,7 +150,8 @@ pub const SLOTS_PER_SERVICE: usize = 8;
 pub const PORT_RANGES_PER_RULE: usize = 32;
 /// The same for a rule that is not [extended](crate::Rule::is_extended).
 pub const PORT_RANGES_PER_PLAIN_RULE: usize = 8;
-/// Maximum number of entries in each map of bans: 131,072 bans, and 4,096 offenders of `drop_for`.
+/// Maximum number of entries in each map of bans: 131,072 bans, and 4,096 offenders of `drop_for`. Bans by
+/// `ban_for` use the room that those leave.
 pub const BANS: usize = 131_072 + 4_096;
 /// Size of [`BAN_FILTER`]: 256 KiB, in which 100,000 bans set one bit in 21.
 pub const BAN_FILTER_WORDS: usize = 1 << 15;

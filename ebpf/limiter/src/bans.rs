@@ -4,6 +4,7 @@ use weir_abi::{BanMap, BannedClient, Reason};
 
 use crate::{
     clock::{ClockReading, MAX_AGE_NS},
+    counting::{is_sample_due, send_sample},
     environment::Environment,
     essential::is_answer,
     packet::Family,
@@ -13,6 +14,9 @@ use crate::{
 /// Returns the verdict for a packet from a banned source; `None` for any other. `maps` has a bit for each
 /// [`BanMap`] with entries. A separate function in the kernel, so that the verifier checks the rest of the
 /// program once for all of its paths.
+///
+/// The daemon has to see whether the excess behind a ban by `ban_for` goes on, so a sample of such a packet names
+/// its limits. For that packet this returns `None` too, and sets [`PacketState::is_banned`].
 #[inline(never)]
 pub(crate) fn judge_by_bans<E: Environment>(
     environment: &E,
@@ -23,18 +27,36 @@ pub(crate) fn judge_by_bans<E: Environment>(
     if is_answer(environment, state) {
         return Some(Reason::Answer);
     }
-    if cause == Cause::Offence {
-        environment.count_total(|totals| totals.offender_packets += 1);
+    match cause {
+        Cause::Ban => Some(Reason::Banned),
+        Cause::Offence => {
+            environment.count_total(|totals| totals.offender_packets += 1);
+            Some(Reason::Banned)
+        }
+        Cause::Excess if is_sample_due(state) => {
+            state.is_banned.set(true);
+            None
+        }
+        Cause::Excess => Some(Reason::BannedByLimit),
     }
-    Some(Reason::Banned)
+}
+
+/// Sends the sample of a banned packet whose limits have been collected. None of them is charged. A separate
+/// function in the kernel, since it is rarely needed.
+#[inline(never)]
+pub(crate) fn sample_banned<E: Environment>(environment: &E, state: &mut PacketState) {
+    state.is_banned.set(false);
+    send_sample(environment, Reason::BannedByLimit, state);
 }
 
 /// The reason why a source is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Ban,
-    /// Only a request limit with `drop_for`.
+    /// A request limit with `drop_for`, and no ban.
     Offence,
+    /// A keyed limit with `ban_for`.
+    Excess,
 }
 
 #[inline(always)]
@@ -49,7 +71,8 @@ fn cause<E: Environment>(environment: &E, maps: u32, state: &mut PacketState) ->
         && let Some(ban) = environment.banned_prefix(source)
         && is_before(environment, clock, ban.end_ns)
     {
-        return Some(Cause::Ban);
+        let is_excess = clock.now < ban.offence_end_ns && clock.now >= ban.own_end_ns;
+        return Some(if is_excess { Cause::Excess } else { Cause::Ban });
     }
     if maps & BanMap::Clients as u32 == 0 {
         return None;
@@ -58,12 +81,15 @@ fn cause<E: Environment>(environment: &E, maps: u32, state: &mut PacketState) ->
         bits: [source.words[0], source.words[1]],
         family: source.family as u32,
     })?;
-    let own_end_ns = ban.own_end_ns;
-    is_before(environment, clock, ban.end_ns).then_some(if clock.now < own_end_ns {
-        Cause::Ban
+    if !is_before(environment, clock, ban.end_ns) {
+        None
+    } else if clock.now < ban.own_end_ns {
+        Some(Cause::Ban)
+    } else if clock.now < ban.offence_end_ns {
+        Some(Cause::Offence)
     } else {
-        Cause::Offence
-    })
+        Some(Cause::Excess)
+    }
 }
 
 /// Returns true if the present time is before `end_ns`. A recent reading is enough unless the end is near.

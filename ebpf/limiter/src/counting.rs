@@ -98,20 +98,35 @@ fn add(tally: &mut TokenTally, bytes: u32, tokens: u32) {
 /// so sums over events are correct for any distance.
 #[inline(always)]
 pub(crate) fn sample<E: Environment>(environment: &E, reason: Reason, state: &mut PacketState) {
+    if is_sample_due(state) {
+        cold_path();
+        send_sample(environment, reason, state);
+    }
+}
+
+/// Counts a packet towards the next event. Returns true if [`send_sample`] has to describe this one.
+#[inline(always)]
+pub(crate) fn is_sample_due(state: &mut PacketState) -> bool {
     let one_in = state.sampling;
     if one_in == 0 {
         // After sampling is switched on again, only new packets count.
         state.weight = 0;
         state.unsent = 0;
-        return;
+        return false;
     }
     state.weight = state.weight.wrapping_add(1);
     // Between 0.5 and 1.5 times the interval. `one_in` is a power of two.
     let distance = (one_in >> 1).wrapping_add(state.jitter & one_in.wrapping_sub(1));
-    if state.weight < distance {
-        return;
-    }
-    cold_path();
+    state.weight >= distance
+}
+
+/// Sends the event for a packet, which represents those since the previous event.
+#[inline(always)]
+pub(crate) fn send_sample<E: Environment>(
+    environment: &E,
+    reason: Reason,
+    state: &mut PacketState,
+) {
     // The lowest bits of the clock vary from packet to packet, which is random enough.
     state.jitter = (state.clock.now as u32).wrapping_mul(0x9e37_79b1) >> 8;
     // The next successful event also represents these packets.

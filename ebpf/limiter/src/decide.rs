@@ -8,7 +8,7 @@ use weir_bucket::{KeyCharge, KeySlots, KeyTable as _, cost_ns};
 use crate::{
     arm_counting::count_arms,
     arms::limit_of_arm,
-    bans::judge_by_bans,
+    bans::{judge_by_bans, sample_banned},
     charging::charge_all,
     connections::is_reply,
     counting::{count, sample},
@@ -97,7 +97,13 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     }
     let services = ServicesOf(environment, state.side);
     let service = (state.service_cache).find(generation, &state.packet.destination, &services);
-    if let Err(reason) = find(environment, service, state) {
+    let found = find(environment, service, state);
+    if state.is_banned.get() {
+        cold_path();
+        sample_banned(environment, state);
+        return Reason::BannedByLimit;
+    }
+    if let Err(reason) = found {
         return reason;
     }
     let reason = enforce(environment, state);

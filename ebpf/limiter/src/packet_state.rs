@@ -32,6 +32,8 @@ pub struct PacketState {
     pub(crate) lacks_rule: bool,
     /// True if it passes. Used for counting.
     pub(crate) passes: bool,
+    /// True while the limits of a banned packet are collected for its sample; false between packets.
+    pub(crate) is_banned: VolatileCell<bool>,
     /// The result of the buckets: a [`Reason`](weir_abi::Reason).
     pub(crate) verdict: VolatileCell<u32>,
     /// Time of the decision.
@@ -165,6 +167,7 @@ impl Default for PacketState {
             arms: VolatileCell::default(),
             lacks_rule: false,
             passes: false,
+            is_banned: VolatileCell::default(),
             verdict: VolatileCell::default(),
             clock: ClockReading::default(),
             progress: VolatileCell::default(),

@@ -281,6 +281,8 @@ fn account(seed: u64, steps: u32) -> Vec<Reason> {
     host.ban_maps = BanMap::Prefixes4 as u32 | BanMap::Prefixes6 as u32;
     host.banned_prefix = Some(Ban {
         end_ns,
+        // In some runs a limit has banned them.
+        offence_end_ns: if seed % 2 == 0 { end_ns } else { 0 },
         ..Ban::default()
     });
     // A small table, so that it overflows.
@@ -309,7 +311,7 @@ fn account(seed: u64, steps: u32) -> Vec<Reason> {
                     reasons.push(reason);
                     continue;
                 }
-                assert_ne!(reason, Reason::Banned);
+                assert!(!matches!(reason, Reason::Banned | Reason::BannedByLimit));
                 let mut deciding = 0;
                 let mut applied = 0;
                 for (slot, rule) in rules.iter().enumerate() {

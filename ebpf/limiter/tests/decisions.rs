@@ -196,7 +196,7 @@ fn every_packet_is_counted_once() {
     assert_eq!(totals.received.bytes, bytes as u64);
     let counted: Vec<u64> = totals.by_reason.iter().map(|tally| tally.packets).collect();
     // In the order of `Reason::ALL`.
-    assert_eq!(counted, [3, 1, 1, 1, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(counted, [3, 1, 1, 1, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     let bytes: u64 = totals.by_reason.iter().map(|tally| tally.bytes).sum();
     assert_eq!(bytes, totals.received.bytes);
 }

@@ -23,11 +23,30 @@ pub struct BanEnds {
     pub ban: Nanos,
     /// The end of its drops for a request limit with `drop_for`.
     pub offence: Nanos,
+    /// The end of its ban by a keyed limit with `ban_for`.
+    pub excess: Nanos,
 }
 
 impl BanEnds {
     fn latest(self) -> Nanos {
-        self.ban.max(self.offence)
+        self.ban.max(self.offence).max(self.excess)
+    }
+
+    /// Reads the ends from a prefix's entry. A client's entry has no room for an excess that ends before one of
+    /// the others.
+    fn of(prefix: Prefix, entry: Ban) -> Self {
+        let (offence, excess) = match map_of(prefix) {
+            BanMap::Clients if entry.end_ns > entry.own_end_ns.max(entry.offence_end_ns) => {
+                (entry.offence_end_ns, entry.end_ns)
+            }
+            BanMap::Clients => (entry.offence_end_ns, 0),
+            BanMap::Prefixes4 | BanMap::Prefixes6 => (0, entry.offence_end_ns),
+        };
+        Self {
+            ban: Nanos(entry.own_end_ns),
+            offence: Nanos(offence),
+            excess: Nanos(excess),
+        }
     }
 }
 
@@ -99,18 +118,19 @@ impl Bans {
     /// Returns the entry that the kernel should have for a prefix.
     fn entry(&self, prefix: Prefix) -> Option<Ban> {
         let own = self.ends.get(&prefix)?;
-        let end = match map_of(prefix) {
+        let (end, offence_end) = match map_of(prefix) {
             // Packets check the tries as well.
-            BanMap::Clients => own.latest(),
+            BanMap::Clients => (own.latest(), own.offence),
             BanMap::Prefixes4 | BanMap::Prefixes6 => {
                 let wider = covering(prefix).filter_map(|wider| self.ends.get(&wider));
-                wider.fold(own.latest(), |end, wider| end.max(wider.latest()))
+                let end = wider.fold(own.latest(), |end, wider| end.max(wider.latest()));
+                (end, own.excess)
             }
         };
         Some(Ban {
             end_ns: end.0,
             own_end_ns: own.ban.0,
-            offence_end_ns: own.offence.0,
+            offence_end_ns: offence_end.0,
         })
     }
 
@@ -128,9 +148,15 @@ impl Dataplane {
         self.bans.change(prefix, |ends| ends.ban = end);
     }
 
-    /// As [`Self::set_ban`], for the drops of `drop_for`. The two ends of a prefix are independent.
+    /// As [`Self::set_ban`], for the drops of `drop_for`, whose prefix is one client. The ends of a prefix are
+    /// independent.
     pub fn set_offence(&mut self, prefix: Prefix, end: Nanos) {
         self.bans.change(prefix, |ends| ends.offence = end);
+    }
+
+    /// As [`Self::set_ban`], for a ban by `ban_for`. Its packets are sampled, with the limits that they match.
+    pub fn set_excess(&mut self, prefix: Prefix, end: Nanos) {
+        self.bans.change(prefix, |ends| ends.excess = end);
     }
 
     /// Returns the ends that were set, also by an earlier daemon. Some of them may have passed.
@@ -165,11 +191,7 @@ impl Dataplane {
     pub(crate) fn read_bans(&mut self) -> Result<(), DataplaneError> {
         let entries = self.maps.bans.read()?;
         for (prefix, ban) in &entries {
-            let ends = BanEnds {
-                ban: Nanos(ban.own_end_ns),
-                offence: Nanos(ban.offence_end_ns),
-            };
-            self.bans.store(*prefix, ends);
+            self.bans.store(*prefix, BanEnds::of(*prefix, *ban));
         }
         // That daemon may have ended between the change of a prefix and those of the prefixes that it covers.
         for (prefix, ban) in entries {

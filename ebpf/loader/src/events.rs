@@ -26,7 +26,7 @@ pub struct Sample {
     pub weight: u32,
     /// The reason why it passed or was dropped.
     pub reason: Reason,
-    /// The limit that dropped it; the first one that applied, if it passed.
+    /// The limit that dropped it; the first one that applied, if it passed or was banned.
     pub limit: LimitId,
     /// The excess over the limit: nanoseconds if a key's unleased bucket refused the packet, otherwise units. 0
     /// if it passed.
@@ -62,6 +62,10 @@ impl Dataplane {
             .take(usize::from(event.count))
             .filter_map(owner)
             .collect();
+        // A packet that `ban_for` has dropped may match no limit.
+        if limits.is_empty() {
+            return None;
+        }
         Some(Sample {
             at: Nanos(event.at_ns),
             source: address(event.family, event.source),

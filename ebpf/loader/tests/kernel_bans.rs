@@ -7,7 +7,11 @@ use std::{
 
 use weir_abi::{BannedClient, Reason};
 use weir_loader::{BanEnds, Clock, Dataplane, LoadOptions, ManagementEntry};
-use weir_model::{LimitId, Nanos, PolicyVersion, policy::PortRange, prefix::Prefix};
+use weir_model::{
+    LimitId, Nanos, PolicyVersion,
+    policy::{PortRange, Protocol},
+    prefix::Prefix,
+};
 
 use crate::{
     kernel_support::{
@@ -54,6 +58,10 @@ fn an_address(random: &mut Random) -> IpAddr {
     }
 }
 
+fn is_client(prefix: Prefix) -> bool {
+    prefix.length() == if prefix.address().is_ipv4() { 32 } else { 64 }
+}
+
 fn a_prefix(random: &mut Random) -> Prefix {
     let address = an_address(random);
     let lengths: &[u8] = match address {
@@ -82,6 +90,9 @@ fn verdicts_equal_a_linear_search_of_nested_prefixes() {
             if matches!(prefix.length(), 64) && random.below(2) == 0 {
                 ends.offence = end;
                 dataplane.set_offence(prefix, end);
+            } else if random.below(3) == 0 {
+                ends.excess = end;
+                dataplane.set_excess(prefix, end);
             } else {
                 ends.ban = end;
                 dataplane.set_ban(prefix, end);
@@ -94,12 +105,20 @@ fn verdicts_equal_a_linear_search_of_nested_prefixes() {
                 drop(dataplane);
                 dataplane = host.load_detached();
                 dataplane.set_test_clock(now).unwrap();
+                // The entry of a client loses an excess that ends before another of its drops.
+                let clients = expected.iter_mut();
+                for (_, ends) in clients.filter(|(prefix, _)| is_client(**prefix)) {
+                    if ends.excess <= ends.ban.max(ends.offence) {
+                        ends.excess = Nanos::ZERO;
+                    }
+                }
             }
             for _ in 0..8 {
                 let source = an_address(&mut random);
                 let client = Prefix::containing(source, if source.is_ipv4() { 32 } else { 128 });
                 let is_banned = expected.iter().any(|(prefix, ends)| {
-                    prefix.contains(client.unwrap()) && now < ends.ban.max(ends.offence)
+                    prefix.contains(client.unwrap())
+                        && now < ends.ban.max(ends.offence).max(ends.excess)
                 });
                 let passes = dataplane.run_frame(&frame(source, 53)).unwrap();
                 assert_eq!(passes, !is_banned, "seed {seed}, step {step}: {source}");
@@ -151,6 +170,70 @@ fn a_ban_spares_management_costs_no_token_and_ends_on_time() {
 
         dataplane.set_test_clock(end).unwrap();
         assert!(passes(&dataplane, "198.18.0.7") && passes(&dataplane, "198.18.0.8"));
+    });
+}
+
+#[test]
+fn packets_that_a_limit_has_banned_are_sampled_and_not_charged() {
+    TestHost::run(|host| {
+        let mut dns = stingy(1_000);
+        dns.matches.protocol = Protocol::Udp;
+        dns.matches.ports = vec![PortRange {
+            first: 53,
+            last: 53,
+        }];
+        let mut dataplane = host.load_detached();
+        dataplane.set_test_clock(START).unwrap();
+        let end = Nanos(START.0 + 60 * SECOND);
+        for banned in ["198.18.0.7", "198.19.7.0/24", "2001:db8:7::/64"] {
+            dataplane.set_excess(prefix(banned), end);
+        }
+        dataplane.set_ban(prefix("198.18.0.8"), end);
+        dataplane.set_offence(prefix("198.18.0.9"), end);
+        write_all(&mut dataplane, START);
+        let before = dataplane.bans().clone();
+        drop(dataplane);
+        let mut dataplane = host.load_detached();
+        assert_eq!(dataplane.bans(), &before);
+        dataplane.set_test_clock(START).unwrap();
+        dataplane
+            .activate(&policy([dns]), PolicyVersion(1))
+            .unwrap();
+
+        dataplane.set_sampling(1).unwrap();
+        let sources = ["198.18.0.7", "198.19.7.1", "2001:db8:7::1"];
+        for source in sources {
+            assert!(!passes(&dataplane, source));
+            let to_other_port = frame(source.parse().unwrap(), 80);
+            assert!(!dataplane.run_frame(&to_other_port).unwrap());
+        }
+        assert!(!passes(&dataplane, "198.18.0.8") && !passes(&dataplane, "198.18.0.9"));
+        let samples = dataplane.samples(100);
+        let sampled = Vec::from_iter(samples.iter().map(|sample| sample.source.to_string()));
+        assert_eq!(sampled, sources);
+        for sample in samples {
+            assert_eq!(sample.reason, Reason::BannedByLimit);
+            assert_eq!(sample.limits, [LimitId::of("stingy")]);
+        }
+
+        dataplane.set_sampling(8).unwrap();
+        for _ in 0..100 {
+            assert!(!passes(&dataplane, "198.18.0.7"));
+        }
+        let samples = dataplane.samples(100);
+        assert!((1..=25).contains(&samples.len()), "{samples:?}");
+        let counters = dataplane.counters().unwrap();
+        assert_eq!(counters.of(Reason::BannedByLimit).packets, 106);
+        assert_eq!(counters.of(Reason::Banned).packets, 2);
+        assert_eq!(counters.totals.offender_packets, 1);
+        let limit = dataplane.count(LimitId::of("stingy")).unwrap().unwrap();
+        assert_eq!(limit.offered_tokens(), 0);
+
+        // A new limit begins with an empty bucket.
+        dataplane.set_test_clock(Nanos(end.0 - 1)).unwrap();
+        assert!(passes(&dataplane, "198.18.0.10"));
+        dataplane.set_test_clock(end).unwrap();
+        assert!(sources.iter().all(|source| passes(&dataplane, source)));
     });
 }
 

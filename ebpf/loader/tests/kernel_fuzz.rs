@@ -533,6 +533,7 @@ fn kernel_and_host_agree_on_random_frames() {
                 Reason::Internal,
                 Reason::Answer,
                 Reason::Banned,
+                Reason::BannedByLimit,
             ]
             .contains(&reason);
             assert_eq!(reasons.contains(&reason), !never, "{reason:?}");

@@ -144,7 +144,9 @@ impl Observation {
             return;
         };
         let limit = |id| policy.limit(id);
-        let is_dropped = !sample.reason.passes();
+        // No limit has counted a banned packet.
+        let is_banned = sample.reason == Reason::BannedByLimit;
+        let is_dropped = !sample.reason.passes() && !is_banned;
         if is_dropped && let Some(limit) = limit(sample.limit) {
             self.drops.observe(sample, limit);
         }
@@ -164,8 +166,10 @@ impl Observation {
                     0
                 },
             };
-            self.heaviest.observe(packet);
-            self.heavy.observe(packet, limit, policy);
+            if !is_banned {
+                self.heaviest.observe(packet);
+                self.heavy.observe(packet, limit, policy);
+            }
         }
     }
 
@@ -223,11 +227,11 @@ fn rates(traffic: Traffic, span: Duration) -> Rates {
     }
 }
 
-/// Returns the number of packets to which limits applied: those that can be sampled.
+/// Returns the number of packets that can be sampled: those to which limits applied, or that one has banned.
 fn packets_of_limits(totals: &Totals) -> u64 {
     let reasons = Reason::ALL
         .into_iter()
-        .filter(|reason| reason.is_of_limits());
+        .filter(|reason| reason.is_of_limits() || *reason == Reason::BannedByLimit);
     reasons
         .map(|reason| totals.by_reason[reason as usize].packets)
         .sum()
