@@ -25,13 +25,14 @@ weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
 weir-gate: weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
-weir-node: weir-abi weir-coord weir-coord-core weir-durable weir-experiment weir-loader weir-model weir-proto weir-tls
+weir-known: weir-bucket weir-model
+weir-node: weir-abi weir-coord weir-coord-core weir-durable weir-experiment weir-known weir-loader weir-model weir-proto weir-tls
 weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-reference:
 weir-chaos-arguments:
 weir-chaos: weir-bpf-builder weir-chaos-arguments weir-model weir-proto weir-reference
 weir-bench: weir-chaos weir-loader weir-model
-weir-sim: weir-bucket weir-coord-core weir-gate-core weir-model weir-reference
+weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
 weir-gateway-bench: weir-bench-servers
@@ -48,7 +49,7 @@ weir-other-loader: weir-model weir-other-abi weir-other-bucket weir-other-object
 ";
 
 /// Pure packages, which take time as an argument and perform no I/O.
-const PURE: [&str; 7] = [
+const PURE: [&str; 8] = [
     "weir-model",
     "weir-bucket",
     "weir-abi",
@@ -56,6 +57,7 @@ const PURE: [&str; 7] = [
     "weir-coord-core",
     "weir-experiment",
     "weir-gate-core",
+    "weir-known",
 ];
 /// Debian's compiler, which has the core library of a target without an operating system.
 const BARE_COMPILER: &str = "/usr/bin/rustc";
