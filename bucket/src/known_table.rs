@@ -9,7 +9,7 @@
 
 use core::{marker::PhantomData, ptr::NonNull};
 
-use crate::{key_table::mix, memory::Memory};
+use crate::{clock::Entitlement, key_table::mix, memory::Memory};
 
 /// A cache line with one candidate and several sources.
 ///
@@ -30,12 +30,13 @@ impl KnownLine {
     pub const SOURCES: usize = 7;
     /// Number of words in a line.
     pub const WORDS: usize = Self::SOURCES + 1;
+    /// Maximum number of sources for each line of a table, so that few of them find their line full.
+    pub const MEAN_SOURCES: u32 = 4;
 
-    /// Returns the number of lines for this many sources, a power of two. They fill at most four words of
-    /// a line on average, so that few sources find their line full.
+    /// Returns the number of lines for this many sources, a power of two.
     #[must_use]
     pub const fn lines_for(sources: u32) -> u32 {
-        sources.div_ceil(4).next_power_of_two()
+        sources.div_ceil(Self::MEAN_SOURCES).next_power_of_two()
     }
 }
 
@@ -77,6 +78,18 @@ pub const fn headroom(burst: u64, cost: u64) -> u64 {
         beside_packet
     } else {
         burst >> 1
+    }
+}
+
+/// Returns the part of a bucket that an unprotected packet of this cost may use. A position within the
+/// [`headroom`] is ahead of its clock, so that part is empty then.
+#[inline(always)]
+#[must_use]
+pub const fn above_headroom(entitlement: Entitlement, cost: u64) -> Entitlement {
+    let kept = headroom(entitlement.burst, cost);
+    Entitlement {
+        position: entitlement.position.wrapping_sub(kept),
+        burst: entitlement.burst - kept,
     }
 }
 

@@ -29,7 +29,7 @@ pub use key_table::{
 pub use known_table::KnownTable;
 pub use known_table::{
     Allowance, KnownEntry, KnownLine, KnownLineRef, KnownPlace, MAX_REPORTS_PER_SECOND,
-    PACKET_BITS_OF_BIT_LIMITS, headroom, known_hash, may_report,
+    PACKET_BITS_OF_BIT_LIMITS, above_headroom, headroom, known_hash, may_report,
 };
 pub use level::{charge, level_at, shortfall};
 #[cfg(not(target_arch = "bpf"))]

@@ -54,8 +54,13 @@ pub struct LimitCounters {
     pub failed_open: TokenTally,
     /// Dropped because the grant has expired and the limit fails closed.
     pub closed: TokenTally,
-    /// Zero.
-    pub reserved: u64,
+    /// Packets that needed the headroom, and fitted into the allowance of a known source. Also counted
+    /// in one of the tallies above.
+    pub protected_packets: u64,
+    /// The cost of those packets in tokens.
+    pub protected_tokens: u64,
+    /// Those among them that were dropped nevertheless, or would be without shadow mode.
+    pub protected_dropped: u64,
     /// Only in the other layout.
     #[cfg(feature = "other-layout")]
     pub other: [u64; 8],
@@ -213,9 +218,9 @@ const _: () = {
     assert!(
         size_of::<LimitCounters>()
             == if cfg!(feature = "other-layout") {
-                256
+                272
             } else {
-                192
+                208
             }
     );
     assert!(core::mem::offset_of!(LimitCounters, contended) == 64);

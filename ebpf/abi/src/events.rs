@@ -1,4 +1,4 @@
-//! Events for sampled packets.
+//! Events for sampled packets, and for sources that may become known.
 
 use crate::{Plain, maps};
 
@@ -44,4 +44,20 @@ pub struct Event {
 // SAFETY: integers that fill the size.
 unsafe impl Plain for Event {}
 
+/// An unprotected source that has sent several packets to a limit under pressure.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Candidate {
+    /// The IPv4 address, or the upper half of the IPv6 address, as a number.
+    pub bits: u64,
+    /// The slot of the limit.
+    pub slot: u32,
+    /// 4 or 6.
+    pub family: u32,
+}
+
+// SAFETY: integers that fill the size.
+unsafe impl Plain for Candidate {}
+
+const _: () = assert!(size_of::<Candidate>() == 16);
 const _: () = assert!(size_of::<Event>() == 72 + 4 * maps::RULES_PER_SERVICE);

@@ -28,7 +28,7 @@ mod switches;
 
 pub use bans::{Ban, BanMap, BannedBits, BannedClient};
 pub use counters::{LimitCounters, Reason, Tally, TokenTally, Totals};
-pub use events::Event;
+pub use events::{Candidate, Event};
 pub use install::{InstallHeader, SweepRequest};
 pub use keys::HotKey;
 pub use management::ManagementSource;
@@ -37,13 +37,15 @@ pub use policy::{
 };
 pub use split::{ArmSet, GroupCounters, SampledUnit, Slots, Split};
 pub use switches::Switches;
-pub use weir_bucket::{Grant, InstallRequest, InstallStatus, KeyLine, LimitSlot, Operation};
+pub use weir_bucket::{
+    Grant, InstallRequest, InstallStatus, KeyLine, KnownLine, LimitSlot, Operation,
+};
 
 /// The version of the map layouts. It is part of the path under which maps are pinned.
 pub const LAYOUT_VERSION: u32 = if cfg!(feature = "other-layout") {
     1_000_000
 } else {
-    6
+    7
 };
 
 /// The version of the requests to kernel programs. A daemon asks the program of another layout for
@@ -70,6 +72,8 @@ unsafe impl Plain for Grant {}
 unsafe impl Plain for LimitSlot {}
 // SAFETY: u64 throughout, eight on 64 bytes.
 unsafe impl Plain for KeyLine {}
+// SAFETY: u64 throughout, eight on 64 bytes.
+unsafe impl Plain for KnownLine {}
 // SAFETY: integers that fill the size.
 unsafe impl Plain for InstallRequest {}
 

@@ -20,6 +20,11 @@ pub const KEY_SEED: &str = "KEY_SEED";
 /// may have read the old one are done: the kernel reuses an entry's memory at once, and a late
 /// reader would charge another key.
 pub const HOT: &str = "HOT";
+/// `[KnownLine; lines]`: the allowances of known sources, for all limits. The number of lines is a power of
+/// two. User space writes the sources, and packets charge them. Another layout does not take them over.
+pub const KNOWN: &str = "KNOWN";
+/// A ring of [`crate::Candidate`]s.
+pub const CANDIDATES: &str = "CANDIDATES";
 /// A ring of [`crate::Event`]s.
 pub const EVENTS: &str = "EVENTS";
 /// `[Switches; 1]`.
@@ -81,12 +86,14 @@ pub const TEST_CLOCK_SWITCH: &str = "TEST_CLOCK_SWITCH";
 
 /// Pinned maps. Their state survives a restart of the daemon. The allow-list is not among them,
 /// since it is frozen and created anew with each load.
-pub const PINNED: [&str; 25] = [
+pub const PINNED: [&str; 27] = [
     LIMITS,
     COUNTERS,
     KEYS,
     KEY_SEED,
     HOT,
+    KNOWN,
+    CANDIDATES,
     EVENTS,
     SWITCHES,
     TOTALS,
@@ -111,6 +118,8 @@ pub const PINNED: [&str; 25] = [
 
 /// The read-only global (u32): number of lines in [`KEYS`], minus one.
 pub const KEY_LINE_MASK: &str = "KEY_LINE_MASK";
+/// The same for [`KNOWN`].
+pub const KNOWN_LINE_MASK: &str = "KNOWN_LINE_MASK";
 
 /// The read-only global (u32): offset of the flags in the kernel's record of a packet; 0 if unknown.
 pub const PACKET_FLAGS_OFFSET: &str = "PACKET_FLAGS_OFFSET";
@@ -138,6 +147,14 @@ pub const DEFAULT_KEY_SLOTS: usize = 1 << 20;
 pub const MAX_KEY_SLOTS: usize = 1 << 27;
 /// Minimum number of slots for keys: two lines.
 pub const MIN_KEY_SLOTS: usize = 16;
+/// Default number of known sources: 16 MiB.
+pub const DEFAULT_KNOWN_SOURCES: u32 = 1_000_000;
+/// Maximum number of known sources: 256 MiB.
+pub const MAX_KNOWN_SOURCES: u32 = 16_000_000;
+/// Minimum number of known sources: 16 KiB.
+pub const MIN_KNOWN_SOURCES: u32 = 1_000;
+/// Size of the ring of candidates in bytes: enough for those of five ticks.
+pub const CANDIDATE_RING_BYTES: usize = 1 << 17;
 /// Size of the ring of events in bytes.
 pub const EVENT_RING_BYTES: usize = 1 << 21;
 /// Number of entries in [`SERVICES`] for one policy.

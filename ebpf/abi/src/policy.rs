@@ -37,7 +37,9 @@ pub struct Rule {
     /// slot.
     pub limit: u64,
     /// 1 + the number of the source list that must contain the packet's source; 0 for any source.
-    pub source_set: u16,
+    pub source_set: u8,
+    /// Non-zero if half of the burst is kept for known sources, in [`maps::KNOWN`].
+    pub prefers_known: u8,
     /// Number of the limit's hot keys in [`maps::HOT`]. At 0 packets skip that lookup. User space
     /// changes it while packets read it.
     pub hot_keys: u16,
@@ -72,7 +74,7 @@ pub struct Rule {
     pub split: u8,
     /// Mask of the IPv4 address bits that form the key, in memory order.
     pub key_mask4: u32,
-    /// Seed for the hashes of this limit's keys.
+    /// Seed for the hashes of this limit's keys, or of its known sources.
     pub key_seed: u64,
     /// Time between two tokens of a key in nanoseconds, times 2^`key_shift`, rounded up.
     pub key_interval: u64,

@@ -3,11 +3,14 @@
 use core::hint::cold_path;
 
 use weir_abi::{OnExpiry, Reason, maps::RULES_PER_SERVICE};
-use weir_bucket::{Entitlement, KeyVerdict, LimitRef, Memory, charge, entitlement_at, shortfall};
+use weir_bucket::{
+    Entitlement, KeyVerdict, LimitRef, Memory, above_headroom, charge, entitlement_at, shortfall,
+};
 
 use crate::{
     environment::{Environment, Turn},
-    packet_state::{Match, PacketState, Progress, Verdict},
+    known::{count_protected, look_up_source},
+    packet_state::{Match, PacketState, Progress, Standing, Verdict},
     prepaid::prepay,
 };
 
@@ -20,8 +23,18 @@ const MAX_MORE: u32 = 8;
 /// them.
 const CHEAP_TURNS: u32 = 3;
 /// Maximum number of turns: two rounds, without the last limit's first turn, and the repeated
-/// checks.
-const MAX_TURNS: u32 = 2 * RULES_PER_SERVICE as u32 + MAX_MORE;
+/// checks. One limit may be checked again after the lookup of the source.
+const MAX_TURNS: u32 = 2 * RULES_PER_SERVICE as u32 + MAX_MORE + 1;
+/// An index without a match.
+const NO_MATCH: u32 = u32::MAX;
+
+/// The result of a turn.
+enum Outcome {
+    Continue,
+    /// The packet needs the headroom of the limit in [`PacketState::preferring`].
+    LookUpSource,
+    Decided(Reason),
+}
 
 /// Checks every bucket, then charges every bucket, so that a refusal by one costs the others
 /// nothing.
@@ -34,6 +47,9 @@ const MAX_TURNS: u32 = 2 * RULES_PER_SERVICE as u32 + MAX_MORE;
 /// For a hot key, the leased bucket is checked first. If it is empty, the packet uses the key's
 /// other bucket. Both rounds decide this separately, since another CPU may change the bucket
 /// between them.
+///
+/// If a limit refuses a packet to keep its headroom, the source is looked up once. For a protected
+/// packet the same step is then repeated with the whole bucket.
 #[inline(always)]
 pub(crate) fn charge_all<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     let reason = charge_in_turn(environment, state);
@@ -47,14 +63,27 @@ pub(crate) fn charge_all<E: Environment>(environment: &E, state: &mut PacketStat
 fn charge_in_turn<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     state.progress.set(Progress::default());
     // A call by the kernel costs as much as a turn, so packets with few limits avoid it.
-    for _ in 0..CHEAP_TURNS {
-        if let Some(reason) = check_next(environment, state) {
-            return reason;
+    let needs_source = 'cheap: {
+        for _ in 0..CHEAP_TURNS {
+            match check_next(environment, state) {
+                Outcome::Continue => {}
+                Outcome::LookUpSource => break 'cheap true,
+                Outcome::Decided(reason) => return reason,
+            }
         }
+        state.preferring.set(NO_MATCH);
+        false
+    };
+    if needs_source && !look_up_source(environment, state) {
+        return Reason::OverLimit;
     }
     cold_path();
     state.verdict.set(Reason::Internal as u32);
-    environment.repeat::<CheckNext>(MAX_TURNS - CHEAP_TURNS, state);
+    environment.repeat::<CheckNext>(MAX_TURNS, state);
+    if state.preferring.get() != NO_MATCH {
+        let passes = state.verdict.get() == Reason::Admitted as u32;
+        count_protected(environment, passes, state);
+    }
     match state.verdict.get() {
         verdict if verdict == Reason::Admitted as u32 => Reason::Admitted,
         verdict if verdict == Reason::OverLimit as u32 => Reason::OverLimit,
@@ -69,11 +98,14 @@ struct CheckNext;
 impl<E: Environment> Turn<E> for CheckNext {
     #[inline(always)]
     fn take(environment: &E, state: &mut PacketState, _: u32) -> bool {
-        let verdict = check_next(environment, state);
-        if let Some(reason) = verdict {
-            state.verdict.set(reason as u32);
-        }
-        verdict.is_none()
+        let reason = match check_next(environment, state) {
+            Outcome::Continue => return true,
+            Outcome::LookUpSource if look_up_source(environment, state) => return true,
+            Outcome::LookUpSource => Reason::OverLimit,
+            Outcome::Decided(reason) => reason,
+        };
+        state.verdict.set(reason as u32);
+        false
     }
 }
 
@@ -81,7 +113,7 @@ impl<E: Environment> Turn<E> for CheckNext {
 /// verdict as soon as it is known. The progress is kept in memory, so that all turns look alike to
 /// the verifier.
 #[inline(always)]
-fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Option<Reason> {
+fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Outcome {
     let Progress { step, more } = state.progress.get();
     let count = state.count() as u32;
     let is_second_round = step >= count;
@@ -89,7 +121,7 @@ fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Optio
     let commit = step + 1 >= count;
     let now = state.clock.now;
     let Some(one) = state.get(index as usize) else {
-        return Some(Reason::Internal);
+        return Outcome::Decided(Reason::Internal);
     };
     // Limits in shadow mode, or that fail open, are not charged.
     if !is_second_round || one.verdict == Verdict::Admits {
@@ -105,6 +137,10 @@ fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Optio
             check_key(environment, now, commit, one);
         } else {
             check_lease(environment, now, commit, one);
+            if one.verdict == Verdict::Over && one.standing == Standing::Unchecked {
+                state.preferring.set(index);
+                return Outcome::LookUpSource;
+            }
         }
         let turns = one.falls_back_to_own_bucket();
         if !last_try && (turns || commit && one.verdict == Verdict::Contended) {
@@ -113,7 +149,7 @@ fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Optio
             one.refused_by_lease = turns;
             let more = more + 1;
             state.progress.set(Progress { step, more });
-            return None;
+            return Outcome::Continue;
         }
         if one.is_hot {
             one.refused_by_lease = false;
@@ -121,15 +157,19 @@ fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Optio
         one.charged = commit && one.verdict == Verdict::Admits;
         match one.blocking() {
             Verdict::Admits | Verdict::FailsOpen => {}
-            Verdict::Contended => return Some(Reason::Contended),
-            Verdict::Over => return Some(Reason::OverLimit),
-            Verdict::Closed => return Some(Reason::Closed),
-            Verdict::Missing => return Some(Reason::Internal),
+            Verdict::Contended => return Outcome::Decided(Reason::Contended),
+            Verdict::Over => return Outcome::Decided(Reason::OverLimit),
+            Verdict::Closed => return Outcome::Decided(Reason::Closed),
+            Verdict::Missing => return Outcome::Decided(Reason::Internal),
         }
     }
     let step = step + 1;
     state.progress.set(Progress { step, more });
-    (step + 1 >= 2 * count).then_some(Reason::Admitted)
+    if step + 1 >= 2 * count {
+        Outcome::Decided(Reason::Admitted)
+    } else {
+        Outcome::Continue
+    }
 }
 
 #[inline(always)]
@@ -168,7 +208,10 @@ fn check_lease<E: Environment>(environment: &E, now: u64, commit: bool, one: &mu
         },
     };
     let level = limit.level();
-    let entitlement = limit.shared_part(entitlement);
+    let mut entitlement = limit.shared_part(entitlement);
+    if one.standing.keeps_headroom() {
+        entitlement = above_headroom(entitlement, cost);
+    }
     one.verdict = match charge(level, entitlement, cost) {
         None => {
             one.over = shortfall(level, entitlement, cost);

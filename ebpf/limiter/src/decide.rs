@@ -19,7 +19,7 @@ use crate::{
     management::{Management, management},
     matching::{applies, tokens, units},
     packet::{Address, Packet, Transport},
-    packet_state::{Match, PacketState},
+    packet_state::{Match, PacketState, Standing},
     parse::Parsed,
     recent_clock::decide_by_last_reading,
     service_cache::{Position, Services},
@@ -335,6 +335,10 @@ fn add_match<E: Environment, const EXTENDED: bool>(
         one.lease_cost = units(rule, tokens);
         one.on_expiry = rule.on_expiry;
         one.is_prepaid = rule.prepayment.units != 0;
+        one.standing = match rule.prefers_known & 1 {
+            0 => Standing::Equal,
+            _ => Standing::Unchecked,
+        };
     }
 }
 

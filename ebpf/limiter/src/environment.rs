@@ -1,10 +1,10 @@
 //! Access to the host, which the kernel program and tests implement.
 
 use weir_abi::{
-    Ban, BannedClient, Event, GroupCounters, HotKey, LimitCounters, ManagementSource, PolicyRecord,
-    Rule, Service, Split, Switches, Totals, maps::UNITS_PER_LINE,
+    Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, LimitCounters, ManagementSource,
+    PolicyRecord, Rule, Service, Split, Switches, Totals, maps::UNITS_PER_LINE,
 };
-use weir_bucket::{KeyTable, LimitRef};
+use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 
 use crate::{
     clock::Clock,
@@ -86,6 +86,19 @@ pub trait Environment: Clock {
 
     /// Returns the slot of a hot key's leased bucket; `None` for any other key.
     fn hot(&self, key: &HotKey) -> Option<u32>;
+
+    /// Returns the number of lines in the table of known sources, minus one.
+    fn known_line_mask(&self) -> u32;
+
+    /// Returns a line of that table.
+    fn known_line(&self, number: u32)
+    -> Option<KnownLineRef<'_, <Self::Keys as KeyTable>::Memory>>;
+
+    /// Returns the bucket that bounds the reports of candidates.
+    fn report_budget(&self) -> Option<*mut u64>;
+
+    /// Reports a candidate to user space, if there is room.
+    fn report(&self, candidate: &Candidate);
 
     /// Sends an event to user space. Returns false if there is no room.
     fn emit(&self, event: &Event) -> bool;

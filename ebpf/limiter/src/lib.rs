@@ -20,6 +20,7 @@ mod environment;
 mod essential;
 mod fragments;
 mod frame;
+mod known;
 mod link;
 mod management;
 mod matching;

@@ -39,6 +39,8 @@ pub struct PacketState {
     /// Time of the decision.
     pub(crate) clock: ClockReading,
     pub(crate) progress: VolatileCell<Progress>,
+    /// Index of the match whose headroom the packet needs. It is valid only once that has been found.
+    pub(crate) preferring: VolatileCell<u32>,
     /// Read from memory each time, so that what the verifier learns about it is forgotten.
     count: VolatileCell<u32>,
     /// Non-zero for management traffic, to which only limits that name its port or protocol apply.
@@ -106,6 +108,30 @@ pub(crate) struct Match {
     /// True if the key shares its bucket.
     pub(crate) pressure: bool,
     pub(crate) verdict: Verdict,
+    pub(crate) standing: Standing,
+}
+
+/// The part of a leased bucket that a packet may use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Standing {
+    /// All of it, since the limit does not prefer known sources.
+    #[default]
+    Equal = 0,
+    /// All but the headroom, unless a lookup of the source finds an allowance.
+    Unchecked = 1,
+    /// All but the headroom: the packet fits into no allowance.
+    Unprotected = 2,
+    /// All of it: the packet was charged to an allowance.
+    Protected = 4,
+}
+
+impl Standing {
+    /// Returns true if the packet must leave the headroom untouched.
+    #[inline(always)]
+    pub(crate) const fn keeps_headroom(self) -> bool {
+        self as u8 & (Self::Unchecked as u8 | Self::Unprotected as u8) != 0
+    }
 }
 
 /// The answer of a bucket. If several limits apply, the largest answer decides.
@@ -171,6 +197,7 @@ impl Default for PacketState {
             verdict: VolatileCell::default(),
             clock: ClockReading::default(),
             progress: VolatileCell::default(),
+            preferring: VolatileCell::default(),
             count: VolatileCell::default(),
             is_management: 0,
             service_cache: ServiceCache::NONE,

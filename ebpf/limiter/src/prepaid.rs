@@ -10,7 +10,7 @@
 
 use core::hint::cold_path;
 
-use weir_bucket::{charge, entitlement_at, reserve};
+use weir_bucket::{above_headroom, charge, entitlement_at, reserve};
 
 use crate::{
     clock::MAX_AGE_NS,
@@ -87,7 +87,11 @@ fn charge_ahead<E: Environment>(environment: &E, slot: u32, state: &mut PacketSt
         0
     };
     let level = limit.level();
-    let entitlement = limit.shared_part(entitlement_at(&grant, now));
+    let mut entitlement = limit.shared_part(entitlement_at(&grant, now));
+    if rule.prefers_known != 0 {
+        // Any packet may spend prepaid tokens.
+        entitlement = above_headroom(entitlement, 0);
+    }
     let charged = charge(level, entitlement, share - held);
     let is_charged = charged.is_some_and(|charged| limit.exchange_level(level, charged) == level);
     *entry = Entry {

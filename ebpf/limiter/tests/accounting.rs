@@ -47,7 +47,7 @@ fn a_rule(random: &mut Random) -> Rule {
     rule.tcp_flags = *random.pick(&[[0, 0], [0, 0], [0, 0], [0x12, 0x02], [0x04, 0x04]]);
     rule.shadow = u8::from(random.below(4) == 0);
     rule.on_expiry = *random.pick(&[OnExpiry::Floor, OnExpiry::Closed, OnExpiry::Open]) as u8;
-    rule.source_set = random.below(3) as u16;
+    rule.source_set = random.below(3) as u8;
     rule.hot_alone = random.below(2) as u32;
     rule
 }

@@ -11,6 +11,7 @@ mod expiry;
 mod fragments;
 mod hot;
 mod keyed;
+mod known;
 mod matching;
 mod parsing;
 mod races;

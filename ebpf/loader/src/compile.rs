@@ -16,6 +16,7 @@ use weir_model::{
 
 use crate::{
     error::DataplaneError,
+    known::known_seed,
     splits::{alternatives, with_arms},
 };
 
@@ -105,7 +106,7 @@ struct SourceSet<'p> {
 }
 
 /// Returns the different source sets, and the set of each limit: 1 + its index, or 0 for any source.
-fn source_sets(policy: &Policy) -> (Vec<SourceSet<'_>>, Vec<u16>) {
+fn source_sets(policy: &Policy) -> (Vec<SourceSet<'_>>, Vec<u8>) {
     let mut numbers = BTreeMap::new();
     let mut sets = Vec::new();
     let set_of = policy.limits.iter().map(|limit| {
@@ -120,7 +121,7 @@ fn source_sets(policy: &Policy) -> (Vec<SourceSet<'_>>, Vec<u16>) {
         *numbers.entry(set).or_insert_with(|| {
             sets.push(set);
             // If there are too many sets, the number is never used.
-            sets.len() as u16
+            sets.len() as u8
         })
     });
     let set_of = set_of.collect();
@@ -228,10 +229,14 @@ fn ranges(
     Ok((ports, ranges.len() as u8))
 }
 
-/// Returns the part of a rule for keys; it is empty for aggregate limits.
+/// Returns the part of a rule for keys, or for the known sources of an aggregate limit.
 fn keyed(limit: &Limit, capacity: Capacity) -> Rule {
     let (Some(key), Some(amount)) = (limit.per, limit.key_amount()) else {
-        return Rule::default();
+        return Rule {
+            prefers_known: u8::from(limit.prefers_known),
+            key_seed: known_seed(capacity.key_seed, limit.id),
+            ..Rule::default()
+        };
     };
     let token_interval = TokenInterval::of(amount, limit.scale);
     let smallest = token_interval.cost_ns(limit.smallest_burst.0 >> limit.scale.fraction_bits);

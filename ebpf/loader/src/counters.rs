@@ -149,17 +149,20 @@ impl Inherited {
 }
 
 pub(crate) fn sum_limit<'a>(cpus: impl Iterator<Item = &'a LimitCounters>) -> LimitCounters {
-    cpus.fold(LimitCounters::default(), |sum, one| LimitCounters {
-        passed: plus(sum.passed, one.passed),
-        over_limit: plus(sum.over_limit, one.over_limit),
-        contended: plus(sum.contended, one.contended),
-        refused_elsewhere: plus(sum.refused_elsewhere, one.refused_elsewhere),
-        would_drop: plus(sum.would_drop, one.would_drop),
-        failed_open: plus(sum.failed_open, one.failed_open),
-        closed: plus(sum.closed, one.closed),
-        table_pressure: sum.table_pressure + one.table_pressure,
-        charged_in_vain: sum.charged_in_vain + one.charged_in_vain,
-        ..LimitCounters::default()
+    cpus.fold(LimitCounters::default(), |mut sum, one| {
+        sum.passed = plus(sum.passed, one.passed);
+        sum.over_limit = plus(sum.over_limit, one.over_limit);
+        sum.contended = plus(sum.contended, one.contended);
+        sum.refused_elsewhere = plus(sum.refused_elsewhere, one.refused_elsewhere);
+        sum.would_drop = plus(sum.would_drop, one.would_drop);
+        sum.failed_open = plus(sum.failed_open, one.failed_open);
+        sum.closed = plus(sum.closed, one.closed);
+        sum.table_pressure += one.table_pressure;
+        sum.charged_in_vain += one.charged_in_vain;
+        sum.protected_packets += one.protected_packets;
+        sum.protected_tokens += one.protected_tokens;
+        sum.protected_dropped += one.protected_dropped;
+        sum
     })
 }
 

@@ -22,6 +22,7 @@ mod hot_keys;
 mod install;
 mod interfaces;
 mod kernel_types;
+mod known;
 mod loader;
 mod maintenance;
 mod management;

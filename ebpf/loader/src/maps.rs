@@ -43,6 +43,8 @@ pub(crate) struct Maps {
     /// Number of lines in the key table, which only the kernel's programs read and write.
     pub(crate) key_lines: u32,
     pub(crate) hot: HashMap<MapData, Raw<HotKey>, u64>,
+    pub(crate) known: MappedWords,
+    pub(crate) candidates: RingBuf<MapData>,
     pub(crate) events: RingBuf<MapData>,
     switches: Array<MapData, Raw<Switches>>,
     pub(crate) side: Array<MapData, u64>,
@@ -96,6 +98,8 @@ impl Maps {
             key_seed: typed(maps::KEY_SEED, self::open(&path(maps::KEY_SEED), true)?)?,
             key_lines: entries(&path(maps::KEYS))?,
             hot: Self::open_hot(&path(maps::HOT))?,
+            known: mapped(maps::KNOWN)?,
+            candidates: typed(maps::CANDIDATES, open(maps::CANDIDATES)?)?,
             events: typed(maps::EVENTS, open(maps::EVENTS)?)?,
             switches: typed(maps::SWITCHES, open(maps::SWITCHES)?)?,
             bans: BanMaps::open(open, mapped(maps::BAN_FILTER)?)?,

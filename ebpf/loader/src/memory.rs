@@ -44,7 +44,7 @@ fn needed(sizes: Sizes, cpus: usize) -> u64 {
         let (_, value, entries) = shape(name, sizes);
         let copies = match name {
             maps::COUNTERS | maps::GROUP_COUNTERS | maps::TOTALS => cpus as u64,
-            maps::EVENTS => return u64::from(entries),
+            maps::EVENTS | maps::CANDIDATES => return u64::from(entries),
             maps::BANNED_CLIENTS => {
                 return HASH_BUCKET_BYTES * u64::from(entries.next_power_of_two());
             }
@@ -86,7 +86,7 @@ mod tests {
             ..sizes
         };
         let of_a_cpu = needed(sizes, 2) - needed(sizes, 1);
-        // A slot's counters have 192 bytes.
+        // A slot's counters have 208 bytes.
         assert!((3 * MIB / 2..3 * MIB).contains(&of_a_cpu), "{of_a_cpu}");
         assert!(needed(more_slots, 300) > needed(sizes, 300) + 300 * MIB);
     }

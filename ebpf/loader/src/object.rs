@@ -12,7 +12,7 @@ use aya::{
     programs::{ProgramError, Xdp},
 };
 use tracing::debug;
-use weir_abi::{KeyLine, SweepRequest, bytes_of, maps};
+use weir_abi::{KeyLine, KnownLine, SweepRequest, bytes_of, maps};
 
 use crate::{
     error::{LoadError, file_error, refused},
@@ -130,9 +130,11 @@ fn load_object(
 ) -> Result<Ebpf, LoadError> {
     let switch = u32::from(options.clock == Clock::Test);
     let key_line_mask = options.sizes.key_lines() - 1;
+    let known_line_mask = options.sizes.known_lines - 1;
     let mut loader = EbpfLoader::new();
     loader.override_global(maps::TEST_CLOCK_SWITCH, &switch, true);
     loader.override_global(maps::KEY_LINE_MASK, &key_line_mask, true);
+    loader.override_global(maps::KNOWN_LINE_MASK, &known_line_mask, true);
     let flags_offset = record.map_or(0, |record| record.flags);
     loader.override_global(maps::PACKET_FLAGS_OFFSET, &flags_offset, true);
     for name in [
@@ -141,6 +143,7 @@ fn load_object(
         maps::INHERITED_COUNTERS,
         maps::RULES,
         maps::KEYS,
+        maps::KNOWN,
     ] {
         let (_, _, entries) = shape(name, options.sizes);
         loader.map_max_entries(name, entries);
@@ -219,6 +222,8 @@ pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
         maps::COUNTERS | maps::INHERITED_COUNTERS => (index, size_of::<LimitCounters>(), all_slots),
         maps::HOT => (size_of::<HotKey>(), size_of::<u64>(), maps::HOT_SLOTS),
         maps::KEYS => (index, size_of::<KeyLine>(), sizes.key_lines() as usize),
+        maps::KNOWN => (index, size_of::<KnownLine>(), sizes.known_lines as usize),
+        maps::CANDIDATES => (0, 0, maps::CANDIDATE_RING_BYTES),
         maps::KEY_SEED => (index, size_of::<u64>(), 1),
         maps::SWITCHES => (index, size_of::<Switches>(), 1),
         maps::BAN_FILTER => (index, size_of::<u64>(), maps::BAN_FILTER_WORDS),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use weir_abi::{KeyLine, maps};
+use weir_abi::{KeyLine, KnownLine, maps};
 use weir_model::{Nanos, Policy, PolicyVersion};
 
 use crate::management::ManagementEntry;
@@ -36,11 +36,13 @@ pub struct LoadOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
     /// Slots for limits: at least twice the number of limits in a policy, at most [`maps::MAX_SLOTS`]. Each
-    /// takes 512 bytes, and 192 bytes for each CPU. [`maps::HOT_SLOTS`] more are added for hot keys.
+    /// takes 512 bytes, and 208 bytes for each CPU. [`maps::HOT_SLOTS`] more are added for hot keys.
     pub limit_slots: u32,
     /// Slots of the key table: a power of two from [`maps::MIN_KEY_SLOTS`] to [`maps::MAX_KEY_SLOTS`]. Each
     /// takes 8 bytes.
     pub key_slots: u32,
+    /// Lines of the table of known sources: [`KnownLine::lines_for`] their number. Each takes 64 bytes.
+    pub known_lines: u32,
 }
 
 impl Default for Sizes {
@@ -48,6 +50,7 @@ impl Default for Sizes {
         Self {
             limit_slots: maps::DEFAULT_SLOTS as u32,
             key_slots: maps::DEFAULT_KEY_SLOTS as u32,
+            known_lines: KnownLine::lines_for(maps::DEFAULT_KNOWN_SOURCES),
         }
     }
 }

@@ -85,9 +85,10 @@ impl PinGroup {
         let Sizes {
             limit_slots,
             key_slots,
+            known_lines,
         } = sizes;
         self.layout(&format!(
-            "{LAYOUT_PREFIX}{LAYOUT_VERSION}-{limit_slots}-{key_slots}"
+            "{LAYOUT_PREFIX}{LAYOUT_VERSION}-{limit_slots}-{key_slots}-{known_lines}"
         ))
     }
 
@@ -172,6 +173,7 @@ impl PinDirectory {
         let sizes = Sizes {
             limit_slots: size()?,
             key_slots: size()?,
+            known_lines: size()?,
         };
         (version == Some(LAYOUT_VERSION)).then_some(sizes)
     }

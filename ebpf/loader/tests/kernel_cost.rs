@@ -51,6 +51,11 @@ fn elastic(mut limit: Limit) -> Limit {
     limit
 }
 
+fn preferring(mut limit: Limit) -> Limit {
+    limit.prefers_known = true;
+    limit
+}
+
 fn shadow(mut limit: Limit) -> Limit {
     limit.mode = Mode::Shadow;
     limit
@@ -66,6 +71,11 @@ fn cost_of_a_packet() {
         ("no limits", vec![]),
         ("aggregate, dropped", vec![aggregate("a", 1)]),
         ("aggregate, passed", vec![aggregate("a", 1_000_000_000)]),
+        ("known first, dropped", vec![preferring(aggregate("a", 1))]),
+        (
+            "known first, passed",
+            vec![preferring(aggregate("a", 1_000_000_000))],
+        ),
         ("keyed, dropped", vec![keyed("k", 1)]),
         ("keyed, passed", vec![keyed("k", PLENTY)]),
         ("key beside a hot one, dropped", vec![keyed("k", 1)]),

@@ -154,6 +154,7 @@ fn a_limit(random: &mut Random, name: &str) -> Limit {
     if random.below(4) == 0 {
         limit.mode = Mode::Shadow;
     }
+    limit.prefers_known = random.below(4) == 0;
     limit.on_expiry = *random.pick(&[
         OnExpiry::Floor,
         OnExpiry::Floor,

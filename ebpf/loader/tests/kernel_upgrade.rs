@@ -333,6 +333,7 @@ fn another_version_needs_the_saved_policy() {
             sizes: weir_loader::Sizes {
                 limit_slots: 64,
                 key_slots: SMALL.key_slots,
+                ..weir_loader::Sizes::default()
             },
             ..SMALL.options(host, Some(the_policy()))
         };

@@ -26,6 +26,7 @@ mod kernel_fuzz;
 mod kernel_hot;
 mod kernel_interfaces;
 mod kernel_keyed;
+mod kernel_known;
 mod kernel_matches;
 mod kernel_policies;
 mod kernel_replies;

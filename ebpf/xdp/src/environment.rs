@@ -8,11 +8,11 @@ use aya_ebpf::{
     helpers::generated::{bpf_jiffies64, bpf_ktime_get_boot_ns, bpf_loop},
 };
 use weir_abi::{
-    Ban, BannedClient, Event, GroupCounters, HotKey, KeyLine, LimitCounters, ManagementSource,
-    PolicyRecord, Rule, Service, Split, Switches, Totals,
+    Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, KeyLine, LimitCounters,
+    ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals,
     maps::{SIDE_BITS, UNITS_PER_LINE, sided},
 };
-use weir_bucket::{KeyTable, LimitRef};
+use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, Socket, Turn,
 };
@@ -21,6 +21,9 @@ use crate::{kernel_memory::KernelMemory, maps, sockets};
 
 /// In tests the cheap clock changes every 8.4 ms.
 const TEST_COARSE_CLOCK_BITS: u32 = 23;
+
+/// User space reads the rings at each tick. A wake-up for each record would cost more than the record.
+const NO_WAKEUP: u64 = aya_ebpf::bindings::BPF_RB_NO_WAKEUP as u64;
 
 /// The maps of this object.
 pub(crate) struct Maps;
@@ -200,11 +203,33 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
+    fn known_line_mask(&self) -> u32 {
+        maps::KNOWN_LINE_MASK.load()
+    }
+
+    #[inline(always)]
+    fn known_line(&self, number: u32) -> Option<KnownLineRef<'_, KernelMemory>> {
+        let line = NonNull::new(maps::KNOWN.get_ptr_mut(number)?)?;
+        // SAFETY: an array's values live as long as the program that uses it.
+        Some(unsafe { KnownLineRef::new(line) })
+    }
+
+    #[inline(always)]
+    fn report_budget(&self) -> Option<*mut u64> {
+        maps::REPORT_BUDGET.get_ptr_mut(0)
+    }
+
+    #[inline(always)]
+    fn report(&self, candidate: &Candidate) {
+        // Without room the source is reported again in a second.
+        let _ = maps::CANDIDATES.output_untyped::<Candidate>(candidate, NO_WAKEUP);
+    }
+
+    #[inline(always)]
     fn emit(&self, event: &Event) -> bool {
-        // User space reads events at each tick. A wake-up for each event would cost more than the
-        // event.
-        let flags = u64::from(aya_ebpf::bindings::BPF_RB_NO_WAKEUP);
-        maps::EVENTS.output_untyped::<Event>(event, flags).is_ok()
+        maps::EVENTS
+            .output_untyped::<Event>(event, NO_WAKEUP)
+            .is_ok()
     }
 
     #[inline(always)]

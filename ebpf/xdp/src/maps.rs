@@ -8,8 +8,8 @@ use aya_ebpf::{
     macros::btf_map,
 };
 use weir_abi::{
-    Ban, BannedBits, BannedClient, GroupCounters, HotKey, KeyLine, LimitCounters, LimitSlot,
-    ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals, maps::*,
+    Ban, BannedBits, BannedClient, GroupCounters, HotKey, KeyLine, KnownLine, LimitCounters,
+    LimitSlot, ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals, maps::*,
 };
 use weir_limiter::{Datagram, DatagramKey, PacketState, SPARED_KINDS};
 
@@ -17,6 +17,8 @@ use weir_limiter::{Datagram, DatagramKey, PacketState, SPARED_KINDS};
 /// lines.
 const PAGE_ALIGNED: usize = BPF_F_MMAPABLE as usize;
 const SPARSE: usize = BPF_F_NO_PREALLOC as usize;
+
+const KNOWN_LINES: u32 = KnownLine::lines_for(DEFAULT_KNOWN_SOURCES);
 
 /// Number of bytes that are copied from a fragmented frame at once, a power of two. Enough for
 /// nearly all headers.
@@ -43,6 +45,13 @@ pub(crate) static KEYS: Array<KeyLine, { DEFAULT_KEY_SLOTS / KeyLine::SLOTS }, P
 static KEY_SEED: Array<u64, 1> = Array::new();
 #[btf_map]
 pub(crate) static HOT: HashMap<HotKey, u64, HOT_SLOTS> = HashMap::new();
+#[btf_map]
+pub(crate) static KNOWN: Array<KnownLine, { KNOWN_LINES as usize }, PAGE_ALIGNED> = Array::new();
+#[btf_map]
+pub(crate) static CANDIDATES: RingBuf<(), { CANDIDATE_RING_BYTES }> = RingBuf::new();
+/// The bucket that bounds the reports of candidates.
+#[btf_map]
+pub(crate) static REPORT_BUDGET: Array<u64, 1> = Array::new();
 #[btf_map]
 pub(crate) static EVENTS: RingBuf<(), { EVENT_RING_BYTES }> = RingBuf::new();
 #[btf_map]
@@ -131,3 +140,6 @@ pub(crate) static PACKET_FLAGS_OFFSET: Global<u32> = Global::new(0);
 #[unsafe(no_mangle)]
 pub(crate) static KEY_LINE_MASK: Global<u32> =
     Global::new((DEFAULT_KEY_SLOTS / KeyLine::SLOTS) as u32 - 1);
+/// Number of lines in [`KNOWN`], minus one.
+#[unsafe(no_mangle)]
+pub(crate) static KNOWN_LINE_MASK: Global<u32> = Global::new(KNOWN_LINES - 1);

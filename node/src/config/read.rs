@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
-use weir_abi::maps;
+use weir_abi::{KnownLine, maps};
 use weir_coord::zookeeper::Scheme;
 use weir_loader::Sizes;
 use weir_model::{
@@ -466,6 +466,12 @@ fn xdp(root: &mut Table<'_>, overrides: &Overrides) -> Option<XdpSettings> {
         Some(value) => power_of_two(&value, maps::MIN_KEY_SLOTS..=maps::MAX_KEY_SLOTS),
         None => Some(u64::from(Sizes::default().key_slots)),
     };
+    let known_sources = match table.optional("known_sources") {
+        Some(value) => {
+            value.integer(maps::MIN_KNOWN_SOURCES.into()..=maps::MAX_KNOWN_SOURCES.into())
+        }
+        None => Some(u64::from(maps::DEFAULT_KNOWN_SOURCES)),
+    };
     table.finish();
     Some(XdpSettings {
         mode: overrides.xdp_mode.or(in_file)?,
@@ -473,6 +479,7 @@ fn xdp(root: &mut Table<'_>, overrides: &Overrides) -> Option<XdpSettings> {
         sizes: Sizes {
             limit_slots: u32::try_from(limit_slots?).ok()?,
             key_slots: u32::try_from(table_slots?).ok()?,
+            known_lines: KnownLine::lines_for(u32::try_from(known_sources?).ok()?),
         },
     })
 }

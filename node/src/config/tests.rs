@@ -61,6 +61,7 @@ lease = "1s"
 mode = "generic"
 bpffs = "/tmp/bpf"
 table_slots = 65536
+known_sources = 10_000
 limit_slots = 1000
 [http]
 listen = "127.0.0.1:9600"
@@ -132,6 +133,7 @@ fn every_key_is_read() {
     let sizes = Sizes {
         limit_slots: 1_000,
         key_slots: 65_536,
+        known_lines: 4_096,
     };
     assert_eq!(config.xdp.sizes, sizes);
     let http = config.http.map(|http| http.listen);

@@ -4,14 +4,17 @@ use std::{
     cell::{Cell, RefCell, UnsafeCell},
     collections::BTreeMap,
     ptr::NonNull,
+    sync::atomic::AtomicU64,
 };
 
 use weir_abi::{
-    Ban, BannedClient, Event, GroupCounters, HotKey, InstallRequest, InstallStatus, LimitCounters,
-    LimitSlot, ManagementSource, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule,
-    Service, Split, Switches, Totals, maps,
+    Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, InstallRequest, InstallStatus,
+    LimitCounters, LimitSlot, ManagementSource, Operation, PolicyRecord, PortRange, Protocol,
+    Reason, Rule, Service, Split, Switches, Totals, maps,
 };
-use weir_bucket::{LimitRef, Memory, SharedMemory, install, multiplier};
+use weir_bucket::{
+    KnownLine, KnownLineRef, KnownTable, LimitRef, Memory, SharedMemory, install, multiplier,
+};
 use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Packet, PacketState, SPARED_KINDS, Socket,
     decide, parse,
@@ -66,6 +69,8 @@ pub const fn named(entries: u32) -> ManagementSource {
 
 /// Number of slots for leased buckets.
 const HOT_SLOTS: usize = 8;
+/// Number of lines for known sources.
+const KNOWN_LINES: usize = 64;
 
 /// A host on which every rule applies to every destination.
 pub struct Host<M: Memory = SharedMemory> {
@@ -102,6 +107,9 @@ pub struct Host<M: Memory = SharedMemory> {
     pub banned_clients: BTreeMap<BannedClient, Ban>,
     /// The ban of a prefix that contains every source.
     pub banned_prefix: Option<Ban>,
+    pub candidates: RefCell<Vec<Candidate>>,
+    known: Vec<AtomicU64>,
+    report_budget: UnsafeCell<u64>,
     spared: Vec<UnsafeCell<u64>>,
     datagrams: RefCell<BTreeMap<DatagramKey, Datagram>>,
     state: RefCell<PacketState>,
@@ -164,6 +172,11 @@ impl<M: Memory> Host<M> {
             ban_maps: 0,
             banned_clients: BTreeMap::new(),
             banned_prefix: None,
+            candidates: RefCell::default(),
+            known: (0..KNOWN_LINES * KnownLine::WORDS)
+                .map(|_| AtomicU64::new(0))
+                .collect(),
+            report_budget: UnsafeCell::default(),
             spared: (0..SPARED_KINDS).map(|_| UnsafeCell::default()).collect(),
             datagrams: RefCell::default(),
             state: RefCell::default(),
@@ -258,6 +271,10 @@ impl<M: Memory> Host<M> {
         (0..packets).filter(|_| self.decide(frame).passes()).count()
     }
 
+    pub fn known(&self) -> KnownTable<'_> {
+        KnownTable::new(&self.known)
+    }
+
     pub fn counted(&self, slot: usize) -> LimitCounters {
         self.counters.borrow()[slot]
     }
@@ -298,6 +315,24 @@ impl<M: Memory> Environment for Host<M> {
 
     fn management_source(&self, _: &Address) -> ManagementSource {
         self.management_sources
+    }
+
+    fn known_line_mask(&self) -> u32 {
+        self.known().line_mask()
+    }
+
+    fn known_line(&self, number: u32) -> Option<KnownLineRef<'_, M>> {
+        let words = self.known.chunks(KnownLine::WORDS).nth(number as usize)?;
+        // SAFETY: these are the atomic words of a line, which live as long as `self`.
+        Some(unsafe { KnownLineRef::new(NonNull::from(words).cast()) })
+    }
+
+    fn report_budget(&self) -> Option<*mut u64> {
+        Some(self.report_budget.get())
+    }
+
+    fn report(&self, candidate: &Candidate) {
+        self.candidates.borrow_mut().push(*candidate);
     }
 
     fn spared(&self, kind: u32) -> Option<*mut u64> {

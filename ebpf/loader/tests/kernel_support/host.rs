@@ -9,11 +9,11 @@ use std::{
 };
 
 use weir_abi::{
-    Ban, BannedClient, Cost, Event, GroupCounters, HotKey as Entry, InstallRequest, InstallStatus,
-    KeyLine, LimitCounters, LimitSlot, ManagementSource, OnExpiry, Operation, PolicyRecord,
-    PortRange, Protocol, Reason, Rule, Service, Split, Switches, Totals, maps,
+    Ban, BannedClient, Candidate, Cost, Event, GroupCounters, HotKey as Entry, InstallRequest,
+    InstallStatus, KeyLine, LimitCounters, LimitSlot, ManagementSource, OnExpiry, Operation,
+    PolicyRecord, PortRange, Protocol, Reason, Rule, Service, Split, Switches, Totals, maps,
 };
-use weir_bucket::{LimitRef, SharedMemory, multiplier};
+use weir_bucket::{KnownLineRef, LimitRef, SharedMemory, multiplier};
 use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, SPARED_KINDS,
     Socket, decide, parse,
@@ -202,7 +202,7 @@ fn rule(index: usize, limit: &policy::Limit) -> Rule {
         source_set: if limit.matches.from.is_empty() && limit.matches.except.is_empty() {
             0
         } else {
-            index as u16 + 1
+            index as u8 + 1
         },
         protocol: limit
             .matches
@@ -228,6 +228,7 @@ fn rule(index: usize, limit: &policy::Limit) -> Rule {
         source_port_ranges: limit.matches.source_ports.len() as u8,
         overhead_bytes: limit.overhead_bytes as u16,
         quic: u8::from(limit.quic),
+        prefers_known: u8::from(limit.prefers_known),
         fragments_only: u8::from(limit.matches.fragments == Fragments::Only),
         tcp_flags: [limit.matches.tcp_flags.mask, limit.matches.tcp_flags.value],
         on_expiry: match limit.on_expiry {
@@ -383,6 +384,21 @@ impl Environment for HostKernel {
     fn management_source(&self, _: &Address) -> ManagementSource {
         ManagementSource::default()
     }
+
+    fn known_line_mask(&self) -> u32 {
+        0
+    }
+
+    /// No source is known here.
+    fn known_line(&self, _: u32) -> Option<KnownLineRef<'_, SharedMemory>> {
+        None
+    }
+
+    fn report_budget(&self) -> Option<*mut u64> {
+        None
+    }
+
+    fn report(&self, _: &Candidate) {}
 
     fn spared(&self, kind: u32) -> Option<*mut u64> {
         Some(self.spared.get(kind as usize)?.get())

@@ -48,7 +48,11 @@ impl Build {
         } else {
             weir_abi::LAYOUT_VERSION
         };
-        format!("v{version}-{}-{}", self.limit_slots, self.key_slots)
+        let known_lines = Sizes::default().known_lines;
+        format!(
+            "v{version}-{}-{}-{known_lines}",
+            self.limit_slots, self.key_slots
+        )
     }
 
     pub fn options(self, host: &TestHost, policy: Option<Policy>) -> LoadOptions {
@@ -60,6 +64,7 @@ impl Build {
             sizes: Sizes {
                 limit_slots: self.limit_slots,
                 key_slots: self.key_slots,
+                ..Sizes::default()
             },
             policy: policy.map(|policy| (policy, VERSION)),
             ..options
@@ -82,6 +87,7 @@ impl Build {
             sizes: other::Sizes {
                 limit_slots: self.limit_slots,
                 key_slots: self.key_slots,
+                ..other::Sizes::default()
             },
             policy: options.policy.clone(),
             membership_end: options.membership_end,
