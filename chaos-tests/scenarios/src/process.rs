@@ -2,8 +2,9 @@
 
 use std::{
     env, fs,
-    path::PathBuf,
-    process::{self, Child},
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::{self, Child, Command, Stdio},
     time::Duration,
 };
 
@@ -15,6 +16,9 @@ use nix::{
 use serde::{Deserialize, Serialize};
 
 use crate::clock;
+
+/// Time for a [`Server`] to stop. Then it is killed.
+const STOPPED_WITHIN: Duration = Duration::from_secs(20);
 
 /// A process of this boot. The process number may be reused, but not together with the start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +61,27 @@ impl Process {
             // It may have exited since the check.
             let _ended = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
+    }
+}
+
+/// A running program. Dropping it stops it.
+pub(crate) struct Server(Child);
+
+impl Server {
+    /// Starts a program whose output goes to `log`.
+    pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
+        let log = fs::File::create(log).with_context(|| log.display().to_string())?;
+        command.process_group(0).stdin(Stdio::null());
+        let child = command.stdout(log.try_clone()?).stderr(log).spawn();
+        Ok(Self(
+            child.with_context(|| format!("cannot run {command:?}"))?,
+        ))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        end(&mut self.0, Signal::SIGTERM, STOPPED_WITHIN);
     }
 }
 
@@ -126,10 +151,7 @@ fn state_and_start(stat: &str) -> Option<(char, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        io::Read as _,
-        process::{Command, Stdio},
-    };
+    use std::io::Read as _;
 
     use super::*;
 

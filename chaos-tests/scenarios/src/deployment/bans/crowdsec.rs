@@ -11,12 +11,13 @@ use anyhow::{Result, ensure};
 
 use super::{
     probe::{EFFECT_WITHIN, Probe},
-    programs::{Server, example, unpacked, write_script},
+    programs::{example, unpacked, write_script},
     test::{Findings, LONGEST_SECONDS, stored_ban},
 };
 use crate::{
     clock, command,
     fleet::{Fleet, plan::Site},
+    process::Server,
 };
 
 /// The host that runs the local API and the custom bouncer.

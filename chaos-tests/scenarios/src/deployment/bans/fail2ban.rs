@@ -14,10 +14,10 @@ use weir_model::time::millis;
 
 use super::{
     probe::{EFFECT_WITHIN, Probe},
-    programs::{Server, example, unpacked},
+    programs::{example, unpacked},
     test::{Findings, LONGEST_SECONDS, stored_ban},
 };
-use crate::{clock, command, fleet::Fleet};
+use crate::{clock, command, fleet::Fleet, process::Server};
 
 /// The host that runs fail2ban.
 const HOST: usize = 0;
