@@ -118,6 +118,12 @@ enum Bench {
     /// Example: cargo xtask bench fleet
     #[command(disable_help_flag = true)]
     Fleet(ForwardedArguments),
+    /// Compare Weir, nftables and hashlimit by the honest clients that pass in a flood
+    ///
+    /// Example: cargo xtask bench floods --rows random-10,dns
+    ///
+    /// Example: cargo xtask bench floods --rows random-100 --columns known --seconds 3600
+    Floods(weir_chaos_arguments::floods::Floods),
     /// Measure the gateway beside other proxies
     ///
     /// Example: cargo xtask bench gateway --rivals nginx,envoy
@@ -201,6 +207,10 @@ fn measure(bench: Bench) -> Result<bool> {
         Bench::DataPlane(_) | Bench::Idle(_) | Bench::Lists(_) => {
             programs::become_lab("weir-bench", env::args_os().skip(2).collect())
         }
+        Bench::Floods(floods) => {
+            floods.check()?;
+            programs::become_lab("weir-chaos", env::args_os().skip(2).collect())
+        }
         Bench::Control(rest) => programs::become_pure("weir-control-bench", &rest.arguments, true),
         Bench::Fleet(rest) => programs::become_fleet_bench(&rest.arguments),
         Bench::Gateway(rest) => {
@@ -236,6 +246,8 @@ mod tests {
             ("bench --help", ErrorKind::DisplayHelp),
             ("demo --nodse 3", ErrorKind::UnknownArgument),
             ("chaos --scenario leader-kiled", ErrorKind::InvalidValue),
+            ("bench floods --rows botz", ErrorKind::InvalidValue),
+            ("bench floods --seconds 0", ErrorKind::ValueValidation),
             ("bench gatway", ErrorKind::InvalidSubcommand),
         ] {
             assert_eq!(parse(line).unwrap_err().kind(), kind, "{line}");

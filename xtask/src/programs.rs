@@ -106,6 +106,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
         ["fleet", "status", ..] => return vec![Need::BpfCompiler, Need::Namespaces],
         ["chaos", ..] => &[Need::ZooKeeper, Need::Faults],
         ["bans", ..] => &[Need::Debian, Need::ZooKeeper, Need::BanSources],
+        ["floods", ..] => &[Need::ZooKeeper, Need::Netfilter, Need::Dns],
         ["compose", ..] => Need::COMPOSE_TEST,
         ["kubernetes", ..] => &[
             Need::Debian,

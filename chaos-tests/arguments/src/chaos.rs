@@ -55,6 +55,7 @@ pub const SCENARIOS: &[&str] = &[
     "operations",
     "experiment",
     "zookeeper-lost",
+    "floods",
     "bans",
     "bans-often",
     "ban-figures",

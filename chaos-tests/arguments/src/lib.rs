@@ -7,6 +7,7 @@ pub mod chaos;
 pub mod demo;
 pub mod deployment;
 pub mod fleet;
+pub mod floods;
 pub mod size;
 
 use std::path::PathBuf;

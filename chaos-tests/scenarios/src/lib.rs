@@ -5,6 +5,7 @@
 //! - `stage` plays a script of traffic and faults, and records the counts;
 //! - `oracle` judges a recording, and shares no code with the product;
 //! - `scenario` and `demo` have scripts with their views and verdicts;
+//! - `floods` compares limiters by the honest clients that pass in a flood;
 //! - `deployment` runs the files of `deploy/`, and `documents` runs the commands of documents.
 //!
 //! Public modules serve the benchmarks too.
@@ -18,6 +19,7 @@ mod documents;
 pub mod environment;
 mod finding;
 pub mod fleet;
+mod floods;
 pub mod interrupt;
 pub mod namespace;
 mod oracle;

@@ -17,6 +17,8 @@ use crate::{
 /// Protocol numbers (IANA).
 const TCP: u8 = 6;
 const UDP: u8 = 17;
+/// Source port that matches every packet, as in the program.
+const ANY_PORT: u16 = 0;
 /// Bins in a map entry, as in the program.
 const BINS_PER_BLOCK: usize = 128;
 /// Map entries, as in the program.
@@ -58,9 +60,21 @@ pub struct Receiver {
 impl Receiver {
     /// Attaches the program to an interface of a namespace.
     pub fn attach(namespace: &Namespace, interface: &str, side: Side, port: u16) -> Result<Self> {
+        Self::attach_from(namespace, interface, side, port, ANY_PORT)
+    }
+
+    /// Like [`Self::attach`], for the packets from one source port.
+    pub(crate) fn attach_from(
+        namespace: &Namespace,
+        interface: &str,
+        side: Side,
+        port: u16,
+        source_port: u16,
+    ) -> Result<Self> {
         let protocol = if side == Side::Flows { TCP } else { UDP };
         let mut program = EbpfLoader::new()
             .override_global("PORT", &port, true)
+            .override_global("SOURCE_PORT", &source_port, true)
             .override_global("PROTOCOL", &protocol, true)
             .load(object())
             .context("cannot load the receiver's program")?;

@@ -21,6 +21,8 @@ pub(crate) enum Need {
     Netfilter,
     /// The program of `xdp-filter`, which the benchmark compares bans with.
     XdpFilter,
+    /// A DNS server and its client, for the benchmark of floods.
+    Dns,
     /// The programs that documents show.
     Documents,
     /// The clients, terminals and browsers of the tests.
@@ -130,6 +132,10 @@ impl Need {
                 ("iptables", "iptables-legacy", "a limiter in the benchmark"),
             ],
             Self::XdpFilter => &[("libxdp1", "/usr/lib/ARCH-linux-gnu/bpf/xdpfilt_alw_ip.o", "xdp-filter in the benchmark")],
+            Self::Dns => &[
+                ("nsd", "nsd", "a DNS server in the benchmark"),
+                ("dnsperf", "dnsperf", "its clients"),
+            ],
             Self::Documents => &[
                 ("iputils-ping", "ping", "a client in the tutorial"),
                 ("curl", "curl", "a client in the manual"),

@@ -28,6 +28,10 @@ const ETHERNET: usize = 14;
 #[unsafe(no_mangle)]
 static PORT: Global<u16> = Global::new(0);
 
+/// Source port of counted packets, or 0 for any.
+#[unsafe(no_mangle)]
+static SOURCE_PORT: Global<u16> = Global::new(0);
+
 /// Protocol number of counted packets: UDP, or another protocol whose header begins with its ports.
 #[unsafe(no_mangle)]
 static PROTOCOL: Global<u8> = Global::new(17);
@@ -56,7 +60,13 @@ pub fn offered(ctx: TcContext) -> i32 {
 
 #[inline(always)]
 fn counts(ctx: &TcContext) -> Option<()> {
-    if destination_port(ctx)? != PORT.load() {
+    let header = transport_header(ctx)?;
+    let port_at = |offset: usize| ctx.load(header + offset).ok().map(u16::from_be);
+    if port_at(2)? != PORT.load() {
+        return None;
+    }
+    let source_port = SOURCE_PORT.load();
+    if source_port != 0 && port_at(0)? != source_port {
         return None;
     }
     // SAFETY: the helper has no precondition.
@@ -75,10 +85,10 @@ fn counts(ctx: &TcContext) -> Option<()> {
     Some(())
 }
 
-/// Returns the destination port of an IPv4 packet of the protocol, or of an IPv6 one without extension
+/// Returns the offset of the ports in an IPv4 packet of the protocol, or in an IPv6 one without extension
 /// headers.
 #[inline(always)]
-fn destination_port(ctx: &TcContext) -> Option<u16> {
+fn transport_header(ctx: &TcContext) -> Option<usize> {
     let ethertype: u16 = ctx.load(12).ok()?;
     let header = match u16::from_be(ethertype) {
         0x0800 => {
@@ -92,5 +102,5 @@ fn destination_port(ctx: &TcContext) -> Option<u16> {
         }
         _ => return None,
     };
-    ctx.load(header + 2).ok().map(u16::from_be)
+    Some(header)
 }

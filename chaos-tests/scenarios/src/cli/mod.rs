@@ -5,16 +5,18 @@ mod demo;
 mod deployment;
 mod documents;
 mod fleet;
+mod floods;
 mod session;
 mod traffic;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use weir_chaos_arguments::{
     Command,
     deployment::{Bans, Compose, Kubernetes, Systemd},
+    floods::Floods,
 };
 
 use crate::{
@@ -27,13 +29,24 @@ use crate::{
 #[command(name = "weir-chaos", version)]
 struct Arguments {
     #[command(subcommand)]
-    command: Command,
+    command: Chore,
+}
+
+#[derive(Debug, Subcommand)]
+enum Chore {
+    #[command(flatten)]
+    Lab(Command),
+    /// Compare limiters by the honest clients that pass in a flood
+    Floods(Floods),
 }
 
 /// Runs the command that the arguments name.
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    interrupt::run(|| run(arguments.command))
+    interrupt::run(|| match arguments.command {
+        Chore::Lab(command) => run(command),
+        Chore::Floods(arguments) => floods::run(&arguments),
+    })
 }
 
 /// Returns false if a check failed.

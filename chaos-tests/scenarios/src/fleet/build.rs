@@ -10,7 +10,7 @@ use super::{
     gate::Gate,
     network::Network,
     operator::Operator,
-    plan::{INTERFACE, Plan, SOURCES, Site},
+    plan::{INTERFACE, Plan, SOURCES, Site, WIDE_SOURCES},
     running::Fleet,
     timing::Timing,
     wall_clock::WallClocks,
@@ -64,17 +64,22 @@ impl Setup {
     /// Creates the fleet, and waits until it has a leader and enforces the limits. On failure all parts are
     /// removed, and the error has the ends of the logs.
     pub fn build(self) -> Result<Fleet> {
-        build(self)
+        build(&self)
+    }
+
+    /// Creates only the namespaces and links of the fleet, for hosts with another limiter.
+    pub(crate) fn build_network(self) -> Result<Fleet> {
+        build_network(&self)
     }
 }
 
-fn build(setup: Setup) -> Result<Fleet> {
+fn build_network(setup: &Setup) -> Result<Fleet> {
     require_root()?;
     priority::raise_priority()?;
     for name in Footprint::remove_left_overs()? {
         progress::note(&format!("removed leftovers of the fleet '{name}'"));
     }
-    let plan = setup.plan;
+    let plan = setup.plan.clone();
     let footprint = Footprint::of(&plan, Some(Process::current()));
     let mut daemons: Vec<Daemon> = plan
         .hosts
@@ -101,7 +106,7 @@ fn build(setup: Setup) -> Result<Fleet> {
         None
     };
     // From here on, dropping the fleet removes all parts.
-    let mut fleet = Fleet {
+    let fleet = Fleet {
         plan,
         timing: setup.timing,
         operator,
@@ -114,9 +119,13 @@ fn build(setup: Setup) -> Result<Fleet> {
         daemons,
         gates: Vec::new(),
     };
-    let started = fleet.plan.hosts.len() - setup.waiting;
-
     progress::step("network", || connect(&fleet.plan))?;
+    Ok(fleet)
+}
+
+fn build(setup: &Setup) -> Result<Fleet> {
+    let mut fleet = build_network(setup)?;
+    let started = fleet.plan.hosts.len() - setup.waiting;
     progress::step("ZooKeeper", || {
         resources::mount_bpffs(&fleet.footprint.bpffs())?;
         fleet.ensemble.begin(&fleet.plan)?;
@@ -159,8 +168,9 @@ fn connect(plan: &Plan) -> Result<()> {
     plan.router.configure("net/ipv4/ip_forward", "1")?;
     plan.router.configure("net/ipv6/conf/all/forwarding", "1")?;
     // Replies to test traffic are discarded.
-    plan.router
-        .ip(&format!("route add blackhole {SOURCES}\n"))?;
+    plan.router.ip(&format!(
+        "route add blackhole {SOURCES}\nroute add blackhole {WIDE_SOURCES}\n"
+    ))?;
     for site in plan.sites() {
         plan.router.ip(&router_side(site))?;
         site.namespace.ip(&site_side(site))?;

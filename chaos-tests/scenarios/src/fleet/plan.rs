@@ -1,8 +1,9 @@
 //! Layout of a fleet, without I/O: names, addresses and interfaces.
 //!
-//! All addresses are from 198.18.0.0/15 and 2001:db8::/32, which are reserved for tests. Subnets 1 to 50 have
+//! All sites have addresses from 198.18.0.0/15 and 2001:db8::/32, which are reserved for tests. Subnets 1 to 50 have
 //! one host each, 51 to 57 one ZooKeeper server each, 64 to 72 one client each. The router has the
-//! last-but-one address of each subnet. Sources of test traffic are from 198.19.0.0/16.
+//! last-but-one address of each subnet. Sources of test traffic are from 198.19.0.0/16, or from
+//! [`WIDE_SOURCES`].
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -16,6 +17,8 @@ use crate::namespace::Namespace;
 pub const INTERFACE: &str = "eth0";
 /// Prefix of management traffic: control plane and hosts, but no clients.
 pub const MANAGEMENT: &str = "198.18.0.0/18";
+/// Prefix of the sources of floods that need millions of addresses. It is reserved, and routed nowhere.
+pub const WIDE_SOURCES: &str = "240.0.0.0/4";
 /// Client port of ZooKeeper.
 pub const ZOOKEEPER_PORT: u16 = 2181;
 /// gRPC port of the nodes.

@@ -80,6 +80,14 @@ impl Fleet {
     /// Waits until ZooKeeper serves, every running host has a leader and grants, and all voters vote. A new
     /// fleet has one voter and cannot continue without it until there are more.
     pub fn settle(&self) -> Result<()> {
+        self.wait_for_grants()?;
+        // A daemon abstains as a voter for W after its start.
+        std::thread::sleep(self.timing.wait_out());
+        Ok(interrupt::check()?)
+    }
+
+    /// Like [`Self::settle`], for a fleet in which no daemon has just started.
+    pub(crate) fn wait_for_grants(&self) -> Result<()> {
         self.ensemble.wait_until_serving()?;
         let pids = self.pids();
         let running = || (0..pids.len()).filter(|host| pids[*host].is_some());
@@ -93,10 +101,7 @@ impl Fleet {
         clock::wait_for("all hosts to have grants", SETTLED_WITHIN, || {
             running().all(is_well).then_some(())
         })
-        .with_context(|| self.logs())?;
-        // A daemon abstains as a voter for W after its start.
-        std::thread::sleep(self.timing.wait_out());
-        Ok(interrupt::check()?)
+        .with_context(|| self.logs())
     }
 
     /// Returns the leader that the daemons report.

@@ -6,6 +6,7 @@ mod catalogue;
 mod declared;
 mod expect;
 mod experiment;
+mod floods;
 mod hot;
 mod leaks;
 mod lock_holders;

@@ -1,5 +1,6 @@
 //! A fleet under traffic: generators, receivers and faults.
 
+mod classes;
 mod fault;
 mod fault_injector;
 pub(crate) mod judge;
@@ -12,6 +13,7 @@ mod traffic;
 mod watch;
 
 pub(crate) use self::{
+    classes::ClassReceivers,
     fault::{Fault, Party, Server, TargetHost},
     judge::{FULLY_IN_USE, Judgement, PhaseJudgement, judge},
     keys::HotSource,

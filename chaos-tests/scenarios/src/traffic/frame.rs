@@ -11,8 +11,8 @@ pub(super) const SMALLEST: usize = 60;
 /// Maximum size of a frame for an MTU of 1,500 bytes, without its check sequence.
 pub(super) const LARGEST: usize = 1_514;
 
-const UDP: u8 = 17;
-const TTL: u8 = 64;
+pub(super) const UDP: u8 = 17;
+pub(super) const TTL: u8 = 64;
 /// An arbitrary unprivileged port.
 const SOURCE_PORT: u16 = 40_000;
 
@@ -35,6 +35,14 @@ pub(crate) struct SourcePool {
 }
 
 impl SourcePool {
+    /// Returns the pool of a prefix. The bits of `first` beyond the prefix must be zero.
+    pub(super) const fn new(first: Ipv4Addr, prefix_bits: u32) -> Self {
+        Self {
+            first: first.to_bits(),
+            host_bits: 32 - prefix_bits,
+        }
+    }
+
     /// Returns the number of addresses.
     pub(crate) const fn len(&self) -> u64 {
         1 << self.host_bits
@@ -115,7 +123,7 @@ impl Flow {
 }
 
 /// Returns the checksum of RFC 1071 over an even number of bytes.
-fn internet_checksum(bytes: &[u8]) -> u16 {
+pub(super) fn internet_checksum(bytes: &[u8]) -> u16 {
     let words = bytes
         .chunks_exact(2)
         .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));

@@ -35,6 +35,37 @@ pub(crate) struct Sent {
     pub skipped: Duration,
 }
 
+/// The frames of a generator, and their order.
+pub(super) trait Feed: Send + 'static {
+    /// Passes the frames that are due at these rates to `send`, in batches of at most [`BATCH`]. Returns the
+    /// nanoseconds that were too late to catch up.
+    fn send_due(&mut self, now_ns: u64, rates: &[f64], send: impl Fn(&[&[u8]])) -> u64;
+}
+
+/// Flows that repeat prepared frames at even distances.
+struct EvenFlows {
+    frames: Vec<Vec<Vec<u8>>>,
+    next_frame: Vec<usize>,
+    pace: Pace,
+}
+
+impl Feed for EvenFlows {
+    fn send_due(&mut self, now_ns: u64, rates: &[f64], send: impl Fn(&[&[u8]])) -> u64 {
+        let skipped = self.pace.advance(now_ns, rates);
+        let mut batch: Vec<&[u8]> = Vec::with_capacity(BATCH);
+        while let Some(flow) = self.pace.next_flow() {
+            batch.push(&self.frames[flow][self.next_frame[flow]]);
+            self.next_frame[flow] = (self.next_frame[flow] + 1) % self.frames[flow].len();
+            if batch.len() == BATCH {
+                send(&batch);
+                batch.clear();
+            }
+        }
+        send(&batch);
+        skipped
+    }
+}
+
 /// Sends its flows. Dropping it ends them.
 #[derive(Debug)]
 pub(crate) struct Generator {
@@ -55,9 +86,23 @@ struct Shared {
 impl Generator {
     /// Starts a thread in `namespace` that sends through `interface`. All rates are zero at first.
     pub(crate) fn start(namespace: &Namespace, interface: &str, flows: &[Flow]) -> Result<Self> {
-        let frames = flows.iter().map(frames_of).collect::<Result<Vec<_>>>()?;
+        let feed = EvenFlows {
+            frames: flows.iter().map(frames_of).collect::<Result<_>>()?,
+            next_frame: vec![0; flows.len()],
+            pace: Pace::new(now_ns(), flows.len()),
+        };
+        Self::with_feed(namespace, interface, flows.len(), feed)
+    }
+
+    /// Like [`Self::start`], for a feed with this number of flows.
+    pub(super) fn with_feed(
+        namespace: &Namespace,
+        interface: &str,
+        flows: usize,
+        feed: impl Feed,
+    ) -> Result<Self> {
         let shared = Arc::new(Shared {
-            rates: flows.iter().map(|_| AtomicU64::default()).collect(),
+            rates: (0..flows).map(|_| AtomicU64::default()).collect(),
             stop: AtomicBool::default(),
             packets: AtomicU64::default(),
             refused: AtomicU64::default(),
@@ -77,7 +122,7 @@ impl Generator {
                         Ok(socket) => {
                             // The caller waits for this message. If the caller is gone, `stop` is set.
                             let _heard = ready.send(Ok(()));
-                            send_until_stopped(&socket, &frames, &shared);
+                            send_until_stopped(&socket, feed, &shared);
                         }
                         Err(error) => {
                             let _heard = ready.send(Err(error));
@@ -127,11 +172,12 @@ fn frames_of(flow: &Flow) -> Result<Vec<Vec<u8>>> {
     frames.collect::<Result<_, _>>().context("invalid flow")
 }
 
-fn send_until_stopped(socket: &FrameSocket, flows: &[Vec<Vec<u8>>], shared: &Shared) {
-    let now_ns = || u64::try_from(clock::boot_time().as_nanos()).unwrap_or(u64::MAX);
-    let mut pace = Pace::new(now_ns(), flows.len());
-    let mut next_frame = vec![0_usize; flows.len()];
-    let mut batch: Vec<&[u8]> = Vec::with_capacity(BATCH);
+/// Returns the time that a [`Feed`] is called with.
+pub(super) fn now_ns() -> u64 {
+    u64::try_from(clock::boot_time().as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn send_until_stopped(socket: &FrameSocket, mut feed: impl Feed, shared: &Shared) {
     let mut due = clock::boot_time();
     while !shared.stop.load(Ordering::Relaxed) {
         let rates: Vec<f64> = shared
@@ -139,16 +185,8 @@ fn send_until_stopped(socket: &FrameSocket, flows: &[Vec<Vec<u8>>], shared: &Sha
             .iter()
             .map(|rate| f64::from_bits(rate.load(Ordering::Relaxed)))
             .collect();
-        let skipped = pace.advance(now_ns(), &rates);
+        let skipped = feed.send_due(now_ns(), &rates, |batch| flush(socket, batch, shared));
         shared.skipped_ns.fetch_add(skipped, Ordering::Relaxed);
-        while let Some(flow) = pace.next_flow() {
-            batch.push(&flows[flow][next_frame[flow]]);
-            next_frame[flow] = (next_frame[flow] + 1) % flows[flow].len();
-            if batch.len() == BATCH {
-                flush(socket, &mut batch, shared);
-            }
-        }
-        flush(socket, &mut batch, shared);
         // A late chunk is sent at once. The schedule falls behind by at most one chunk.
         due = (due + CHUNK).max(clock::boot_time().saturating_sub(CHUNK));
         std::thread::sleep(due.saturating_sub(clock::boot_time()));
@@ -156,8 +194,8 @@ fn send_until_stopped(socket: &FrameSocket, flows: &[Vec<Vec<u8>>], shared: &Sha
 }
 
 /// Sends a batch. Frames that the kernel refuses are counted and dropped, as on a full link.
-fn flush(socket: &FrameSocket, batch: &mut Vec<&[u8]>, shared: &Shared) {
-    let mut rest = batch.as_slice();
+fn flush(socket: &FrameSocket, batch: &[&[u8]], shared: &Shared) {
+    let mut rest = batch;
     while !rest.is_empty() {
         let sent = socket.send(rest).unwrap_or(0);
         shared.packets.fetch_add(sent as u64, Ordering::Relaxed);
@@ -167,5 +205,4 @@ fn flush(socket: &FrameSocket, batch: &mut Vec<&[u8]>, shared: &Shared) {
             rest = &rest[1..];
         }
     }
-    batch.clear();
 }

@@ -3,8 +3,11 @@
 
 mod frame;
 mod generator;
+mod mix;
 mod pace;
+mod query;
 pub(crate) mod requests;
+mod senders;
 mod socket;
 mod tcp_flows;
 
@@ -13,5 +16,8 @@ pub use socket::{BATCH, FrameSocket};
 pub(crate) use {
     frame::{Flow, SourcePool},
     generator::{Generator, Sent},
+    mix::{Mix, Stream},
+    query::Path,
+    senders::{Class, Senders},
     tcp_flows::TcpFlows,
 };

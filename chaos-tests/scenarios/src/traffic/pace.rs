@@ -32,6 +32,13 @@ impl Pace {
         elapsed - made_up
     }
 
+    /// Removes all whole packets of a flow that are due, and returns their number.
+    pub(super) fn take_due(&mut self, flow: usize) -> usize {
+        let whole = self.due[flow].floor();
+        self.due[flow] -= whole;
+        whole as usize
+    }
+
     /// Returns the flow with the most due packets, so that flows are mixed evenly; `None` if no flow has a
     /// whole packet.
     pub(super) fn next_flow(&mut self) -> Option<usize> {

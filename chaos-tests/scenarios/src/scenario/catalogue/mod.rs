@@ -16,7 +16,7 @@ use super::{
     bans,
     declared::Declared,
     expect::Expect,
-    experiment, locks, operations,
+    experiment, floods, locks, operations,
     runner::{Kind, Scenario},
     take_over,
     testbed::{Needs, RATE, even, ms},
@@ -41,7 +41,7 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
     scripts.into_iter().flatten().chain(&PROCEDURES)
 }
 
-const PROCEDURES: [Scenario; 9] = [
+const PROCEDURES: [Scenario; 10] = [
     Scenario {
         name: "lock-cut-off",
         story: "The ZooKeeper server of a lock's holder is cut off, and still answers reads.",
@@ -100,6 +100,16 @@ const PROCEDURES: [Scenario; 9] = [
             hosts: 3,
             servers: 3,
             run: zookeeper_lost::run,
+        },
+    },
+    Scenario {
+        name: "floods",
+        story: "Known clients pass a flood from random sources, while the leader is killed and their host reboots.",
+        is_short: true,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 1,
+            run: floods::run,
         },
     },
     Scenario {
