@@ -85,15 +85,15 @@ fn hot() -> impl Strategy<Value = Vec<HotKey>> {
 }
 
 fn report() -> impl Strategy<Value = Report> {
-    let row = (any::<[u64; 5]>(), amount()).prop_map(
-        |([limit, offered, admitted, dropped, expires], held)| LimitReport {
+    let row = (any::<[u64; 6]>(), amount()).prop_map(
+        |([limit, offered, admitted, dropped, expires, usual], held)| LimitReport {
             limit: LimitId(limit),
             offered,
             admitted,
             dropped,
             held,
             expires: Nanos(expires),
-            usual: 0,
+            usual,
         },
     );
     (
@@ -563,7 +563,7 @@ fn the_largest_messages_fit_the_size_limit() {
         dropped: u64::MAX,
         held: widest,
         expires: Nanos::NEVER,
-        usual: 0,
+        usual: u64::MAX,
     };
     let row = Row {
         limit: LimitId(1),

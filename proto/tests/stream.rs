@@ -125,6 +125,9 @@ proptest! {
                 row.admitted = row.admitted.wrapping_add(number / 2);
                 row.dropped = row.dropped.wrapping_add(number / 3);
                 row.expires = Nanos(row.expires.0.wrapping_add(number / 5 % 2));
+                if number % 7 < 2 {
+                    row.usual = number % 7 * number;
+                }
                 if number % 4 == 0 {
                     row.held = amount(*number, number / 2);
                 }
@@ -239,7 +242,11 @@ proptest! {
             held: rows.clone(),
             held_rates: rates.clone(),
             held_bursts: bursts.clone(),
-            heavy: Vec::new(), gates: None,};
+            usual: rows.clone(),
+            usual_rates: bursts.clone(),
+            heavy: Vec::new(),
+            gates: None,
+        };
         let _ = reports.decode(v1::FromNode {
             message: Some(v1::from_node::Message::ReportChange(change)),
         });

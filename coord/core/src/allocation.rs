@@ -8,6 +8,7 @@ use weir_model::{Amount, Limit, Units, UnitsPerSecond};
 use crate::{
     book::{Entry, Holding, LimitTotals},
     share::{ShareRequest, divide},
+    usual,
 };
 
 /// The part of the budget within which a new optimum is ignored, for each node and for the sum of
@@ -27,6 +28,8 @@ pub struct AllocationInput<'b> {
     pub weight: u32,
     /// The rate that it could use.
     pub demand: UnitsPerSecond,
+    /// Its average admitted rate while the limit was calm. It counts only if the limit prefers known sources.
+    pub usual: UnitsPerSecond,
     /// The floor that the roster reserves for it. No proposal has a larger one.
     pub reserved: Amount,
     /// The amounts that it may hold, from the ledger.
@@ -66,7 +69,7 @@ fn divided(
     inputs: &[AllocationInput<'_>],
     totals: LimitTotals,
 ) -> Vec<Amount> {
-    let requests: Vec<ShareRequest> = inputs
+    let mut requests: Vec<ShareRequest> = inputs
         .iter()
         .map(|input| ShareRequest {
             weight: input.weight.max(1),
@@ -74,6 +77,10 @@ fn divided(
             floor: limit.floor.rate.0,
         })
         .collect();
+    if limit.prefers_known {
+        let usual_rates = inputs.iter().map(|input| input.usual.0);
+        usual::raise_floors(budget.rate.0, &mut requests, usual_rates);
+    }
     let mut rates = divide(budget.rate.0, &requests);
     round(limit, budget, &mut rates);
     let mut targets = with_bursts(limit, budget, &rates);
@@ -172,7 +179,11 @@ fn keep_close_shares(
 /// to the rates. A limit without floors also has to give every member the burst for a packet, or a
 /// small rate could never be used.
 fn with_bursts(limit: &Limit, budget: Amount, rates: &[u64]) -> Vec<Amount> {
-    let base = limit.floor.burst.0.max(limit.smallest_burst.0);
+    let base = limit
+        .floor
+        .burst
+        .0
+        .max(least_burst(limit, budget, rates.len()).0);
     let bases = base.saturating_mul(rates.len() as u64);
     let rest = u128::from(budget.burst.0.saturating_sub(bases));
     let total: u128 = rates.iter().copied().map(u128::from).sum();
@@ -195,6 +206,16 @@ fn with_bursts(limit: &Limit, budget: Amount, rates: &[u64]) -> Vec<Amount> {
         .collect()
 }
 
+/// Returns the burst that each host needs, however small its share.
+fn least_burst(limit: &Limit, budget: Amount, hosts: usize) -> Units {
+    match limit.prefers_known {
+        true => limit
+            .smallest_burst
+            .max(Units(usual::least_burst(limit, budget, hosts))),
+        false => limit.smallest_burst,
+    }
+}
+
 /// Returns true if the latest proposal is as good as the new targets.
 fn is_settled(
     limit: &Limit,
@@ -207,6 +228,7 @@ fn is_settled(
         return false;
     }
     let tolerance = tolerance(limit);
+    let least_burst = least_burst(limit, budget, inputs.len());
     // Many small differences count as much as a large one.
     let mut moved = 0_u64;
     // If the budget was lowered or has to make room for a new member, it may be less than the sum
@@ -215,7 +237,7 @@ fn is_settled(
     for (input, target) in inputs.iter().zip(targets) {
         let held = input.holding.latest.amount;
         let is_close = held.rate.0.abs_diff(target.rate.0) <= tolerance
-            && (held.burst >= limit.smallest_burst || held.burst >= target.burst);
+            && (held.burst >= least_burst || held.burst >= target.burst);
         moved = moved.saturating_add(target.rate.0.saturating_sub(held.rate.0));
         all_held = all_held.saturating_add(held);
         if !is_close || moved > tolerance {

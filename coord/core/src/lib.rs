@@ -28,4 +28,5 @@ pub mod share;
 mod slots;
 pub mod timing;
 pub mod trial;
+mod usual;
 pub mod voters;

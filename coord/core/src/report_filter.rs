@@ -18,7 +18,7 @@ use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use weir_model::{
-    Amount, LimitId, Nanos, NodeId, PolicyVersion, Scale, Term,
+    LimitId, Nanos, NodeId, PolicyVersion, Scale, Term,
     message::{LimitReport, Report, Timestamp},
 };
 
@@ -28,8 +28,8 @@ use crate::{demand::Meter, timing::Timing};
 pub(crate) const MAX_OMISSION_TIME: Duration = Duration::from_millis(1_600);
 /// The number of different lengths of the first interval, chosen by node and limit.
 const PHASES: u64 = 8;
-/// A grant is sent again if it changed by more than this part.
-const HELD_DIVISOR: u64 = 16;
+/// A grant or a usual rate is sent again if it changed by more than this part.
+const CHANGE_DIVISOR: u64 = 16;
 /// The units of the rates here, fine enough to count tokens.
 const SCALE: Scale = Scale { fraction_bits: 10 };
 /// Maximum number of limits to track. Beyond it no row is left out. A report has at most this many
@@ -118,7 +118,8 @@ impl ReportFilter {
         let is_on_floor = row.expires <= at;
         let has_changes = is_due
             || is_on_floor != was_on_floor
-            || (is_dropping && has_changed(row.held, sent.row.held));
+            || has_changed(row.usual, sent.row.usual)
+            || (is_dropping && has_changed(row.held.rate.0, sent.row.held.rate.0));
         // Drops raise the demand, so the first and the last drop must be sent.
         let was_dropping = sent.meter.rates().dropped.0 > 0;
         let is_expected =
@@ -165,8 +166,8 @@ fn first_interval(node: NodeId, limit: LimitId) -> Duration {
     Duration::from_nanos(part * (phase + 1))
 }
 
-fn has_changed(held: Amount, sent: Amount) -> bool {
-    held.rate.0.abs_diff(sent.rate.0) > held.rate.0.max(sent.rate.0) / HELD_DIVISOR
+fn has_changed(rate: u64, sent: u64) -> bool {
+    rate.abs_diff(sent) > rate.max(sent) / CHANGE_DIVISOR
 }
 
 #[cfg(test)]
@@ -351,6 +352,18 @@ mod tests {
         assert!(stream.tick(1_000, 100));
         stream.row.expires = Nanos(1);
         assert!(stream.tick(1_000, 100), "its end is sent too");
+    }
+
+    #[test]
+    fn a_changed_usual_rate_is_sent_although_the_counters_are_predictable() {
+        let mut stream = Stream::new();
+        stream.ticks(10, 1_000, 0);
+        stream.row.usual = 10_000;
+        assert!(stream.tick(1_000, 0));
+        stream.row.usual = 10_500;
+        assert!(!stream.tick(1_000, 0));
+        stream.row.usual = 11_000;
+        assert!(stream.tick(1_000, 0), "small changes add up");
     }
 
     #[test]

@@ -84,6 +84,8 @@ pub enum Mutation {
     DebtUnpaid,
     /// Elastic: the excess is lent a second time.
     LentTwice,
+    /// Known sources: the usual rates of hosts are ignored when a budget is divided.
+    IgnoredUsual,
     /// Rule 13: a silent owner is replaced before its lease has ended.
     AppointBeforeRelease,
     /// Rule 13: a new leader adopts the partition table without the ends of its leases.
@@ -177,6 +179,7 @@ impl Mutation {
                     | Self::HotKeysUnlearned
                     | Self::DebtUnpaid
                     | Self::LentTwice
+                    | Self::IgnoredUsual
             )
     }
 }

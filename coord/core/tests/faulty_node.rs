@@ -34,6 +34,10 @@ fn limits() -> Vec<Limit> {
     vec![
         limit("web", RATE, BURST, 10, false),
         limit("rare", 5, 1, 0, true),
+        Limit {
+            prefers_known: true,
+            ..limit("dns", RATE, BURST, 10, false)
+        },
     ]
 }
 
@@ -197,21 +201,22 @@ fn known_limit() -> impl Strategy<Value = LimitId> {
     prop_oneof![
         Just(LimitId::of("web")),
         Just(LimitId::of("rare")),
+        Just(LimitId::of("dns")),
         number().prop_map(LimitId),
     ]
 }
 
 fn row() -> impl Strategy<Value = LimitReport> {
     let counters = (number(), number(), number());
-    (known_limit(), counters, amount(), number()).prop_map(
-        |(limit, (offered, admitted, dropped), held, expires)| LimitReport {
+    (known_limit(), counters, amount(), number(), number()).prop_map(
+        |(limit, (offered, admitted, dropped), held, expires, usual)| LimitReport {
             limit,
             offered,
             admitted,
             dropped,
             held,
             expires: Nanos(expires),
-            usual: 0,
+            usual,
         },
     )
 }

@@ -234,7 +234,7 @@ fn limit_report(wire: v1::LimitReport) -> Result<message::LimitReport, WireError
             required("report.limits.held", wire.held)?,
         )?,
         expires: Nanos(wire.expires_ns),
-        usual: 0,
+        usual: wire.usual,
     })
 }
 

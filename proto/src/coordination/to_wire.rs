@@ -84,6 +84,7 @@ impl From<message::LimitReport> for v1::LimitReport {
             dropped: row.dropped,
             held: Some(row.held.into()),
             expires_ns: row.expires.0,
+            usual: row.usual,
         }
     }
 }

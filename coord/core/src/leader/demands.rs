@@ -1,7 +1,7 @@
 //! Records the traffic that reports count.
 
 use weir_model::{
-    Nanos,
+    Nanos, UnitsPerSecond,
     message::Report,
     prefetch::{BATCH_SIZE, fetch},
 };
@@ -43,6 +43,11 @@ impl Leader {
                     let demand = count.meter.rates().demand;
                     has_changed |= demand.0.abs_diff(before.0) > tolerance(limit);
                     self.planner.demands.0.queue(slot, member.slot, demand);
+                    if limit.prefers_known {
+                        let usual = counted.usual.saturating_mul(1 << limit.scale.fraction_bits);
+                        let usual_rates = &mut self.planner.usual_rates.0;
+                        usual_rates.queue(slot, member.slot, UnitsPerSecond(usual));
+                    }
                 } else if let Some(limit) = self.policies.active.limit(counted.limit) {
                     let count = member.other_counts.entry(limit.id).or_default();
                     count.observe(None, report, counted, limit);

@@ -1,8 +1,8 @@
 //! The planner: it computes the next share of each node, for changed limits only.
 //!
-//! The plan of a limit depends on the participants, their demands, the limit's page in the ledger,
-//! and the policy. While none of these changes, the plan equals the latest proposal and is not
-//! computed again.
+//! The plan of a limit depends on the participants, their demands and usual rates, the limit's
+//! page in the ledger, and the policy. While none of these changes, the plan equals the latest
+//! proposal and is not computed again.
 
 use alloc::{borrow::Cow, vec::Vec};
 
@@ -72,6 +72,7 @@ impl Leader {
                 .map(|index| leased_limits[index].id);
             if now != Some(leased.id) {
                 self.planner.demands.0.forget_limit(leased.slot);
+                self.planner.usual_rates.0.forget_limit(leased.slot);
                 for member in self.roster.members.values_mut() {
                     member.forget_count(leased.slot);
                 }
@@ -86,6 +87,7 @@ impl Leader {
     pub(super) fn plan(&mut self, now: Nanos) -> Plan {
         let participants = self.participants(now);
         self.planner.demands.0.settle();
+        self.planner.usual_rates.0.settle();
         // A joining node changes the amounts and the reserved floors of the others.
         let is_joining = !self.roster.admissions.is_empty();
         let is_outdated = self.planner.cache.0.is_outdated
@@ -113,6 +115,7 @@ impl Leader {
             let leased = self.planner.leased_limits.0[index];
             self.book.take_limit_flag(leased.slot);
             self.planner.demands.0.take_changed(leased.slot);
+            self.planner.usual_rates.0.take_changed(leased.slot);
             match leased.limit(&self.policies.active, &self.hot) {
                 Some(limit) => self.plan_limit(leased, limit, &participants, &mut plan),
                 None if self.hot.is_complete(now) => {
@@ -128,7 +131,9 @@ impl Leader {
 
     /// Returns true if any input of the limit's plan has changed.
     fn is_due(&self, leased: LeasedLimit) -> bool {
-        self.planner.demands.0.has_changed(leased.slot) || self.book.has_limit_flag(leased.slot)
+        self.planner.demands.0.has_changed(leased.slot)
+            || self.planner.usual_rates.0.has_changed(leased.slot)
+            || self.book.has_limit_flag(leased.slot)
     }
 
     /// Returns true if a tick has no time to plan all limits.
@@ -192,6 +197,8 @@ impl Leader {
             assume_floors(limit, participants, holdings.to_mut());
         }
         let demands = self.planner.demands.0.of_limit(leased.slot);
+        let usual_rates = self.planner.usual_rates.0.of_limit(leased.slot);
+        let ignores_usual = self.rules.breaks(Mutation::IgnoredUsual);
         let inputs = participants.iter().filter(shares).map(|participant| {
             let holding = holdings.get(participant.slot.index());
             AllocationInput {
@@ -200,6 +207,10 @@ impl Leader {
                     .of(participant.slot)
                     .or_else(|| self.hot.wanted(participant.node, leased.id))
                     .unwrap_or(limit.floor.rate),
+                usual: usual_rates
+                    .of(participant.slot)
+                    .filter(|_| !ignores_usual)
+                    .unwrap_or_default(),
                 reserved: self.reserved_for(participant, limit, is_hot),
                 holding: holding.unwrap_or(&Holding::NOTHING),
             }

@@ -145,6 +145,7 @@ impl StreamState {
         };
         let mut numbers = Vec::with_capacity(report.limits.len());
         let (mut held, mut others) = (Vec::new(), Vec::new());
+        let mut usual = Vec::new();
         for (index, row) in report.limits.iter().enumerate() {
             let number = *self.number_of.get(&row.limit)?;
             // Gaps require ascending numbers.
@@ -172,6 +173,10 @@ impl StreamState {
                 change.held_rates.push(rate);
                 change.held_bursts.push(burst);
             }
+            if row.usual != before.usual {
+                usual.push(index);
+                change.usual_rates.push(row.usual);
+            }
         }
         for (number, row) in numbers.iter().zip(&report.limits) {
             self.rows[*number] = *row;
@@ -181,6 +186,7 @@ impl StreamState {
         self.ends = ends;
         change.rows = gaps(numbers);
         change.held = gaps(held);
+        change.usual = gaps(usual);
         change.other_ends = gaps(others);
         change.withheld = trim_zeros(change.withheld);
         change.dropped = trim_zeros(change.dropped);
@@ -247,6 +253,10 @@ impl StreamState {
             .zip(amounts)
         {
             report.limits[index].held = unpack_amount(*rate, *burst, FIELD)?;
+        }
+        let usual = rows(&change.usual, change.usual_rates.len(), count, FIELD)?;
+        for (index, rate) in usual.into_iter().zip(&change.usual_rates) {
+            report.limits[index].usual = *rate;
         }
         for (number, row) in numbers.iter().zip(&report.limits) {
             self.rows[*number] = *row;

@@ -16,12 +16,14 @@ use crate::{
 /// are applied at once, whatever the cost.
 const MAX_PLANNED_PAIRS: usize = 1 << 18;
 
-/// The planner's tables. All are derived from the rest of the leader's state.
+/// The planner's tables. All are derived from the rest of the leader's state, or from the latest reports.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Planner {
     /// The limits that are leased to the fleet, ordered by slot.
     pub(crate) leased_limits: Cached<Vec<LeasedLimit>>,
     pub(crate) demands: Cached<Demands>,
+    /// The usual rates, for the limits that prefer known sources.
+    pub(crate) usual_rates: Cached<Demands>,
     pub(crate) cache: Cached<PlanCache>,
     /// The number of different row sets created for members.
     pub(crate) rows_made: Cached<u64>,

@@ -33,6 +33,8 @@ enum Event {
     Tick(u64),
     /// Adds these tokens to a node's counters of each limit, and sends a report.
     Report(usize, [u64; 3]),
+    /// Sets the usual rate in a node's later reports, in tokens per second.
+    Usual(usize, u64),
     /// Reports these tokens per second for each of three keys.
     Heavy(usize, [u64; 3]),
     /// Starts or stops dropping a node's answers.
@@ -53,6 +55,7 @@ fn event() -> impl Strategy<Value = Event> {
             .prop_map(|(node, counts)| Event::Report(node, counts)),
         4 => (node.clone(), prop::array::uniform3(0_u64..3_000))
             .prop_map(|(node, offered)| Event::Heavy(node, offered)),
+        2 => (node.clone(), 0_u64..20_000).prop_map(|(node, usual)| Event::Usual(node, usual)),
         1 => node.clone().prop_map(Event::ToggleAnswers),
         1 => (node.clone(), any::<bool>()).prop_map(|(node, is)| Event::Drain(node, is)),
         1 => node.clone().prop_map(Event::Remove),
@@ -61,7 +64,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Creates a limit. Number 1 is elastic, and a rate that is a multiple of 3 has finer units.
+/// Creates a limit. Number 0 prefers known sources, number 1 is elastic, and a rate that is a multiple of 3 has finer units.
 pub(in crate::leader) fn limit(number: usize, rate: u64) -> Limit {
     let name = format!("limit-{number}");
     let scale = Scale {
@@ -79,6 +82,7 @@ pub(in crate::leader) fn limit(number: usize, rate: u64) -> Limit {
             Amount::ZERO
         },
         is_divisible,
+        prefers_known: number == 0,
         promise: if number == 1 {
             Promise::Elastic
         } else {
@@ -148,6 +152,7 @@ struct Pair {
     uncached: Leader,
     followers: Vec<Follower>,
     counts: Vec<[u64; 3]>,
+    usual_rates: Vec<u64>,
     drops_answers: Vec<bool>,
     version: PolicyVersion,
     now: Nanos,
@@ -185,6 +190,7 @@ impl Pair {
             leader,
             followers: (0..NODES).map(follower).collect(),
             counts: vec![[0; 3]; NODES],
+            usual_rates: vec![0; NODES],
             drops_answers: vec![false; NODES],
             version,
             now,
@@ -207,6 +213,7 @@ impl Pair {
                     offered: *count,
                     admitted: *count / 2,
                     dropped: *count - *count / 2,
+                    usual: self.usual_rates[node],
                     ..LimitReport::default()
                 };
                 let mut counts: Vec<_> = (0..).zip(&self.counts[node]).map(count).collect();
@@ -232,6 +239,7 @@ impl Pair {
                 report.heavy = heavy.filter(|heavy| heavy.offered.0 > 0).collect();
                 self.tell(Input::FromNode(FromNode::Report(report)));
             }
+            Event::Usual(node, usual) => self.usual_rates[node] = usual,
             Event::ToggleAnswers(node) => self.drops_answers[node] ^= true,
             Event::Drain(node, is_drained) => {
                 let node = member(node).node;
@@ -321,6 +329,27 @@ proptest! {
         for event in events {
             pair.apply(event);
         }
+    }
+}
+
+#[test]
+fn a_changed_usual_rate_moves_the_shares_although_no_demand_changes() {
+    let mut pair = Pair::new();
+    for (usual, expected) in [(0, 1_000), (4_000, 6_000), (2_000, 3_000), (0, 1_000)] {
+        pair.apply(Event::Usual(0, usual));
+        for _ in 0..20 {
+            for node in 0..NODES - 1 {
+                pair.apply(Event::Report(node, [5_000; 3]));
+            }
+            pair.apply(Event::Tick(100));
+        }
+        let share = |limit: Limit| {
+            let latest = pair.leader.book.latest(member(0).node, limit.id);
+            latest.amount.rate.0 >> limit.scale.fraction_bits
+        };
+        let preferring = share(limit(0, 10_000));
+        assert!(preferring.abs_diff(expected) <= 40, "{usual}: {preferring}");
+        assert!(share(limit(1, 300)) <= 33, "other limits ignore it");
     }
 }
 
