@@ -88,6 +88,7 @@ impl<T> Arena<T> {
     }
 
     pub(crate) fn get(&self, id: Id) -> Option<&T> {
+        count_access();
         match self.places.get(id.position())? {
             Place::Used(value) => Some(value),
             Place::Free(_) => None,
@@ -96,6 +97,7 @@ impl<T> Arena<T> {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Id, &T)> {
         let places = self.places.iter().enumerate();
+        let places = places.inspect(|_| count_access());
         places.filter_map(|(position, place)| match place {
             Place::Used(value) => Some((Id::at(position), value)),
             Place::Free(_) => None,
@@ -113,9 +115,16 @@ impl<T> Index<Id> for Arena<T> {
 
 impl<T> IndexMut<Id> for Arena<T> {
     fn index_mut(&mut self, id: Id) -> &mut T {
+        count_access();
         match &mut self.places[id.position()] {
             Place::Used(value) => value,
             Place::Free(_) => unreachable!("no number outlives its value"),
         }
     }
+}
+
+/// Lets tests measure the work of a call without a clock.
+fn count_access() {
+    #[cfg(test)]
+    crate::tests::meters::count_access();
 }

@@ -3,7 +3,7 @@
 use alloc::{vec, vec::Vec};
 use core::time::Duration;
 
-use weir_bucket::Allowance;
+use weir_bucket::{Allowance, mix};
 
 use crate::{
     arena::Id,
@@ -21,30 +21,37 @@ const MIN_PACKETS: f64 = 1.0 / 16.0;
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(6 * 3_600);
 /// A host remembers as many first samples as its capacity of sources, but at least this many.
 const MIN_SIGHTINGS: usize = 1 << 16;
+/// Number of places in which a source's first sample can be.
+const WAYS: usize = 4;
 
 /// The first samples of sources that are not established.
 ///
-/// Each source has one place, and a later source overwrites it. So sources that send once take no further
-/// memory, and never displace an established one.
+/// A later source may overwrite an earlier one. So sources that send once take no further memory, and never
+/// displace an established one.
 #[derive(Debug)]
 pub(crate) struct Sightings {
     /// Bits of the source's hash, never 0; the calm time; and the bits of its tokens. Plain numbers let the
     /// allocator provide the zeros, without a write to all of them.
-    places: Vec<[u32; 3]>,
+    sets: Vec<[[u32; 3]; WAYS]>,
 }
 
 impl Sightings {
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            places: vec![[0; 3]; capacity.max(MIN_SIGHTINGS)],
+            sets: vec![[[0; 3]; WAYS]; capacity.max(MIN_SIGHTINGS) / WAYS],
         }
     }
 
     /// Counts a sample. Returns the source's average if it also had a sample in an earlier tick.
     fn note(&mut self, hash: u64, tokens: f32, now: CalmTime) -> Option<Average> {
-        let position = (u64::from(hash as u32) * self.places.len() as u64) >> 32;
-        let place = &mut self.places[position as usize];
+        let position = (u64::from(hash as u32) * self.sets.len() as u64) >> 32;
+        let set = &mut self.sets[position as usize];
         let tag = (hash >> 32) as u32 | 1;
+        let way_of = |tag| set.iter().position(|[held, ..]| *held == tag);
+        // The choice varies with time, or sources with one period would overwrite each other forever.
+        let any_way = mix(hash ^ u64::from(now.0)) as usize % WAYS;
+        let way = way_of(tag).or_else(|| way_of(0)).unwrap_or(any_way);
+        let place = &mut set[way];
         let [held, first, earlier] = *place;
         let first = CalmTime(first);
         if held != tag || first > now || now.since(first) >= FORGOTTEN_AFTER {

@@ -14,6 +14,8 @@
 #![no_std]
 
 extern crate alloc;
+#[cfg(test)]
+extern crate std;
 
 mod arena;
 mod average;
@@ -28,6 +30,8 @@ mod saved;
 mod seniority;
 mod source;
 mod store;
+#[cfg(test)]
+mod tests;
 
 pub use known_sources::{KnownSources, MAX_REPORTS, MAX_SAMPLES};
 pub use limit::{Counts, PreferringLimit};

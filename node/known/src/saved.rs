@@ -120,7 +120,7 @@ impl Save {
 }
 
 /// Returns the checksum of a part. Each step is a bijection, so a change within one word always changes it.
-fn checksum(earlier: u64, records: &[u8]) -> u64 {
+pub(crate) fn checksum(earlier: u64, records: &[u8]) -> u64 {
     let (words, rest) = records.as_chunks::<8>();
     let words = words.iter().map(|word| u64::from_le_bytes(*word));
     let words = words.chain(rest.iter().map(|byte| u64::from(*byte)));
