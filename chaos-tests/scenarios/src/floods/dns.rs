@@ -126,8 +126,10 @@ fn query(plan: &Plan, directory: &Path, length: Duration) -> Result<(f64, f64)> 
             seconds = length.as_secs(),
             rate = CLIENTS_RATE / f64::from(CLIENTS),
         );
-        let mut dnsperf = site.namespace.command("dnsperf");
+        // dnsperf spins between its queries. At the lab's priority it would starve the fleet and the flood.
+        let mut dnsperf = site.namespace.command("chrt");
         dnsperf
+            .args(["--idle", "0", "dnsperf"])
             .args(options.split(' '))
             .arg("-d")
             .arg(directory.join("queries"));

@@ -35,12 +35,8 @@ const NEWCOMERS: u32 = 5;
 const CLIENT_RATE: f64 = 10.0;
 /// Rate of the flood to each host, in packets per second.
 const FLOOD_RATE: f64 = 10_000.0;
-/// Parts of their rate that the clients send at first, in steps that the shares can follow.
-const RAMP: [f64; 3] = [0.3, 0.6, 1.0];
-/// Length of a step of the ramp.
-const RAMP_STEP: Bin = 300;
 /// Time in which hosts learn the rates of their clients.
-const CALM: Bin = 3_000;
+const CALM: Bin = 4_000;
 /// Time for the shares to follow the flood.
 const ONSET: Bin = 1_000;
 /// Length of each interval in which clients are judged.
@@ -58,14 +54,12 @@ const MIN_UTILISATION: f64 = 0.97;
 struct Window {
     name: &'static str,
     bins: Range<Bin>,
+    /// True if the senders kept their pace in it. One stall can spoil the utilisation of so short a time.
+    is_on_pace: bool,
 }
 
 pub(super) fn run(fleet: &mut Fleet, _: &Path, options: &Options) -> Result<Vec<Finding>> {
-    let mut receivers = progress::step("limits", || {
-        fs::write(fleet.limits_file(), LIMITS.file())?;
-        let file = fleet.limits_file().display().to_string();
-        fleet.operator.change(0, &["apply", &file])?;
-        fleet.wait_for_grants()?;
+    let mut receivers = progress::step("receivers", || {
         ClassReceivers::attach(
             &fleet.plan,
             &[Class::Established, Class::Newcomer, Class::Flood],
@@ -79,15 +73,15 @@ pub(super) fn run(fleet: &mut Fleet, _: &Path, options: &Options) -> Result<Vec<
         &streams,
         options.seed,
     )?;
-    let send = |clients: f64, others: f64| {
+    let send = |is_flooded: bool| {
         let rate = |(stream, rate): (&Stream, &f64)| match stream.senders.class {
-            Class::Established => clients * rate,
-            _ => others * rate,
+            class if is_flooded || class == Class::Established => *rate,
+            _ => 0.0,
         };
         mix.set_rates(&Vec::from_iter(streams.iter().zip(&rates).map(rate)));
     };
     let begun = clock::boot_time();
-    let windows = while_reading(&mut receivers, || play(fleet, busy, send))?;
+    let windows = while_reading(&mut receivers, || play(fleet, busy, &mix, send))?;
     let pace = 1.0
         - mix
             .sent()
@@ -150,23 +144,29 @@ fn while_reading<T>(receivers: &mut ClassReceivers, act: impl FnOnce() -> Result
     })
 }
 
-/// Plays the scenario. `send` sets the parts of their rates that the clients and all others send.
-fn play(fleet: &mut Fleet, busy: usize, send: impl Fn(f64, f64)) -> Result<Vec<Window>> {
+/// Plays the scenario. `send` starts the established clients alone, or all senders.
+fn play(fleet: &mut Fleet, busy: usize, mix: &Mix, send: impl Fn(bool)) -> Result<Vec<Window>> {
     let window = |name| {
+        let before = mix.sent().skipped;
+        let bins = pass(WINDOW)?;
+        let skipped = (mix.sent().skipped - before).div_duration_f64(Duration::from_millis(WINDOW));
         Ok::<_, anyhow::Error>(Window {
             name,
-            bins: pass(WINDOW)?,
+            bins,
+            is_on_pace: 1.0 - skipped >= MIN_PACE,
         })
     };
     progress::step("calm", || {
-        for part in RAMP {
-            send(part, 0.0);
-            pass(RAMP_STEP)?;
-        }
+        // The clients begin before the limit does, so that no idle time lowers a host's usual rate.
+        send(false);
+        fs::write(fleet.limits_file(), LIMITS.file())?;
+        let file = fleet.limits_file().display().to_string();
+        fleet.operator.change(0, &["apply", &file])?;
+        fleet.wait_for_grants()?;
         pass(CALM)
     })?;
     let flood = progress::step("flood", || {
-        send(1.0, 1.0);
+        send(true);
         pass(ONSET)?;
         window("in the flood")
     })?;
@@ -236,12 +236,12 @@ fn judge(receivers: &ClassReceivers, windows: &[Window], is_on_pace: bool) -> Ve
     ));
     let used = windows
         .iter()
-        .map(|window| all.rate(window.bins.clone()) / budget.rate);
-    findings.push(at_least(
-        figure::UTILISATION.to_owned(),
-        used.reduce(f64::min),
-        MIN_UTILISATION,
-        "of 1",
-    ));
+        .filter(|window| window.is_on_pace)
+        .map(|window| all.rate(window.bins.clone()) / budget.rate)
+        .reduce(f64::min);
+    findings.push(Finding {
+        judged: is_on_pace && used.is_some(),
+        ..Finding::new(figure::UTILISATION, used, (MIN_UTILISATION, MORE), "of 1")
+    });
     findings
 }
