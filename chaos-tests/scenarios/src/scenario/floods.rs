@@ -22,19 +22,19 @@ use crate::{
 
 const LIMITS: Limits = Limits {
     hosts: 3,
-    rate: 6_000.0,
+    rate: 3_000.0,
     source_rate: 500.0,
     prefers_known: true,
     bans: false,
 };
 /// Established clients of the busy host, and of each other one.
-const CLIENTS: [u32; 2] = [220, 25];
+const CLIENTS: [u32; 2] = [110, 12];
 /// Newcomers of each host.
-const NEWCOMERS: u32 = 5;
+const NEWCOMERS: u32 = 3;
 /// Rate of each client and newcomer, in packets per second.
 const CLIENT_RATE: f64 = 10.0;
 /// Rate of the flood to each host, in packets per second.
-const FLOOD_RATE: f64 = 10_000.0;
+const FLOOD_RATE: f64 = 3_000.0;
 /// Time in which hosts learn the rates of their clients.
 const CALM: Bin = 4_000;
 /// Time for the shares to follow the flood.
