@@ -16,7 +16,9 @@ mod status;
 pub(crate) use ban::Ban;
 pub(crate) use basic::{Key, Node, UNKNOWN, is_block};
 pub(crate) use changes::{Applied, Change, Entry};
-pub(crate) use explained::{Dropped, Explained, ExplainedExperiment, ExplainedLimit, PastMinute};
+pub(crate) use explained::{
+    Dropped, Explained, ExplainedExperiment, ExplainedLimit, KnownSource, PastMinute,
+};
 pub(crate) use fleet::{Author, Confirmed, Drained, History, Removed, Version, Voters};
 pub(crate) use limits::{HeavySource, Limit, Limits, Top};
 pub(crate) use lists::ListProblems;

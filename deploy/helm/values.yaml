@@ -51,7 +51,7 @@ node:
   resources:
     # The daemon uses far less CPU, but this is also its weight on a busy host, where late ticks cost budget and requests.
     requests: { cpu: 250m, memory: 64Mi }
-    # The kernel charges BPF maps to the pod: about 40 MiB, and 2 MiB for each CPU that the host can have. An upgrade
+    # The kernel charges BPF maps to the pod: about 60 MiB, and 2 MiB for each CPU that the host can have. An upgrade
     # may hold them twice. With too little the daemon says what it needs, and ends.
     limits: { memory: 512Mi }
 

@@ -427,6 +427,23 @@ tests:
               description: "CPUs raced for it and the tries ran out, so that packets were dropped for which there was room. Less is admitted, never more."
               runbook: "docs/runbook.md#a-bucket-is-contended"
 
+  - name: "WeirKnownSourcesSuspended: known sources exceed a share for longer than a moment"
+    interval: 10s
+    input_series:
+      - { series: 'weir_limit_known_sources{limit="dns",state="suspended",fleet="eu",instance="a"}', values: "0x5 40x3 0x5 40x30" }
+      - { series: 'weir_limit_known_sources{limit="dns",state="established",fleet="eu",instance="b"}', values: "900x60" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirKnownSourcesSuspended, exp_alerts: [] }
+      - { eval_time: 3m30s, alertname: WeirKnownSourcesSuspended, exp_alerts: [] }
+      - eval_time: 3m40s
+        alertname: WeirKnownSourcesSuspended
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, instance: a, limit: dns }
+            exp_annotations:
+              summary: "eu: 40 known sources of dns are suspended on a"
+              description: "Known sources alone fill this host's share, so the youngest have lost their protection. The budget is too small for the clients, or a flood's sources became known before it began."
+              runbook: "docs/runbook.md#known-sources-are-suspended"
+
   - name: "WeirTableFills: a flood of new sources"
     interval: 10s
     input_series:

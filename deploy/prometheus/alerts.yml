@@ -129,6 +129,14 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}a bucket of {{ $labels.limit }} is hotter than the CPUs of {{ $labels.instance }} can share"
           description: "CPUs raced for it and the tries ran out, so that packets were dropped for which there was room. Less is admitted, never more."
           runbook: "docs/runbook.md#a-bucket-is-contended"
+      - alert: WeirKnownSourcesSuspended
+        expr: max by (fleet, instance, limit) (weir_limit_known_sources{state="suspended"}) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $value }} known sources of {{ $labels.limit }} are suspended on {{ $labels.instance }}"
+          description: "Known sources alone fill this host's share, so the youngest have lost their protection. The budget is too small for the clients, or a flood's sources became known before it began."
+          runbook: "docs/runbook.md#known-sources-are-suspended"
       - alert: WeirTableFills
         expr: max by (fleet, instance) (weir_table_load_ratio) > 0.5
         for: 1m

@@ -7,7 +7,7 @@ mod latest;
 
 use std::{
     fs::{self, File},
-    io::{self, Write as _},
+    io::{self, Seek as _, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
     process,
@@ -43,8 +43,20 @@ pub fn replace_with(
     bytes: &[u8],
     prepare: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
+    replace_by(path, |mut file| {
+        prepare(file)?;
+        file.write_all(bytes)
+    })
+}
+
+/// Like [`replace`], for content that `fill` writes in parts.
+///
+/// # Errors
+///
+/// The error of the file system or of `fill`.
+pub fn replace_by(path: &Path, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
     let aside = path.with_added_extension(format!("{}.next", process::id()));
-    write(&aside, PRIVATE, bytes, prepare)
+    write(&aside, PRIVATE, fill)
         .and_then(|()| put_in_place(&aside, path))
         .inspect_err(|_| drop(fs::remove_file(&aside)))
 }
@@ -89,7 +101,7 @@ pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// The error of the file system.
 pub fn write_aside(aside: &Path, bytes: &[u8]) -> io::Result<()> {
-    write(aside, ORDINARY, bytes, |_| Ok(()))
+    write(aside, ORDINARY, |mut file| file.write_all(bytes))
 }
 
 /// The second half of [`replace`]: gives the file of [`write_aside`] its name, in the same directory.
@@ -107,18 +119,13 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-fn write(
-    path: &Path,
-    mode: u32,
-    bytes: &[u8],
-    prepare: impl FnOnce(&File) -> io::Result<()>,
-) -> io::Result<()> {
+fn write(path: &Path, mode: u32, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false);
     let mut file = options.mode(mode).open(path)?;
-    prepare(&file)?;
-    file.write_all(bytes)?;
-    file.set_len(bytes.len() as u64)?;
+    fill(&file)?;
+    let length = file.stream_position()?;
+    file.set_len(length)?;
     file.sync_all()
 }
 

@@ -2,6 +2,7 @@
 
 mod advice;
 mod bans;
+mod known;
 mod unjudged;
 
 use std::{fmt::Write as _, net::IpAddr, process::ExitCode};
@@ -249,6 +250,7 @@ fn verdict(explained: &Explained) -> Vec<String> {
     let arms = explained.experiments.iter().map(arm);
     [first, second]
         .into_iter()
+        .chain(known::of(&explained.limits))
         .chain(managed)
         .chain(arms)
         .collect()

@@ -108,6 +108,39 @@ pub(crate) struct ExplainedLimit {
     /// The likely reason why it has never matched a packet on this host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) never_matched: Option<String>,
+    /// The standing of the source; left out unless the limit prefers known sources.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) known: Option<KnownSource>,
+}
+
+/// The standing of the source with a limit that prefers known sources.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct KnownSource {
+    /// The IPv4 address or IPv6 /64.
+    pub(crate) source: String,
+    pub(crate) under_pressure: bool,
+    /// `unknown`, `established`, `newcomer` or `suspended`.
+    pub(crate) state: &'static str,
+    /// `None` for an unknown source, like the age.
+    pub(crate) allowance: Option<f64>,
+    pub(crate) age_ms: Option<u64>,
+}
+
+impl From<v1::KnownSource> for KnownSource {
+    fn from(known: v1::KnownSource) -> Self {
+        Self {
+            state: match known.allowance {
+                None => "unknown",
+                Some(_) if known.is_suspended => "suspended",
+                Some(_) if known.is_newcomer => "newcomer",
+                Some(_) => "established",
+            },
+            under_pressure: known.is_under_pressure,
+            allowance: known.allowance,
+            age_ms: known.allowance.map(|_| known.age_ms),
+            source: known.source,
+        }
+    }
 }
 
 impl ExplainedLimit {
@@ -229,6 +262,7 @@ impl From<v1::ExplainedLimit> for ExplainedLimit {
             offered_by_all: limit.offered_by_all,
             past: limit.past.into_iter().map(Into::into).collect(),
             never_matched: (!limit.never_matched.is_empty()).then_some(limit.never_matched),
+            known: limit.known.map(Into::into),
         }
     }
 }

@@ -26,6 +26,7 @@ use weir_model::{
 
 use super::{
     arms,
+    known::Known,
     lists::Lists,
     observation::Observation,
     state_file::{LocalTrial, StateFile},
@@ -256,20 +257,30 @@ impl Enforcement {
         self.limits.retry_unleased_share(&mut self.host);
         let LocalHost {
             observation,
+            known,
             dataplane,
             ..
         } = &mut self.host;
         let policy = self.limits.policy().map(|active| &active.policy);
         if let Some(dataplane) = dataplane {
-            observation.tick(dataplane, policy, weir_loader::now());
+            let samples = observation.tick(dataplane, policy, weir_loader::now());
+            if let Some(policy) = policy {
+                known.tick(&samples, policy, dataplane);
+            }
         }
     }
 
-    /// Stops the sampling of packets, since nobody will process them.
+    /// Stops the sampling of packets, since nobody will process them, and saves what was learned from them.
     pub fn stop_sampling(&mut self) {
         if let Some(dataplane) = &mut self.host.dataplane {
             self.host.observation.stop(dataplane);
         }
+        self.host.known.stop();
+    }
+
+    /// Returns the sources that limits with `prefer` know.
+    pub(super) const fn known(&self) -> &Known {
+        &self.host.known
     }
 
     /// Returns the results of packet sampling.
@@ -295,6 +306,7 @@ impl Enforcement {
             state_file,
             rates,
             observation,
+            known,
             ..
         } = &mut self.host;
         let policy = self.limits.policy().map(|active| &active.policy);
@@ -303,6 +315,9 @@ impl Enforcement {
             rates.read(policy, &hot, now, count)
         });
         let mut report = self.limits.report(now, &counters.unwrap_or_default())?;
+        for row in &mut report.limits {
+            row.usual = known.sources().usual(row.limit);
+        }
         report.lists = state_file.lists.report().to_vec();
         if let Some(policy) = policy {
             let offered = |id| rates.of(id).offered;

@@ -151,6 +151,7 @@ impl View<'_> {
             } else {
                 Vec::new()
             },
+            known: self.enforcement.known().explain(limit.id, source, now),
             exempt,
             never_matched: String::new(),
         }

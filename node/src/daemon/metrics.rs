@@ -17,7 +17,7 @@ use weir_proto::admin::v1;
 
 use super::{
     bans::BanMetrics, coordination::LeaderView, experiment_metrics, gateway_metrics,
-    offenders::OffenderCounts, outages::OutageCounts, view::View,
+    known::KnownMetrics, offenders::OffenderCounts, outages::OutageCounts, view::View,
 };
 use crate::attachment::Attachments;
 
@@ -84,6 +84,7 @@ pub(super) struct Snapshot {
     experiments: Vec<(Record, Option<Report>)>,
     offenders: OffenderCounts,
     bans: BanMetrics,
+    known: KnownMetrics,
 }
 
 impl Snapshot {
@@ -127,6 +128,7 @@ impl Snapshot {
             experiments,
             offenders: view.bans.offenders().counts(weir_loader::now()),
             bans: view.bans.metrics(),
+            known: enforcement.known().metrics(),
         }
     }
 
@@ -135,6 +137,7 @@ impl Snapshot {
         let mut text = Exposition::with_units();
         if let Some(counters) = &self.counters {
             self.packets(counters, &mut text);
+            self.known.write(&self.policy, counters, &mut text);
         }
         if let Some(key_table) = self.key_table {
             Self::table(key_table, &mut text);

@@ -14,6 +14,7 @@ mod explain;
 mod gateway_metrics;
 mod history;
 mod hot;
+mod known;
 mod lists;
 mod membership;
 mod metrics;

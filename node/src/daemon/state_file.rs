@@ -184,6 +184,11 @@ impl StateFile {
         Ok(state_file)
     }
 
+    /// Returns the state directory.
+    pub(super) fn directory(&self) -> &Path {
+        self.path.parent().expect("the path ends in a file's name")
+    }
+
     /// Returns true if this node was in the roster when it was last read, since the last boot.
     pub fn is_member(&self) -> bool {
         self.state.is_member

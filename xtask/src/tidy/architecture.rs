@@ -26,7 +26,7 @@ weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
 weir-gate: weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-known: weir-bucket weir-model
-weir-node: weir-abi weir-coord weir-coord-core weir-durable weir-experiment weir-known weir-loader weir-model weir-proto weir-tls
+weir-node: weir-abi weir-bucket weir-coord weir-coord-core weir-durable weir-experiment weir-known weir-loader weir-model weir-proto weir-tls
 weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
 weir-reference:
 weir-chaos-arguments:

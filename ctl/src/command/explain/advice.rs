@@ -1,5 +1,6 @@
 //! Changes that would let a source pass.
 
+use super::known;
 use crate::{
     number::{about, short},
     view::{Explained, ExplainedLimit, is_block},
@@ -17,7 +18,12 @@ pub(super) fn of(explained: &Explained) -> Vec<String> {
             limit.name, dropped.destination, short(limit.rate), limit.unit
         )
     });
-    dropping.map(line).chain(by_destination).collect()
+    let lines = dropping.flat_map(|limit| {
+        let standing = limit.known.as_ref().filter(|known| known.under_pressure);
+        let standing = standing.map(|standing| known::advice(limit, standing));
+        standing.into_iter().chain([line(limit)])
+    });
+    lines.chain(by_destination).collect()
 }
 
 fn line(limit: &ExplainedLimit) -> String {

@@ -14,7 +14,9 @@ use weir_model::{
 };
 
 use super::trace::PolicyTrace;
-use crate::daemon::{observation::Observation, rates::LocalRates, state_file::StateFile};
+use crate::daemon::{
+    known::Known, observation::Observation, rates::LocalRates, state_file::StateFile,
+};
 
 /// The kernel's maps and the state file, with what the daemon reads from the kernel.
 pub(super) struct LocalHost {
@@ -24,6 +26,7 @@ pub(super) struct LocalHost {
     pub(super) state_file: StateFile,
     pub(super) rates: LocalRates,
     pub(super) observation: Observation,
+    pub(super) known: Known,
     /// The tables of the prepared policy, until something overwrites them.
     prepared: Option<(PolicyDocument, PreparedTables)>,
     /// The saved policy before the latest change.
@@ -46,6 +49,11 @@ impl LocalHost {
     pub(super) fn new(node: NodeId, dataplane: Option<Dataplane>, state_file: StateFile) -> Self {
         Self {
             node,
+            known: Known::new(
+                dataplane.as_ref(),
+                state_file.directory(),
+                weir_loader::now(),
+            ),
             dataplane,
             state_file,
             rates: LocalRates::new(),
@@ -273,6 +281,9 @@ impl Host for LocalHost {
         info!(%version, limits = policy.limits.len(), "policy in force");
         self.rates.set_policy(policy);
         self.observation.set_policy(policy);
+        if let Some(dataplane) = &self.dataplane {
+            self.known.set_policy(policy, dataplane, weir_loader::now());
+        }
         true
     }
 

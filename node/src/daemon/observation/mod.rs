@@ -63,7 +63,8 @@ pub(super) fn key_of(limit: &Limit, source: IpAddr, destination: IpAddr) -> Pref
     }
 }
 
-fn masked(key: Key, address: IpAddr) -> Prefix {
+/// Returns the prefix of an address under a key.
+pub(super) fn masked(key: Key, address: IpAddr) -> Prefix {
     Prefix::containing(address, key.length_for(address))
         .expect("a key is no longer than an address")
 }
@@ -84,17 +85,24 @@ impl Observation {
         }
     }
 
-    /// Processes the samples since the last tick, and adapts the sampling rate.
-    pub(super) fn tick(&mut self, dataplane: &mut Dataplane, policy: Option<&Policy>, now: Nanos) {
+    /// Processes the samples since the last tick, adapts the sampling rate, and returns the samples.
+    pub(super) fn tick(
+        &mut self,
+        dataplane: &mut Dataplane,
+        policy: Option<&Policy>,
+        now: Nanos,
+    ) -> Vec<Sample> {
         let tidied = dataplane.run_maintenance();
         self.maintenance_failures.note(tidied);
         self.heaviest.rotate_windows(now);
         self.heavy.rotate_windows(now);
-        for sample in dataplane.samples(MAX_SAMPLES) {
-            self.observe(&sample, policy);
+        let samples = dataplane.samples(MAX_SAMPLES);
+        for sample in &samples {
+            self.observe(sample, policy);
         }
         let adapted = self.adapt(dataplane);
         self.sampling_failures.note(adapted);
+        samples
     }
 
     fn adapt(&mut self, dataplane: &mut Dataplane) -> Result<(), DataplaneError> {
