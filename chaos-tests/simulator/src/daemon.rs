@@ -118,6 +118,7 @@ impl World {
         let epoch = host_state.epoch;
         self.note(|| format!("{host}: daemon starts"));
         self.allow_gates(host);
+        self.start_known_sources(host);
         let first = self.rng.up_to_ms(100);
         self.schedule(first, Event::Tick { host, epoch });
         self.send_request(host, Request::Register);
@@ -391,6 +392,7 @@ impl World {
         if tick.is_multiple_of(10) {
             self.save_memory(host);
         }
+        self.tick_known_sources(host);
         let local = self.local(host);
         let is_due = self.drive_limits(host, |limits, _, now| limits.begin_report(now));
         let report = self.hosts[host].report(&self.policies, local);

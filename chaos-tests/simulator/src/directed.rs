@@ -1,6 +1,7 @@
 //! Scripted runs for broken rules that random faults seldom reveal, because several faults must happen in a
 //! certain order. With all rules in place the same runs keep every promise.
 
+mod floods;
 mod gates;
 mod keys;
 
@@ -43,6 +44,10 @@ pub fn scenario(broken: Defect) -> Option<Scenario> {
         Defect::Gate(weir_gate_core::Mutation::OldCopyAccepted) => Some(gates::copy_arrives_late),
         Defect::Gate(weir_gate_core::Mutation::ReachIgnored) => Some(gates::links_stay_cut),
         Defect::Gate(weir_gate_core::Mutation::WaitIgnored) => Some(gates::requests_outwait_owner),
+        Defect::Kernel(KernelFault::HeadroomPrepaid) => Some(floods::large_limit),
+        Defect::Known(weir_known::Mutation::LearnsUnderPressure) => Some(floods::clients_return),
+        Defect::Known(weir_known::Mutation::OldestSuspended) => Some(floods::bots_are_known),
+        Defect::Rule(Mutation::IgnoredUsual) => Some(floods::one_host_has_most_clients),
         _ => None,
     }
 }

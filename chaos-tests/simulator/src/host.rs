@@ -162,6 +162,7 @@ impl Host {
                 offered: counters.offered,
                 admitted: counters.admitted,
                 dropped: counters.offered - counters.admitted,
+                usual: counters.usual,
                 ..LimitReport::default()
             })
             .collect();

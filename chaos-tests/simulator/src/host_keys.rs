@@ -13,6 +13,8 @@ pub struct Counters {
     pub offered: u64,
     /// Tokens that were admitted.
     pub admitted: u64,
+    /// Average admitted rate while the limit was calm, if it prefers known sources.
+    pub usual: u64,
     /// Fraction of a token that has arrived, and is offered in a later step.
     pub fraction: f64,
     /// Admitted and offered tokens before this tick.

@@ -220,6 +220,7 @@ impl World {
             let now = self.now;
             self.hosts[host].clock = Clock::new(now, shown, drift);
             self.hosts[host].lose_power();
+            self.lose_known_sources(host);
             self.cut_power_of_gates(host, back_after);
             self.note(|| format!("{host}: host reboots"));
         }

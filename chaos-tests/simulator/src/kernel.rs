@@ -7,12 +7,17 @@ use std::{collections::BTreeMap, ptr::NonNull, time::Duration};
 
 use weir_bucket::{
     Entitlement, InstallRequest, InstallStatus, LimitRef, LimitSlot, Operation, SharedMemory,
-    charge, entitlement_at, install, level_at, multiplier,
+    above_headroom, charge, entitlement_at, install, level_at, multiplier, reserve,
 };
 use weir_coord_core::follower::Grant;
 use weir_model::{Amount, LimitId, Nanos};
 
-use crate::{digest::Digest, mutation::KernelFault};
+use crate::{digest::Digest, limit::SCALE, mutation::KernelFault};
+
+/// Units of one packet.
+const PACKET: u64 = 1 << SCALE.fraction_bits;
+/// Maximum number of units that a host prepays.
+const MAX_PREPAID: u64 = 4 * PACKET;
 
 /// A boot clock with drift.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +68,8 @@ impl Clock {
 struct Bucket {
     grant: Grant,
     slot: Box<LimitSlot>,
+    /// Units that were charged ahead, and the start of the grant that they belong to.
+    prepaid: (u64, u64),
 }
 
 impl Bucket {
@@ -71,6 +78,7 @@ impl Bucket {
         let mut bucket = Self {
             grant: Grant::floor(limit, Amount::ZERO),
             slot: Box::default(),
+            prepaid: (0, 0),
         };
         let created = bucket.request(
             InstallRequest {
@@ -133,6 +141,14 @@ impl Bucket {
         // A bucket ahead of its clock is empty.
         let left = if left <= entitlement.burst { left } else { 0 };
         (left, entitlement.burst)
+    }
+
+    /// Charges the bucket, if this part of it has the units.
+    fn charge(&mut self, part: Entitlement, units: u64) -> bool {
+        let memory = self.memory();
+        let level = memory.level();
+        let charged = charge(level, part, units);
+        charged.is_some_and(|charged| memory.exchange_level(level, charged) == level)
     }
 
     /// Fills a part of the burst.
@@ -230,6 +246,40 @@ impl Kernel {
         if let Some(bucket) = self.buckets.get_mut(&grant.limit) {
             bucket.set_left(part, now);
         }
+    }
+
+    /// Returns true if one packet passes a limit that prefers known sources. Only a protected one may use the
+    /// headroom. After it the host prepays for the next packets, as one CPU does.
+    pub fn admit_packet(&mut self, limit: LimitId, is_protected: bool, now: Nanos) -> bool {
+        let Some(bucket) = self.buckets.get_mut(&limit) else {
+            return false;
+        };
+        let memory = bucket.memory();
+        let grant = memory.grant().expect("no other thread installs");
+        let max_reserve = memory.open_reserve(MAX_PREPAID);
+        let whole = memory.shared_part(entitlement_at(&grant, now.0));
+        let is_leased = now.0 < grant.expires_ns;
+        let held = match bucket.prepaid {
+            (units, start) if start == grant.t0_ns && is_leased => units,
+            _ => 0,
+        };
+        if held >= PACKET {
+            bucket.prepaid.0 -= PACKET;
+            return true;
+        }
+        let part = |has_headroom, cost| match has_headroom {
+            true => whole,
+            false => above_headroom(whole, cost),
+        };
+        if !bucket.charge(part(is_protected, PACKET), PACKET) {
+            return false;
+        }
+        let wanted = reserve(grant.burst, max_reserve);
+        let source = part(self.fault == Some(KernelFault::HeadroomPrepaid), 0);
+        if is_leased && wanted >= PACKET && bucket.charge(source, wanted - held) {
+            bucket.prepaid = (wanted, grant.t0_ns);
+        }
+        true
     }
 
     /// Returns how many of `offered` tokens pass at `now`. A token has `1 << fraction_bits` units.

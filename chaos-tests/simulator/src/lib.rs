@@ -8,6 +8,7 @@
 //! - [`oracle`] and [`checks`] are independent of the protocol. They check guarantee 1 at the receiver and the
 //!   invariants in every step; [`figures`] measures guarantees 2 and 3;
 //! - [`gates`] adds gates with request limits, their faults and their oracle;
+//! - [`floods`] sends single packets to a limit that prefers known sources, and checks its guarantees;
 //! - [`mutation`] breaks rules on purpose, and [`mutations`] proves that the oracle finds each;
 //! - [`directed`] has scripted runs for broken rules that random faults seldom reveal;
 //! - [`yardstick`] repeats published experiments;
@@ -25,6 +26,7 @@ pub mod directed;
 pub mod disk;
 pub mod faults;
 pub mod figures;
+pub mod floods;
 mod follower;
 pub mod gates;
 pub mod host;

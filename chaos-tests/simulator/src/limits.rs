@@ -73,6 +73,32 @@ impl Policies {
         Self(documents.collect())
     }
 
+    /// Returns one policy with one limit that prefers known sources. It has the default burst, and floors of 2 %
+    /// in all.
+    #[must_use]
+    pub fn preferring(hosts: usize, rate: u64) -> Self {
+        let floor = Amount {
+            rate: UnitsPerSecond((rate << SCALE.fraction_bits) / 50 / hosts as u64),
+            burst: Units(1 << SCALE.fraction_bits),
+        };
+        let limit = Limit {
+            prefers_known: true,
+            ..limit("known", rate, rate / 10, floor, true)
+        };
+        let policy = Policy {
+            fleet: FleetSettings {
+                max_members: u32::try_from(hosts).unwrap_or(u32::MAX),
+                ..FleetSettings::default()
+            },
+            limits: vec![limit].into(),
+        };
+        Self(vec![PolicyDocument {
+            version: PolicyVersion(1),
+            text: "".into(),
+            policy,
+        }])
+    }
+
     /// Returns the leased limits of a policy, which come first.
     #[must_use]
     pub fn leased(&self, version: PolicyVersion) -> &[Limit] {

@@ -5,6 +5,7 @@ use std::{process::ExitCode, sync::Mutex, thread, time::Instant};
 use anyhow::{Result, bail};
 use clap::{Parser, ValueEnum};
 use weir_sim::{
+    floods::cases::{FloodCase, catalogue, hours, short_histories, slow_repeats},
     load::Pattern,
     mutation::Defect,
     mutations::table,
@@ -14,6 +15,11 @@ use weir_sim::{
     yardstick,
     yardstick::Yardstick,
 };
+
+/// Number of known sources for which a host has room by default.
+const DEFAULT_KNOWN_SOURCES: u32 = 1_000_000;
+/// Largest rate of a limit that is flooded for an hour. Such a run has 360 million packets.
+const MAX_RATE_FOR_HOURS: u64 = 1_000;
 
 /// Faults to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -69,6 +75,9 @@ struct Sim {
     /// Repeat published experiments, and print both results
     #[arg(long)]
     yardsticks: bool,
+    /// Flood a limit of this many packets/s that prefers known sources, and print what each class of sender keeps
+    #[arg(long, value_name = "RATE", num_args = 0..=1, default_missing_value = "1000", value_parser = clap::value_parser!(u64).range(200..=100_000))]
+    floods: Option<u64>,
     /// Print a hash of all installed grants and admitted tokens. Builds that make the same decisions print
     /// the same hash
     #[arg(long)]
@@ -99,6 +108,9 @@ impl Sim {
         }
         if self.yardsticks {
             return self.measure();
+        }
+        if let Some(rate) = self.floods {
+            return self.flood(rate);
         }
         if self.by_zookeeper {
             eprintln!("note: --by-zookeeper has no effect, since terms commit by votes");
@@ -190,6 +202,67 @@ impl Sim {
             println!("{}", serde_json::json!({ "yardsticks": yardsticks }));
         }
         Ok(yardsticks.iter().all(|yardstick| yardstick.is_kept))
+    }
+
+    /// Plays each flood, and prints a table.
+    fn flood(&self, rate: u64) -> Result<bool> {
+        let broken = self.broken()?;
+        let base = |rate| FloodCase::new(rate, DEFAULT_KNOWN_SOURCES, 600, 60);
+        let mut cases = catalogue(&base(rate));
+        cases.push(slow_repeats(&base(rate)));
+        cases.extend(hours(&base(rate.min(MAX_RATE_FOR_HOURS))));
+        cases.extend(short_histories(DEFAULT_KNOWN_SOURCES));
+        let show = |name: &str,
+                    rate: &str,
+                    [clients, lowest, newcomers, after, used]: [&str; 5]| {
+            eprintln!(
+                "{name:<60} {rate:>6} {clients:>9} {lowest:>8} {newcomers:>11} {after:>17} {used:>6}"
+            );
+        };
+        show(
+            "flood",
+            "R",
+            [
+                "clients %",
+                "lowest %",
+                "newcomers %",
+                "protected after s",
+                "use %",
+            ],
+        );
+        let mut rows = Vec::new();
+        let mut is_kept = true;
+        for (name, case) in cases {
+            let world = case.play(self.seed, broken);
+            if let Some(violation) = &world.oracle.violation {
+                eprintln!("✗ {name}: {violation}");
+                let violation = violation.to_string();
+                rows.push(
+                    serde_json::json!({ "name": name, "rate": case.rate, "violation": violation }),
+                );
+                is_kept = false;
+                continue;
+            }
+            let figures = world.flood_figures().expect("the run has a flood");
+            let cells = [
+                figures.clients_percent,
+                figures.clients_lowest_percent,
+                figures.newcomers_percent,
+                figures.protected_after_seconds,
+                Some(figures.use_percent),
+            ];
+            let cells = cells.map(|cell| cell.map_or("-".into(), |cell| format!("{cell:.1}")));
+            show(
+                name,
+                &case.rate.to_string(),
+                cells.each_ref().map(String::as_str),
+            );
+            rows.push(serde_json::json!({ "name": name, "rate": case.rate, "figures": figures }));
+        }
+        if self.json {
+            println!("{}", serde_json::json!({ "floods": rows }));
+        }
+        Ok(is_kept)
     }
 
     /// Breaks every rule in turn until a seed finds it.

@@ -9,6 +9,8 @@ pub enum Defect {
     Rule(Mutation),
     /// A rule of gates.
     Gate(weir_gate_core::Mutation),
+    /// A rule about known sources.
+    Known(weir_known::Mutation),
     /// A property of the kernel's buckets.
     Kernel(KernelFault),
     /// Daemons trust their clocks, and do not check the speed.
@@ -22,15 +24,22 @@ pub enum KernelFault {
     BurstOutlivesLease,
     /// Each grant fills the bucket, so each renewal gives a new burst.
     GrantRefills,
+    /// CPUs prepay from the headroom, so any packet spends tokens that are kept for known sources.
+    HeadroomPrepaid,
 }
 
 impl Defect {
     /// Returns everything that can be broken.
     #[must_use]
     pub fn all() -> Vec<Self> {
-        let kernel = [KernelFault::BurstOutlivesLease, KernelFault::GrantRefills];
+        let kernel = [
+            KernelFault::BurstOutlivesLease,
+            KernelFault::GrantRefills,
+            KernelFault::HeadroomPrepaid,
+        ];
         let rules = Mutation::ALL.into_iter().map(Self::Rule);
         let rules = rules.chain(weir_gate_core::Mutation::ALL.map(Self::Gate));
+        let rules = rules.chain(weir_known::Mutation::ALL.map(Self::Known));
         let others = kernel.map(Self::Kernel).into_iter();
         rules.chain(others.chain([Self::UnwatchedClock])).collect()
     }
@@ -41,6 +50,7 @@ impl Defect {
         match self {
             Self::Rule(mutation) => format!("{mutation:?}"),
             Self::Gate(mutation) => format!("{mutation:?}"),
+            Self::Known(mutation) => format!("{mutation:?}"),
             Self::Kernel(fault) => format!("{fault:?}"),
             Self::UnwatchedClock => format!("{self:?}"),
         }
@@ -52,8 +62,19 @@ impl Defect {
         match self {
             Self::Rule(mutation) => mutation.concerns_gates(),
             Self::Gate(_) => true,
-            Self::Kernel(_) | Self::UnwatchedClock => false,
+            Self::Known(_) | Self::Kernel(_) | Self::UnwatchedClock => false,
         }
+    }
+
+    /// Returns true if only runs with floods can reveal it.
+    #[must_use]
+    pub const fn needs_floods(self) -> bool {
+        matches!(
+            self,
+            Self::Known(_)
+                | Self::Kernel(KernelFault::HeadroomPrepaid)
+                | Self::Rule(Mutation::IgnoredUsual)
+        )
     }
 
     /// Returns the protocol rules that stay in force.

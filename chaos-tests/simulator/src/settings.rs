@@ -44,6 +44,8 @@ pub struct Settings {
     pub slow: bool,
     /// True to add an elastic limit and keyed limits.
     pub keys: bool,
+    /// Replaces all limits with one of this rate that prefers known sources.
+    pub preferring_rate: Option<u64>,
     /// Number of hosts with a gate.
     pub gates: usize,
     /// Number of hosts for which keyed limits have no room.
@@ -70,6 +72,7 @@ impl Settings {
             broken: None,
             slow: false,
             keys: false,
+            preferring_rate: None,
             gates: 0,
             spares: 0,
             has_room_later: false,

@@ -15,6 +15,7 @@ use weir_model::{
 
 use crate::{
     faults::{CHECKED_TICKS, Faults, RARITIES},
+    floods::Floods,
     gates::state::{GateEvent, Gates},
     host::{Host, Work},
     kernel::Clock,
@@ -181,6 +182,8 @@ pub struct World {
     pub loads: Vec<Load>,
     /// Traffic of single keys.
     pub sources: Vec<Source>,
+    /// Single packets, which replace the loads in a run with a flood.
+    pub(crate) floods: Option<Box<Floods>>,
     /// Gates.
     pub gates: Gates,
     /// Oracle.
@@ -198,13 +201,16 @@ impl World {
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         let mut rng = Rng::new(settings.seed);
-        let policies = Policies::new(
-            settings.nodes,
-            settings.slow,
-            settings.keys,
-            settings.spares,
-            settings.has_room_later,
-        );
+        let policies = match settings.preferring_rate {
+            Some(rate) => Policies::preferring(settings.nodes, rate),
+            None => Policies::new(
+                settings.nodes,
+                settings.slow,
+                settings.keys,
+                settings.spares,
+                settings.has_room_later,
+            ),
+        };
         let sources = sources(&policies.of(PolicyVersion(1)).limits);
         let mut policy = policies.of(PolicyVersion(1)).clone();
         policy.limits = policies.leased(PolicyVersion(1)).to_vec().into();
@@ -257,6 +263,7 @@ impl World {
             activates_at_once,
             policies,
             sources,
+            floods: None,
             loads,
             hosts,
             log: VecDeque::new(),
@@ -305,6 +312,7 @@ impl World {
         while self.oracle.violation.is_none() {
             match self.queue.pop() {
                 Some(Reverse(next)) if next.at <= end => {
+                    self.deliver_packets(next.at);
                     self.now = next.at;
                     self.events += 1;
                     self.handle_event(next.event);
@@ -315,6 +323,9 @@ impl World {
                 }
                 None => break,
             }
+        }
+        if self.oracle.violation.is_none() {
+            self.deliver_packets(self.now.max(end));
         }
         self.now = self.now.max(end);
     }
@@ -507,7 +518,9 @@ impl World {
             }
         }
         self.advance_stops();
-        self.offer();
+        if self.floods.is_none() {
+            self.offer();
+        }
         self.offer_keys(step / steps_per_tick);
         self.step_gates(step.is_multiple_of(steps_per_tick));
         self.check_step();

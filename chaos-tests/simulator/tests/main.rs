@@ -2,6 +2,7 @@
 
 mod busy_leader;
 mod calm;
+mod floods;
 mod gates;
 mod keys;
 mod recovery;

@@ -359,7 +359,8 @@ fn a_very_slow_limit_does_not_starve() {
 /// Each scripted run has no violation with all rules, and one without its rule.
 #[test]
 fn directed_runs_find_each_broken_rule() {
-    for broken in Defect::all() {
+    // The tests of floods play theirs with fewer seeds, since they send single packets.
+    for broken in Defect::all().into_iter().filter(|one| !one.needs_floods()) {
         if let Some(scenario) = weir_sim::directed::scenario(broken) {
             assert_rule_is_needed(broken, 30, scenario);
         }

@@ -104,7 +104,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 45] = [
         Self::GrowBeforeShrink,
         Self::ReuseBeforeWait,
         Self::TrustSession,
@@ -149,6 +149,7 @@ impl Mutation {
         Self::TableUnread,
         Self::ForgetBeforeWait,
         Self::ForgetUnacknowledged,
+        Self::IgnoredUsual,
     ];
 
     /// Returns true if the rule concerns the partition table, and so needs gates.
