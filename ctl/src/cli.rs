@@ -178,7 +178,9 @@ pub(crate) enum Command {
         after_help = "Examples:\n  weir limits --json | jq '.limits[].admitted'\n  \
                       weir limits --top 3                with the heaviest sources\n\n\
                       Sources are those of the answering node, estimated from sampled \
-                      packets of the last 10 to 20 seconds. Of more than 256 limits with \
+                      packets of the last 10 to 20 seconds. A network (/24, /16, /48, /32) is \
+                      listed if no longer prefix explains its traffic. A flood from random \
+                      sources appears as \"(unlisted)\". Of more than 256 limits with \
                       traffic, only those with the most are tracked."
     )]
     Limits(Limits),
@@ -392,7 +394,7 @@ pub(crate) struct Rollback {
 
 #[derive(Args, Debug)]
 pub(crate) struct Limits {
-    /// Show the N heaviest sources of each limit on the answering node.
+    /// Show the N heaviest sources of each limit on the answering node, heavy networks, and the unlisted rest.
     #[arg(
         long,
         value_name = "N",

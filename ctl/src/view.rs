@@ -20,7 +20,7 @@ pub(crate) use explained::{
     Dropped, Explained, ExplainedExperiment, ExplainedLimit, KnownSource, PastMinute,
 };
 pub(crate) use fleet::{Author, Confirmed, Drained, History, Removed, Version, Voters};
-pub(crate) use limits::{HeavySource, Limit, Limits, Top};
+pub(crate) use limits::{Breakdown, HeavySource, Limit, Limits, Top};
 pub(crate) use lists::ListProblems;
 pub(crate) use nodes::{NodeLimit, NodeLimits, Nodes};
 pub(crate) use overview::{LimitState, Overview, Source};

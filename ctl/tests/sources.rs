@@ -121,10 +121,96 @@ fn json_contains_the_sources_of_each_limit() {
     assert_eq!(limits["limits"][1]["top"], json!([]));
     assert_eq!(limits["limits"][3]["top"][0]["leased"], 120.0);
     assert_eq!(limits["limits"][2]["top_left_out"], true);
+    let unlisted = limits["limits"][0].get("top_unlisted");
+    assert_eq!(unlisted, None, "an older daemon does not report it");
     let without = json_of(&daemon, &["limits"]);
     assert_eq!(daemon.look(|replies| replies.asked_top), 0);
     assert_eq!(without["limits"][0].get("top"), None);
     assert_eq!(without.get("top_of"), None);
+}
+
+/// A limit of which 10,000 packets/s arrive at the answering node.
+fn with_breakdown(
+    top: Vec<v1::HeavySource>,
+    networks: Vec<v1::HeavySource>,
+    unlisted: v1::HeavySource,
+) -> Daemon {
+    let daemon = Daemon::start();
+    daemon.reply(|replies| {
+        let row = &mut replies.limits.limits[0];
+        row.top = top;
+        row.top_networks = networks;
+        row.top_unlisted = Some(unlisted);
+        row.top_offered = 10_000.0;
+    });
+    daemon
+}
+
+/// Returns the table of `weir limits --top`.
+fn table_of(daemon: &Daemon) -> String {
+    let said = output_of(daemon, &["limits", "--top"], 0);
+    said.split_once("\n\n").unwrap().1.to_owned()
+}
+
+#[test]
+fn a_flood_from_random_sources_comes_before_the_heaviest_client() {
+    let top = vec![
+        source("198.51.100.7/32", 200.0, 180.0, 0.0),
+        source("3.190.116.52/32", 40.0, 1.0, 39.0),
+    ];
+    let daemon = with_breakdown(top, Vec::new(), source("", 9_799.0, 8_780.0, 39.0));
+    assert_eq!(
+        table_of(&daemon),
+        "\
+LIMIT                    PROMISE  MODE      RATE  OFFERED  ADMITTED  DROPPED  UNIT       BURST  NODES
+flood                    strict   enforce  30.0k    90.0k     29.7k    60.3k  packets/s  3.00k      3
+   98 % (unlisted)                                 ~9.80k             ~8.82k
+    2 % 198.51.100.7/32                              ~200               ~180
+   <1 % 3.190.116.52/32                            ~1..40             ~1..40
+"
+    );
+    let limit = &json_of(&daemon, &["limits", "--top"])["limits"][0];
+    assert_eq!(limit["top"][0]["source"], "198.51.100.7/32");
+    assert_eq!(limit["top_networks"], json!([]));
+    assert_eq!(
+        limit["top_unlisted"],
+        json!({"offered": 9_799.0, "dropped": 8_780.0, "error": 39.0})
+    );
+    assert_eq!(limit["top_offered"], 10_000.0);
+}
+
+#[test]
+fn a_network_is_followed_by_the_entries_in_it() {
+    let exact = |prefix, offered| source(prefix, offered, 0.0, 0.0);
+    let top = vec![
+        exact("198.51.100.7/32", 1_000.0),
+        exact("198.18.7.1/32", 300.0),
+        exact("198.18.9.1/32", 200.0),
+    ];
+    let networks = vec![
+        exact("198.18.0.0/16", 6_000.0),
+        exact("2001:db8:7::/48", 3_000.0),
+        exact("198.18.7.0/24", 2_000.0),
+    ];
+    let daemon = with_breakdown(top, networks, exact("", 0.0));
+    let table = table_of(&daemon);
+    let names = table
+        .lines()
+        .skip(2)
+        .map(|line| line.split_once('~').unwrap().0.trim_end());
+    assert_eq!(
+        Vec::from_iter(names),
+        [
+            "   60 % 198.18.0.0/16",
+            "   20 %   198.18.7.0/24",
+            "    3 %     198.18.7.1/32",
+            "    2 %   198.18.9.1/32",
+            "   30 % 2001:db8:7::/48",
+            "   10 % 198.51.100.7/32",
+        ]
+    );
+    let limit = &json_of(&daemon, &["limits", "--top"])["limits"][0];
+    assert_eq!(limit["top_networks"][1]["source"], "2001:db8:7::/48");
 }
 
 #[test]

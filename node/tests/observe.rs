@@ -307,6 +307,24 @@ fn the_last_minutes_are_available() {
 }
 
 #[test]
+fn many_small_sources_are_named_by_their_network() {
+    let stage = Stage::new();
+    let senders: Vec<_> = (31..41).map(|number| (stage.sender(number), 1)).collect();
+    send(&senders, 50);
+    let mut row = LimitRow::default();
+    wait_until("all packets were counted", || {
+        row = stage.heaviest();
+        (row.top_offered * row.top_seconds).round() >= 500.0
+    });
+    let [network] = &row.top_networks[..] else {
+        panic!("expected one network in {row:?}");
+    };
+    assert_eq!(network.source, format!("{}/24", stage.source(0)));
+    assert_eq!(network.offered, row.top_offered);
+    assert_eq!(row.top_unlisted.unwrap().offered, 0.0);
+}
+
+#[test]
 fn a_full_ring_buffer_only_loses_samples() {
     const SENT: u32 = 30_000;
     let stage = Stage::new();

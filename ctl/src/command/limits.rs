@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use weir_model::prefix::Prefix;
 use weir_proto::admin::v1;
 
 use super::{ask, gates::Gates, print_json};
@@ -9,7 +10,7 @@ use crate::{
     cli::{self, Cli},
     number::{about, for_each, short},
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{HeavySource, Key, Limit, Limits, Top, is_block},
+    view::{Breakdown, HeavySource, Key, Limit, Limits, Top, is_block},
 };
 
 /// Prints every limit, summed over the fleet, with the heaviest sources if requested.
@@ -116,7 +117,8 @@ fn sources(top: &Top, has_keys: bool) -> Vec<Vec<Cell>> {
     if top.top.is_empty() {
         return note("(none seen)");
     }
-    let source = |source: &HeavySource| {
+    let total = top.breakdown.as_ref().map(|breakdown| breakdown.offered);
+    let row = |(depth, source): (usize, HeavySource)| {
         let HeavySource {
             offered,
             dropped,
@@ -126,14 +128,78 @@ fn sources(top: &Top, has_keys: bool) -> Vec<Vec<Cell>> {
         } = source;
         let numbers = [
             leased.map(short).unwrap_or_default(),
-            about(offered - error, *offered),
+            about(offered - error, offered),
             String::new(),
-            about(*dropped, (dropped + error).min(*offered)),
+            about(dropped, (dropped + error).min(offered)),
         ];
+        let part = total.map(|total| percent(weight(&source) / total));
+        let part = part.map(|part| format!("{part:>5} ")).unwrap_or_default();
+        let name = format!("  {part}{}{}", "  ".repeat(depth), source.source);
         let hot = leased.map(|_| "hot here".to_owned()).unwrap_or_default();
-        let names = [format!("  {}", source.source), hot, String::new()];
+        let names = [name, hot, String::new()];
         let cells = names.into_iter().chain(has_keys.then(String::new));
         cells.chain(numbers).map(Cell::from).collect()
     };
-    top.top.iter().map(source).collect()
+    outline(top).into_iter().map(row).collect()
+}
+
+/// The name of the row for the traffic outside all other rows.
+const UNLISTED: &str = "(unlisted)";
+
+/// Returns the sources, the networks and the unlisted part, heaviest first. Each network is followed by the entries
+/// in it, and each entry has the number of networks around it.
+fn outline(top: &Top) -> Vec<(usize, HeavySource)> {
+    let Some(Breakdown {
+        networks, unlisted, ..
+    }) = &top.breakdown
+    else {
+        return top.top.iter().map(|source| (0, source.clone())).collect();
+    };
+    let mut entries: Vec<HeavySource> = networks.iter().chain(&top.top).cloned().collect();
+    if unlisted.offered > 0.0 {
+        entries.push(HeavySource {
+            source: UNLISTED.to_owned(),
+            offered: unlisted.offered,
+            dropped: unlisted.dropped,
+            error: unlisted.error,
+            leased: None,
+        });
+    }
+    entries.sort_by(|one, other| weight(other).total_cmp(&weight(one)));
+    let prefixes: Vec<Option<Prefix>> = entries.iter().map(|one| one.source.parse().ok()).collect();
+    // The path of an entry has the ranks of the networks around it, widest first, and then its own.
+    let path = |rank: usize| {
+        let is_around = |other: &usize| {
+            let pair = prefixes[*other].zip(prefixes[rank]);
+            pair.is_some_and(|(wider, own)| wider != own && wider.contains(own))
+        };
+        let mut path: Vec<usize> = (0..prefixes.len()).filter(is_around).collect();
+        path.sort_by_key(|other| prefixes[*other].map(Prefix::length));
+        path.push(rank);
+        path
+    };
+    let mut paths: Vec<(Vec<usize>, HeavySource)> =
+        (0..prefixes.len()).map(path).zip(entries).collect();
+    paths.sort_by(|(one, _), (other, _)| one.cmp(other));
+    paths
+        .into_iter()
+        .map(|(path, entry)| (path.len() - 1, entry))
+        .collect()
+}
+
+/// Returns the rate that an entry accounts for. A prefix is blamed only for its lower bound, and the unlisted part
+/// has the rest, so the outermost entries add up to all traffic.
+fn weight(entry: &HeavySource) -> f64 {
+    match entry.source == UNLISTED {
+        true => entry.offered,
+        false => entry.offered - entry.error,
+    }
+}
+
+/// Formats a part of the whole: `97 %`, or `<1 %`.
+fn percent(part: f64) -> String {
+    match part >= 0.005 {
+        true => format!("{:.0} %", 100.0 * part),
+        false => "<1 %".to_owned(),
+    }
 }

@@ -43,6 +43,30 @@ pub(crate) struct Top {
     pub(crate) top_seconds: f64,
     /// True if the limit's sources are not tracked, because others have more traffic.
     pub(crate) top_left_out: bool,
+    /// Absent if the daemon is too old to report it.
+    #[serde(flatten)]
+    pub(crate) breakdown: Option<Breakdown>,
+}
+
+/// The traffic of a limit beside its heaviest sources, in tokens per second.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Breakdown {
+    /// Networks whose traffic no longer prefix explains. Their numbers include the entries that lie in them.
+    #[serde(rename = "top_networks")]
+    pub(crate) networks: Vec<HeavySource>,
+    #[serde(rename = "top_unlisted")]
+    pub(crate) unlisted: Unlisted,
+    /// All traffic of the limit on the answering node.
+    #[serde(rename = "top_offered")]
+    pub(crate) offered: f64,
+}
+
+/// The traffic outside all listed sources and networks, with the bounds of a [`HeavySource`].
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Unlisted {
+    pub(crate) offered: f64,
+    pub(crate) dropped: f64,
+    pub(crate) error: f64,
 }
 
 /// Estimates, in tokens per second.
@@ -100,6 +124,15 @@ impl Limits {
                 top: row.top.into_iter().map(Into::into).collect(),
                 top_seconds: row.top_seconds,
                 top_left_out: row.top_left_out,
+                breakdown: row.top_unlisted.map(|unlisted| Breakdown {
+                    networks: row.top_networks.into_iter().map(Into::into).collect(),
+                    unlisted: Unlisted {
+                        offered: unlisted.offered,
+                        dropped: unlisted.dropped,
+                        error: unlisted.error,
+                    },
+                    offered: row.top_offered,
+                }),
             }),
         }
     }

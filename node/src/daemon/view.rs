@@ -20,6 +20,7 @@ use super::{
     clock::HostClock,
     coordination::{Coordination, LeaderView, MEMBER_REPORT_TIMEOUT},
     enforcement::Enforcement,
+    observation::rates,
     sums::{Sums, is_endless, limit_row, limit_status},
     traffic_history::TrafficHistory,
 };
@@ -484,8 +485,23 @@ impl View<'_> {
     fn with_top(&self, limit: &Limit, row: v1::LimitRow, top: usize) -> v1::LimitRow {
         let now = weir_loader::now();
         let seen = self.enforcement.observation();
+        let breakdown = seen.breakdown(limit.id, top);
+        let span = seen.span(limit.id, now);
+        let networks = breakdown
+            .networks
+            .iter()
+            .map(|one| rates(*one, span).into());
+        let per_second = |tokens: u64| tokens as f64 / span.as_secs_f64();
         v1::LimitRow {
-            top_seconds: seen.span(limit.id, now).as_secs_f64(),
+            top_networks: networks.collect(),
+            top_unlisted: Some(v1::HeavySource {
+                offered: per_second(breakdown.unlisted.offered),
+                dropped: per_second(breakdown.unlisted.dropped),
+                error: per_second(breakdown.unlisted.error),
+                ..v1::HeavySource::default()
+            }),
+            top_offered: per_second(breakdown.offered),
+            top_seconds: span.as_secs_f64(),
             top_left_out: seen.is_left_out(limit.id),
             top: self.heaviest(limit, top, now),
             ..row

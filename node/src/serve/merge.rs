@@ -50,6 +50,9 @@ impl MergeLocal for v1::LimitsReply {
                 row.top = own.top;
                 row.top_seconds = own.top_seconds;
                 row.top_left_out = own.top_left_out;
+                row.top_networks = own.top_networks;
+                row.top_unlisted = own.top_unlisted;
+                row.top_offered = own.top_offered;
             }
         }
         Self {
@@ -134,6 +137,9 @@ mod tests {
                 offered,
                 top: vec![source(top)],
                 top_seconds: offered,
+                top_networks: vec![source(top)],
+                top_unlisted: Some(source(top)),
+                top_offered: offered,
                 ..v1::LimitRow::default()
             }],
             node: None,
@@ -142,6 +148,9 @@ mod tests {
         assert_eq!(seen.limits[0].offered, 300.0);
         assert_eq!(seen.limits[0].top, [source("192.0.2.9/32")]);
         assert_eq!(seen.limits[0].top_seconds, 20.0);
+        assert_eq!(seen.limits[0].top_networks, [source("192.0.2.9/32")]);
+        assert_eq!(seen.limits[0].top_unlisted, Some(source("192.0.2.9/32")));
+        assert_eq!(seen.limits[0].top_offered, 20.0);
     }
 
     #[test]

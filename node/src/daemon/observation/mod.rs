@@ -4,6 +4,7 @@
 
 mod drops;
 mod heavy_keys;
+mod networks;
 mod sampling;
 mod space_saving;
 mod top_sources;
@@ -23,6 +24,7 @@ pub(super) use self::drops::DroppedPacket;
 use self::{
     drops::Drops,
     heavy_keys::HeavyKeyDetector,
+    networks::{Breakdown, TopNetworks},
     sampling::{MAX_SAMPLES, Sampling},
     top_sources::{TopSources, Traffic, WeightedSample},
 };
@@ -33,6 +35,7 @@ pub(super) struct Observation {
     began: Nanos,
     sampling: Sampling,
     heaviest: TopSources,
+    networks: TopNetworks,
     heavy: HeavyKeyDetector,
     drops: Drops,
     sampling_failures: FirstFailureLog,
@@ -76,6 +79,7 @@ impl Observation {
             began: now,
             sampling: Sampling::default(),
             heaviest: TopSources::new(now),
+            networks: TopNetworks::new(now),
             heavy: HeavyKeyDetector::new(now),
             drops: Drops::default(),
             sampling_failures: FirstFailureLog::new("could not sample packets"),
@@ -95,6 +99,7 @@ impl Observation {
         let tidied = dataplane.run_maintenance();
         self.maintenance_failures.note(tidied);
         self.heaviest.rotate_windows(now);
+        self.networks.rotate_windows(now);
         self.heavy.rotate_windows(now);
         let samples = dataplane.samples(MAX_SAMPLES);
         for sample in &samples {
@@ -127,6 +132,7 @@ impl Observation {
             let limit = policy.limit(id);
             limit.is_some_and(|limit| limit.revision == revision)
         });
+        self.networks.set_policy(policy);
         self.heavy.set_policy(policy);
     }
 
@@ -176,6 +182,7 @@ impl Observation {
             };
             if !is_banned {
                 self.heaviest.observe(packet);
+                self.networks.observe(packet);
                 self.heavy.observe(packet, limit, policy);
             }
         }
@@ -191,6 +198,11 @@ impl Observation {
         let span = self.span(limit, now);
         let top = self.heaviest.top(limit, most);
         top.into_iter().map(|one| rates(one, span)).collect()
+    }
+
+    /// Returns the limit's traffic beside its `most` heaviest sources.
+    pub(super) fn breakdown(&self, limit: LimitId, most: usize) -> Breakdown {
+        self.networks.breakdown(&self.heaviest, limit, most)
     }
 
     /// Returns the rates of one source; `None` if the limit's sources are not counted.
@@ -225,7 +237,8 @@ impl Observation {
     }
 }
 
-fn rates(traffic: Traffic, span: Duration) -> Rates {
+/// Converts the traffic of this time to rates.
+pub(super) fn rates(traffic: Traffic, span: Duration) -> Rates {
     let per_second = |tokens: u64| tokens as f64 / span.as_secs_f64();
     Rates {
         source: traffic.source,

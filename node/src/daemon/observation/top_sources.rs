@@ -25,13 +25,15 @@ pub(super) const WINDOW: Duration = Duration::from_secs(10);
 const MIN_RATE_TIME: Duration = Duration::from_secs(1);
 
 /// The counted sources of all limits.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct TopSources {
     limits: BTreeMap<LimitId, LimitSources>,
     /// Traffic in this window of limits whose sources are not counted.
     left_out: BTreeMap<LimitId, u64>,
     /// Length of a window.
     window: Duration,
+    /// Number of counters in each window of a limit.
+    counters: usize,
     /// Beginning of the current window, and of the previous one.
     began: Nanos,
     before_began: Nanos,
@@ -50,6 +52,7 @@ struct Window {
     /// Time of the first observation; `None` if there is none yet.
     first: Option<Nanos>,
     offered: u64,
+    dropped: u64,
 }
 
 /// The traffic of a source.
@@ -88,21 +91,22 @@ pub(super) struct WeightedSample {
 }
 
 impl Window {
-    fn new() -> Self {
+    fn new(counters: usize) -> Self {
         Self {
-            sources: SpaceSaving::new(MAX_SOURCES_PER_LIMIT),
+            sources: SpaceSaving::new(counters),
             first: None,
             offered: 0,
+            dropped: 0,
         }
     }
 }
 
 impl LimitSources {
-    fn new(revision: Revision) -> Self {
+    fn new(revision: Revision, counters: usize) -> Self {
         Self {
             revision,
-            filling: Window::new(),
-            before: Window::new(),
+            filling: Window::new(counters),
+            before: Window::new(counters),
         }
     }
 }
@@ -116,10 +120,20 @@ impl TopSources {
     /// As [`Self::new`], with windows of this length.
     pub(super) fn with_window(now: Nanos, window: Duration) -> Self {
         Self {
+            limits: BTreeMap::new(),
+            left_out: BTreeMap::new(),
             window,
+            counters: MAX_SOURCES_PER_LIMIT,
             began: now,
             before_began: now,
-            ..Self::default()
+        }
+    }
+
+    /// As [`Self::new`], with this number of counters for each limit.
+    pub(super) fn with_counters(now: Nanos, counters: usize) -> Self {
+        Self {
+            counters,
+            ..Self::new(now)
         }
     }
 
@@ -135,14 +149,15 @@ impl TopSources {
         let followed = self
             .limits
             .entry(packet.limit)
-            .or_insert_with(|| LimitSources::new(packet.revision));
+            .or_insert_with(|| LimitSources::new(packet.revision, self.counters));
         if followed.revision != packet.revision {
             // The unit of tokens, or the keys, have changed.
-            *followed = LimitSources::new(packet.revision);
+            *followed = LimitSources::new(packet.revision, self.counters);
         }
         let window = &mut followed.filling;
         window.first = Some(window.first.map_or(packet.at, |first| first.min(packet.at)));
         window.offered += packet.offered;
+        window.dropped += packet.dropped;
         window
             .sources
             .observe(packet.source, packet.offered, packet.dropped);
@@ -158,8 +173,12 @@ impl TopSources {
         self.before_began = if paused { now } else { self.began };
         self.began = now;
         for followed in self.limits.values_mut() {
-            let filled = std::mem::replace(&mut followed.filling, Window::new());
-            followed.before = if paused { Window::new() } else { filled };
+            let filled = std::mem::replace(&mut followed.filling, Window::new(self.counters));
+            followed.before = if paused {
+                Window::new(self.counters)
+            } else {
+                filled
+            };
         }
         self.limits
             .retain(|_, followed| followed.before.offered > 0);
@@ -185,7 +204,7 @@ impl TopSources {
         for limit in chosen {
             self.limits
                 .entry(limit)
-                .or_insert_with(|| LimitSources::new(Revision::default()));
+                .or_insert_with(|| LimitSources::new(Revision::default(), self.counters));
         }
     }
 
@@ -212,6 +231,20 @@ impl TopSources {
             windows.into_iter().find_map(|window| window.first)
         });
         (now - first.unwrap_or(self.before_began)).max(MIN_RATE_TIME)
+    }
+
+    /// Returns the tokens that all sources of the limit offered, and those of them that were dropped.
+    pub(super) fn totals(&self, limit: LimitId) -> (u64, u64) {
+        let Some(LimitSources {
+            before, filling, ..
+        }) = self.limits.get(&limit)
+        else {
+            return (0, 0);
+        };
+        (
+            before.offered + filling.offered,
+            before.dropped + filling.dropped,
+        )
     }
 
     /// Returns up to `most` of the limit's heaviest sources, ordered by the lower bound of their traffic.
