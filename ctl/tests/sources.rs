@@ -381,6 +381,61 @@ for it to pass:
 }
 
 #[test]
+fn explain_shows_the_standing_with_a_limit_that_prefers_known_sources() {
+    let unknown = v1::KnownSource {
+        source: "198.18.0.7/32".to_owned(),
+        is_under_pressure: true,
+        ..v1::KnownSource::default()
+    };
+    let known = |is_newcomer, is_suspended| v1::KnownSource {
+        allowance: Some(32.0),
+        age_ms: 12_000,
+        is_newcomer,
+        is_suspended,
+        ..unknown.clone()
+    };
+    for (standing, state, line, advice) in [
+        (
+            unknown.clone(),
+            "unknown",
+            "is not a known source here",
+            "three packets",
+        ),
+        (
+            known(false, false),
+            "established",
+            "known for 12 s: it is protected up to 32 packets/s",
+            "doubles",
+        ),
+        (
+            known(true, false),
+            "newcomer",
+            "a newcomer for 12 s",
+            "doubles",
+        ),
+        (
+            known(false, true),
+            "suspended",
+            "its allowance of 32 packets/s is suspended",
+            "youngest",
+        ),
+    ] {
+        let daemon = explaining(|reply| {
+            reply.limits[1].traffic = Some(source("198.18.0.7/32", 50.0, 20.0, 0.0));
+            reply.limits[1].known = Some(standing);
+        });
+        let said = output_of(&daemon, &ASK, 0);
+        for expected in ["all is under pressure, and 198.18.0.7/32 ", line, advice] {
+            assert!(said.contains(expected), "no {expected:?} in\n{said}");
+        }
+        let json = output_of(&daemon, &["explain", "198.18.0.7", "--json"], 0);
+        let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+        assert_eq!(json["limits"][1]["known"]["state"], state);
+        assert_eq!(json["limits"][0].get("known"), None);
+    }
+}
+
+#[test]
 fn explain_shows_the_arm_in_each_experiment() {
     let experiment = |name: &str, arm: Option<&str>| v1::ExplainedExperiment {
         name: name.to_owned(),

@@ -11,6 +11,7 @@ mod daemon;
 mod daemon_support;
 mod daemon_upgrade;
 mod interfaces;
+mod known;
 mod observe;
 mod privileges;
 mod registry;

@@ -21,9 +21,9 @@ const BURST: u32 = 200;
 const REFILLED: u32 = 60;
 
 /// A host with limits for each source, and hosts that send to it.
-struct Stage {
-    host: Host,
-    daemon: Daemon,
+pub(crate) struct Stage {
+    pub(crate) host: Host,
+    pub(crate) daemon: Daemon,
 }
 
 impl Stage {
@@ -31,7 +31,7 @@ impl Stage {
         Self::with(LIMITS)
     }
 
-    fn with(document: &str) -> Self {
+    pub(crate) fn with(document: &str) -> Self {
         let host = Host::new();
         let http = format!(
             "[http]\nlisten = \"{}:9100\"\ninsecure = true\n",
@@ -55,18 +55,21 @@ impl Stage {
         stage
     }
 
-    fn ask<T>(&self, question: impl AsyncFnOnce(AdminClient<tonic::transport::Channel>) -> T) -> T {
+    pub(crate) fn ask<T>(
+        &self,
+        question: impl AsyncFnOnce(AdminClient<tonic::transport::Channel>) -> T,
+    ) -> T {
         ask(&self.host, question)
     }
 
     /// Returns the address of a host on the same wire.
-    fn source(&self, number: u32) -> String {
+    pub(crate) fn source(&self, number: u32) -> String {
         let own = self.host.address();
         format!("{}.{number}", own.rsplit_once('.').unwrap().0)
     }
 
     /// Returns a socket of that host.
-    fn sender(&self, number: u32) -> UdpSocket {
+    pub(crate) fn sender(&self, number: u32) -> UdpSocket {
         let show = Command::new("ip")
             .args(["-o", "-4", "address", "show", "to", &self.source(2)])
             .output()
@@ -87,7 +90,7 @@ impl Stage {
         socket
     }
 
-    fn explain(&self, address: &str) -> ExplainReply {
+    pub(crate) fn explain(&self, address: &str) -> ExplainReply {
         let address = address.to_owned();
         self.ask(async |mut client| {
             let reply = client.explain(ExplainRequest { address }).await;
@@ -103,17 +106,17 @@ impl Stage {
         })
     }
 
-    fn metrics(&self) -> Metrics {
+    pub(crate) fn metrics(&self) -> Metrics {
         let response = get(self.host.socket_address(9_100), "/metrics", "");
         Metrics(response.unwrap().body)
     }
 }
 
-struct Metrics(String);
+pub(crate) struct Metrics(String);
 
 impl Metrics {
     /// Returns the sum over all series that begin with this text.
-    fn sum(&self, series: &str) -> f64 {
+    pub(crate) fn sum(&self, series: &str) -> f64 {
         let lines = self.0.lines().filter(|line| line.starts_with(series));
         let values = lines.map(|line| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap());
         let values: Vec<f64> = values.collect();
@@ -123,7 +126,7 @@ impl Metrics {
 }
 
 /// Sends packets of several hosts in turns: in each round, the given number from each.
-fn send(senders: &[(UdpSocket, u32)], rounds: u32) {
+pub(crate) fn send(senders: &[(UdpSocket, u32)], rounds: u32) {
     for _ in 0..rounds {
         for (socket, each_round) in senders {
             for _ in 0..*each_round {
