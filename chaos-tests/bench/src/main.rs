@@ -1,9 +1,9 @@
 //! `weir-bench`: measures the data plane and idle daemons.
 
 mod accuracy;
+mod added;
 mod against;
 mod attached;
-mod bans;
 mod experiment;
 mod features;
 mod flood;
@@ -80,6 +80,9 @@ struct DataPlane {
     /// Measure only what 100,000 bans add to the cost of a packet, beside xdp-filter and nftables
     #[arg(long, conflicts_with_all = ["against", "experiment", "gate", "record"])]
     bans: bool,
+    /// Measure only what `prefer = "known"` adds to the cost of a packet, calm and under pressure
+    #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "gate", "record"])]
+    prefer: bool,
     /// Print one JSON object on standard output; progress goes to standard error
     #[arg(long)]
     json: bool,
@@ -182,8 +185,12 @@ impl DataPlane {
         let form = if self.quick { "--quick " } else { "" };
         let options = format!("{form}--pairs {rounds} --window {}", self.window);
         let open = || Laboratory::open(window, rounds.max(1));
-        if self.bans {
-            print(&bans::Costs::measure(&open()?)?, self.json)?;
+        if self.bans || self.prefer {
+            let feature = match self.bans {
+                true => added::Feature::bans(),
+                false => added::Feature::prefer(&weir_node),
+            };
+            print(&added::Costs::measure(&open()?, &feature)?, self.json)?;
             return Ok(true);
         }
         if let (Some(commit), Some(other)) = (self.against, self.against_node) {

@@ -35,6 +35,8 @@ pub(crate) struct Weir {
     pub keyed: Option<Bucket>,
     /// Allowance of the limit with one bucket for all sources.
     pub aggregate: Option<Bucket>,
+    /// True if that limit prefers known sources.
+    pub prefers_known: bool,
     /// Number of limits for another port of the same destination, which match no packet.
     pub other_rules: usize,
     /// True if both limits name source prefixes, which contain all sources.
@@ -64,6 +66,7 @@ impl Weir {
         name: "weir-no-limits",
         keyed: None,
         aggregate: None,
+        prefers_known: false,
         other_rules: 0,
         source_list: false,
         shadow: false,
@@ -152,6 +155,9 @@ impl Weir {
         }
         if let Some(bucket) = self.aggregate {
             limit("all-sources", PORT, bucket, "");
+            if self.prefers_known {
+                text.push_str("prefer = \"known\"\n");
+            }
         }
         text
     }
