@@ -156,6 +156,29 @@ fn two_preferring_limits_must_not_share_a_packet() {
 }
 
 #[test]
+fn the_number_of_limits_with_prefer_is_bounded() {
+    for (count, errors) in [(1_024, 0), (1_025, 1)] {
+        let limits = (1..=count).map(|port| {
+            format!(
+                "[[limit]]\nname = \"p{port}\"\nproto = \"udp\"\nports = [{port}]\npromise = \"local\"\n\
+                 rate = \"1k packets/s\"\n{PREFER}\n"
+            )
+        });
+        let problems =
+            file::check(&format!("version = 2\n{}", limits.collect::<String>())).problems;
+        let found = problems
+            .iter()
+            .filter(|one| one.severity == Severity::Error);
+        let found = Vec::from_iter(found.map(Problem::to_string));
+        assert_eq!(found.len(), errors, "{found:?}");
+        assert!(
+            found.iter().all(|one| one.contains("at most 1024")),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
 fn a_small_burst_for_each_host_causes_a_warning() {
     for (scope, lines, advice) in [
         (

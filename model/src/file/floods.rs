@@ -19,6 +19,8 @@ use crate::{
 
 /// The burst of one host, in packets, below which its half is too small to absorb ordinary bursts.
 const MIN_PACKETS_OF_HOST: u64 = 20;
+/// Maximum number of limits with `prefer`. The daemon reads the counters and the share of each in every tick.
+const MAX_PREFERRING: usize = 1_024;
 
 /// Reads `prefer`, and returns its position.
 pub(super) fn prefer(value: Value<'_>) -> Option<Value<'_>> {
@@ -120,6 +122,16 @@ pub(super) fn check_burst(limit: &Limit, prefer: &Value<'_>, max_members: u32) {
 pub(super) fn check(limits: &[Limit], positions: &[LimitPositions<'_>], index: &Destinations) {
     if !limits.iter().any(|limit| limit.prefers_known) {
         suggest_prefer(limits, positions, index);
+        return;
+    }
+    let mut keys = positions.iter().filter_map(|limit| limit.prefer.as_ref());
+    if let Some(prefer) = keys.nth(MAX_PREFERRING) {
+        prefer.key_error(
+            Diagnostic::new(format!(
+                "too many limits have `prefer`, expected at most {MAX_PREFERRING}"
+            ))
+            .suggest("keep it on the services that have usual clients"),
+        );
         return;
     }
     let pairs = meeting(limits, index, |one, other| {
