@@ -308,6 +308,17 @@ impl KnownSources {
         found.filter_map(|id| age(&sources[id])).max()
     }
 
+    /// Returns the work of [`Self::known_for`] for a prefix, in visits of one source.
+    #[must_use]
+    pub fn work_of_known_for(&self, prefix: Prefix) -> usize {
+        /// A lookup misses the cache, which a scan does not.
+        const VISITS_PER_LOOKUP: usize = 16;
+        match Address::range_of(prefix) {
+            (_, free_bits) if free_bits > MAX_ENUMERATED_BITS => self.store.sources().positions(),
+            (_, free_bits) => (VISITS_PER_LOOKUP << free_bits) * self.active.len(),
+        }
+    }
+
     /// Begins to save the history, and abandons an unfinished save.
     pub fn begin_save(&mut self) {
         self.save = Some(Save::new(self.active.keys().copied().collect()));

@@ -105,6 +105,8 @@ pub(super) struct Selected {
     pub(super) prefixes: Vec<Prefix>,
     /// The prefixes that come without an origin.
     pub(super) of_all_origins: BTreeSet<Prefix>,
+    /// Those prefixes, and the ones with the origin of bans by `ban_for`.
+    pub(super) of_limits: BTreeSet<Prefix>,
 }
 
 impl Selected {
@@ -113,6 +115,12 @@ impl Selected {
         for (key, origin) in selectors {
             if origin.is_none() {
                 selected.of_all_origins.insert(key);
+            }
+            if origin
+                .as_ref()
+                .is_none_or(|origin| origin == super::LIMIT_ORIGIN)
+            {
+                selected.of_limits.insert(key);
             }
             selected.prefixes.push(key);
             selected.changes.push(Change::Remove { key, origin });

@@ -30,6 +30,8 @@ pub(crate) use store::Store;
 use crate::config::ManagementEntry;
 use saved::SavedFile;
 
+/// The origin under which replies list a ban by `ban_for`.
+pub(crate) const LIMIT_ORIGIN: &str = "(ban_for)";
 /// Time that a reader waits for the first load of the store.
 const FIRST_LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 

@@ -1,6 +1,6 @@
 //! The operators' gRPC service for bans.
 
-use std::{time::Duration, vec};
+use std::{collections::BTreeMap, time::Duration, vec};
 
 use tonic::{Request, Response, Status};
 use tracing::info;
@@ -8,6 +8,7 @@ use weir_coord::zookeeper::{
     Ban,
     table::{Change, Freshness, Outcome, unix_ms},
 };
+use weir_model::{ban::covering, prefix::Prefix};
 use weir_proto::{
     admin::v1::{self, bans_server::BansServer},
     bans::MAX_REQUEST_BYTES,
@@ -61,6 +62,19 @@ impl BansService {
         });
         let failure = messages::failure(&results).or(unenforced);
         (results, failure)
+    }
+
+    /// Returns this host's bans by `ban_for`.
+    async fn limit_bans(&self) -> Vec<(Prefix, v1::Ban)> {
+        let bans = ask(self.request_sender.clone(), DaemonRequest::LimitBans).await;
+        bans.unwrap_or_default()
+    }
+
+    /// Returns those that cover any of these prefixes.
+    async fn limit_bans_covering(&self, prefixes: &[Prefix]) -> Vec<v1::Ban> {
+        let mut bans = BTreeMap::from_iter(self.limit_bans().await);
+        let wider = prefixes.iter().copied().flat_map(covering);
+        wider.filter_map(|prefix| bans.remove(&prefix)).collect()
     }
 }
 
@@ -117,16 +131,23 @@ impl v1::bans_server::Bans for BansService {
             changes,
             prefixes,
             of_all_origins,
+            of_limits,
         } = Selected::new(messages::check_all(bans, messages::check_selector)?);
         let release = |reply_to| DaemonRequest::Release(of_all_origins, reply_to);
         let released = ask(self.request_sender.clone(), release).await;
+        let lift = |reply_to| DaemonRequest::LiftLimitBans(of_limits, reply_to);
+        let lifted = ask(self.request_sender.clone(), lift).await;
+        let local = released.into_iter().chain(lifted).flatten();
         let (results, failure) = self.change(changes).await;
+        let by_limits = self.limit_bans_covering(&prefixes).await;
         let in_force = self.bans.in_force.borrow().clone();
         let now_ms = unix_ms();
         let removed = messages::removed(&results).map(|ban| in_force.describe(ban, now_ms));
+        let mut remaining = in_force.describe_covering(&prefixes, now_ms);
+        remaining.extend(by_limits);
         let reply = v1::UnbanReply {
-            removed: removed.chain(released.unwrap_or_default()).collect(),
-            remaining: in_force.describe_covering(&prefixes, now_ms),
+            removed: removed.chain(local).collect(),
+            remaining,
             failure,
         };
         if let Some(first) = reply.removed.first() {
@@ -145,7 +166,8 @@ impl v1::bans_server::Bans for BansService {
             ));
         }
         let in_force = self.bans.in_force.borrow().clone();
-        let bans = in_force.describe_all(unix_ms());
+        let mut bans = in_force.describe_all(unix_ms());
+        bans.extend(self.limit_bans().await.into_iter().map(|(_, ban)| ban));
         let total = bans.len();
         let mut bans = bans.into_iter();
         let part = |_| {

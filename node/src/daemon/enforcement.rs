@@ -22,13 +22,14 @@ use weir_model::{
     Incarnation, Limit, LimitId, Nanos, NodeId, PolicyDocument, PolicyVersion, Term,
     file::Scope,
     message::{FromNode, ToNode},
+    prefix::Prefix,
 };
 
 use super::{
     arms,
     known::Known,
     lists::Lists,
-    observation::Observation,
+    observation::{Excess, Observation},
     state_file::{LocalTrial, StateFile},
 };
 use crate::judging::PendingTallies;
@@ -268,6 +269,18 @@ impl Enforcement {
                 known.tick(&samples, policy, dataplane);
             }
         }
+    }
+
+    /// Returns the keys that exceed a limit with `ban_for`, once a second. Call it after [`Self::process_samples`].
+    pub(super) fn poll_excesses(&mut self, now: Nanos) -> Option<Vec<Excess>> {
+        let policy = &self.limits.policy()?.policy;
+        let detector = self.host.observation.excesses_mut();
+        detector.poll(policy, self.host.known.sources(), now)
+    }
+
+    /// Lets the excesses of some keys begin anew.
+    pub(super) fn forget_excesses(&mut self, is_selected: impl Fn(Prefix) -> bool) {
+        self.host.observation.excesses_mut().forget(is_selected);
     }
 
     /// Stops the sampling of packets, since nobody will process them, and saves what was learned from them.

@@ -251,6 +251,7 @@ impl Daemon {
         match event {
             DaemonEvent::Tick => {
                 self.tick();
+                self.bans.ban_heavy_sources(&mut self.enforcement);
                 self.bans.step(self.enforcement.dataplane_mut());
                 if self.last_maintenance.elapsed() >= MAINTENANCE_PERIOD {
                     self.last_maintenance = Instant::now();
@@ -473,6 +474,12 @@ impl Daemon {
                 let dataplane = self.enforcement.dataplane_mut();
                 let released = dataplane.map(|maps| self.bans.release_offenders(&prefixes, maps));
                 let _ = reply_to.send(released.unwrap_or_default());
+            }
+            DaemonRequest::LiftLimitBans(prefixes, reply_to) => {
+                let _ = reply_to.send(self.bans.lift_limit_bans(&prefixes, &mut self.enforcement));
+            }
+            DaemonRequest::LimitBans(reply_to) => {
+                let _ = reply_to.send(self.bans.limit_bans());
             }
             DaemonRequest::WithoutBans(reply_to) => {
                 let live = self.coordination.fleet().map_or(&[][..], Fleet::live);

@@ -60,6 +60,10 @@ pub enum DaemonRequest {
     Drop(Vec<Offender>),
     /// End the drops of the offenders with these prefixes, and list them.
     Release(BTreeSet<Prefix>, oneshot::Sender<Vec<v1::Ban>>),
+    /// Lift this host's bans by `ban_for` of these prefixes, and list them.
+    LiftLimitBans(BTreeSet<Prefix>, oneshot::Sender<Vec<v1::Ban>>),
+    /// Get this host's bans by `ban_for`.
+    LimitBans(oneshot::Sender<Vec<(Prefix, v1::Ban)>>),
     /// Get the names of the running members that are too old to enforce bans.
     WithoutBans(oneshot::Sender<Vec<String>>),
     /// Get the metrics.

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Writes a node file whose `management` has these further ports from everywhere, and does not name the client.
-fn node_file(host: &Host, tables: &str, port: &str) {
+pub(super) fn node_file(host: &Host, tables: &str, port: &str) {
     let config = host.node_file(tables);
     let management = format!("[{port}] }}, {{ ports = [22], from = [\"192.0.2.0/24\"]");
     let text = fs::read_to_string(&config).unwrap();
@@ -30,7 +30,7 @@ fn join(host: &Host, zookeeper: &ZooKeeperServer) {
     node_file(host, &tables, servers.split_once(':').unwrap().1);
 }
 
-fn start(host: &Host) -> Daemon {
+pub(super) fn start(host: &Host) -> Daemon {
     let daemon = host.start(&host.path("node.toml"));
     daemon.wait_for_log("enforcing");
     daemon
@@ -44,7 +44,7 @@ fn detach(host: &Host) {
     assert_eq!(host.flood(10), 10);
 }
 
-fn client_of(host: &Host) -> String {
+pub(super) fn client_of(host: &Host) -> String {
     format!("{}2", host.address().strip_suffix('1').unwrap())
 }
 

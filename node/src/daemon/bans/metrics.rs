@@ -3,6 +3,7 @@
 use weir_coord::zookeeper::table::{Freshness, unix_ms};
 use weir_model::exposition::{Exposition, Kind};
 
+use super::by_limits::LimitBanCounts;
 use crate::bans::InForce;
 
 /// The values of the metrics at one moment. The bans are counted when the text is written.
@@ -10,6 +11,7 @@ pub(in crate::daemon) struct BanMetrics {
     pub(super) in_force: InForce,
     /// True if no change waits for the kernel.
     pub(super) is_enforced: bool,
+    pub(super) by_limits: LimitBanCounts,
 }
 
 impl BanMetrics {
@@ -38,5 +40,6 @@ impl BanMetrics {
             "Znodes of bans that this host cannot read. Their last good rows stay in force.",
             stored.unreadable,
         );
+        self.by_limits.write(text);
     }
 }

@@ -1,5 +1,6 @@
 //! Writes bans and offenders to the kernel, in short steps between the daemon's other events.
 
+mod by_limits;
 mod changes;
 mod metrics;
 
@@ -22,10 +23,11 @@ use super::{
     offenders::{Offence, Offenders, prefix_of},
 };
 use crate::{
-    bans::{Bans, InForce, Inherited, Protection},
+    bans::{Bans, InForce, Inherited, LIMIT_ORIGIN, Protection},
     config::ManagementEntry,
     serve::Offender,
 };
+use by_limits::{LimitBan, LimitBans};
 use changes::{Changes, Clocks};
 
 /// The pause between two steps of a large change, in which the daemon's other tasks run.
@@ -41,6 +43,7 @@ pub(super) struct BanWriter {
     in_force: watch::Receiver<InForce>,
     changes: Changes,
     offenders: Offenders,
+    by_limits: LimitBans,
     /// The policy whose `except` applies.
     policy: Option<PolicyDocument>,
     /// The time of the next step, while there is more to do.
@@ -76,10 +79,17 @@ fn never_banned(policy: Option<&PolicyDocument>) -> &[Prefix] {
 impl BanWriter {
     pub(super) fn new(bans: Bans, mut dataplane: Option<&mut Dataplane>) -> Self {
         let mut offenders = Offenders::default();
+        let mut by_limits = LimitBans::default();
         if let Some(dataplane) = &mut dataplane {
             offenders = Offenders::held_by(dataplane);
             let protection = bans.protection();
-            offenders.release(|prefix| protection.of(prefix).is_some(), dataplane);
+            let is_protected = |prefix| protection.of(prefix).is_some();
+            offenders.release(is_protected, dataplane);
+            let held = dataplane.bans().iter();
+            by_limits = LimitBans::inherit(held.map(|(prefix, ends)| (*prefix, ends.excess)));
+            by_limits.lift(is_protected, |prefix, end| {
+                dataplane.set_excess(prefix, end)
+            });
         }
         let mut in_force = bans.in_force();
         let held = dataplane.as_deref().into_iter().flat_map(held_bans);
@@ -89,6 +99,7 @@ impl BanWriter {
             in_force,
             bans,
             offenders,
+            by_limits,
             policy: None,
             next_step: Some(Instant::now()),
             has_failed: false,
@@ -120,6 +131,9 @@ impl BanWriter {
             return self.bans.set_enforced(self.changes.generation());
         };
         let clocks = Clocks::read();
+        let entries = dataplane.bans().len();
+        self.by_limits
+            .give_way(entries, |prefix, end| dataplane.set_excess(prefix, end));
         self.changes
             .step(clocks, |prefix, end| dataplane.set_ban(prefix, end));
         let written = dataplane.write_bans(clocks.boot);
@@ -139,7 +153,7 @@ impl BanWriter {
         }
     }
 
-    /// Protects the `except` of the active policy. It is cheap while that policy stays the same.
+    /// Follows the `except` and the `ban_for` of the active policy. It is cheap while that policy stays the same.
     pub(super) fn follow_policy(
         &mut self,
         enforcement: &mut Enforcement,
@@ -156,6 +170,12 @@ impl BanWriter {
         if let Some(dataplane) = enforcement.dataplane_mut() {
             let is_protected = |prefix| protection.of(prefix).is_some();
             self.offenders.release(is_protected, dataplane);
+            let mut set = |prefix, end| dataplane.set_excess(prefix, end);
+            self.by_limits.lift(is_protected, &mut set);
+            if let Some(active) = &self.policy {
+                self.by_limits
+                    .set_policy(&active.policy, weir_loader::now(), set);
+            }
         }
         self.bans.set_protection(protection);
     }
@@ -197,22 +217,86 @@ impl BanWriter {
         released.into_iter().map(describe).collect()
     }
 
+    /// Bans the keys that exceed a limit with `ban_for`. Call it with each tick, before [`Self::step`].
+    pub(super) fn ban_heavy_sources(&mut self, enforcement: &mut Enforcement) {
+        let now = weir_loader::now();
+        let Some(excesses) = enforcement.poll_excesses(now) else {
+            return;
+        };
+        let (Some(active), Some(dataplane)) = (&self.policy, enforcement.dataplane_mut()) else {
+            return;
+        };
+        self.by_limits.forget_ended(now);
+        let entries = dataplane.bans().len();
+        let set = |prefix, end| dataplane.set_excess(prefix, end);
+        let protection = self.bans.protection();
+        self.by_limits
+            .add(&excesses, &active.policy, &protection, entries, set);
+    }
+
+    /// Lifts the bans by `ban_for` of these prefixes, and describes them. Each key needs a new excess then.
+    pub(super) fn lift_limit_bans(
+        &mut self,
+        prefixes: &BTreeSet<Prefix>,
+        enforcement: &mut Enforcement,
+    ) -> Vec<v1::Ban> {
+        let is_named = |prefix| prefixes.contains(&prefix);
+        enforcement.forget_excesses(is_named);
+        let Some(dataplane) = enforcement.dataplane_mut() else {
+            return Vec::new();
+        };
+        let clocks = Clocks::read();
+        self.by_limits.forget_ended(clocks.boot);
+        let set = |prefix, end| dataplane.set_excess(prefix, end);
+        let lifted = self.by_limits.lift(is_named, set).into_iter();
+        self.step(Some(dataplane));
+        lifted.map(|ban| self.describe(ban, clocks)).collect()
+    }
+
+    /// Describes all bans by `ban_for`, in the order of their prefixes.
+    pub(super) fn limit_bans(&self) -> Vec<(Prefix, v1::Ban)> {
+        let clocks = Clocks::read();
+        let bans = self.by_limits.all(clocks.boot);
+        bans.map(|ban| (ban.0, self.describe(ban, clocks)))
+            .collect()
+    }
+
+    fn describe(&self, (prefix, ban): (Prefix, LimitBan), clocks: Clocks) -> v1::Ban {
+        let known = self.policy.as_ref().zip(ban.limit);
+        let reason = match known.and_then(|(active, id)| active.policy.limit(id)) {
+            Some(limit) => format!("twice the rate of {}", limit.name),
+            None => "twice the rate of a limit".to_owned(),
+        };
+        v1::Ban {
+            prefix: prefix.to_string(),
+            origin: LIMIT_ORIGIN.to_owned(),
+            reason,
+            left_ms: millis(ban.until - clocks.boot),
+            ends_at_ms: clocks.unix_ms(ban.until),
+            protected_by: None,
+        }
+    }
+
     pub(super) const fn offenders(&self) -> &Offenders {
         &self.offenders
     }
 
-    /// Describes the bans that cover a source.
+    /// Describes the bans that cover a source: those of the store, and then those by `ban_for`.
     pub(super) fn explain(&self, source: IpAddr) -> Vec<v1::Ban> {
         let client = prefix_of(source);
-        self.in_force
-            .borrow()
-            .describe_covering(&[client], unix_ms())
+        let clocks = Clocks::read();
+        let in_force = self.in_force.borrow();
+        let mut bans = in_force.describe_covering(&[client], unix_ms());
+        let by_limits = self.by_limits.covering(client, clocks.boot);
+        bans.extend(by_limits.map(|ban| self.describe(ban, clocks)));
+        bans
     }
 
     pub(super) fn metrics(&self) -> BanMetrics {
         BanMetrics {
             in_force: self.in_force.borrow().clone(),
             is_enforced: self.next_step.is_none(),
+            by_limits: self.by_limits.counts(weir_loader::now()),
         }
     }
 }

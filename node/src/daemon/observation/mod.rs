@@ -1,8 +1,10 @@
 //! Sampled packets, from which the host finds the heaviest sources of each limit and the latest drops.
 //!
-//! Nothing here decides about a packet. Lost samples only make the statistics less accurate, and are counted.
+//! Nothing here decides about a packet, but the excesses of keys lead to bans. Lost samples only make the statistics
+//! less accurate, and are counted.
 
 mod drops;
+mod excesses;
 mod heavy_keys;
 mod networks;
 mod sampling;
@@ -21,8 +23,10 @@ use weir_model::{
 };
 
 pub(super) use self::drops::DroppedPacket;
+pub(super) use self::excesses::{Action, Excess, ExcessDetector};
 use self::{
     drops::Drops,
+    excesses::SampledPacket,
     heavy_keys::HeavyKeyDetector,
     networks::{Breakdown, TopNetworks},
     sampling::{MAX_SAMPLES, Sampling},
@@ -38,6 +42,7 @@ pub(super) struct Observation {
     networks: TopNetworks,
     heavy: HeavyKeyDetector,
     drops: Drops,
+    excesses: ExcessDetector,
     sampling_failures: FirstFailureLog,
     maintenance_failures: FirstFailureLog,
 }
@@ -82,6 +87,7 @@ impl Observation {
             networks: TopNetworks::new(now),
             heavy: HeavyKeyDetector::new(now),
             drops: Drops::default(),
+            excesses: ExcessDetector::default(),
             sampling_failures: FirstFailureLog::new("could not sample packets"),
             maintenance_failures: FirstFailureLog::new(
                 "could not clean up old buckets; will retry",
@@ -180,12 +186,24 @@ impl Observation {
                     0
                 },
             };
+            let sampled = SampledPacket {
+                at: sample.at,
+                key: packet.source,
+                tokens,
+                weight: sample.weight,
+            };
+            self.excesses.observe(sampled, limit);
             if !is_banned {
                 self.heaviest.observe(packet);
                 self.networks.observe(packet);
                 self.heavy.observe(packet, limit, policy);
             }
         }
+    }
+
+    /// Returns the keys that are watched for `ban_for`.
+    pub(super) const fn excesses_mut(&mut self) -> &mut ExcessDetector {
+        &mut self.excesses
     }
 
     /// Returns the sampling rate: about one packet in this many; 0 if none.
