@@ -9,7 +9,7 @@ use crate::size;
 
 /// Minimum duration with all parts.
 pub const SHORTEST: Duration = Duration::from_secs(16);
-/// Number of clients.
+/// Number of machines that send.
 pub const CLIENTS: usize = 2;
 
 /// The options of `demo`.
@@ -18,7 +18,7 @@ pub struct Demo {
     /// Number of hosts
     #[arg(long, default_value_t = 3)]
     pub nodes: usize,
-    /// Duration of the traffic in seconds
+    /// Duration of the moving traffic in seconds; a flood follows it
     #[arg(long, default_value_t = 30)]
     pub seconds: u64,
     /// Number of ZooKeeper servers

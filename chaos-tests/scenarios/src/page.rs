@@ -78,6 +78,7 @@ impl Page {
             recording: &played.recording,
             rate: RATE,
             tick: Timing::default().tick,
+            flood: None,
         })?;
         let settle = report.settle.iter();
         let settle = settle

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use serde_json::{Value, json};
 
-use super::limit::RATE;
+use super::{flood, limit::RATE};
 use crate::{
     finding::{Finding, MORE},
     fleet::Timing,
@@ -18,6 +18,10 @@ const UTILISATION: f64 = 97.0;
 const MEDIAN_TICKS: f64 = 3.0;
 /// Maximum number of ticks until shares follow the traffic.
 const WORST_TICKS: f64 = 5.0;
+/// Minimum part of the clients' packets that pass in the flood, in percent.
+const CLIENTS_PASSED: f64 = 99.0;
+/// Part of them, in percent, below which even a slow machine is no excuse. Without `prefer` a third would pass.
+const CLIENTS_PASSED_IF_SLOW: f64 = 50.0;
 /// Minimum sent part of the requested traffic in every second, for time-dependent figures to be judged. One
 /// stall can spoil a move or a split. Senders catch up 20 ms, so a lower pace means that one stalled for longer.
 const MIN_PACE_OF_A_SECOND: f64 = 0.98;
@@ -36,6 +40,9 @@ pub(crate) struct Figures {
     pub final_pace: f64,
     /// Longest time in any second for which one daemon waited for a processor.
     pub longest_cpu_wait: Duration,
+    pub(super) flood: flood::Judgement,
+    /// The same as `longest_cpu_wait`, for the part with the flood.
+    pub longest_cpu_wait_in_flood: Duration,
     pub timing: Timing,
     pub plot: PathBuf,
     /// Duration of the run in seconds, without the build.
@@ -45,10 +52,46 @@ pub(crate) struct Figures {
 impl Figures {
     /// Returns whether every figure meets its bar.
     pub(crate) fn passed(&self) -> bool {
-        self.findings().iter().all(Finding::holds)
+        let findings = [self.findings(), self.flood_findings()];
+        findings.iter().flatten().all(Finding::holds)
     }
 
-    /// Returns the judged figures. Only the budget is judged on a slow machine too.
+    /// Returns the judged figures of the flood.
+    pub(super) fn flood_findings(&self) -> Vec<Finding> {
+        let timed = |what, percent: f64, least| {
+            let finding = Finding::new(what, percent, (least, MORE), "%");
+            Finding {
+                judged: self.flood_kept_pace() || finding.is_met(),
+                ..finding
+            }
+        };
+        let passed = self.flood.passed().clients * 100.0;
+        let mut clients = timed(
+            "the clients go on: their packets that passed",
+            passed,
+            CLIENTS_PASSED,
+        );
+        clients.judged |= passed < CLIENTS_PASSED_IF_SLOW;
+        vec![
+            Finding::excess(
+                "the budget holds: largest excess of any window",
+                self.flood.over_admission,
+            ),
+            timed(
+                "nothing wasted: utilisation in the flood",
+                self.flood.utilisation * 100.0,
+                UTILISATION,
+            ),
+            clients,
+        ]
+    }
+
+    /// Returns whether the time-dependent figures of the flood can be judged.
+    pub(super) fn flood_kept_pace(&self) -> bool {
+        self.flood.pace >= MIN_PACE && self.longest_cpu_wait_in_flood < MAX_CPU_WAIT
+    }
+
+    /// Returns the judged figures of the moving traffic. Only the budget is judged on a slow machine too.
     pub(super) fn findings(&self) -> Vec<Finding> {
         let timed = |what, measured, bar, unit| {
             let finding = Finding::new(what, measured, bar, unit);
@@ -159,6 +202,17 @@ impl Figures {
             let (from, to) = (second(settle.bins.start), second(settle.bins.end));
             json!({ "from_s": from, "to_s": to, "why": settle.why })
         });
+        let flood = json!({
+            "clients_offered": self.flood.offered.clients,
+            "clients_admitted": self.flood.admitted.clients,
+            "flood_offered": self.flood.offered.flood,
+            "flood_admitted": self.flood.admitted.flood,
+            "over_admission": self.flood.over_admission,
+            "utilisation": self.flood.utilisation,
+            "pace": self.flood.pace,
+            "cpu_wait_ms_longest": self.longest_cpu_wait_in_flood.as_millis(),
+            "judged": self.flood_kept_pace(),
+        });
         json!({
             "limit_rate": RATE,
             "offered": judged.offered,
@@ -178,6 +232,7 @@ impl Figures {
             "phases": judged.phases.iter().map(phase).collect::<Vec<_>>(),
             "moves": moves.collect::<Vec<_>>(),
             "settle": settle.collect::<Vec<_>>(),
+            "flood": flood,
             "wall_seconds": self.wall_seconds,
             "plot": self.plot,
             "pace": judged.pace,
@@ -227,6 +282,20 @@ mod tests {
             lowest_pace: 1.0,
             final_pace: 1.0,
             longest_cpu_wait: Duration::ZERO,
+            flood: flood::Judgement {
+                offered: flood::ByClass {
+                    clients: 9_000.0,
+                    flood: 81_000.0,
+                },
+                admitted: flood::ByClass {
+                    clients: 9_000.0,
+                    flood: 21_000.0,
+                },
+                over_admission: 0.0,
+                utilisation: 1.0,
+                pace: 1.0,
+            },
+            longest_cpu_wait_in_flood: Duration::ZERO,
             timing: Timing::default(),
             plot: PathBuf::new(),
             wall_seconds: 40.0,
@@ -307,6 +376,29 @@ mod tests {
         };
         assert!(!stalled(1.0).passed());
         assert!(stalled(0.9).passed());
+    }
+
+    #[test]
+    fn a_slow_machine_excuses_only_small_losses_in_the_flood() {
+        // The results on a fast and on a slow machine.
+        let passes = |change: fn(&mut flood::Judgement)| {
+            [1.0, 0.9].map(|pace| {
+                let mut figures = figures(|_| ());
+                figures.flood.pace = pace;
+                change(&mut figures.flood);
+                figures.passed()
+            })
+        };
+        assert_eq!(passes(|flood| flood.over_admission = 0.006), [false, false]);
+        assert_eq!(passes(|flood| flood.utilisation = 0.96), [false, true]);
+        assert_eq!(
+            passes(|flood| flood.admitted.clients = 8_900.0),
+            [false, true]
+        );
+        assert_eq!(
+            passes(|flood| flood.admitted.clients = 3_000.0),
+            [false, false]
+        );
     }
 
     #[test]

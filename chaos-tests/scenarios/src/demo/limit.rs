@@ -35,3 +35,8 @@ pub(super) fn limits_file() -> String {
         FLOOR * 100.0,
     )
 }
+
+/// Returns the limits file for the flood.
+pub(super) fn preferring_limits_file() -> String {
+    limits_file() + "prefer = \"known\"\n"
+}

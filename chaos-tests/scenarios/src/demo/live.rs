@@ -6,6 +6,7 @@ use std::{
     io::{IsTerminal as _, Write as _, stderr},
 };
 
+use super::flood::{self, CLIENTS};
 use crate::{
     stage::{Moment, TimelineEvent},
     text::{bar, thousands},
@@ -24,6 +25,7 @@ const DIM: &str = "\x1b[2m";
 const RED: &str = "\x1b[31m";
 const GREEN: &str = "\x1b[32m";
 const RESET: &str = "\x1b[0m";
+const CLIENTS_COLOUR: &str = "\x1b[36m";
 /// Colours of the hosts, repeated.
 const HOST_COLOURS: [&str; 3] = ["\x1b[34m", "\x1b[33m", "\x1b[36m"];
 
@@ -51,8 +53,16 @@ impl View {
     }
 
     pub(super) fn show(&mut self, moment: &Moment<'_>) {
+        self.print(&self.picture(moment), self.line(moment));
+    }
+
+    pub(super) fn show_flood(&mut self, moment: &flood::Moment) {
+        self.print(&self.flood_picture(moment), flood_line(moment));
+    }
+
+    /// Prints the picture on a terminal, and otherwise the line if one is due.
+    fn print(&mut self, picture: &str, line: String) {
         let text = if self.terminal {
-            let picture = self.picture(moment);
             let mut text = String::new();
             if self.drawn_lines > 0 {
                 // Move the cursor to the first line, to overwrite the previous view.
@@ -64,7 +74,7 @@ impl View {
             }
             text
         } else if self.ticks.is_multiple_of(TICKS_PER_LINE) {
-            self.line(moment)
+            line
         } else {
             String::new()
         };
@@ -73,9 +83,9 @@ impl View {
         let _written = stderr().write_all(text.as_bytes());
     }
 
-    /// Leaves the last view on the screen.
+    /// Leaves the last view on the screen. The next one begins below it.
     pub(super) fn close(&mut self) {
-        if self.drawn_lines > 0 {
+        if std::mem::take(&mut self.drawn_lines) > 0 {
             eprintln!();
         }
     }
@@ -106,14 +116,16 @@ impl View {
         line
     }
 
+    fn paint(&self, colour: &str, text: String) -> String {
+        if self.colours {
+            format!("{colour}{text}{RESET}")
+        } else {
+            text
+        }
+    }
+
     fn picture(&self, moment: &Moment<'_>) -> String {
-        let paint = |colour: &'static str, text: String| {
-            if self.colours {
-                format!("{colour}{text}{RESET}")
-            } else {
-                text
-            }
-        };
+        let paint = |colour, text| self.paint(colour, text);
         let (leader, term) = leader(moment);
         let mut text = String::new();
         let _written = writeln!(
@@ -131,11 +143,7 @@ impl View {
             "traffic {:<12} leader {leader:<8} term {term}\n",
             moment.label
         );
-        let header = format!(
-            "{:<10}{:>11}{:>12}   share of the budget",
-            "", "offered/s", "admitted/s"
-        );
-        let _written = writeln!(text, "{}", paint(DIM, header));
+        let _written = writeln!(text, "{}", self.header());
         let colours = HOST_COLOURS.iter().cycle();
         let rates = moment.offered.iter().zip(&moment.admitted);
         for ((name, (&offered, &admitted)), colour) in self.names.iter().zip(rates).zip(colours) {
@@ -146,14 +154,52 @@ impl View {
             text.push_str(&row);
         }
         let (offered, admitted) = totals(moment);
+        text.push_str(&self.fleet_row(offered, admitted));
+        let _written = writeln!(text, "\n{}", self.news(moment));
+        text
+    }
+
+    fn flood_picture(&self, moment: &flood::Moment) -> String {
+        let flood::Moment {
+            offered, admitted, ..
+        } = *moment;
+        let mut text = format!(
+            "\n{}   {:>4.1} of {:.0} s\n\n{}\n",
+            self.paint(BOLD, "the same budget, with prefer = \"known\"".to_owned()),
+            moment.elapsed.as_secs_f64(),
+            moment.length.as_secs_f64(),
+            self.header(),
+        );
+        for (name, offered, admitted, colour) in [
+            ("clients", offered.clients, admitted.clients, CLIENTS_COLOUR),
+            ("flood", offered.flood, admitted.flood, DIM),
+        ] {
+            text.push_str(&self.row(name, offered, admitted, |bar| self.paint(colour, bar)));
+        }
+        text.push_str(&self.fleet_row(offered.total(), admitted.total()));
+        let _written = if moment.is_flooded {
+            writeln!(text, "\n✗ a flood from random sources has begun")
+        } else {
+            writeln!(text, "\nthe hosts learn the rates of {CLIENTS} clients")
+        };
+        text
+    }
+
+    fn header(&self) -> String {
+        let header = format!(
+            "{:<10}{:>11}{:>12}   share of the budget",
+            "", "offered/s", "admitted/s"
+        );
+        self.paint(DIM, header)
+    }
+
+    fn fleet_row(&self, offered: f64, admitted: f64) -> String {
         let colour = if admitted > self.rate * ALARM {
             RED
         } else {
             GREEN
         };
-        text.push_str(&self.row("fleet", offered, admitted, |bar| paint(colour, bar)));
-        let _written = writeln!(text, "\n{}", self.news(moment));
-        text
+        self.row("fleet", offered, admitted, |bar| self.paint(colour, bar))
     }
 
     fn row(
@@ -195,6 +241,27 @@ impl View {
             TimelineEvent::Shaped { .. } => String::new(),
         }
     }
+}
+
+fn flood_line(moment: &flood::Moment) -> String {
+    let flood::Moment {
+        offered, admitted, ..
+    } = *moment;
+    let label = if moment.is_flooded { "flood" } else { "calm" };
+    let mut line = format!("{:>5.1} s  {label:<6}", moment.elapsed.as_secs_f64());
+    for (name, offered, admitted) in [
+        ("clients", offered.clients, admitted.clients),
+        ("flood", offered.flood, admitted.flood),
+        ("fleet", offered.total(), admitted.total()),
+    ] {
+        let _written = write!(
+            line,
+            " | {name} {:>6} -> {:>6}",
+            thousands(offered),
+            thousands(admitted)
+        );
+    }
+    line + "\n"
 }
 
 fn leader<'a>(moment: &'a Moment<'_>) -> (&'a str, u64) {

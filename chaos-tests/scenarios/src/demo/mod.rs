@@ -1,7 +1,8 @@
-//! The demonstration: hosts share one budget while traffic moves and the leader dies.
+//! The demonstration: hosts share one budget while traffic moves and the leader dies, and keep their clients in a flood.
 
 mod cpu_waits;
 mod figures;
+mod flood;
 mod limit;
 mod live;
 mod run;

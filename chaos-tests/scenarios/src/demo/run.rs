@@ -12,6 +12,7 @@ use weir_chaos_arguments::demo::CLIENTS;
 use super::{
     cpu_waits::CpuWaits,
     figures::Figures,
+    flood,
     limit::{RATE, limit, limits_file},
     live, script,
 };
@@ -20,14 +21,14 @@ use crate::{
         Plan, Setup, Timing,
         plan::{LIMITED_PORT, SOURCES},
     },
-    plot::{self, Plot},
+    plot::{self, FloodPlot, Plot},
     progress,
     stage::{self, Packets, Stage},
 };
 
 /// Offered traffic, as a multiple of the rate.
 const OVERLOAD: f64 = 3.0;
-/// Size of the flood's frames in bytes.
+/// Size of the moving traffic's frames in bytes.
 const FRAME_BYTES: usize = 60;
 
 /// Options of the demonstration.
@@ -81,6 +82,13 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
     view.close();
     let recording = recording.with_context(|| fleet.logs())?;
     drop(stage);
+    let mut flood_waits = CpuWaits::of(fleet.pids().into_iter().flatten());
+    let flood = flood::perform(&fleet, |moment| {
+        flood_waits.read();
+        view.show_flood(moment);
+    });
+    view.close();
+    let flood = flood.with_context(|| fleet.logs())?;
     progress::step("removing the fleet", || {
         drop(fleet);
         Ok(())
@@ -90,11 +98,18 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
     let judgement = stage::judge(&recording, &limit(), &timing);
     let picture = options.out.join("demo.svg");
     let title = "Weir: one budget, shared by the hosts where the traffic is";
+    let flood_plot = FloodPlot {
+        title: "With prefer = \"known\", the clients go on in a flood from random sources",
+        bins: flood.begin..flood.flooded.end,
+        offered: [&flood.offered.clients, &flood.offered.flood],
+        admitted: [&flood.admitted.clients, &flood.admitted.flood],
+    };
     let plot = Plot {
         title,
         recording: &recording,
         rate: RATE,
         tick: timing.tick,
+        flood: Some(&flood_plot),
     };
     plot::draw(&plot, &picture)?;
     Ok(Figures {
@@ -102,6 +117,8 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
         lowest_pace: recording.lowest_pace(),
         final_pace: recording.final_pace(),
         longest_cpu_wait: cpu_waits.longest,
+        flood: flood.judge(),
+        longest_cpu_wait_in_flood: flood_waits.longest,
         timing,
         plot: picture,
         wall_seconds: begun.elapsed().as_secs_f64(),

@@ -1,6 +1,6 @@
 //! Readable summary of the demonstration.
 
-use super::{figures::Figures, limit::RATE};
+use super::{figures::Figures, flood::CLIENTS, limit::RATE};
 use crate::{finding::Finding, text::thousands};
 
 /// Returns the summary.
@@ -45,14 +45,40 @@ pub(crate) fn write(figures: &Figures) -> String {
         let admitted = admitted.collect::<String>();
         text += &format!("  {:<12}{part:>13}{followed:>13} {admitted}\n", phase.label);
     }
-    text + &format!(
+    text += &format!(
         "\n  The leader changed {} time(s). A tick is {} ms, a grant lives {} s.\n  \
-         ZooKeeper's session is {} s (the shortest that this server grants).\n  plot: {}   ({:.0} s in all)\n",
+         ZooKeeper's session is {} s (the shortest that this server grants).\n",
         judged.leader_changes,
         timing.tick.as_millis(),
         timing.lease.as_secs_f64(),
         timing.session.as_secs_f64(),
+    );
+    text += &flood(figures);
+    text + &format!(
+        "\n  plot: {}   ({:.0} s in all)\n",
         figures.plot.display(),
         figures.wall_seconds,
     )
+}
+
+/// Returns the part about the flood.
+fn flood(figures: &Figures) -> String {
+    let flood = &figures.flood;
+    let mut text = format!(
+        "\nThen, with prefer = \"known\", {CLIENTS} clients offered {} packets/s and random sources {}. \
+         Of that flood, {:.0} % came through.\n\n",
+        thousands(flood.offered.clients),
+        thousands(flood.offered.flood),
+        flood.passed().flood * 100.0,
+    );
+    text.extend(figures.flood_findings().iter().map(Finding::line));
+    if !figures.flood_kept_pace() {
+        text += &format!(
+            "\n  ~ This machine was too busy in the flood: the senders sent {:.1} % of their packets,\n    \
+             and a daemon waited {} ms for a processor.\n",
+            flood.pace * 100.0,
+            figures.longest_cpu_wait_in_flood.as_millis()
+        );
+    }
+    text
 }

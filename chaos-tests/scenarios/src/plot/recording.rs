@@ -8,8 +8,9 @@ use plotters::{
     style::text_anchor::{HPos, Pos, VPos},
 };
 
-use super::canvas::{
-    Axis, COLOURS, Chart, Drawn, FONT, GREY, INK, LEFT, Labels, Panel, chart, legend,
+use super::{
+    canvas::{Axis, COLOURS, Chart, Drawn, FONT, GREY, INK, LEFT, Labels, Panel, chart, legend},
+    flood::{self, FloodPlot},
 };
 use crate::{
     series::{Bin, Series},
@@ -30,6 +31,8 @@ pub(crate) struct Plot<'a> {
     pub rate: f64,
     /// Averaging interval of the counts.
     pub tick: Duration,
+    /// A flood after the recording, which is drawn below it.
+    pub flood: Option<&'a FloodPlot<'a>>,
 }
 
 /// Writes the plot to an SVG file.
@@ -111,9 +114,11 @@ impl<'a> Drawing<'a> {
 
     fn draw(&self, text: &mut String) -> Drawn {
         let strip = self.strip_height();
-        let root = SVGBackend::with_string(text, (SIZE.0, SIZE.1 + strip)).into_drawing_area();
+        let height = SIZE.1 + strip + self.plot.flood.map_or(0, |_| flood::HEIGHT);
+        let root = SVGBackend::with_string(text, (SIZE.0, height)).into_drawing_area();
         root.fill(&WHITE)?;
-        let (head, body) = root.split_vertically(76);
+        let (above, below) = root.split_vertically(SIZE.1 + strip);
+        let (head, body) = above.split_vertically(76);
         let (body, strip) = body.split_vertically(SIZE.1 - 76);
         self.head(&head)?;
         let (upper, shares) = body.split_vertically(570);
@@ -134,6 +139,9 @@ impl<'a> Drawing<'a> {
         })?;
         self.shares(&shares)?;
         self.strip(&strip)?;
+        if let Some(flood) = self.plot.flood {
+            flood.draw(&below, self.plot.rate)?;
+        }
         root.present()?;
         Ok(())
     }
@@ -189,7 +197,6 @@ impl<'a> Drawing<'a> {
         top: f64,
         pick: fn(&Line) -> &Vec<f64>,
     ) -> Drawn {
-        let thousand = |rate: &f64| format!("{:.0} k", rate / 1e3);
         let mut chart = self.chart(area, caption, top, &thousand)?;
         let mut base = vec![0.0; self.times.len()];
         for line in &self.lines {
@@ -205,7 +212,7 @@ impl<'a> Drawing<'a> {
             base = upper;
         }
         self.moves(&mut chart, top)?;
-        self.budget(&mut chart, self.plot.rate)?;
+        draw_budget(&mut chart, self.seconds, self.plot.rate)?;
         self.faults(&mut chart, top)
     }
 
@@ -230,18 +237,8 @@ impl<'a> Drawing<'a> {
             let dots = granted.map(|at| Circle::new(at, 2, line.colour.mix(0.5).filled()));
             chart.draw_series(dots)?;
         }
-        self.budget(&mut chart, 100.0)?;
+        draw_budget(&mut chart, self.seconds, 100.0)?;
         self.faults(&mut chart, top)
-    }
-
-    fn budget(&self, chart: &mut Chart<'_>, at: f64) -> Drawn {
-        let ends = vec![(0.0, at), (self.seconds, at)];
-        chart.draw_series([PathElement::new(ends, INK.stroke_width(2))])?;
-        let style = TextStyle::from((FONT, 13, FontStyle::Bold).into_font())
-            .color(&INK)
-            .pos(Pos::new(HPos::Left, VPos::Center));
-        chart.draw_series([Text::new("  budget", (self.seconds, at), style)])?;
-        Ok(())
     }
 
     /// Marks each change of the traffic with its label.
@@ -280,4 +277,21 @@ impl<'a> Drawing<'a> {
     fn second(&self, bin: Bin) -> f64 {
         (bin - self.begin) as f64 / 1e3
     }
+}
+
+/// Draws the budget's line across a chart that ends at `seconds`.
+pub(super) fn draw_budget(chart: &mut Chart<'_>, seconds: f64, at: f64) -> Drawn {
+    let ends = vec![(0.0, at), (seconds, at)];
+    chart.draw_series([PathElement::new(ends, INK.stroke_width(2))])?;
+    let style = TextStyle::from((FONT, 13, FontStyle::Bold).into_font())
+        .color(&INK)
+        .pos(Pos::new(HPos::Left, VPos::Center));
+    chart.draw_series([Text::new("  budget", (seconds, at), style)])?;
+    Ok(())
+}
+
+/// Formats a rate in thousands.
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "the signature of labels")]
+pub(super) fn thousand(rate: &f64) -> String {
+    format!("{:.0} k", rate / 1e3)
 }
