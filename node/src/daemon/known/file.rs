@@ -49,6 +49,12 @@ impl HistoryFile {
         }
     }
 
+    /// Begins the short pauses anew, for a limit whose history is about to be learned.
+    pub(super) fn save_soon(&mut self, now: Nanos) {
+        self.pause = FIRST_PAUSE;
+        self.due = self.due.min(now + FIRST_PAUSE);
+    }
+
     /// Fills the history and the table from the file. One that cannot be used is left to the next save.
     pub(super) fn restore(&self, sources: &mut KnownSources, table: KnownTable, now: Nanos) {
         let restored = fs::read(&self.path).and_then(|bytes| {

@@ -54,6 +54,9 @@ impl Known {
         if limits.is_empty() && !self.is_in_use {
             return;
         }
+        if limits.iter().any(|limit| !self.limits.contains(&limit.id)) {
+            self.file.save_soon(now);
+        }
         self.limits = limits.iter().map(|limit| limit.id).collect();
         let table = dataplane.known_table();
         self.sources.set_limits(&limits, table, now);
