@@ -13,9 +13,13 @@ use weir_model::prefix::Prefix;
 #[derive(Clone, Debug)]
 pub(super) struct SpaceSaving {
     most: usize,
-    /// A binary heap: no counter has a larger `offered` than its children at `2i + 1` and `2i + 2`.
+    /// The counters never move, so that reordering the heap hashes no source.
     counters: Vec<Counter>,
-    places: HashMap<Prefix, usize>,
+    indexes: HashMap<Prefix, usize>,
+    /// A binary heap of indexes: no counter has a larger `offered` than its children at `2i + 1` and `2i + 2`.
+    heap: Vec<usize>,
+    /// The place of each counter in the heap.
+    places: Vec<usize>,
 }
 
 /// The counter of one source. It sent at most `offered` and at least `offered - error` tokens; at least
@@ -37,19 +41,22 @@ impl SpaceSaving {
         Self {
             most,
             counters: Vec::new(),
-            places: HashMap::new(),
+            indexes: HashMap::new(),
+            heap: Vec::new(),
+            places: Vec::new(),
         }
     }
 
     /// Adds tokens that a source offered, and those of them that were dropped. O(log n).
     pub(super) fn observe(&mut self, source: Prefix, offered: u64, dropped: u64) {
-        if let Some(place) = self.places.get(&source).copied() {
-            let counter = &mut self.counters[place];
+        if let Some(index) = self.indexes.get(&source).copied() {
+            let counter = &mut self.counters[index];
             counter.offered += offered;
             counter.dropped += dropped;
             counter.samples += 1;
-            self.sift_down(place);
+            self.sift_down(self.places[index]);
         } else if self.counters.len() < self.most {
+            let index = self.counters.len();
             self.counters.push(Counter {
                 source,
                 offered,
@@ -57,10 +64,14 @@ impl SpaceSaving {
                 error: 0,
                 samples: 1,
             });
-            self.sift_up(self.counters.len() - 1);
+            self.indexes.insert(source, index);
+            self.heap.push(index);
+            self.places.push(index);
+            self.sift_up(index);
         } else {
-            let smallest = &mut self.counters[0];
-            self.places.remove(&smallest.source);
+            let smallest = &mut self.counters[self.heap[0]];
+            self.indexes.remove(&smallest.source);
+            self.indexes.insert(source, self.heap[0]);
             *smallest = Counter {
                 source,
                 offered: smallest.offered + offered,
@@ -74,8 +85,8 @@ impl SpaceSaving {
 
     /// Returns the counter of a source; for one without a counter, the upper bound of its traffic.
     pub(super) fn of(&self, source: Prefix) -> Counter {
-        match self.places.get(&source) {
-            Some(place) => self.counters[*place],
+        match self.indexes.get(&source) {
+            Some(index) => self.counters[*index],
             None => Counter {
                 source,
                 offered: self.upper_bound_of_others(),
@@ -93,48 +104,48 @@ impl SpaceSaving {
 
     /// Returns the upper bound of the traffic of a source without a counter.
     fn upper_bound_of_others(&self) -> u64 {
-        match self.counters.first() {
-            Some(smallest) if self.counters.len() == self.most => smallest.offered,
-            _ => 0,
+        match self.counters.len() == self.most {
+            true => self.offered_at(0),
+            false => 0,
         }
+    }
+
+    fn offered_at(&self, place: usize) -> u64 {
+        self.counters[self.heap[place]].offered
     }
 
     /// Moves a counter that has grown below smaller ones.
     fn sift_down(&mut self, mut place: usize) {
-        loop {
-            let children = [2 * place + 1, 2 * place + 2];
-            let smaller = children
-                .into_iter()
-                .filter(|child| *child < self.counters.len())
-                .min_by_key(|child| self.counters[*child].offered);
-            match smaller {
-                Some(child) if self.counters[child].offered < self.counters[place].offered => {
-                    self.swap(place, child);
-                    place = child;
-                }
-                _ => break,
+        let offered = self.offered_at(place);
+        while 2 * place + 1 < self.heap.len() {
+            let (left, right) = (2 * place + 1, 2 * place + 2);
+            let is_right =
+                right < self.heap.len() && self.offered_at(right) < self.offered_at(left);
+            let child = if is_right { right } else { left };
+            if self.offered_at(child) >= offered {
+                break;
             }
+            self.swap(place, child);
+            place = child;
         }
-        self.places.insert(self.counters[place].source, place);
     }
 
     /// Moves a new counter above larger ones.
     fn sift_up(&mut self, mut place: usize) {
         while place > 0 {
             let parent = (place - 1) / 2;
-            if self.counters[parent].offered <= self.counters[place].offered {
+            if self.offered_at(parent) <= self.offered_at(place) {
                 break;
             }
             self.swap(place, parent);
             place = parent;
         }
-        self.places.insert(self.counters[place].source, place);
     }
 
-    /// Swaps two counters. The index of the moving one is updated by the caller.
-    fn swap(&mut self, moving: usize, other: usize) {
-        self.counters.swap(moving, other);
-        self.places.insert(self.counters[moving].source, moving);
+    fn swap(&mut self, one: usize, other: usize) {
+        self.heap.swap(one, other);
+        self.places[self.heap[one]] = one;
+        self.places[self.heap[other]] = other;
     }
 }
 
@@ -153,11 +164,13 @@ mod tests {
     impl SpaceSaving {
         fn check_invariants(&self, total: u64) {
             assert!(self.counters.len() <= self.most);
-            assert_eq!(self.places.len(), self.counters.len());
-            for (place, counter) in self.counters.iter().enumerate() {
-                assert_eq!(self.places[&counter.source], place);
-                let parent = &self.counters[place.saturating_sub(1) / 2];
-                assert!(parent.offered <= counter.offered, "at {place}");
+            assert_eq!(self.indexes.len(), self.counters.len());
+            for (index, counter) in self.counters.iter().enumerate() {
+                assert_eq!(self.indexes[&counter.source], index);
+                let place = self.places[index];
+                assert_eq!(self.heap[place], index);
+                let parent = place.saturating_sub(1) / 2;
+                assert!(self.offered_at(parent) <= counter.offered, "at {place}");
                 assert!(counter.error <= counter.offered && counter.dropped <= counter.offered);
             }
             assert_eq!(
@@ -223,7 +236,7 @@ mod tests {
                 let known = sources.of(source(number));
                 prop_assert!(known.offered >= offered && known.offered - known.error <= offered);
                 prop_assert!(known.dropped <= dropped && known.dropped + known.error >= dropped);
-                prop_assert!(offered <= total / 16 || sources.places.contains_key(&source(number)));
+                prop_assert!(offered <= total / 16 || sources.indexes.contains_key(&source(number)));
             }
         }
     }
