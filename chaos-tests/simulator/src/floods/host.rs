@@ -19,6 +19,8 @@ pub(super) struct Verdict {
     pub(super) is_admitted: bool,
     /// True if it needed the headroom, and was within its allowance.
     pub(super) is_protected: bool,
+    /// False if the host had only its floor.
+    pub(super) is_leased: bool,
 }
 
 /// The state of known sources in a host's kernel, in its daemon and on its disk.
@@ -131,6 +133,9 @@ impl PreferringHost {
         Verdict {
             is_admitted,
             is_protected,
+            is_leased: kernel
+                .grant(id)
+                .is_some_and(|grant| grant.effective(now) != grant.floor),
         }
     }
 

@@ -60,8 +60,8 @@ struct Window {
     all: Tally,
     clients: Tally,
     newcomers: Tally,
-    /// True if the clients' host was without a lease, so that their guarantee does not apply.
-    is_excused: bool,
+    /// The clients' packets that met a lease. A floor may be too small for their guarantee.
+    leased_clients: Tally,
 }
 
 impl Window {
@@ -74,6 +74,9 @@ impl Window {
 
     fn add(&mut self, role: Role, verdict: Verdict) {
         self.all.add(verdict);
+        if role == Role::Client && verdict.is_leased {
+            self.leased_clients.add(verdict);
+        }
         match role {
             Role::Client => self.clients.add(verdict),
             Role::Newcomer => self.newcomers.add(verdict),
@@ -143,11 +146,6 @@ impl Judge {
         }
     }
 
-    /// Leaves the clients' packets of the current window unchecked. Later windows show that they recover.
-    pub(super) const fn excuse_clients(&mut self) {
-        self.window.is_excused = true;
-    }
-
     /// Checks guarantee 1 for one packet, with a bucket that has the whole budget.
     fn receive(&mut self, now: Nanos, oracle: &mut Oracle) {
         let (level, then) = self.level;
@@ -172,7 +170,8 @@ impl Judge {
             return;
         };
         self.lowest_kept = Some(self.lowest_kept.map_or(kept, |lowest| lowest.min(kept)));
-        if self.guarantees_clients && !window.is_excused && kept < LEAST_KEPT {
+        let kept = window.leased_clients.part().unwrap_or(0.0);
+        if self.guarantees_clients && kept < LEAST_KEPT {
             let details = format!("established clients keep {:.1} %", 100.0 * kept);
             oracle.report_violation("known sources, guarantee 3", details);
         }

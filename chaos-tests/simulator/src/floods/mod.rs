@@ -73,10 +73,6 @@ impl FloodCase {
                 Outage::BusiestHost => (0, true),
             };
             world.kill(host, reboots, OUTAGE);
-            // The first host has most clients, and its floor is far below their traffic.
-            if let Some(floods) = world.floods.as_mut().filter(|_| host == 0) {
-                floods.judge.excuse_clients();
-            }
         }
         world.run_until(flood + self.flood);
         if let Some(floods) = &mut world.floods {
