@@ -126,10 +126,8 @@ fn query(plan: &Plan, directory: &Path, length: Duration) -> Result<(f64, f64)> 
             seconds = length.as_secs(),
             rate = CLIENTS_RATE / f64::from(CLIENTS),
         );
-        // dnsperf spins between its queries. At the lab's priority it would starve the fleet and the flood.
-        let mut dnsperf = site.namespace.command("chrt");
+        let mut dnsperf = site.namespace.command("dnsperf");
         dnsperf
-            .args(["--idle", "0", "dnsperf"])
             .args(options.split(' '))
             .arg("-d")
             .arg(directory.join("queries"));
