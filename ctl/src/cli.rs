@@ -457,7 +457,7 @@ pub(crate) struct Run {
     /// 1048576].
     #[arg(long, value_name = "N", value_parser = slots)]
     pub(crate) table_slots: Option<u32>,
-    /// A directory that keeps bans for the next run. Without it they end with this one.
+    /// A directory that keeps bans and known sources for the next run. Without it they end with this one.
     #[arg(long, value_name = "DIR")]
     pub(crate) state_dir: Option<PathBuf>,
 }

@@ -346,6 +346,14 @@ fn explaining(change: impl FnOnce(&mut v1::ExplainReply)) -> Daemon {
 const ASK: [&str; 2] = ["explain", "198.18.0.7"];
 
 #[test]
+fn explain_does_not_ask_traffic_within_the_rate_to_slow_down() {
+    let daemon = explaining(|reply| reply.limits[0].rate = 6_000.0);
+    let output = output_of(&daemon, &ASK, 0);
+    assert!(output.contains("a larger `burst` lets pass"), "{output}");
+    assert!(!output.contains("send less"), "{output}");
+}
+
+#[test]
 fn explain_shows_why_a_source_is_dropped() {
     let daemon = explaining(|_| {});
     assert_eq!(

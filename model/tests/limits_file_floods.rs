@@ -86,7 +86,8 @@ fn misplaced_keys_and_bad_values_cause_one_error() {
         ("ban_for = \"5min\"", "5:1: error: `ban_for` without `per`"),
         ("ban_for = \"25h\"\nper = {}", "`ban_for` is above one day"),
         ("ban_for = \"0s\"\nper = {}", "expected at least 1s"),
-        ("ban_for = 300\nper = {}", "write \"300s\""),
+        ("ban_for = 300\nper = {}", "write \"300s\" or \"300min\""),
+        ("ban_for = \"1h30m\"\nper = {}", "such as \"90min\""),
         (&ban("destination_v4 = 32"), "only sources can be banned"),
         (&ban("source_v4 = 15"), "write `source_v4 = 16`"),
         (&ban("source_v6 = 31"), "write `source_v6 = 32`"),
@@ -158,9 +159,9 @@ fn two_preferring_limits_must_not_share_a_packet() {
 #[test]
 fn the_number_of_limits_with_prefer_is_bounded() {
     for (count, errors) in [(1_024, 0), (1_025, 1)] {
-        let limits = (1..=count).map(|port| {
+        let limits = (1..=count).map(|number| {
             format!(
-                "[[limit]]\nname = \"p{port}\"\nproto = \"udp\"\nports = [{port}]\npromise = \"local\"\n\
+                "[[limit]]\nname = \"p{number}\"\nto = [\"2001:db8::{number}\"]\npromise = \"local\"\n\
                  rate = \"1k packets/s\"\n{PREFER}\n"
             )
         });

@@ -181,6 +181,28 @@ fn a_renamed_interface_stays_limited() {
 }
 
 #[test]
+fn the_same_index_in_another_namespace_is_no_renamed_interface() {
+    let add = |host: &Host, name| {
+        host.in_namespace(&["link", "add", name, "index", "77", "type", "veth"]);
+    };
+    let first = Alone::on("\"wan0\"", |host| add(host, "wan0"));
+    let host = Host::new();
+    add(&host, "wan1");
+    let config = host.node_file("[coordinator]\nkind = \"embedded\"\n");
+    let mut second = Alone {
+        host,
+        config,
+        daemon: None,
+    };
+    let [own, shared] = [&second, &first].map(|one| one.host.path("bpf").display().to_string());
+    second.rewrite(&own, &shared);
+    second.rewrite("eth0", "wan1");
+    second.start();
+    assert_eq!(first.interfaces(), [("wan0".to_owned(), true)]);
+    assert_eq!(second.interfaces(), [("wan1".to_owned(), true)]);
+}
+
+#[test]
 fn a_removed_program_is_attached_again() {
     let mut alone = Alone::on("\"eth0\"", |_| {});
     let detach = |alone: &Alone| run("bpftool", &["link", "detach", "id", &alone.host.link_id()]);

@@ -24,7 +24,9 @@ fn establish(stage: &Stage) -> [(UdpSocket, u32); 1] {
     let client = [(stage.sender(CLIENT), 1)];
     wait_until("the client is known", || {
         send(&client, 1);
-        standing(stage, CLIENT).allowance.is_some()
+        // A new bucket starts empty, so the client may first become a newcomer.
+        let found = standing(stage, CLIENT);
+        found.allowance.is_some() && !found.is_newcomer
     });
     client
 }
@@ -104,18 +106,25 @@ fn a_damaged_history_is_discarded_and_one_without_a_limit_is_deleted() {
         .wait_for_log("discarding the saved known sources");
     assert_eq!(standing(&stage, CLIENT).allowance, None);
     let file = stage.host.path(FILE);
-    let damaged = fs::read(&file).unwrap();
+    let huge = 1 << 30;
+    let stage = reboot(stage, |file| {
+        let file = fs::File::options().write(true).open(file).unwrap();
+        file.set_len(huge).unwrap();
+    });
+    stage.daemon.wait_for_log("bytes are too many");
     wait_until("the running daemon has replaced the file", || {
-        fs::read(&file).unwrap() != damaged
+        fs::metadata(&file).unwrap().len() < huge
     });
 
-    stage.ask(async |mut client| {
+    let reply = stage.ask(async |mut client| {
         let request = ApplyRequest {
             document: LIMITS.replace("prefer = \"known\"\n", ""),
             ..ApplyRequest::default()
         };
-        client.apply(request).await.unwrap();
+        client.apply(request).await.unwrap().into_inner()
     });
+    let loss = reply.changes[0].loss.as_ref().unwrap();
+    assert!(loss.message.contains("forgets its known sources"));
     wait_until("the file is deleted", || !file.exists());
     let mut reply = stage.explain(&stage.source(CLIENT));
     assert_eq!(reply.limits.swap_remove(0).known, None);

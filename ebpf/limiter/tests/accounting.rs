@@ -282,7 +282,7 @@ fn account(seed: u64, steps: u32) -> Vec<Reason> {
     host.banned_prefix = Some(Ban {
         end_ns,
         // In some runs a limit has banned them.
-        offence_end_ns: if seed % 2 == 0 { end_ns } else { 0 },
+        offence_end_ns: if seed.is_multiple_of(2) { end_ns } else { 0 },
         ..Ban::default()
     });
     // A small table, so that it overflows.

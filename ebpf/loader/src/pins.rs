@@ -19,6 +19,7 @@ use weir_abi::LAYOUT_VERSION;
 
 use crate::{
     error::{LoadError, file_error},
+    netlink,
     options::Sizes,
     sys,
     undo::Undo,
@@ -336,6 +337,17 @@ pub(crate) fn interface_of(link: &Path) -> Option<u32> {
     Some(sys::info::<sys::LinkInfo>(link.as_fd()).ok()?.interface)
 }
 
+/// Returns true if the interface with a link's index does not have the link's program. Each network namespace
+/// numbers its interfaces anew, and daemons in several of them may share a BPF file system.
+fn is_in_other_namespace(link: &Path) -> bool {
+    let link = sys::open_pinned(link).and_then(|link| sys::info::<sys::LinkInfo>(link.as_fd()));
+    link.is_ok_and(|link| {
+        netlink::attached(link.interface)
+            .is_ok_and(|found| found.iter().all(|one| one.program_id != link.program_id))
+            && link.interface != 0
+    })
+}
+
 /// Returns the index of the interface that had this name when a daemon of the group attached to it, if it still
 /// exists.
 pub(crate) fn renamed(bpffs: &Path, group: &str, name: &str) -> Option<u32> {
@@ -374,6 +386,7 @@ pub(crate) fn former_group(bpffs: &Path, group: &str, interfaces: &[u32]) -> Opt
         !live.is_empty()
             && live.iter().all(|index| interfaces.contains(index))
             && links.iter().all(is_named)
+            && !links.iter().any(|link| is_in_other_namespace(link))
     };
     let groups = entries(&bpffs.join(WEIR)).ok()?;
     groups

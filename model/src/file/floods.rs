@@ -31,9 +31,18 @@ pub(super) fn prefer(value: Value<'_>) -> Option<Value<'_>> {
 /// Reads `ban_for`.
 pub(super) fn ban_for(value: &Value<'_>) -> Option<Duration> {
     value.needs(FLOODS_LEVEL, "`ban_for`");
-    value.amount(|text| match quantity::duration(text)? {
+    // The usual advice for durations names milliseconds, which are too short here.
+    let duration = |text: &str| {
+        let advice = match text.parse::<u32>() {
+            Ok(number) => format!("write \"{number}s\" or \"{number}min\""),
+            Err(_) => "write one number with s, min or h, such as \"90min\"".into(),
+        };
+        quantity::duration(text).map_err(|fault| fault.suggest(advice))
+    };
+    value.amount(|text| match duration(text)? {
         found if found < MIN_DURATION => Err(Diagnostic::new(format!(
-            "`ban_for` is {found:?}, expected at least {MIN_DURATION:?}"
+            "`ban_for` is \"{}\", expected at least {MIN_DURATION:?}",
+            text.escape_debug()
         ))
         .suggest("write a time such as \"5min\", or remove it")),
         found if found > Limit::MAX_BAN_FOR => Err(Diagnostic::new("`ban_for` is above one day")

@@ -266,6 +266,12 @@ impl KnownSources {
             .map_or_else(Counts::default, |limit| limit.counts)
     }
 
+    /// Returns the number of sources that all limits together can have.
+    #[must_use]
+    pub const fn capacity(&self) -> usize {
+        self.capacity
+    }
+
     /// Returns the state of a source; `None` if the limit does not know it.
     #[must_use]
     pub fn state_of(&self, limit: LimitId, source: IpAddr, now: Nanos) -> Option<SourceState> {

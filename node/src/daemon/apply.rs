@@ -29,7 +29,7 @@ use crate::{
     experiments::Follower,
     serve::{
         Reply, author,
-        versions::{change_to_proto, lost_buckets, policy_status, rollout_warning, trial_time},
+        versions::{change_to_proto, lost_state, policy_status, rollout_warning, trial_time},
     },
 };
 
@@ -294,7 +294,7 @@ pub(super) fn change_list(before: &Policy, after: &Policy) -> Vec<v1::LimitChang
     let changes = changes(before, after).into_iter();
     changes
         .map(|(name, change)| v1::LimitChange {
-            loss: lost_buckets(before, after, &name),
+            loss: lost_state(before, after, &name),
             ..change_to_proto("", name, change)
         })
         .collect()

@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use tonic::Status;
 use weir_coord::zookeeper::{PolicyEntry, PolicyError};
-use weir_model::{LimitId, Policy, change::Change, experiment::Record};
+use weir_model::{Limit, LimitId, Policy, change::Change, experiment::Record};
 use weir_proto::admin::v1;
 
 use super::author;
@@ -64,28 +64,39 @@ pub(crate) fn change_to_proto(table: &str, name: String, change: Change) -> v1::
     }
 }
 
-/// Returns the loss if the sources of a keyed packet limit get new buckets. The bucket of an aggregate limit starts
-/// empty, so nothing is admitted twice there.
-pub(crate) fn lost_buckets(before: &Policy, after: &Policy, name: &str) -> Option<v1::StateLoss> {
+/// Returns the state that a packet limit loses by a change.
+pub(crate) fn lost_state(before: &Policy, after: &Policy, name: &str) -> Option<v1::StateLoss> {
     let id = LimitId::of(name);
-    let old = before.limit(id)?;
-    let key = old.per?.address.name();
-    let message = match after.limit(id) {
-        None => format!(
-            "the buckets of the limit {name} are dropped; under another name, each {key} gets a full burst again"
-        ),
-        Some(new)
-            if new.per.is_some()
-                && (new.per, new.cost, new.promise) != (old.per, old.cost, old.promise) =>
-        {
-            format!("the limit {name} starts new buckets: each {key} gets a full burst again")
-        }
-        Some(_) => return None,
-    };
+    let (old, new) = (before.limit(id)?, after.limit(id));
     Some(v1::StateLoss {
-        message,
+        message: lost_buckets(old, new).or_else(|| lost_history(old, new))?,
         limits: vec![name.to_owned()],
         api_keys: 0,
+    })
+}
+
+/// Describes the loss if the sources of a keyed limit get new buckets. The bucket of an aggregate limit starts
+/// empty, so nothing is admitted twice there.
+fn lost_buckets(old: &Limit, new: Option<&Limit>) -> Option<String> {
+    let (name, key) = (&old.name, old.per?.address.name());
+    let Some(new) = new else {
+        return Some(format!(
+            "the buckets of the limit {name} are dropped; under another name, each {key} gets a full burst again"
+        ));
+    };
+    let is_new = (new.per, new.cost, new.promise) != (old.per, old.cost, old.promise);
+    (new.per.is_some() && is_new)
+        .then(|| format!("the limit {name} starts new buckets: each {key} gets a full burst again"))
+}
+
+/// Describes the loss if a limit forgets its known sources.
+fn lost_history(old: &Limit, new: Option<&Limit>) -> Option<String> {
+    let is_kept = new.is_some_and(|new| new.prefers_known && new.cost == old.cost);
+    (old.prefers_known && !is_kept).then(|| {
+        format!(
+            "the limit {} forgets its known sources, and can learn them again only while it is calm",
+            old.name
+        )
     })
 }
 

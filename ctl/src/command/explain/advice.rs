@@ -6,6 +6,10 @@ use crate::{
     view::{Explained, ExplainedLimit, is_block},
 };
 
+/// The advice for traffic that was dropped although its average is within the rate.
+const WITHIN_RATE: &str =
+    "the drops are over, or hit packets that came together, which a larger `burst` lets pass";
+
 /// Returns a line for each limit that drops the source.
 pub(super) fn of(explained: &Explained) -> Vec<String> {
     let dropping = explained.limits.iter().filter(|limit| {
@@ -48,6 +52,16 @@ fn line(limit: &ExplainedLimit) -> String {
             "{name} is on its floor here, {} {unit}/s, since its lease expired: `weir status` \
              shows the leader, and this node's last report",
             short(*rate)
+        ),
+        (_, Some(_)) if offered <= *rate => format!(
+            "{name} lets {} send {} {unit}/s here, and has counted {sends} on average: {WITHIN_RATE}",
+            limit.source,
+            short(*rate)
+        ),
+        (None, None) if offered_by_all <= rate => format!(
+            "{name} admits {} {unit}/s here, and all sources together send {}: {WITHIN_RATE}",
+            short(*rate),
+            short(*offered_by_all)
         ),
         (_, Some(_)) => format!(
             "{name} lets {} send {} {unit}/s here, and it sends {sends}: it has to send less, or \

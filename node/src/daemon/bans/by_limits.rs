@@ -3,7 +3,7 @@
 //! Like offenders, they are only in this host's kernel, where they last until their end also without the daemon.
 //! A source address may be forged, so they never reach the store of bans.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use tracing::info;
 use weir_abi::maps;
@@ -33,7 +33,8 @@ const _: () = assert!(MAX_ENTRIES + 10_000 < maps::BANS);
 /// The cause and the end of a ban.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LimitBan {
-    /// `None` for a ban from before the daemon's start, since the kernel has no names.
+    /// `None` for a ban from before the daemon's start if several limits could have caused it: the kernel has no
+    /// names.
     pub(super) limit: Option<LimitId>,
     pub(super) until: Nanos,
 }
@@ -45,6 +46,8 @@ pub(super) struct LimitBan {
 pub(super) struct LimitBans {
     /// Some of them may have ended.
     bans: BTreeMap<Prefix, LimitBan>,
+    /// The limits that could have caused the inherited bans, with their `ban_for` in the first policy.
+    possible_causes: Option<BTreeMap<LimitId, Duration>>,
     /// The numbers of excesses, by [`Outcome`].
     outcomes: [u64; Outcome::ALL.len()],
 }
@@ -162,7 +165,8 @@ impl LimitBans {
         set(excess.key, until);
     }
 
-    /// Shortens each ban to the `ban_for` that its limit has now. Lifts it if the limit bans nobody any more.
+    /// Shortens each ban to the `ban_for` that its limit has now. Lifts it if the limit bans nobody any more. A ban
+    /// without a known limit follows each limit that could have caused it, so it ends too early rather than too late.
     pub(super) fn set_policy(
         &mut self,
         policy: &Policy,
@@ -170,11 +174,24 @@ impl LimitBans {
         mut set: impl FnMut(Prefix, Nanos),
     ) {
         let ban_for = |limit: &Limit| limit.ban_for.filter(|_| limit.mode == Mode::Enforce);
-        let longest = policy.limits.iter().filter_map(ban_for).max();
+        let banning = policy
+            .limits
+            .iter()
+            .filter_map(|limit| Some((limit.id, ban_for(limit)?)));
+        let causes = self
+            .possible_causes
+            .get_or_insert_with(|| banning.collect());
+        let only_cause = causes.keys().next().filter(|_| causes.len() == 1).copied();
+        let shortened = causes.iter().filter_map(|(id, earlier)| {
+            let later = policy.limit(*id).and_then(ban_for);
+            (later < Some(*earlier)).then_some(later)
+        });
+        let inherited = shortened.min().unwrap_or(causes.values().max().copied());
         self.bans.retain(|prefix, ban| {
+            ban.limit = ban.limit.or(only_cause);
             let most = ban
                 .limit
-                .map_or(longest, |id| policy.limit(id).and_then(ban_for));
+                .map_or(inherited, |id| policy.limit(id).and_then(ban_for));
             let latest = most.map_or(Nanos::ZERO, |most| now + most);
             if latest < ban.until {
                 ban.until = latest;
@@ -386,5 +403,35 @@ mod tests {
             assert_eq!(ends, [end_s; 2], "{more}");
             assert_eq!(host.bans.all(now).count(), host.kernel.len());
         }
+    }
+
+    #[test]
+    fn an_inherited_ban_follows_each_limit_that_could_have_caused_it() {
+        let beside_another = |more: &str| {
+            policy(&format!(
+                "{more}\n[[limit]]\nname = \"other\"\nper = {{}}\nrate = \"9 packets/s\"\nban_for = \"1h\""
+            ))
+        };
+        let first = "ban_for = \"30min\"";
+        let inherit = |policies: &[Policy]| {
+            let mut kernel = BTreeMap::from([(key(1), Nanos(600 * SECOND))]);
+            let mut bans = LimitBans::inherit(kernel.clone().into_iter());
+            for policy in policies {
+                bans.set_policy(policy, Nanos(10 * SECOND), writer(&mut kernel));
+            }
+            let limit = bans.bans.get(&key(1)).and_then(|ban| ban.limit);
+            (kernel.get(&key(1)).map(|end| end.0 / SECOND), limit)
+        };
+        for (later, end_s) in [
+            (first, Some(600)),
+            ("ban_for = \"1min\"", Some(70)),
+            ("ban_for = \"30min\"\nmode = \"shadow\"", None),
+            ("", None),
+        ] {
+            let found = inherit(&[first, later].map(beside_another));
+            assert_eq!(found, (end_s, None), "{later}");
+        }
+        let only = Some(LimitId::of("clients"));
+        assert_eq!(inherit(&[policy(first)]), (Some(600), only));
     }
 }

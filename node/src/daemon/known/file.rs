@@ -26,6 +26,10 @@ const PERIOD: Duration = Duration::from_secs(60);
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum number of parts that wait for the disk.
 const MAX_WAITING_PARTS: usize = 4;
+/// A file has at most this many bytes for each source of the capacity, including their raises.
+const MAX_BYTES_PER_SOURCE: u64 = 64;
+/// A file of this size is read whatever the capacity is.
+const READABLE_BYTES: u64 = 64 << 20;
 
 /// The file, and the save in progress.
 pub(super) struct HistoryFile {
@@ -57,7 +61,7 @@ impl HistoryFile {
 
     /// Fills the history and the table from the file. One that cannot be used is left to the next save.
     pub(super) fn restore(&self, sources: &mut KnownSources, table: KnownTable, now: Nanos) {
-        let restored = fs::read(&self.path).and_then(|bytes| {
+        let restored = read(&self.path, sources.capacity()).and_then(|bytes| {
             sources
                 .restore(&bytes, table, now)
                 .map_err(io::Error::other)
@@ -156,6 +160,17 @@ impl Save {
         let panicked = |_| Err(io::Error::other("the writer has panicked"));
         self.writer.join().unwrap_or_else(panicked)
     }
+}
+
+/// Reads the file, unless it is too large for a history of this capacity.
+fn read(path: &Path, capacity: usize) -> io::Result<Vec<u8>> {
+    let bytes = fs::metadata(path)?.len();
+    if bytes > READABLE_BYTES.max(MAX_BYTES_PER_SOURCE * capacity as u64) {
+        return Err(io::Error::other(format!(
+            "its {bytes} bytes are too many for `known_sources` = {capacity}"
+        )));
+    }
+    fs::read(path)
 }
 
 fn write(path: &Path, mut parts: impl Iterator<Item = io::Result<Vec<u8>>>) -> io::Result<()> {

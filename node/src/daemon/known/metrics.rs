@@ -17,6 +17,7 @@ pub(super) struct LimitState {
 /// The values of the metrics at one moment.
 pub(in crate::daemon) struct KnownMetrics {
     pub(super) limits: Vec<LimitState>,
+    pub(super) capacity: usize,
 }
 
 impl KnownMetrics {
@@ -44,6 +45,11 @@ impl KnownMetrics {
                 sources.sample(&[("limit", name), ("state", state)], count);
             }
         }
+        text.gauge(
+            "weir_known_sources_capacity",
+            "Known sources that all limits together can have on this host.",
+            self.capacity,
+        );
         let mut pressure = text.family(
             "weir_limit_under_pressure",
             Kind::Gauge,

@@ -146,6 +146,7 @@ impl Known {
         });
         KnownMetrics {
             limits: limits.collect(),
+            capacity: self.sources.capacity(),
         }
     }
 }

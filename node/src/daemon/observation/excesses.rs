@@ -18,6 +18,8 @@ use weir_model::{Limit, LimitId, Nanos, Policy, Revision, policy::Mode, prefix::
 const FACTOR: f64 = 2.0;
 /// Length of a window.
 const WINDOW: Duration = Duration::from_secs(1);
+/// A ban outlasts the last sample by at least this time, or it would end before the next window prolongs it.
+const MIN_BAN: Duration = WINDOW.saturating_mul(2);
 /// A window of a slow limit stays open until twice the rate amounts to this many packets.
 const MIN_PACKETS_PER_WINDOW: f64 = 2.0;
 /// Maximum length of such a window. It ends the excess then.
@@ -85,6 +87,7 @@ pub(crate) struct ExcessDetector {
 #[derive(Debug)]
 struct WatchedKey {
     revision: Revision,
+    mode: Mode,
     first_sample: Nanos,
     last_sample: Nanos,
     samples: u32,
@@ -160,8 +163,10 @@ impl ExcessDetector {
         self.window_end = now + WINDOW;
         self.keys.retain(|&(limit, key), watched| {
             let limit = policy.limit(limit);
-            let is_watched =
-                |limit: &&Limit| limit.revision == watched.revision && limit.ban_for.is_some();
+            let is_watched = |limit: &&Limit| {
+                (limit.revision, limit.mode) == (watched.revision, watched.mode)
+                    && limit.ban_for.is_some()
+            };
             let Some(limit) = limit.filter(is_watched) else {
                 return false;
             };
@@ -199,6 +204,7 @@ impl WatchedKey {
     const fn new(at: Nanos, limit: &Limit) -> Self {
         Self {
             revision: limit.revision,
+            mode: limit.mode,
             first_sample: at,
             last_sample: at,
             samples: 0,
@@ -256,7 +262,7 @@ impl WatchedKey {
         } else if limit.mode == Mode::Shadow {
             Action::OnlyCount
         } else {
-            Action::Ban(self.last_sample + self.lasted().min(limit.ban_for?))
+            Action::Ban(self.last_sample + self.lasted().min(limit.ban_for?).max(MIN_BAN))
         };
         Some(Excess {
             key,

@@ -176,6 +176,29 @@ fn a_ban_outlasts_the_excess_by_as_long_as_that_lasted() {
 }
 
 #[test]
+fn the_shortest_ban_has_no_gaps_during_the_excess() {
+    let mut run = Run::new(policy("20 packets/s", "ban_for = \"1s\""));
+    run.send(45.0, 20.0);
+    assert!(run.found.len() > 5);
+    for [(_, excess), (next_ms, _)] in run.found.array_windows() {
+        // The next report may be a tick late.
+        let next = Nanos((next_ms + 100) * MILLISECOND);
+        assert!(matches!(excess.action, Action::Ban(end) if end > next));
+    }
+}
+
+#[test]
+fn a_change_of_the_mode_begins_a_new_excess() {
+    let mut run = Run::new(policy("100 packets/s", "mode = \"shadow\""));
+    run.send(500.0, 12.0).policy = policy("100 packets/s", "");
+    assert_eq!(run.send(500.0, 9.0).new_actions(), [Action::OnlyCount]);
+    assert!(matches!(
+        run.send(500.0, 4.0).new_actions()[..],
+        [_, Action::Ban(_)]
+    ));
+}
+
+#[test]
 fn the_noise_of_sampling_bans_no_key_below_twice_its_rate() {
     for one_in in [2, 16, 64, 256] {
         for seed in 0..5 {
