@@ -2,7 +2,7 @@
 
 use core::hint::cold_path;
 
-use weir_abi::{Event, LimitCounters, Reason, TokenTally, maps::RULES_PER_SERVICE};
+use weir_abi::{Event, LimitCounters, Reason, TokenTally};
 
 use crate::{
     environment::{Environment, Turn},
@@ -132,7 +132,7 @@ pub(crate) fn send_sample<E: Environment>(
     // The next successful event also represents these packets.
     state.unsent = state.unsent.saturating_add(state.weight);
     state.weight = 0;
-    describe(state, reason);
+    describe(environment, reason, state);
     if environment.emit(&state.event) {
         state.unsent = 0;
     } else {
@@ -143,7 +143,7 @@ pub(crate) fn send_sample<E: Environment>(
 /// Describes the packet and the deciding limit. A separate function in the kernel, since it is
 /// rarely needed and the stack is small.
 #[inline(never)]
-fn describe(state: &mut PacketState, reason: Reason) {
+fn describe<E: Environment>(environment: &E, reason: Reason, state: &mut PacketState) {
     let packet = &state.packet;
     state.event = Event {
         at_ns: state.clock.now,
@@ -158,10 +158,19 @@ fn describe(state: &mut PacketState, reason: Reason) {
         side: state.side,
         ..Event::default()
     };
-    for index in 0..RULES_PER_SERVICE {
+    environment.repeat::<DescribeNext>(state.count() as u32, state);
+}
+
+/// Adds one limit to the event. The verifier checks the body of this loop only once.
+struct DescribeNext;
+
+impl<E: Environment> Turn<E> for DescribeNext {
+    #[inline(always)]
+    fn take(_: &E, state: &mut PacketState, number: u32) -> bool {
+        let index = number as usize;
         let passes = state.passes;
         let Some(one) = state.get(index) else {
-            return;
+            return false;
         };
         let (slot, over) = (one.slot, one.over);
         let is_hot = one.is_hot && one.by_lease;
@@ -176,5 +185,6 @@ fn describe(state: &mut PacketState, reason: Reason) {
             event.over = over;
             event.hot = u16::from(is_hot);
         }
+        true
     }
 }
