@@ -48,8 +48,9 @@ weir-other-object: weir-bpf-builder
 weir-other-loader: weir-model weir-other-abi weir-other-bucket weir-other-object
 ";
 
-/// Pure packages, which take time as an argument and perform no I/O.
-const PURE: [&str; 8] = [
+/// Pure packages, which take time as an argument and perform no I/O. `weir-known` is pure and `no_std` too, but
+/// needs atomic operations that the bare target lacks.
+const PURE: [&str; 7] = [
     "weir-model",
     "weir-bucket",
     "weir-abi",
@@ -57,7 +58,6 @@ const PURE: [&str; 8] = [
     "weir-coord-core",
     "weir-experiment",
     "weir-gate-core",
-    "weir-known",
 ];
 /// Debian's compiler, which has the core library of a target without an operating system.
 const BARE_COMPILER: &str = "/usr/bin/rustc";
