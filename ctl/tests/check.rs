@@ -239,7 +239,7 @@ fn json_is_one_object_on_one_line() {
     for (name, code, problems, limits) in [
         ("good", 0, 0, 2),
         ("bad", 1, 2, 0),
-        ("keyed", 0, 1, 2),
+        ("keyed", 0, 2, 2),
         ("doubtful", 0, 1, 1),
     ] {
         let output = files.check(name, &["--json"]);
