@@ -331,21 +331,20 @@ impl PinDirectory {
     }
 }
 
+fn link_info(link: &Path) -> Option<sys::LinkInfo> {
+    sys::info(sys::open_pinned(link).ok()?.as_fd()).ok()
+}
+
 /// Returns the index of a pinned link's interface; 0 if it is gone.
 pub(crate) fn interface_of(link: &Path) -> Option<u32> {
-    let link = sys::open_pinned(link).ok()?;
-    Some(sys::info::<sys::LinkInfo>(link.as_fd()).ok()?.interface)
+    Some(link_info(link)?.interface)
 }
 
 /// Returns true if the interface with a link's index does not have the link's program. Each network namespace
 /// numbers its interfaces anew, and daemons in several of them may share a BPF file system.
-fn is_in_other_namespace(link: &Path) -> bool {
-    let link = sys::open_pinned(link).and_then(|link| sys::info::<sys::LinkInfo>(link.as_fd()));
-    link.is_ok_and(|link| {
-        netlink::attached(link.interface)
-            .is_ok_and(|found| found.iter().all(|one| one.program_id != link.program_id))
-            && link.interface != 0
-    })
+fn is_in_other_namespace(link: &sys::LinkInfo) -> bool {
+    netlink::attached(link.interface)
+        .is_ok_and(|found| found.iter().all(|one| one.program_id != link.program_id))
 }
 
 /// Returns the index of the interface that had this name when a daemon of the group attached to it, if it still
@@ -381,12 +380,12 @@ pub(crate) fn former_group(bpffs: &Path, group: &str, interfaces: &[u32]) -> Opt
             link.strip_prefix(LINK_PREFIX)
                 .is_some_and(|link| names.contains(&link))
         };
-        let mut live: Vec<u32> = links.iter().filter_map(|link| interface_of(link)).collect();
-        live.retain(|index| *index != 0);
+        let mut live = Vec::from_iter(links.iter().filter_map(|link| link_info(link)));
+        live.retain(|link| link.interface != 0);
         !live.is_empty()
-            && live.iter().all(|index| interfaces.contains(index))
+            && live.iter().all(|link| interfaces.contains(&link.interface))
             && links.iter().all(is_named)
-            && !links.iter().any(|link| is_in_other_namespace(link))
+            && !live.iter().any(is_in_other_namespace)
     };
     let groups = entries(&bpffs.join(WEIR)).ok()?;
     groups
