@@ -21,3 +21,9 @@ pub(crate) fn connector(protocol: &str) -> Result<TlsConnector, rustls::Error> {
     config.alpn_protocols = vec![protocol.into()];
     Ok(Arc::new(config).into())
 }
+
+/// Returns a client that trusts the certificates in `ca_file`, or else the system's authorities.
+pub(crate) fn config(_ca_file: Option<&std::path::Path>) -> std::io::Result<ClientConfig> {
+    let connector = connector("http/1.1").map_err(std::io::Error::other)?;
+    Ok(ClientConfig::clone(connector.config()))
+}

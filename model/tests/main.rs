@@ -15,5 +15,7 @@ mod limits_file_size;
 mod limits_file_sources;
 mod lists;
 mod one_host;
+mod requests_auth;
 mod requests_file;
+mod requests_services;
 mod splits;

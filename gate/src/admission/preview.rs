@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use http::HeaderMap;
+use http::{HeaderMap, Uri};
 use serde::Serialize;
 use weir_model::requests::Per;
 
@@ -71,6 +71,7 @@ impl Rules {
         &self,
         route: Option<usize>,
         address: IpAddr,
+        _uri: &Uri,
         headers: &HeaderMap,
         assumed: Option<Identity>,
         mut enrolment: Option<&mut Enrolment>,

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http::{HeaderMap, header::ACCEPT_ENCODING};
+use http::{HeaderMap, Uri, header::ACCEPT_ENCODING};
 use weir_model::requests::{Allowance, Route};
 
 use super::{
@@ -29,6 +29,8 @@ pub struct Arrival<'a> {
     pub client: IpAddr,
     /// True if the client is the peer of the connection, and no trusted proxy.
     pub is_direct: bool,
+    /// Its target. Credentials are removed from the query.
+    pub uri: &'a mut Uri,
     /// Its headers. API keys are removed, and `Accept-Encoding` if the answer has to be read.
     pub headers: &'a mut HeaderMap,
     /// Gets its arms, which it keeps even if the decision is not awaited.
@@ -116,7 +118,7 @@ impl Rules {
         Box::pin(self.decide(self.route(arrival.route), arrival, needs_no_answer)).await
     }
 
-    fn refuse_banned(&self, client: IpAddr) -> Result<(), Refusal> {
+    pub(crate) fn refuse_banned(&self, client: IpAddr) -> Result<(), Refusal> {
         match self.admission.bans().find(client) {
             Some(_) => Err(Ban::REFUSAL),
             None => Ok(()),
@@ -256,7 +258,7 @@ impl RouteRules {
                 .map(|rule| RouteRule { rule, hits: 1 })
                 .collect(),
             customer_limits: Vec::new(),
-            timeout: Route::DEFAULT_TIMEOUT,
+            timeout: Route::UNROUTED_TIMEOUT,
             templates: None,
             metered: Vec::new(),
             entrances: entrances.to_vec(),

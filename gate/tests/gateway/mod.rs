@@ -6,5 +6,7 @@ mod fleet;
 mod host_file;
 mod operation;
 mod proxy;
+mod routing;
+mod services;
 mod support;
 mod throttling;

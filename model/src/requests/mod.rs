@@ -10,11 +10,13 @@ mod key;
 mod limit;
 mod route;
 mod service;
+mod version;
 
-pub use auth::{Auth, Credential, Jwt};
+pub use auth::*;
 pub use change::{EntryChange, changes};
 pub use document::Requests;
-pub use key::{ApiKey, KeyError, MAX_KEYS};
+pub use key::*;
 pub use limit::{Allowance, AnswerCost, Per, RequestLimit, Window};
 pub use route::{Cors, HeaderPart, Priority, RequestHeaders, Route};
-pub use service::{Endpoint, Registry, RegistryFormat, Scheme, Service, Source};
+pub use service::*;
+pub use version::{Defaults, Version};

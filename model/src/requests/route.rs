@@ -14,22 +14,28 @@ pub struct Route {
     /// The prefix: `/`, or segments without a final slash. It is ASCII without `;`, `.` and `..`.
     /// Only characters that need it are percent-encoded, with digits in upper case.
     pub path: String,
+    /// True for `case = "any"`: the path matches without regard to letter case.
+    pub ignores_case: bool,
     /// The methods, in upper case and sorted, with `HEAD` if there is `GET`. Empty means all.
     pub methods: Vec<String>,
     /// The position of its service.
     pub service: usize,
     /// The positions of its ways to authenticate, in the order of trial. Empty admits everyone.
     pub auth: Vec<usize>,
+    /// True if `auth` ends with `anonymous`: a request without any credential is admitted too.
+    pub admits_anonymous: bool,
     /// The scopes that a client needs.
     pub scopes: Vec<String>,
     /// The positions of all limits that apply, in ascending order.
     pub limits: Vec<usize>,
     /// The number of requests that one request counts as; at least 1.
     pub cost: u32,
-    /// The longest time from the head of the request to the head of the answer.
+    /// The longest time for which the gate waits for the head of the response.
     pub timeout: Duration,
     /// The largest body of a request. `None` means unlimited.
     pub max_body_bytes: Option<u64>,
+    /// The same for all messages of a gRPC call together.
+    pub max_grpc_body_bytes: Option<u64>,
     /// The order of refusal under overload.
     pub priority: Priority,
     /// The leading segments of `path` that the service does not get. Never `/`.
@@ -41,8 +47,10 @@ pub struct Route {
 }
 
 impl Route {
-    /// The timeout of a route that states none.
-    pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
+    /// The element of `auth` that admits requests without a credential, and the plan of those.
+    pub const ANONYMOUS: &str = "anonymous";
+    /// The time for the decision about a request without a route.
+    pub const UNROUTED_TIMEOUT: Duration = Duration::from_secs(15);
     /// The largest body on a route that states none.
     pub const DEFAULT_MAX_BODY_BYTES: u64 = 1_000_000;
 }

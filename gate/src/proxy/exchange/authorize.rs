@@ -59,7 +59,8 @@ impl Question {
             let path = normalize_path(uri.path()).map_err(Refusal::malformed)?;
             exchange.take_route(policy.table.find(host, method.as_str(), &path))
         });
-        let arrival = exchange.arrival(route.as_ref().ok().copied(), headers);
+        let mut target = uri.clone();
+        let arrival = exchange.arrival(route.as_ref().ok().copied(), &mut target, headers);
         let decision = policy.rules.authorize(arrival).await;
         exchange.take_decision(decision, method, uri)?;
         let route = &policy.requests.routes[route?];

@@ -60,6 +60,7 @@ impl Explanation {
         let found = find_route(policy, &trial);
         let index = found.as_ref().ok().copied();
         let DescribedRequest {
+            url,
             headers,
             client,
             assumed,
@@ -68,7 +69,9 @@ impl Explanation {
         } = trial;
         let mut enrolment = Enrolment::default();
         let arms = (!hides_arms).then_some(&mut enrolment);
-        let preview = policy.rules.preview(index, client, &headers, assumed, arms);
+        let preview = policy
+            .rules
+            .preview(index, client, &url, &headers, assumed, arms);
         let mut admission = preview.await;
         let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
         let route = enrolment.route().map(|route| &**route).or(route);
@@ -81,7 +84,7 @@ impl Explanation {
             .as_ref()
             .is_some_and(|throttle| throttle.reason.is_some());
         let has_no_endpoint =
-            service.is_some_and(|service| service.choose(None, Instant::now()).is_none());
+            service.is_some_and(|service| service.choose(None, None, Instant::now()).is_none());
         let refusal = (admission.refusal.take().map(Refusal::from))
             .or(found.err())
             .or(is_throttled.then(|| Refusal::unavailable("throttled", 0)))

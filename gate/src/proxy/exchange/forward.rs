@@ -9,7 +9,9 @@ use std::{
 };
 
 use http::{
-    HeaderValue, Request, Response, StatusCode, Version, header::TRANSFER_ENCODING, request::Parts,
+    HeaderValue, Request, Response, StatusCode, Version,
+    header::{EXPECT, TRANSFER_ENCODING},
+    request::Parts,
 };
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
@@ -88,7 +90,8 @@ pub(super) async fn forward(
         None => None,
     };
     let service = &policy.services[route.service];
-    let Some(target) = service.choose(None, exchange.begun) else {
+    let affinity = service.affinity(exchange.address, exchange.pass.identity(), &head.headers);
+    let Some(target) = service.choose(affinity, None, exchange.begun) else {
         exchange.pass.refund();
         permit
             .into_iter()
@@ -103,6 +106,7 @@ pub(super) async fn forward(
     let mut call = Call {
         pools: &exchange.client.worker.pools,
         service,
+        affinity,
         target,
         protocol,
         begun: exchange.begun,
@@ -176,6 +180,7 @@ fn prepare(
     body: Option<Incoming>,
     protocol: Protocol,
 ) -> Upload {
+    head.headers.remove(EXPECT);
     let is_http2 = head.version == Version::HTTP_2;
     let upload =
         body.map(|body| Upload::new(body, is_http2, route.max_body_bytes, exchange.watch.clone()));
@@ -195,6 +200,7 @@ fn prepare(
 struct Call<'a> {
     pools: &'a Pools,
     service: &'a Service,
+    affinity: Option<u64>,
     /// The endpoint of the present attempt.
     target: Arc<Target>,
     protocol: Protocol,
@@ -270,7 +276,10 @@ impl Call<'_> {
     /// Returns the endpoint for a second attempt, if one is allowed. A request that was never sent
     /// adds no load, so it needs no budget.
     fn next_target(&self, first: &Attempt, is_repeatable: bool) -> Option<Arc<Target>> {
-        let other = || self.service.choose(Some(&self.target), Instant::now());
+        let other = || {
+            self.service
+                .choose(self.affinity, Some(&self.target), Instant::now())
+        };
         let next = match first {
             Attempt::Unsent(_) => return other(),
             Attempt::Answered(response, _)

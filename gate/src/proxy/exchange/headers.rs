@@ -3,7 +3,7 @@
 use http::{
     HeaderMap, HeaderName, HeaderValue,
     header::{
-        CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, FORWARDED, HOST, PROXY_AUTHENTICATE,
+        CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, PROXY_AUTHENTICATE,
         PROXY_AUTHORIZATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
     },
 };
@@ -43,7 +43,7 @@ pub(super) fn clean_request(
 ) {
     let accepts_trailers = has_token(headers, &TE, "trailers");
     remove_hop_by_hop(headers, |name| match *name {
-        TE | TRAILER | EXPECT | PROXY_AUTHORIZATION => true,
+        TE | TRAILER | PROXY_AUTHORIZATION => true,
         // CGI and its heirs read `_` as `-`, and `Proxy` as the address of their own proxy.
         _ => {
             matches!(name.as_str(), "proxy" | "http2-settings")

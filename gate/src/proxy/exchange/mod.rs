@@ -1,8 +1,9 @@
-//! One request, from its head to the end of its answer. `request` has the order of the steps.
+//! One request, from its head to the end of its answer. `decision` has the order of the steps.
 
 pub(super) mod answer;
 mod authorize;
 mod cors;
+pub(super) mod decision;
 pub(super) mod explain;
 mod forward;
 pub(super) mod head;

@@ -13,7 +13,7 @@ use http::{
     request::Parts,
 };
 use weir_experiment::Outcome;
-use weir_gate_core::routing::{Match, host_name};
+use weir_gate_core::routing::host_name;
 use weir_model::requests::Route;
 
 use super::{
@@ -139,30 +139,17 @@ impl Exchange {
         of_arm.or_else(|| self.route()).map(|route| route.timeout)
     }
 
-    /// Notes the result of the look-up, and returns the position of the route.
-    pub(super) fn take_route(&mut self, found: Match<'_>) -> Result<usize, Refusal> {
-        match found {
-            Match::Route(index) => Ok(*self.route.insert(index)),
-            Match::NotFound => Err(Refusal::not_found()),
-            Match::MethodNotAllowed { routes } => {
-                self.route = routes.first().map(|(index, _)| *index);
-                let methods = routes.iter().flat_map(|(_, methods)| methods);
-                let mut methods = Vec::from_iter(methods.map(String::as_str));
-                methods.sort_unstable();
-                Err(Refusal::not_allowed(&methods.join(", ")))
-            }
-        }
-    }
-
     pub(super) fn arrival<'a>(
         &'a mut self,
         route: Option<usize>,
+        uri: &'a mut Uri,
         headers: &'a mut HeaderMap,
     ) -> Arrival<'a> {
         Arrival {
             route,
             client: self.address,
             is_direct: self.client.peer.is_direct,
+            uri,
             headers,
             enrolment: &mut self.enrolment,
         }

@@ -17,6 +17,7 @@ pub(super) const DURATION_BOUNDS: [u64; 13] = [
 
 /// The reasons of [`Verdict::Refused`].
 pub(super) const REFUSALS: &[&str] = &[
+    "ambiguous_path",
     "banned",
     "body_too_large",
     "headers_too_large",
@@ -34,6 +35,7 @@ pub(super) const REFUSALS: &[&str] = &[
     "over_limit",
     "throttled",
     "too_many_keys",
+    "too_many_preflights",
     "too_many_waiting",
     "uri_too_long",
     "wrong_credential",

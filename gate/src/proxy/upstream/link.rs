@@ -1,6 +1,6 @@
 //! Single connections to endpoints, with HTTP/1.1 or HTTP/2.
 
-use std::{error::Error, io, sync::LazyLock, time::Duration};
+use std::{io, time::Duration};
 
 use http::{
     HeaderValue, Request, Response, Uri,
@@ -12,20 +12,20 @@ use hyper::{
     client::conn::{TrySendError, http1, http2},
     rt::Executor,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioTimer;
 use nix::errno::Errno;
-use rustls::pki_types::ServerName;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     task::{AbortHandle, spawn_local},
     time::timeout,
 };
-use tokio_rustls::TlsConnector;
-use weir_model::requests::{Endpoint, Scheme};
+use weir_model::requests::Scheme;
 use weir_tls::DialError;
 
-use super::{service::Target, upload::Upload};
-use crate::system_tls;
+use super::{
+    dial::{ConnectError, open},
+    service::Target,
+    upload::Upload,
+};
 
 /// The time limit for the name, the connection and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,11 +42,6 @@ const MAX_RESET_STREAMS: usize = 1_024;
 /// Servers of gRPC refuse more frequent tests.
 const PING_INTERVAL: Duration = Duration::from_secs(300);
 
-static TLS_HTTP1: LazyLock<Tls> = LazyLock::new(|| system_tls::connector("http/1.1"));
-static TLS_HTTP2: LazyLock<Tls> = LazyLock::new(|| system_tls::connector("h2"));
-
-type Tls = Result<TlsConnector, rustls::Error>;
-type ConnectError = Box<dyn Error + Send + Sync>;
 /// The head of an answer. An error has the request, if nothing of it was sent.
 pub(crate) type Sent = Result<Response<Incoming>, TrySendError<Request<Upload>>>;
 
@@ -77,10 +72,6 @@ impl NoLink {
     }
 }
 
-trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
-
 /// A connection with HTTP/1.1. Dropping it cancels its request.
 pub(super) struct Http1 {
     pub(super) sender: http1::SendRequest<Upload>,
@@ -93,7 +84,7 @@ impl Http1 {
             let (sender, connection) = http1::Builder::new()
                 .max_buf_size(MAX_BUFFER_BYTES as usize)
                 .writev(false)
-                .handshake(open(&target.endpoint, &TLS_HTTP1).await?)
+                .handshake(open(target, false).await?)
                 .await?;
             let task = spawn_local(connection.with_upgrades()).abort_handle();
             Ok(Self { sender, task })
@@ -145,7 +136,7 @@ impl Http2 {
                 .max_local_error_reset_streams(MAX_RESET_STREAMS)
                 .timer(TokioTimer::new())
                 .keep_alive_interval(PING_INTERVAL)
-                .handshake(open(&target.endpoint, &TLS_HTTP2).await?)
+                .handshake(open(target, true).await?)
                 .await?;
             spawn_local(connection);
             Ok(Self(sender))
@@ -182,20 +173,6 @@ async fn logged<T>(
     let result = result.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
     target.note_connection(result.as_ref().err());
     result.map_err(|error| NoLink::of(&error))
-}
-
-/// Resolves the endpoint's name anew, and connects to the first address that answers.
-async fn open(
-    endpoint: &Endpoint,
-    tls: &LazyLock<Tls>,
-) -> Result<TokioIo<Box<dyn Transport>>, ConnectError> {
-    let socket = weir_tls::dial(&endpoint.host, endpoint.port).await?;
-    Ok(TokioIo::new(if endpoint.scheme == Scheme::Https {
-        let name = ServerName::try_from(endpoint.host.clone())?;
-        Box::new((**tls).clone()?.connect(name, socket).await?)
-    } else {
-        Box::new(socket)
-    }))
 }
 
 #[derive(Clone)]

@@ -21,8 +21,6 @@ use super::{
 };
 use crate::proxy::watch::SWEEP_INTERVAL;
 
-/// The time after which an unused connection is closed. Node.js closes its side after 5 s.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The age after which a connection to a name gets no more requests, so that the name is resolved
 /// again.
 const MAX_NAMED_AGE: Duration = Duration::from_secs(30);
@@ -60,6 +58,7 @@ struct Pool {
 struct Pooled<T> {
     link: T,
     used_at: Cell<Duration>,
+    idle: Duration,
     retires_at: Duration,
 }
 
@@ -68,6 +67,7 @@ impl<T> Pooled<T> {
         Self {
             link,
             used_at: Cell::new(now),
+            idle: target.idle(),
             retires_at: if target.is_named {
                 now + MAX_NAMED_AGE
             } else {
@@ -77,7 +77,7 @@ impl<T> Pooled<T> {
     }
 
     fn is_current(&self, now: Duration) -> bool {
-        now < self.retires_at.min(self.used_at.get() + IDLE_TIMEOUT)
+        now < self.retires_at.min(self.used_at.get() + self.idle)
     }
 }
 

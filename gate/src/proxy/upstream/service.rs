@@ -58,6 +58,11 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// Returns the time for which an unused connection is kept.
+    pub(super) fn idle(&self) -> Duration {
+        Duration::from_secs(4)
+    }
+
     /// Logs the first of consecutive failures to connect.
     pub(super) fn note_connection(&self, failure: Option<impl Display>) {
         let was_unreachable = self.is_unreachable.swap(failure.is_some(), Relaxed);
@@ -118,8 +123,23 @@ impl Service {
             .is_ok_and(|sources| !sources.registered.is_empty())
     }
 
+    /// Returns the hash that ties a client to an endpoint, if the service has `sticky`.
+    pub(crate) fn affinity(
+        &self,
+        _address: IpAddr,
+        _identity: Option<&crate::admission::Identity>,
+        _headers: &http::HeaderMap,
+    ) -> Option<u64> {
+        None
+    }
+
     /// Chooses an endpoint other than `except`.
-    pub(crate) fn choose(&self, except: Option<&Target>, now: Instant) -> Option<Arc<Target>> {
+    pub(crate) fn choose(
+        &self,
+        _affinity: Option<u64>,
+        except: Option<&Target>,
+        now: Instant,
+    ) -> Option<Arc<Target>> {
         let (members, except) = (self.members.load(), except.map(|target| &target.health));
         let chosen = balancing::choose(&members, except, clock(now), fastrand::u64(..));
         chosen.map(|member| member.0.clone())

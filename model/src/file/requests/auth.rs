@@ -1,5 +1,6 @@
 //! The keys of one `[[auth]]`.
 
+use core::net::IpAddr;
 use std::{
     format,
     string::{String, ToString},
@@ -8,10 +9,10 @@ use std::{
 use super::{headers, names::Entry, web};
 use crate::{
     file::{Diagnostic, Table, Value},
-    requests::{Auth, Credential, Jwt},
+    requests::{Auth, Credential, Endpoint, Jwt, Scheme, Version},
 };
 
-pub(super) fn read(Entry { name, mut table }: Entry<'_>) -> Option<Auth> {
+pub(super) fn read(Entry { name, mut table }: Entry<'_>, _version: Version) -> Option<Auth> {
     let [jwt, api_keys] = ["jwt", "api_keys"].map(|key| table.optional(key));
     let for_jwt = ["customer", "plan", "jwks"].map(|key| table.optional(key));
     let credential = match (jwt, api_keys) {
@@ -51,14 +52,12 @@ fn read_jwt(value: &Value<'_>, [customer, plan, jwks]: [Option<Value<'_>>; 3]) -
     if let (Some(_), Some(second)) = (&inner_jwks, &jwks) {
         second.key_error(Diagnostic::new("\"jwks\" is already set in \"jwt\""));
     }
-    let jwks = inner_jwks
-        .or(jwks)
-        .map(|value| value.parsed(web::secure_url));
+    let jwks = inner_jwks.or(jwks).map(|value| value.parsed(secure_url));
     let issuer = table.required("issuer", "\"https://id.example.net\"");
     let issuer = issuer.and_then(|value| match jwks {
         Some(_) => text(value),
         None => value.parsed(|issuer| {
-            web::secure_url(issuer).map_err(|error| {
+            secure_url(issuer).map_err(|error| {
                 error.suggest("write an issuer with https://, or add `jwks = \"https://…\"`")
             })
         }),
@@ -100,4 +99,20 @@ fn read_api_keys(mut table: Table<'_>) -> Option<Credential> {
     table.finish();
     let header = header?.unwrap_or_else(|| "x-api-key".to_string());
     Some(Credential::ApiKeys { header })
+}
+
+/// Parses the URL from which an issuer's keys come. Nobody on the way may be able to change them.
+fn secure_url(text: &str) -> Result<String, Diagnostic> {
+    let (Endpoint { scheme, host, .. }, rest) = web::url(text)?;
+    if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(web::is_not(text, "a URL").suggest("percent-encode blanks and other letters"));
+    }
+    let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    if scheme == Scheme::Https || scheme == Scheme::Http && is_loopback {
+        return Ok(text.trim().to_string());
+    }
+    Err(
+        Diagnostic::new("keys that arrive without TLS could be forged")
+            .suggest("write a URL with https://"),
+    )
 }

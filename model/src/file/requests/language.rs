@@ -3,6 +3,9 @@
 /// The lowest [`LANGUAGE_LEVEL`](crate::file::LANGUAGE_LEVEL) that can read requests files.
 pub const LEVEL: u32 = 2;
 
+/// The lowest level with `version = 2`, and with the keys of routes, credentials and services that came with it.
+pub(super) const APPLICATIONS_LEVEL: u32 = 7;
+
 /// Maximum number of routes.
 pub(super) const MAX_ROUTES: usize = 10_000;
 /// Maximum number of routes that differ only in their methods.

@@ -73,6 +73,10 @@ impl<'d> Names<'d> {
         self.places.is_empty()
     }
 
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.places.contains_key(name)
+    }
+
     /// Returns the position of the entry that a value names.
     pub(super) fn find(&self, value: &Value<'_>) -> Option<usize> {
         value.parsed(|name| match self.places.get(name) {

@@ -1,18 +1,18 @@
 //! The whole file.
 
-use std::{string::ToString, vec::Vec};
+use std::vec::Vec;
 
 use super::{
     auth, consistency,
-    language::{MAX_AUTHS, MAX_LIMITS, MAX_ROUTES, MAX_SERVICES, Scope},
+    language::{APPLICATIONS_LEVEL, MAX_AUTHS, MAX_LIMITS, MAX_ROUTES, MAX_SERVICES, Scope},
     limit,
     names::Names,
     route::RouteReader,
     service,
 };
 use crate::{
-    file::{Diagnostic, Document, LANGUAGE_VERSION, Outcome, Problem, Table},
-    requests::Requests,
+    file::{Diagnostic, Document, Outcome, Problem, Table},
+    requests::{Requests, Version},
 };
 
 /// Keys that only a requests file has, with the plurals that people write by mistake.
@@ -49,9 +49,7 @@ pub fn check(text: &str, scope: Scope) -> Outcome<Requests> {
 }
 
 fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
-    if let Some(version) = root.required("version", &LANGUAGE_VERSION.to_string()) {
-        let _checked = version.integer(LANGUAGE_VERSION..=LANGUAGE_VERSION);
-    }
+    let version = version(&mut root);
     let defaults = root.table_or_empty("defaults");
     let auths = Names::read(&mut root, "auth", MAX_AUTHS);
     let services = Names::read(&mut root, "service", MAX_SERVICES);
@@ -67,10 +65,15 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let ((auth_names, auths), (service_names, services)) = (auths?, services?);
     let ((route_names, routes), (_, limits)) = (routes?, limits?);
 
-    let auths: Vec<_> = auths.into_iter().map(auth::read).collect();
+    let auths: Vec<_> = auths
+        .into_iter()
+        .map(|entry| auth::read(entry, version))
+        .collect();
     let services = services.into_iter();
-    let services: Vec<_> = services.map(|entry| service::read(entry, scope)).collect();
-    let reader = RouteReader::new(defaults?, &service_names, &auth_names);
+    let services: Vec<_> = services
+        .map(|entry| service::read(entry, scope, version))
+        .collect();
+    let reader = RouteReader::new(defaults?, &service_names, &auth_names, version);
     let mut routes: Vec<_> = routes.into_iter().map(|entry| reader.read(entry)).collect();
     let limits = limits.into_iter();
     let limits = limits.map(|entry| limit::read(entry, &route_names, scope));
@@ -81,9 +84,22 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let routes = routes.into_iter().map(|text| Some(text?.route));
     let limits = limits.into_iter().map(|text| Some(text?.limit));
     Some(Requests {
+        version,
         routes: routes.collect::<Option<_>>()?,
         services: services.into_iter().collect::<Option<_>>()?,
         auths: auths.into_iter().collect::<Option<_>>()?,
         limits: limits.collect::<Option<_>>()?,
     })
+}
+
+/// Reads `version`. After an error the rest of the file is checked as the newest version.
+fn version(root: &mut Table<'_>) -> Version {
+    let Some(value) = root.required("version", "2") else {
+        return Version::Two;
+    };
+    if value.integer(1..=2) == Some(1) {
+        return Version::One;
+    }
+    value.needs(APPLICATIONS_LEVEL, "`version = 2`");
+    Version::Two
 }

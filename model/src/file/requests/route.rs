@@ -9,13 +9,13 @@ use std::{
 
 use super::{
     amount, headers,
-    language::MAX_LIST,
+    language::{APPLICATIONS_LEVEL, MAX_LIST},
     names::{Entry, Names},
     web,
 };
 use crate::{
     file::{Diagnostic, Table, Value},
-    requests::{ApiKey, Cors, Priority, RequestHeaders, Route},
+    requests::{ApiKey, Cors, Priority, RequestHeaders, Route, Version},
 };
 
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(1);
@@ -32,7 +32,8 @@ pub(super) struct RouteText<'d> {
 #[derive(Clone)]
 struct Inherited {
     hosts: Option<Vec<String>>,
-    auth: Option<Vec<usize>>,
+    ignores_case: Option<bool>,
+    auth: Option<Access>,
     scopes: Option<Vec<String>>,
     timeout: Option<Duration>,
     max_body_bytes: Option<Option<u64>>,
@@ -41,14 +42,48 @@ struct Inherited {
     cors: Option<Option<Cors>>,
 }
 
+/// The value of `auth`.
+#[derive(Clone, Default)]
+struct Access {
+    entries: Vec<usize>,
+    admits_anonymous: bool,
+}
+
+impl Access {
+    fn read(value: &Value<'_>, auths: &Names<'_>) -> Option<Self> {
+        let elements = value.each(MAX_LIST, |name| {
+            if name.string()? != Route::ANONYMOUS || auths.contains(Route::ANONYMOUS) {
+                return auths.find(name).map(Some);
+            }
+            name.needs(APPLICATIONS_LEVEL, "`anonymous` in `auth`");
+            Some(None)
+        })?;
+        if elements.iter().rev().skip(1).any(Option::is_none) {
+            value.error(Diagnostic::new(
+                "\"anonymous\" must be the last element of \"auth\"",
+            ));
+        }
+        Some(Self {
+            admits_anonymous: elements.contains(&None),
+            entries: elements.into_iter().flatten().collect(),
+        })
+    }
+
+    const fn is_open(&self) -> bool {
+        self.entries.is_empty() || self.admits_anonymous
+    }
+}
+
 impl Inherited {
     fn read(table: &mut Table<'_>, auths: &Names<'_>) -> Option<Self> {
         let hosts = table.optional_as("host", |value| {
             let value = value.not_empty("remove \"host\" to serve every host")?;
             value.each(MAX_LIST, |host| host.parsed(web::host))
         });
-        let auth = table.optional_as("auth", |value| {
-            value.each(MAX_LIST, |name| auths.find(name))
+        let auth = table.optional_as("auth", |value| Access::read(&value, auths));
+        let ignores_case = table.optional_as("case", |value| {
+            value.needs(APPLICATIONS_LEVEL, "`case`");
+            value.one_of(&[("exact", false), ("any", true)])
         });
         let scopes = table.optional_as("scopes", |value| {
             value.each(ApiKey::MAX_SCOPES, |value| value.parsed(scope))
@@ -65,6 +100,7 @@ impl Inherited {
         let cors = table.optional_as("cors", |value| headers::cors(&value));
         Some(Self {
             hosts: hosts?,
+            ignores_case: ignores_case?,
             auth: auth?,
             scopes: scopes?,
             timeout: timeout?,
@@ -78,9 +114,13 @@ impl Inherited {
     fn or(self, defaults: &Self) -> Self {
         let defaults = defaults.clone();
         // A route for everyone does not inherit scopes, which nobody could have there.
-        let is_open = self.auth.as_ref().is_some_and(Vec::is_empty);
+        let is_open = self
+            .auth
+            .as_ref()
+            .is_some_and(|access| access.entries.is_empty());
         Self {
             hosts: self.hosts.or(defaults.hosts),
+            ignores_case: self.ignores_case.or(defaults.ignores_case),
             auth: self.auth.or(defaults.auth),
             scopes: self.scopes.or(defaults.scopes.filter(|_| !is_open)),
             timeout: self.timeout.or(defaults.timeout),
@@ -98,16 +138,23 @@ pub(super) struct RouteReader<'r> {
     defaults: Option<Inherited>,
     services: &'r Names<'r>,
     auths: &'r Names<'r>,
+    version: Version,
 }
 
 impl<'r> RouteReader<'r> {
-    pub(super) fn new(mut table: Table<'_>, services: &'r Names<'r>, auths: &'r Names<'r>) -> Self {
+    pub(super) fn new(
+        mut table: Table<'_>,
+        services: &'r Names<'r>,
+        auths: &'r Names<'r>,
+        version: Version,
+    ) -> Self {
         let defaults = Inherited::read(&mut table, auths);
         table.finish();
         Self {
             defaults,
             services,
             auths,
+            version,
         }
     }
 
@@ -140,20 +187,25 @@ impl<'r> RouteReader<'r> {
         ]);
         table.finish();
         let inherited = inherited?;
+        let access = inherited.auth.unwrap_or_default();
+        let defaults = self.version.defaults();
+        let max_body = Some(Route::DEFAULT_MAX_BODY_BYTES);
+        let max_grpc_body = max_body.filter(|_| !defaults.passes_long_grpc_streams);
         let route = Route {
             name: name?,
             hosts: inherited.hosts.unwrap_or_default(),
             path: path?,
+            ignores_case: inherited.ignores_case.unwrap_or(false),
             methods: methods?.unwrap_or_default(),
             service: service?,
-            auth: inherited.auth.unwrap_or_default(),
+            auth: access.entries,
+            admits_anonymous: access.admits_anonymous,
             scopes: inherited.scopes.unwrap_or_default(),
             limits: Vec::new(),
             cost: cost?,
-            timeout: inherited.timeout.unwrap_or(Route::DEFAULT_TIMEOUT),
-            max_body_bytes: inherited
-                .max_body_bytes
-                .unwrap_or(Some(Route::DEFAULT_MAX_BODY_BYTES)),
+            timeout: inherited.timeout.unwrap_or(defaults.timeout),
+            max_body_bytes: inherited.max_body_bytes.unwrap_or(max_body),
+            max_grpc_body_bytes: inherited.max_body_bytes.unwrap_or(max_grpc_body),
             priority: inherited.priority.unwrap_or_default(),
             strip_prefix: strip_prefix?.filter(|prefix| prefix != "/"),
             request_headers: inherited.request_headers.unwrap_or_default(),
@@ -168,7 +220,7 @@ impl<'r> RouteReader<'r> {
 
     /// Checks that no route is open by accident, or closed to all.
     fn check_access(&self, table: &Table<'_>, name: &str, inherited: &Inherited) {
-        let is_empty = inherited.auth.as_ref().is_none_or(Vec::is_empty);
+        let is_open = inherited.auth.as_ref().is_none_or(Access::is_open);
         if inherited.auth.is_none() && !self.auths.is_empty() {
             table.error(
                 Diagnostic::new(format!(
@@ -176,7 +228,7 @@ impl<'r> RouteReader<'r> {
                 ))
                 .suggest("write it here or in [defaults]; `auth = []` admits everyone"),
             );
-        } else if is_empty
+        } else if is_open
             && inherited
                 .scopes
                 .as_ref()
@@ -186,7 +238,12 @@ impl<'r> RouteReader<'r> {
                 Diagnostic::new(format!(
                     "route \"{name}\" has \"scopes\", but admits everyone"
                 ))
-                .suggest("name an [[auth]] in \"auth\""),
+                .suggest(match &inherited.auth {
+                    Some(access) if access.admits_anonymous => {
+                        "remove \"anonymous\" from \"auth\", or write `scopes = []`"
+                    }
+                    _ => "name an [[auth]] in \"auth\"",
+                }),
             );
         }
     }

@@ -12,14 +12,18 @@ use super::{
 };
 use crate::{
     file::{Diagnostic, Table, network},
-    requests::{Registry, RegistryFormat, Scheme, Service, Source},
+    requests::{Endpoint, Registry, RegistryFormat, Scheme, Service, Source, Version},
 };
 
-pub(super) fn read(Entry { name, mut table }: Entry<'_>, scope: Scope) -> Option<Service> {
+pub(super) fn read(
+    Entry { name, mut table }: Entry<'_>,
+    scope: Scope,
+    _version: Version,
+) -> Option<Service> {
     let source = match (table.optional("endpoints"), table.optional("registry")) {
         (Some(endpoints), None) => endpoints
             .not_empty("list URLs like \"http://192.0.2.7:8080\"")
-            .and_then(|list| list.each(MAX_LONG_LIST, |url| url.parsed(web::endpoint)))
+            .and_then(|list| list.each(MAX_LONG_LIST, |url| url.parsed(endpoint)))
             .map(Source::Endpoints),
         (None, Some(registry)) => {
             if scope != Scope::Fleet {
@@ -91,5 +95,17 @@ fn znode(text: &str) -> Result<String, Diagnostic> {
         Some(names) if names.split('/').all(is_name) => Ok(path.to_string()),
         _ => Err(web::is_not(text, "a directory in ZooKeeper")
             .suggest("write it like \"/services/orders\"")),
+    }
+}
+
+/// Parses a URL without a path.
+fn endpoint(text: &str) -> Result<Endpoint, Diagnostic> {
+    match web::url(text)? {
+        (endpoint, "" | "/") => Ok(endpoint),
+        (_, path) => {
+            let server = text.trim().strip_suffix(path).unwrap_or(text);
+            Err(Diagnostic::new("this URL must not have a path")
+                .suggest(format!("write \"{server}\"")))
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Hosts, paths, URLs and the names of headers.
 
-use core::net::{IpAddr, Ipv6Addr};
+use core::net::Ipv6Addr;
 use std::{
     format,
     string::{String, ToString},
@@ -70,7 +70,7 @@ fn bracketed(host: String) -> String {
 }
 
 /// Parses `HOST` or `HOST:PORT`. The host is returned in lower case and without brackets.
-fn authority(text: &str) -> Result<(String, Option<u16>), Diagnostic> {
+pub(super) fn authority(text: &str) -> Result<(String, Option<u16>), Diagnostic> {
     if text.contains('@') {
         // The text may contain a password, so it is not quoted.
         return Err(Diagnostic::new(
@@ -109,7 +109,7 @@ fn host_name(text: &str) -> Result<String, Diagnostic> {
 }
 
 /// Parses a URL into its server and the rest.
-fn url(text: &str) -> Result<(Endpoint, &str), Diagnostic> {
+pub(super) fn url(text: &str) -> Result<(Endpoint, &str), Diagnostic> {
     let text = bounded(text)?;
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let (server, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -131,46 +131,31 @@ const fn default_port(scheme: Scheme) -> u16 {
     }
 }
 
-/// Parses a URL without a path.
-pub(super) fn endpoint(text: &str) -> Result<Endpoint, Diagnostic> {
-    match url(text)? {
-        (endpoint, "" | "/") => Ok(endpoint),
-        (_, path) => {
-            let server = text.trim().strip_suffix(path).unwrap_or(text);
-            Err(Diagnostic::new("this URL must not have a path")
-                .suggest(format!("write \"{server}\"")))
-        }
-    }
-}
-
 /// Parses an origin, and returns it as browsers send it.
 pub(super) fn origin(text: &str) -> Result<String, Diagnostic> {
     if text.contains('*') {
         return Err(Diagnostic::new("an origin has no patterns")
             .suggest("list the origins, or write `origins = \"*\"` for all"));
     }
-    let Endpoint { scheme, host, port } = endpoint(text)?;
-    let origin = format!("{}://{}", scheme.name(), bracketed(host));
-    Ok(match port == default_port(scheme) {
-        true => origin,
-        false => format!("{origin}:{port}"),
+    let text = bounded(text)?;
+    let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
+    let (server, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (host, port) = authority(server)?;
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
+    if !scheme.starts_with(char::is_alphabetic) || !scheme.bytes().all(is_allowed) {
+        return Err(is_not(text, "an origin, which begins with a scheme")
+            .suggest(format!("write \"http://{server}\" or \"https://{server}\"")));
+    }
+    if !matches!(path, "" | "/") {
+        return Err(Diagnostic::new("this URL must not have a path")
+            .suggest(format!("write \"{scheme}://{server}\"")));
+    }
+    let scheme = scheme.to_ascii_lowercase();
+    let origin = format!("{scheme}://{}", bracketed(host));
+    Ok(match (scheme.as_str(), port) {
+        (_, None) | ("http", Some(80)) | ("https", Some(443)) => origin,
+        (_, Some(port)) => format!("{origin}:{port}"),
     })
-}
-
-/// Parses the URL from which an issuer's keys come. Nobody on the way may be able to change them.
-pub(super) fn secure_url(text: &str) -> Result<String, Diagnostic> {
-    let (Endpoint { scheme, host, .. }, rest) = url(text)?;
-    if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(is_not(text, "a URL").suggest("percent-encode blanks and other letters"));
-    }
-    let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    if scheme == Scheme::Https || scheme == Scheme::Http && is_loopback {
-        return Ok(text.trim().to_string());
-    }
-    Err(
-        Diagnostic::new("keys that arrive without TLS could be forged")
-            .suggest("write a URL with https://"),
-    )
 }
 
 /// Parses a prefix of paths, and returns it in the form that the gate gives the paths of requests.
@@ -234,7 +219,7 @@ pub(super) fn request_target(text: &str) -> Result<String, Diagnostic> {
     Err(is_not(text, "a path").suggest("write it like \"/healthz\""))
 }
 
-fn is_token(text: &str) -> bool {
+pub(super) fn is_token(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'+-.^_`|~".contains(&byte);
     text.bytes().all(is_allowed)
 }

@@ -3,6 +3,9 @@
 //! Each entry is taken apart by a pattern without `..`, so that a new field does not compile until it is
 //! named here. Otherwise `weir diff` and the checks of experiments would overlook its changes.
 
+mod auth;
+mod service;
+
 use alloc::{
     collections::BTreeMap,
     format,
@@ -11,12 +14,11 @@ use alloc::{
 };
 use core::time::Duration;
 
+use self::{auth::auth, service::service};
 use super::{
-    auth::{Auth, Credential, Jwt},
     document::Requests,
     limit::{Allowance, AnswerCost, RequestLimit},
     route::{Cors, HeaderPart, RequestHeaders, Route},
-    service::{Registry, Service, Source},
 };
 use crate::change::{Change, differences, list};
 
@@ -97,109 +99,41 @@ fn time(duration: Option<Duration>) -> String {
     text(duration.map(|duration| format!("{duration:?}")))
 }
 
-fn auth(auth: &Auth) -> Settings<6> {
-    let Auth {
-        name: _,
-        credential,
-    } = auth;
-    let (jwt, header) = match credential {
-        Credential::Jwt(jwt) => (Some(jwt), None),
-        Credential::ApiKeys { header } => (None, Some(header)),
-    };
-    let [issuer, audience, jwks, customer, plan] = jwt.map(jwt_values).unwrap_or_default();
-    [
-        ("jwt.issuer", issuer),
-        ("jwt.audience", audience),
-        ("jwt.jwks", jwks),
-        ("customer", customer),
-        ("plan", plan),
-        ("api_keys.header", text(header)),
-    ]
-}
-
-fn jwt_values(jwt: &Jwt) -> [String; 5] {
-    let Jwt {
-        issuer,
-        audience,
-        jwks,
-        customer_claim,
-        plan_claim,
-    } = jwt;
-    [
-        issuer.clone(),
-        audience.clone(),
-        text(jwks.as_ref()),
-        customer_claim.clone(),
-        text(plan_claim.as_ref()),
-    ]
-}
-
-fn service(service: &Service) -> Settings<7> {
-    let Service {
-        name: _,
-        source,
-        health,
-        is_throttled,
-    } = service;
-    let (endpoints, registry) = match source {
-        Source::Endpoints(endpoints) => (list(endpoints), None),
-        Source::Registry(registry) => (String::new(), Some(registry)),
-    };
-    let [path, format, within, scheme] = registry.map(registry_values).unwrap_or_default();
-    let throttle = if *is_throttled { "adaptive" } else { "off" };
-    [
-        ("endpoints", endpoints),
-        ("registry.path", path),
-        ("registry.format", format),
-        ("registry.within", within),
-        ("registry.scheme", scheme),
-        ("health", text(health.as_ref())),
-        ("throttle", throttle.to_string()),
-    ]
-}
-
-fn registry_values(registry: &Registry) -> [String; 4] {
-    let Registry {
-        path,
-        format,
-        within,
-        scheme,
-    } = registry;
-    [
-        path.clone(),
-        format.name().to_string(),
-        list(within),
-        scheme.name().to_string(),
-    ]
-}
-
-fn route(route: &Route, requests: &Requests) -> Settings<18> {
+fn route(route: &Route, requests: &Requests) -> Settings<19> {
     let Route {
         name: _,
         hosts,
         path,
+        ignores_case,
         methods,
         service,
         auth,
+        admits_anonymous,
         scopes,
         // These are compared as the `routes` of each limit.
         limits: _,
         cost,
         timeout,
         max_body_bytes,
+        max_grpc_body_bytes,
         priority,
         strip_prefix,
         request_headers: RequestHeaders { set, remove },
         cors,
     } = route;
-    let auth: Vec<&String> = auth.iter().map(|at| &requests.auths[*at].name).collect();
-    let max_body = max_body_bytes.map(|bytes| format!("{bytes} bytes"));
+    let auth = auth.iter().map(|at| requests.auths[*at].name.as_str());
+    let auth = Vec::from_iter(auth.chain(admits_anonymous.then_some(Route::ANONYMOUS)));
+    let max_body = max_body_bytes.map(|bytes| match max_grpc_body_bytes {
+        Some(_) => format!("{bytes} bytes"),
+        None => format!("{bytes} bytes, unlimited for gRPC"),
+    });
     let set: Vec<String> = set.iter().map(header).collect();
     let [origins, headers, expose_headers, credentials, max_age] =
         cors.as_ref().map(cors_values).unwrap_or_default();
     [
         ("host", list(hosts)),
         ("path", path.clone()),
+        ("case", text(ignores_case.then_some("any"))),
         ("methods", list(methods)),
         ("service", requests.services[*service].name.clone()),
         ("auth", list(&auth)),

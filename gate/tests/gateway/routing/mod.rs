@@ -1,0 +1,1 @@
+//! The route of a request, and the head that its service gets.
