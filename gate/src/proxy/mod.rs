@@ -4,6 +4,7 @@
 //! `exchange` takes one request from its head to the end of its answer, and `upstream` speaks with
 //! services. [`Gateway`] has the policy that all workers share.
 
+mod body;
 mod client;
 mod exchange;
 mod gateway;

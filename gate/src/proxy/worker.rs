@@ -26,6 +26,8 @@ pub(crate) struct Worker {
     pub(super) watches: Watches,
     pub(super) pools: Rc<Pools>,
     pub(super) is_draining: Cell<bool>,
+    /// True once the time for the last requests has passed.
+    pub(super) has_stopped: Cell<bool>,
 }
 
 impl Worker {
@@ -35,6 +37,7 @@ impl Worker {
             watches: Watches::default(),
             pools: Rc::new(Pools::new(max_connections)),
             is_draining: Cell::new(false),
+            has_stopped: Cell::new(false),
         })
     }
 

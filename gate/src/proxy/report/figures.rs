@@ -70,6 +70,8 @@ pub(crate) struct RouteFigures {
     pub(super) admitted: AtomicU64,
     /// The other verdicts. Reasons are constants, which bounds the map.
     others: Mutex<BTreeMap<Verdict, u64>>,
+    /// The responses that ended after their head and before their end, by reason.
+    cut_off: Mutex<BTreeMap<&'static str, u64>>,
     /// The requests for each of [`DURATION_BOUNDS`], and the slower ones.
     pub(super) durations: [AtomicU64; DURATION_BOUNDS.len() + 1],
     pub(super) total_micros: AtomicU64,
@@ -88,6 +90,10 @@ impl RouteFigures {
         let bucket = DURATION_BOUNDS.partition_point(|&bound| bound < micros);
         self.durations[bucket].fetch_add(1, Relaxed);
         self.total_micros.fetch_add(micros, Relaxed);
+    }
+
+    pub(super) fn cut_off(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
+        self.cut_off.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn others(&self) -> MutexGuard<'_, BTreeMap<Verdict, u64>> {
