@@ -110,7 +110,8 @@ async fn download(url: &Uri) -> Result<Value, FetchError> {
             return request(stream, url).await;
         }
         let name = ServerName::try_from(host(url).to_owned())?;
-        let connector = system_tls::connector("http/1.1")?;
+        let connector =
+            tokio_rustls::TlsConnector::from(std::sync::Arc::new(system_tls::config(None)?));
         request(connector.connect(name, stream).await?, url).await
     };
     let downloaded = downloaded.await;
