@@ -28,6 +28,7 @@ impl From<ApiKey> for v1::ApiKey {
             plan: key.plan,
             scopes: key.scopes,
             created_at_seconds: key.created_at_seconds,
+            expires_at_seconds: key.expires_at_seconds,
         }
     }
 }
@@ -39,13 +40,15 @@ impl TryFrom<v1::ApiKey> for ApiKey {
         let missing = WireError::Missing {
             field: "ApiKey.hash",
         };
+        let (auth, end) = Self::split_stored_auth(key.auth);
         Ok(Self {
             hash: key.hash.try_into().map_err(|_| missing)?,
-            auth: key.auth,
+            auth,
             customer: key.customer,
             plan: key.plan,
             scopes: key.scopes,
             created_at_seconds: key.created_at_seconds,
+            expires_at_seconds: end.or(key.expires_at_seconds),
         })
     }
 }

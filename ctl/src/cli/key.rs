@@ -1,8 +1,9 @@
 //! The command line of `weir key`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
+use weir_model::file::quantity;
 
 #[derive(Args, Debug)]
 pub(crate) struct Keys {
@@ -18,6 +19,7 @@ pub(crate) enum KeyCommand {
     /// Create an API key and print it. Only its hash is stored, so it cannot be shown again.
     #[command(
         after_help = "Examples:\n  weir key add partners acme --plan gold --scopes orders\n  \
+                      weir key add partners acme --expires 90day --from-stdin < key.txt\n  \
                       weir key add partners acme --file edge.toml   for `weir gate edge.toml`"
     )]
     Add(AddKey),
@@ -53,4 +55,17 @@ pub(crate) struct AddKey {
     /// The scopes that the key grants, separated by commas.
     #[arg(long, alias = "scope", value_name = "SCOPES", value_delimiter = ',')]
     pub(crate) scopes: Vec<String>,
+    /// Store the key on standard input, which the customer has already, instead of a new one.
+    #[arg(long)]
+    pub(crate) from_stdin: bool,
+    /// The time after which the key gets 401, such as 90day.
+    #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+    pub(crate) expires: Option<Duration>,
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    match quantity::duration(text) {
+        Ok(time) if time.as_secs() > 0 => Ok(time),
+        _ => Err("expected a duration of at least 1s, such as 12h or 90day".to_owned()),
+    }
 }

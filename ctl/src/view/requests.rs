@@ -64,6 +64,7 @@ impl Summary {
                 .auth
                 .iter()
                 .map(|at| requests.auths[*at].name.clone())
+                .chain(route.admits_anonymous.then(|| Route::ANONYMOUS.to_owned()))
                 .collect(),
             limits: route
                 .limits
@@ -87,7 +88,7 @@ impl Summary {
             name: auth.name.clone(),
             kind: match auth.credential {
                 Credential::Jwt(_) => "jwt",
-                Credential::ApiKeys { .. } => "api_keys",
+                Credential::ApiKeys => "api_keys",
             },
         });
         Self {

@@ -7,6 +7,7 @@ mod experiments;
 mod figures;
 mod files;
 mod gates;
+mod keys;
 mod losses;
 mod messages;
 mod questions;

@@ -1,145 +1,50 @@
 //! The authentication of a request by the entries of its route.
 
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 
 use http::{
-    HeaderMap, HeaderName, StatusCode,
-    header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE},
+    HeaderMap, StatusCode, Uri,
+    header::{RETRY_AFTER, WWW_AUTHENTICATE},
 };
-use weir_model::requests::{Auth, Credential, Jwt};
 
 use super::{
+    denial::Denial,
+    entry::Entry,
     identity::Identity,
-    jwt::{Issuer, Token, TokenError},
+    jwt::TokenError,
+    place::{Field, Place},
     refusal::Refusal,
     shared::Admission,
 };
-
-/// The reason why a client may not use a route.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Denial {
-    #[error("the request has no credential")]
-    NoCredential,
-    #[error("the header with the credential is repeated")]
-    Repeated,
-    #[error("the API key is unknown or revoked")]
-    UnknownApiKey,
-    #[error("the route does not accept customers of this [[auth]]")]
-    OtherEntry,
-    #[error(transparent)]
-    Token(#[from] TokenError),
-    #[error("the scope {scope} is missing")]
-    Scope {
-        scope: String,
-        identity: Arc<Identity>,
-    },
-}
-
-impl Denial {
-    /// Returns true if the credential may be meant for another entry.
-    const fn is_foreign(&self) -> bool {
-        use TokenError::{Malformed, OtherAudience, OtherIssuer};
-        matches!(
-            self,
-            Self::UnknownApiKey | Self::Token(Malformed | OtherIssuer | OtherAudience)
-        )
-    }
-}
-
-/// An `[[auth]]` entry.
-pub(super) struct Entry {
-    pub(super) name: String,
-    /// The header with the credential.
-    header: HeaderName,
-    /// `None` for API keys.
-    jwt: Option<(Jwt, Arc<Issuer>)>,
-}
-
-impl Entry {
-    pub(super) fn new(admission: &Admission, auth: &Auth) -> Self {
-        let (header, jwt) = match &auth.credential {
-            Credential::Jwt(jwt) => (AUTHORIZATION, Some((jwt.clone(), admission.issuer(jwt)))),
-            Credential::ApiKeys { header } => (header.parse().unwrap_or(AUTHORIZATION), None),
-        };
-        let name = auth.name.clone();
-        Self { name, header, jwt }
-    }
-
-    /// Removes an API key. `Authorization` stays if it holds anything else.
-    pub(super) fn remove_api_key(&self, admission: &Admission, headers: &mut HeaderMap) {
-        let is_key = |key| admission.api_keys().owner(key).is_some();
-        if self.jwt.is_none()
-            && (self.header != AUTHORIZATION || self.credential(headers).is_some_and(is_key))
-        {
-            headers.remove(&self.header);
-        }
-    }
-
-    fn credential<'a>(&self, headers: &'a HeaderMap) -> Option<&'a [u8]> {
-        const BEARER: &[u8] = b"bearer ";
-        let value = headers.get(&self.header)?.as_bytes();
-        let credential = match value.split_at_checked(BEARER.len()) {
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case(BEARER) => rest.trim_ascii(),
-            _ if self.jwt.is_some() => return None,
-            _ => value,
-        };
-        (!credential.is_empty()).then_some(credential)
-    }
-
-    async fn identify(
-        &self,
-        admission: &Admission,
-        credential: &[u8],
-    ) -> Result<Arc<Identity>, Denial> {
-        let Some((rules, issuer)) = &self.jwt else {
-            let owner = admission.api_keys().owner(credential).cloned();
-            let owner = owner.filter(|owner| owner.auth == self.name);
-            return owner.ok_or(Denial::UnknownApiKey);
-        };
-        let token = Token::parse(credential)?;
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        // Claims are checked first: that is cheap, and tokens of other issuers cause no fetch.
-        let identity = token.claimed_identity(&self.name, rules, now)?;
-        issuer.verify(&token).await?;
-        Ok(Arc::new(identity))
-    }
-
-    /// Returns the entry's part of `WWW-Authenticate`.
-    fn challenge(&self, denial: &Denial) -> String {
-        let Self { name, header, .. } = self;
-        if header != AUTHORIZATION {
-            return format!("ApiKey realm=\"{name}\", header=\"{header}\"");
-        }
-        let error = match denial {
-            Denial::Token(error) => {
-                format!(", error=\"invalid_token\", error_description=\"{error}\"")
-            }
-            Denial::Scope { .. } => ", error=\"insufficient_scope\"".to_owned(),
-            _ => String::new(),
-        };
-        format!("Bearer realm=\"{name}\"{error}")
-    }
-}
 
 /// The clients that may use a route.
 #[derive(Default)]
 pub(super) struct Access {
     /// The entries in the order of trial. Empty admits everyone.
     pub(super) entries: Vec<Arc<Entry>>,
+    /// True if a request without any credential is admitted too.
+    pub(super) admits_anonymous: bool,
     pub(super) scopes: Vec<String>,
 }
 
 impl Access {
-    /// Returns the client of a request; `None` on a route that admits everyone.
+    /// Returns the client of a request; `None` if it is anonymous, or the route admits everyone.
     pub(super) async fn check(
         &self,
         admission: &Admission,
         headers: &HeaderMap,
+        uri: &Uri,
     ) -> Result<Option<Arc<Identity>>, Denial> {
         if self.entries.is_empty() {
             return Ok(None);
         }
-        let identity = self.identify(admission, headers).await?;
+        let Some(place) = self
+            .places()
+            .find(|place| place.credential(headers, uri).is_some())
+        else {
+            return self.check_anonymous(headers, uri).map(|()| None);
+        };
+        let identity = self.identify(admission, &place.field, headers, uri).await?;
         match self
             .scopes
             .iter()
@@ -163,37 +68,69 @@ impl Access {
             .ok_or(Denial::OtherEntry)
     }
 
-    /// Checks the first credential that is present, with each entry that reads its header.
+    /// Counts a client whose token lacks the plan that its entry expects.
+    pub(super) fn count_missing_plan(&self, identity: Option<&Identity>) {
+        if let Some(Identity {
+            auth, plan: None, ..
+        }) = identity
+            && let Some(entry) = self.entries.iter().find(|entry| entry.name == *auth)
+        {
+            entry.count_missing_plan();
+        }
+    }
+
+    fn places(&self) -> impl Iterator<Item = &Place> {
+        self.entries.iter().flat_map(|entry| &entry.places)
+    }
+
+    /// Admits a request without a credential, if the route allows that. All places must be empty, since the
+    /// service might take a text that the gate cannot read for a verified token.
+    fn check_anonymous(&self, headers: &HeaderMap, uri: &Uri) -> Result<(), Denial> {
+        let is_used = |place: &Place| {
+            place
+                .field
+                .find(headers, uri, |value| !value.is_empty())
+                .is_some()
+        };
+        if !self.admits_anonymous {
+            Err(Denial::NoCredential)
+        } else if self.places().any(is_used) {
+            Err(Denial::OtherForm)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks the credential in a field, with each entry that reads this field.
     async fn identify(
         &self,
         admission: &Admission,
+        field: &Field,
         headers: &HeaderMap,
+        uri: &Uri,
     ) -> Result<Arc<Identity>, Denial> {
-        let first = self
-            .entries
-            .iter()
-            .find(|entry| entry.credential(headers).is_some());
-        let header = &first.ok_or(Denial::NoCredential)?.header;
-        // The service might read another line than the gate.
-        if headers.get_all(header).iter().nth(1).is_some() {
+        // The service might read another value than the gate.
+        if field.is_repeated(headers, uri) {
             return Err(Denial::Repeated);
         }
         let mut first_denial = None;
         for entry in &self.entries {
-            let Some(credential) = entry.credential(headers).filter(|_| entry.header == header)
-            else {
-                continue;
-            };
-            match entry.identify(admission, credential).await {
-                Err(denial) if denial.is_foreign() => first_denial.get_or_insert(denial),
-                decided => return decided,
-            };
+            for place in &entry.places {
+                if place.field == *field
+                    && let Some(credential) = place.credential(headers, uri)
+                {
+                    match entry.identify(admission, &credential).await {
+                        Err(denial) if denial.is_foreign() => first_denial.get_or_insert(denial),
+                        decided => return decided,
+                    };
+                }
+            }
         }
         Err(first_denial.unwrap_or(Denial::NoCredential))
     }
 
     pub(super) fn refusal(&self, denial: &Denial) -> Refusal {
-        let refusal = match denial {
+        let mut refusal = match denial {
             Denial::Token(TokenError::NoKeys) => {
                 let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "issuer_unavailable");
                 return refusal.with(RETRY_AFTER, 1);
@@ -205,6 +142,14 @@ impl Access {
             },
             _ => Refusal::new(StatusCode::UNAUTHORIZED, "wrong_credential"),
         };
+        // Basic has the first line to itself, since some clients and proxies read no further.
+        if let Some(basic) = self
+            .entries
+            .iter()
+            .find_map(|entry| entry.basic_challenge())
+        {
+            refusal = refusal.with(WWW_AUTHENTICATE, basic);
+        }
         let challenges: Vec<_> = self
             .entries
             .iter()

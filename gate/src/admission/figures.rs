@@ -1,6 +1,9 @@
-//! The figures of each limit on this gate.
+//! The figures of each limit and `[[auth]]` entry on this gate.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use serde::Serialize;
 use weir_model::exposition::{Exposition, Kind};
@@ -89,4 +92,19 @@ pub(super) fn write_metrics(page: &mut Exposition, limits: &[LimitFigures], wait
     }
     let name = "weir_requests_waiting";
     page.gauge(name, "Requests that limits hold with wait.", waiting);
+}
+
+pub(super) fn write_tokens_without_plan(
+    page: &mut Exposition,
+    entries: &[(String, Arc<AtomicU64>)],
+) {
+    let name = "weir_tokens_without_plan_total";
+    let mut tokens = page.family(
+        name,
+        Kind::Counter,
+        "Accepted tokens that lack the claim with the plan.",
+    );
+    for (auth, count) in entries {
+        tokens.sample(&[("auth", auth)], count.load(Relaxed));
+    }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use http::HeaderValue;
-use weir_model::requests::HeaderPart;
+use weir_model::requests::{HeaderPart, Route};
 
 /// An authenticated client.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -18,8 +18,20 @@ pub struct Identity {
     pub scopes: Vec<String>,
 }
 
+/// Returns the plan of a client, which has an identity or may be anonymous.
+pub(super) fn plan(identity: Option<&Identity>, is_anonymous: bool) -> Option<&str> {
+    match identity {
+        Some(identity) => identity.plan.as_deref(),
+        None => is_anonymous.then_some(Route::ANONYMOUS),
+    }
+}
+
 /// Returns the value of a header for a client; `None` if it is empty.
-pub(super) fn fill(parts: &[HeaderPart], identity: Option<&Identity>) -> Option<HeaderValue> {
+pub(super) fn fill(
+    parts: &[HeaderPart],
+    identity: Option<&Identity>,
+    plan: Option<&str>,
+) -> Option<HeaderValue> {
     let mut value = String::new();
     for part in parts {
         let name = match part {
@@ -29,7 +41,7 @@ pub(super) fn fill(parts: &[HeaderPart], identity: Option<&Identity>) -> Option<
             }
             HeaderPart::Customer => identity.map(|identity| &*identity.customer),
             HeaderPart::Auth => identity.map(|identity| &*identity.auth),
-            HeaderPart::Plan => identity.and_then(|identity| identity.plan.as_deref()),
+            HeaderPart::Plan => plan,
         };
         push_escaped(&mut value, name.unwrap_or_default());
     }
@@ -76,8 +88,8 @@ mod tests {
                 scopes: Vec::new(),
             };
             let parts = [HeaderPart::Customer, HeaderPart::Plan];
-            assert_eq!(fill(&parts, Some(&identity)).unwrap(), expected);
+            assert_eq!(fill(&parts, Some(&identity), None).unwrap(), expected);
         }
-        assert_eq!(fill(&[HeaderPart::Customer], None), None);
+        assert_eq!(fill(&[HeaderPart::Customer], None, None), None);
     }
 }

@@ -46,6 +46,7 @@ pub(super) struct RouteRule {
 pub(super) struct Subject<'a> {
     pub(super) address: IpAddr,
     pub(super) identity: Option<&'a Identity>,
+    pub(super) plan: Option<&'a str>,
     pub(super) route: &'a str,
 }
 
@@ -88,10 +89,7 @@ impl Rule {
 
     /// Returns the numbers for a request; `None` if its plan is unlimited.
     pub(super) fn allowance(&self, subject: Subject<'_>) -> Option<Allowance> {
-        let plan = subject
-            .identity
-            .and_then(|identity| identity.plan.as_deref());
-        self.limit.allowance_for(plan)
+        self.limit.allowance_for(subject.plan)
     }
 
     /// Returns a charge that may be held for `wait`, but not beyond `time_left`.

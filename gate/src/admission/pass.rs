@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, StatusCode};
 use weir_model::requests::HeaderPart;
 
 use super::{
-    identity::{Identity, fill},
+    identity::{Identity, fill, plan},
     refusal::Refusal,
     standing,
     step::Step,
@@ -24,6 +24,7 @@ pub struct Pass(pub(super) Option<Box<Held>>);
 #[derive(Default)]
 pub(super) struct Held {
     pub(super) identity: Option<Arc<Identity>>,
+    pub(super) is_anonymous: bool,
     pub(super) templates: Option<HeaderTemplates>,
     pub(super) address_step: Option<Step>,
     pub(super) customer_step: Option<Step>,
@@ -36,11 +37,17 @@ impl Pass {
         self.0.as_ref()?.identity.as_deref()
     }
 
+    /// Returns the client's plan, which an anonymous client has too.
+    #[must_use]
+    pub fn plan(&self) -> Option<&str> {
+        plan(self.identity(), self.0.as_ref()?.is_anonymous)
+    }
+
     /// Sets the headers of the route's `request_headers`. Those with an empty value are left out.
     pub fn set_request_headers(&self, headers: &mut HeaderMap) {
         let templates = self.0.as_ref().and_then(|held| held.templates.as_deref());
         for (name, parts) in templates.unwrap_or_default() {
-            if let Some(value) = fill(parts, self.identity()) {
+            if let Some(value) = fill(parts, self.identity(), self.plan()) {
                 headers.insert(name, value);
             }
         }
@@ -96,6 +103,7 @@ impl Held {
         let standings = self.steps().chain(refusing).flat_map(Step::standings);
         refusal.headers.extend(standing::headers(standings));
         refusal.identity = refusal.identity.or(self.identity.take());
+        refusal.is_anonymous = self.is_anonymous;
         self.refund();
         refusal
     }

@@ -8,7 +8,7 @@ use weir_model::requests::Per;
 
 use super::{
     bans::Ban,
-    identity::Identity,
+    identity::{Identity, plan},
     limit::{RouteRule, Subject},
     refusal::Refusal,
     rules::{RouteRules, Rules},
@@ -28,6 +28,9 @@ pub(crate) struct Preview {
     /// The names of the route's `[[auth]]` entries.
     pub(crate) auths: Vec<String>,
     pub(crate) identity: Option<Identity>,
+    /// True if the route accepts the request without a credential.
+    #[serde(rename = "anonymous", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_anonymous: bool,
     /// The reason why the client may not use the route.
     pub(crate) denial: Option<String>,
     /// The address limits, then the customer limits.
@@ -71,7 +74,7 @@ impl Rules {
         &self,
         route: Option<usize>,
         address: IpAddr,
-        _uri: &Uri,
+        uri: &Uri,
         headers: &HeaderMap,
         assumed: Option<Identity>,
         mut enrolment: Option<&mut Enrolment>,
@@ -80,16 +83,18 @@ impl Rules {
         let access = &route.access;
         let checked = match assumed {
             Some(identity) => access.assume(identity),
-            None => access.check(&self.admission, headers).await,
+            None => access.check(&self.admission, headers, uri).await,
         };
         let denied = checked.as_ref().err().map(|denial| access.refusal(denial));
         let identity = match &denied {
             Some(refusal) => refusal.identity.clone(),
             None => checked.clone().ok().flatten(),
         };
+        let is_anonymous = access.admits_anonymous && matches!(checked, Ok(None));
         let subject = Subject {
             address,
             identity: identity.as_deref(),
+            plan: plan(identity.as_deref(), is_anonymous),
             route: &route.name,
         };
         if let Some(enrolment) = &mut enrolment {
@@ -125,6 +130,7 @@ impl Rules {
                 .iter()
                 .map(|entry| entry.name.clone())
                 .collect(),
+            is_anonymous,
             denial: checked.err().map(|denial| denial.to_string()),
             identity: identity.as_deref().cloned(),
             limits,
@@ -160,7 +166,10 @@ impl Rules {
                 ..Refusal::new(status, reason)
             })
         };
-        let is_unknown = subject.identity.is_none() && !route.access.entries.is_empty();
+        // An anonymous client has a plan, and counts by its address.
+        let is_unknown = subject.identity.is_none()
+            && subject.plan.is_none()
+            && !route.access.entries.is_empty();
         if is_unknown && rule.limit.per.contains(&Per::Customer) {
             return (preview("needs_customer", None), None);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue, StatusCode};
 
-use super::identity::Identity;
+use super::identity::{Identity, plan};
 
 /// A refused request. The proxy writes the answer.
 #[derive(Clone, Debug)]
@@ -17,6 +17,8 @@ pub struct Refusal {
     pub limit: Option<Arc<str>>,
     /// The client, if it was authenticated.
     pub identity: Option<Arc<Identity>>,
+    /// True if the client was accepted without a credential.
+    pub is_anonymous: bool,
     /// Headers for the answer: `WWW-Authenticate`, `Retry-After`, `RateLimit`, `RateLimit-Policy`.
     pub headers: Vec<(HeaderName, HeaderValue)>,
 }
@@ -28,8 +30,15 @@ impl Refusal {
             reason,
             limit: None,
             identity: None,
+            is_anonymous: false,
             headers: Vec::new(),
         }
+    }
+
+    /// Returns the client's plan, which an anonymous client has too.
+    #[must_use]
+    pub fn plan(&self) -> Option<&str> {
+        plan(self.identity.as_deref(), self.is_anonymous)
     }
 
     /// Adds a header, unless the value is invalid.

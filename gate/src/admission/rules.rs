@@ -6,13 +6,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http::{HeaderMap, Uri, header::ACCEPT_ENCODING};
+use http::{HeaderMap, HeaderValue, Uri, header::ACCEPT_ENCODING};
 use weir_model::requests::{Allowance, Route};
 
 use super::{
-    authentication::{Access, Entry},
+    authentication::Access,
     bans::Ban,
     deadline::client_timeout,
+    entry::Entry,
+    identity::plan,
     limit::{RouteRule, Rule, Subject},
     pass::{HeaderTemplates, Held, Pass},
     refusal::Refusal,
@@ -31,7 +33,7 @@ pub struct Arrival<'a> {
     pub is_direct: bool,
     /// Its target. Credentials are removed from the query.
     pub uri: &'a mut Uri,
-    /// Its headers. API keys are removed, and `Accept-Encoding` if the answer has to be read.
+    /// Its headers. API keys are removed, and `Accept-Encoding` is replaced if the answer has to be read.
     pub headers: &'a mut HeaderMap,
     /// Gets its arms, which it keeps even if the decision is not awaited.
     pub enrolment: &'a mut Enrolment,
@@ -65,9 +67,11 @@ impl Rules {
     pub(super) fn new(admission: &Admission, overlay: &Overlay) -> Self {
         let requests = &overlay.requests;
         admission.sweep();
+        let plans = requests.limits.iter().flat_map(|limit| limit.plans.keys());
+        let plans = Arc::new(plans.cloned().collect());
         let entries = requests.auths.iter();
         let entries: Vec<_> = entries
-            .map(|auth| Arc::new(Entry::new(admission, auth)))
+            .map(|auth| Arc::new(Entry::new(admission, auth, &plans)))
             .collect();
         let limits = requests.limits.iter().zip(&overlay.scopes);
         let limits: Vec<_> = limits
@@ -96,7 +100,7 @@ impl Rules {
         self.refuse_banned(arrival.client)?;
         let route = self.route(arrival.route);
         if route.is_open {
-            self.remove_api_keys(arrival.headers);
+            self.remove_credentials(route, arrival.headers, arrival.uri);
             return Ok(Pass::default());
         }
         // Boxed, so that the future of an open route stays small.
@@ -144,6 +148,7 @@ impl Rules {
         let mut subject = Subject {
             address: arrival.client,
             identity: None,
+            plan: None,
             route: &route.name,
         };
 
@@ -162,11 +167,18 @@ impl Rules {
             held.address_step = Some(step);
         }
 
-        match route.access.check(admission, arrival.headers).await {
+        match route
+            .access
+            .check(admission, arrival.headers, arrival.uri)
+            .await
+        {
             Ok(identity) => held.identity = identity,
             Err(denial) => return Err(held.refuse(route.access.refusal(&denial), None)),
         }
+        held.is_anonymous = held.identity.is_none() && route.access.admits_anonymous;
         subject.identity = held.identity.as_deref();
+        subject.plan = plan(subject.identity, held.is_anonymous);
+        route.access.count_missing_plan(subject.identity);
 
         route.enrol(
             arrival.enrolment,
@@ -185,18 +197,27 @@ impl Rules {
             held.customer_step = Some(step);
         }
 
-        self.remove_api_keys(arrival.headers);
+        self.remove_credentials(route, arrival.headers, arrival.uri);
         if route.reads_answer(arrival.enrolment) {
-            arrival.headers.remove(ACCEPT_ENCODING);
+            arrival
+                .headers
+                .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         }
         held.templates.clone_from(&route.templates);
         Ok(Pass(Some(held)))
     }
 
-    /// Removes the API keys of all entries: a client may send its key to any route.
-    fn remove_api_keys(&self, headers: &mut HeaderMap) {
+    /// Removes the credentials that no service gets, for all entries: a client may send its key to any route.
+    fn remove_credentials(&self, route: &RouteRules, headers: &mut HeaderMap, uri: &mut Uri) {
         for entry in &self.entries {
-            entry.remove_api_key(&self.admission, headers);
+            let is_accepted = || {
+                route
+                    .access
+                    .entries
+                    .iter()
+                    .any(|own| Arc::ptr_eq(own, entry))
+            };
+            entry.remove_credentials(&self.admission, is_accepted, headers, uri);
         }
     }
 }
@@ -230,6 +251,7 @@ impl RouteRules {
                     .iter()
                     .map(|&index| entries[index].clone())
                     .collect(),
+                admits_anonymous: route.admits_anonymous,
                 scopes: route.scopes.clone(),
             },
             address_limits,
@@ -239,6 +261,7 @@ impl RouteRules {
             metered,
             entrances: entrances.to_vec(),
             is_open: route.auth.is_empty()
+                && !route.admits_anonymous
                 && route.limits.is_empty()
                 && set.is_empty()
                 && entrances.is_empty(),

@@ -1,16 +1,13 @@
 //! The state that outlasts policies.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
     time::Duration,
 };
 
 use arc_swap::ArcSwap;
 use tokio::{runtime::Handle, sync::Semaphore, time::sleep};
-use weir_model::{
-    exposition::Exposition,
-    requests::{ApiKey, Jwt},
-};
+use weir_model::{exposition::Exposition, requests::ApiKey};
 
 use super::{
     api_keys::ApiKeys,
@@ -36,6 +33,7 @@ struct Shared {
     api_keys: ArcSwap<ApiKeys>,
     issuers: InUse<KeySource, Issuer>,
     counters: InUse<Arc<str>, Counters>,
+    tokens_without_plan: InUse<String, AtomicU64>,
     offenders: Mutex<Offenders>,
     waiting_room: Semaphore,
 }
@@ -55,6 +53,7 @@ impl Admission {
             api_keys: ArcSwap::default(),
             issuers: InUse::default(),
             counters: InUse::default(),
+            tokens_without_plan: InUse::default(),
             offenders: Mutex::default(),
             waiting_room: Semaphore::new(MAX_WAITING),
         }))
@@ -84,6 +83,7 @@ impl Admission {
     pub fn metrics(&self, page: &mut Exposition) {
         let waiting = MAX_WAITING - self.0.waiting_room.available_permits();
         figures::write_metrics(page, &self.figures(), waiting);
+        figures::write_tokens_without_plan(page, &self.0.tokens_without_plan.all());
     }
 
     pub(crate) fn bans(&self) -> &Bans {
@@ -98,8 +98,7 @@ impl Admission {
         self.0.api_keys.load()
     }
 
-    pub(super) fn issuer(&self, jwt: &Jwt) -> Arc<Issuer> {
-        let source = KeySource::of(jwt);
+    pub(super) fn issuer(&self, source: KeySource) -> Arc<Issuer> {
         let start = || Issuer::start(source.clone(), &self.0.runtime);
         self.0.issuers.share(source.clone(), start)
     }
@@ -108,10 +107,17 @@ impl Admission {
         self.0.counters.share(limit.clone(), Counters::default)
     }
 
+    pub(super) fn tokens_without_plan(&self, auth: &str) -> Arc<AtomicU64> {
+        self.0
+            .tokens_without_plan
+            .share(auth.to_owned(), AtomicU64::default)
+    }
+
     /// Forgets the issuers and limits of policies that are no longer in use.
     pub(super) fn sweep(&self) {
         self.0.issuers.sweep();
         self.0.counters.sweep();
+        self.0.tokens_without_plan.sweep();
     }
 
     pub(super) fn lock_offenders(&self) -> MutexGuard<'_, Offenders> {

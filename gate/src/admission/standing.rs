@@ -13,6 +13,8 @@ pub(super) struct Standing<'a> {
     /// The limit's name, which needs no escaping.
     pub(super) limit: &'a str,
     pub(super) allowance: Allowance,
+    /// True if the limit counts the tokens of responses instead of requests.
+    pub(super) is_in_tokens: bool,
     pub(super) count: u64,
     pub(super) reset: Duration,
 }
@@ -45,6 +47,9 @@ pub(super) fn headers<'a>(
             policies.push_str(";qu=\"concurrent-requests\"");
         } else {
             let _ = write!(states, ";t={}", whole_seconds(reset));
+            if standing.is_in_tokens {
+                policies.push_str(";qu=\"tokens\"");
+            }
         }
     }
     [(RATE_LIMIT, states), (RATE_LIMIT_POLICY, policies)]

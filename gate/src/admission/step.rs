@@ -149,6 +149,7 @@ impl Step {
         self.decisions().map(move |(item, outcome)| Standing {
             limit: &item.rule.name,
             allowance: item.allowance,
+            is_in_tokens: item.rule.limit.cost.is_some(),
             count: if is_admitted {
                 outcome.after
             } else {

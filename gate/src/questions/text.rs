@@ -65,6 +65,7 @@ fn client(
         auths,
         identity,
         denial,
+        is_anonymous,
         ..
     }: &Preview,
 ) -> String {
@@ -84,6 +85,9 @@ fn client(
     }
     parts.extend(denial.clone());
     match (identity, auths.is_empty()) {
+        (None, _) if *is_anonymous => {
+            parts.push("no credential; plan anonymous, counted by its address".to_owned())
+        }
         (None, true) => parts.push("everyone is admitted".to_owned()),
         (None, false) => parts.push(format!(
             "the route accepts {} (see --header, --customer)",

@@ -1,4 +1,8 @@
 //! API keys, which are stored apart from the document.
+//!
+//! Older versions ignore unknown fields of a record, and drop them when they pass it on. So the end of a key is
+//! stored in its field `auth`, as in `partners until 1800000000`. No `[[auth]]` has such a name, and therefore an
+//! older host keeps the record as it is, and never accepts the key.
 
 use alloc::{
     collections::BTreeSet,
@@ -18,30 +22,74 @@ pub const MAX_KEYS: usize = 10_000;
 const MAX_NAME_BYTES: usize = 128;
 /// Number of leading bytes of the hash that identify a key for operators.
 const ID_BYTES: usize = 6;
+/// The text between the name of the `[[auth]]` and the end of a key.
+const UNTIL: &str = " until ";
 
 /// A stored API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Record", into = "Record")]
 pub struct ApiKey {
     /// The SHA-256 of the key, as the client sends it.
-    #[serde(
-        rename = "sha256",
-        serialize_with = "write_hash",
-        deserialize_with = "read_hash"
-    )]
     pub hash: [u8; 32],
     /// The name of the `[[auth]]` that accepts it.
     pub auth: String,
     /// The customer's name.
     pub customer: String,
     /// The customer's plan.
-    #[serde(default)]
     pub plan: Option<String>,
     /// The scopes that it grants.
-    #[serde(default)]
     pub scopes: Vec<String>,
     /// The time of its creation, in seconds since the Unix epoch.
-    #[serde(default)]
     pub created_at_seconds: u64,
+    /// The time from which it is refused, in seconds since the Unix epoch.
+    pub expires_at_seconds: Option<u64>,
+}
+
+/// A key in ZooKeeper, in files, and on its way to gates.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    #[serde(serialize_with = "write_hash", deserialize_with = "read_hash")]
+    sha256: [u8; 32],
+    auth: String,
+    customer: String,
+    #[serde(default)]
+    plan: Option<String>,
+    #[serde(default)]
+    scopes: Vec<String>,
+    #[serde(default)]
+    created_at_seconds: u64,
+    /// Only a file that was made from the output of `weir key list --json` has this field.
+    #[serde(default, skip_serializing)]
+    expires_at_seconds: Option<u64>,
+}
+
+impl From<ApiKey> for Record {
+    fn from(key: ApiKey) -> Self {
+        Self {
+            sha256: key.hash,
+            auth: key.stored_auth(),
+            customer: key.customer,
+            plan: key.plan,
+            scopes: key.scopes,
+            created_at_seconds: key.created_at_seconds,
+            expires_at_seconds: None,
+        }
+    }
+}
+
+impl From<Record> for ApiKey {
+    fn from(record: Record) -> Self {
+        let (auth, end) = Self::split_stored_auth(record.auth);
+        Self {
+            hash: record.sha256,
+            auth,
+            customer: record.customer,
+            plan: record.plan,
+            scopes: record.scopes,
+            created_at_seconds: record.created_at_seconds,
+            expires_at_seconds: end.or(record.expires_at_seconds),
+        }
+    }
 }
 
 /// The reason why a key is not added.
@@ -72,6 +120,9 @@ pub enum KeyError {
     /// The key has too many scopes.
     #[error("a key has at most {} scopes", ApiKey::MAX_SCOPES)]
     TooManyScopes,
+    /// The store has this key.
+    #[error("this key is stored already, with the id {0}; revoke it first")]
+    Repeated(String),
     /// The store is full.
     #[error("there are {MAX_KEYS} keys already; revoke one first")]
     TooManyKeys,
@@ -80,6 +131,35 @@ pub enum KeyError {
 impl ApiKey {
     /// Maximum number of scopes of a key, or of a route.
     pub const MAX_SCOPES: usize = 16;
+    /// The lowest level of a daemon that accepts keys with an end.
+    pub const EXPIRY_LEVEL: u32 = 7;
+
+    /// Returns `auth` with the key's end, if it has one.
+    #[must_use]
+    pub fn stored_auth(&self) -> String {
+        match self.expires_at_seconds {
+            Some(end) => format!("{}{UNTIL}{end}", self.auth),
+            None => self.auth.clone(),
+        }
+    }
+
+    /// Reverses [`ApiKey::stored_auth`]. A damaged end stays in the name, so that the key is refused.
+    #[must_use]
+    pub fn split_stored_auth(stored: String) -> (String, Option<u64>) {
+        match stored
+            .split_once(UNTIL)
+            .map(|(auth, end)| (auth, end.parse()))
+        {
+            Some((auth, Ok(end))) => (auth.to_string(), Some(end)),
+            _ => (stored, None),
+        }
+    }
+
+    /// Returns the hash in hexadecimal.
+    #[must_use]
+    pub fn sha256(&self) -> String {
+        hex(&self.hash)
+    }
 
     /// Returns the name by which operators refer to the key: the first digits of its hash.
     #[must_use]
@@ -98,9 +178,9 @@ impl ApiKey {
     /// # Errors
     ///
     /// The first problem.
-    pub fn check(&self, requests: &Requests, stored: usize) -> Result<(), KeyError> {
+    pub fn check(&self, requests: &Requests, stored: &[Self]) -> Result<(), KeyError> {
         let mut auths = requests.auths.iter().filter(|auth| auth.name == self.auth);
-        if !auths.any(|auth| matches!(auth.credential, Credential::ApiKeys { .. })) {
+        if !auths.any(|auth| matches!(auth.credential, Credential::ApiKeys)) {
             return Err(KeyError::Auth(self.auth.clone()));
         }
         let plans = requests.limits.iter().flat_map(|limit| limit.plans.keys());
@@ -122,7 +202,10 @@ impl ApiKey {
         match self.scopes.iter().find(|scope| !Self::is_scope(scope)) {
             Some(scope) => Err(KeyError::Scope(scope.clone())),
             None if self.scopes.len() > Self::MAX_SCOPES => Err(KeyError::TooManyScopes),
-            None if stored >= MAX_KEYS => Err(KeyError::TooManyKeys),
+            None if stored.iter().any(|key| key.hash == self.hash) => {
+                Err(KeyError::Repeated(self.id()))
+            }
+            None if stored.len() >= MAX_KEYS => Err(KeyError::TooManyKeys),
             None => Ok(()),
         }
     }

@@ -96,7 +96,7 @@ impl<'r> Losses<'r> {
 
     fn of_auth(&self, name: &str) -> Option<StateLoss> {
         let (before, after) = (self.before.auth(name)?, self.after.auth(name));
-        let has_keys = |auth: &Auth| matches!(auth.credential, Credential::ApiKeys { .. });
+        let has_keys = |auth: &Auth| matches!(auth.credential, Credential::ApiKeys);
         let are_refused = has_keys(before) && !after.is_some_and(has_keys);
         let keys = self
             .keys
@@ -114,7 +114,7 @@ impl<'r> Losses<'r> {
             ));
         }
         let has_other_customers =
-            after.is_none_or(|after| customer_claim(after) != customer_claim(before));
+            after.is_none_or(|after| customer_naming(after) != customer_naming(before));
         let auths = &self.before.requests.auths;
         let accepts = |route: &&Route| route.auth.iter().any(|at| auths[*at].name == name);
         let routes = self.before.requests.routes.iter().filter(accepts);
@@ -205,11 +205,11 @@ const fn period(allowance: Allowance) -> Option<Window> {
     }
 }
 
-/// Returns the claim that names the customers; `None` if API keys do.
-fn customer_claim(auth: &Auth) -> Option<&str> {
+/// Returns the claim that names the customers, and true if their tenant comes before it; `None` for API keys.
+fn customer_naming(auth: &Auth) -> Option<(&str, bool)> {
     match &auth.credential {
-        Credential::Jwt(jwt) => Some(&jwt.customer_claim),
-        Credential::ApiKeys { .. } => None,
+        Credential::Jwt(jwt) => Some((&jwt.customer_claim, jwt.has_several_tenants())),
+        Credential::ApiKeys => None,
     }
 }
 
@@ -249,6 +249,9 @@ mod tests {
 [[auth]]
 name = "partners"
 api_keys = {}
+[[auth]]
+name = "staff"
+jwt = { issuer = "https://id.example.net/{tenantid}", tenants = ["t1"], audience = "shop" }
 [[service]]
 name = "api"
 endpoints = ["http://192.0.2.1:80"]
@@ -256,7 +259,7 @@ endpoints = ["http://192.0.2.1:80"]
 name = "orders"
 path = "/orders"
 service = "api"
-auth = ["partners"]
+auth = ["partners", "staff"]
 [[limit]]
 name = "monthly"
 per = ["customer", "route"]
@@ -279,6 +282,7 @@ plans = { gold = "600 requests/min" }
             plan: None,
             scopes: Vec::new(),
             created_at_seconds: 0,
+            expires_at_seconds: None,
         });
         let losses = Losses::new(&before, &after, &keys);
         let changes = changes(&before, &after);
@@ -294,6 +298,11 @@ plans = { gold = "600 requests/min" }
                 "monthly",
                 "other",
                 "each customer and route gets the whole quota of 30 requests/month again",
+            ),
+            (
+                r#""t1""#,
+                r#""t1", "t2""#,
+                "the customers of staff start new counters",
             ),
             ("/month", "/day", "its period changes"),
             ("strict", "elastic", "its `promise` changes"),
@@ -345,6 +354,8 @@ plans = { gold = "600 requests/min" }
             ("30 requests", "60 requests"),
             ("600 requests", "900 requests"),
             ("/orders", "/sales"),
+            (r#""shop""#, r#"["shop", "app"], cookie = "id""#),
+            ("api_keys = {}", "api_keys = { basic = true }"),
             (r#""api""#, r#""backend""#),
             ("api_keys = {}", r#"api_keys = { header = "x-key" }"#),
         ] {

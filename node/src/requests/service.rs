@@ -48,7 +48,7 @@ impl RequestsService {
 impl LocalCopy {
     async fn stored_keys(&self) -> Result<Vec<ApiKey>, Status> {
         let known = self.keys.borrow().clone().unwrap_or_default();
-        self.store.keys(&known.keys).await.map_err(status)
+        self.store.keys(&known).await.map_err(status)
     }
 }
 
@@ -116,8 +116,12 @@ impl Requests for RequestsService {
             ));
         }
         let in_force = copy.version(version).await?;
-        let checked = key.check(&in_force.requests, copy.stored_keys().await?.len());
+        let checked = key.check(&in_force.requests, &copy.stored_keys().await?);
         checked.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if key.expires_at_seconds.is_some() {
+            copy.check_readers(ApiKey::EXPIRY_LEVEL, "accept keys that expire")
+                .await?;
+        }
         copy.store.add_key(&key).await.map_err(status)?;
         let author = author.map(|author| author.name);
         info!(

@@ -341,13 +341,14 @@ impl Plan {
         added
     }
 
-    /// Compares the keys. A key that only the older side has was revoked, or belongs to another history.
+    /// Compares the keys. A key that only the older side has was revoked, or belongs to another history. A key
+    /// that was added again with another record counts as another key.
     fn compare_keys(&mut self, sides: &Sides<'_>) -> Result<(), String> {
         let Sides { backup, fleet, .. } = sides;
         let only_in = |one: &Contents, other: &Contents| -> Vec<String> {
             one.keys
                 .keys()
-                .filter(|id| !other.keys.contains_key(*id))
+                .filter(|id| other.keys.get(*id) != one.keys.get(*id))
                 .cloned()
                 .collect()
         };
@@ -383,6 +384,12 @@ impl Plan {
             if action == Action::Keep {
                 added.clear();
             }
+            deleted.extend(
+                added
+                    .iter()
+                    .filter(|id| fleet.keys.contains_key(*id))
+                    .cloned(),
+            );
         }
         let count = fleet.keys.len() + added.len() - deleted.len();
         if count > MAX_KEYS && !added.is_empty() {

@@ -1,4 +1,5 @@
-//! The hashes of API keys. A record never changes: it is added, and later deleted.
+//! The hashes of API keys. A record never changes: it is added, and later deleted. An operator may then add
+//! the same key again, so that its id returns with another record.
 //!
 //! Each change also writes the directory's own data, so that ZooKeeper records its time. Older nodes neither
 //! read nor write that data.
@@ -47,11 +48,62 @@ struct DirectoryRecord {
 }
 
 /// The directory, as it was read.
+#[derive(Clone, Default)]
 pub(in crate::zookeeper) struct Directory {
     pub(in crate::zookeeper) revision: Revision,
     /// The version of its data; `None` if it does not exist.
     version: Option<i32>,
     ids: BTreeSet<String>,
+}
+
+/// The keys that were read from one state of the directory. The next attempt after a failure goes on from there.
+#[derive(Default)]
+struct Reading {
+    directory: Directory,
+    keys: BTreeMap<String, ApiKey>,
+}
+
+impl Reading {
+    fn of(known: &KeySet) -> Self {
+        let keys: BTreeMap<_, _> = known
+            .keys
+            .iter()
+            .map(|key| (key.id(), key.clone()))
+            .collect();
+        let directory = Directory {
+            revision: known.revision,
+            version: None,
+            ids: keys.keys().cloned().collect(),
+        };
+        Self { directory, keys }
+    }
+
+    /// Keeps the keys that a later state still has. If it had more changes than its ids show, any record may have
+    /// been replaced, and none is kept.
+    fn advance(&mut self, later: &Directory) {
+        let visible = later.ids.symmetric_difference(&self.directory.ids).count();
+        let is_explained =
+            later.revision.child_changes_since(self.directory.revision) == Some(visible);
+        self.keys
+            .retain(|id, _| is_explained && later.ids.contains(id));
+        self.directory.clone_from(later);
+    }
+
+    /// Returns the changes after which the directory has exactly these keys.
+    fn changes_to(&self, keys: &[ApiKey]) -> KeyChanges {
+        let wanted: BTreeMap<String, &ApiKey> = keys.iter().map(|key| (key.id(), key)).collect();
+        let is_right = |id: &String| {
+            wanted
+                .get(id)
+                .is_some_and(|key| self.keys.get(id) == Some(key))
+        };
+        let revoked = self.directory.ids.iter().filter(|id| !is_right(id));
+        let lost = wanted.iter().filter(|(id, _)| !is_right(id));
+        let revoked = revoked.map(|id| (id.clone(), None));
+        revoked
+            .chain(lost.map(|(id, key)| (id.clone(), Some(json(key)))))
+            .collect()
+    }
 }
 
 /// Changes of keys by id: the record to add, or `None` for a deletion.
@@ -105,10 +157,9 @@ impl RequestsStore {
     /// # Errors
     ///
     /// If they cannot be read.
-    pub async fn keys(&self, known: &[ApiKey]) -> Result<Vec<ApiKey>, PolicyError> {
+    pub async fn keys(&self, known: &KeySet) -> Result<Vec<ApiKey>, PolicyError> {
         let directory = self.key_directory().await?;
-        self.read_keys(&directory, known, &mut BTreeMap::new())
-            .await
+        self.read_keys(&directory, &mut Reading::of(known)).await
     }
 
     /// Returns the directory, once it is at least as new as this host's keys.
@@ -126,24 +177,22 @@ impl RequestsStore {
         access.read_latest(read_directory).await.map_err(unread)
     }
 
-    /// Returns the keys of a directory. Those that are not `known` are collected in `read`, so that the next
-    /// attempt after a failure goes on from there.
+    /// Returns the keys of a directory. It reads only those that `read` lacks, and adds them there.
     async fn read_keys(
         &self,
         directory: &Directory,
-        known: &[ApiKey],
-        read: &mut BTreeMap<String, ApiKey>,
+        read: &mut Reading,
     ) -> Result<Vec<ApiKey>, PolicyError> {
-        let known: BTreeMap<String, &ApiKey> = known.iter().map(|key| (key.id(), key)).collect();
-        read.retain(|id, _| directory.ids.contains(id));
-        let is_new = |id: &&String| !known.contains_key(*id) && !read.contains_key(*id);
+        read.advance(directory);
+        let is_new = |id: &&String| !read.keys.contains_key(*id);
         let new: Vec<String> = directory.ids.iter().filter(is_new).cloned().collect();
         // Each round trip has a time limit of its own.
         for ids in new.chunks(ZNODES_PER_ROUND_TRIP) {
             let keys: Vec<ApiKey> = self.named_records(API_KEYS, ids).await?;
-            read.extend(keys.into_iter().map(|key| (key.id(), key)));
+            read.keys
+                .extend(keys.into_iter().map(|key| (key.id(), key)));
         }
-        let key_of = |id| read.remove(id).or_else(|| known.get(id).copied().cloned());
+        let key_of = |id| read.keys.get(id).cloned();
         let mut keys: Vec<ApiKey> = directory.ids.iter().filter_map(key_of).collect();
         keys.sort_by_key(|key| key.hash);
         Ok(keys)
@@ -153,7 +202,11 @@ impl RequestsStore {
     /// host's disk.
     pub async fn mirror_keys(&self, keys: &watch::Sender<Option<Arc<KeySet>>>) {
         let mut changes = Changes::new(self, API_KEYS, Part::Children);
-        let mut read = BTreeMap::new();
+        let mut read = keys
+            .borrow()
+            .as_deref()
+            .map(Reading::of)
+            .unwrap_or_default();
         let note = |copy: &KeySet| self.copies.with(|known| known.keys = copy.revision);
         keys.borrow().as_deref().inspect(|saved| note(saved));
         while changes.next().await {
@@ -174,12 +227,13 @@ impl RequestsStore {
     async fn follow_keys(
         &self,
         known: Option<&KeySet>,
-        read: &mut BTreeMap<String, ApiKey>,
+        read: &mut Reading,
     ) -> Result<KeySet, PolicyError> {
         let mut directory = self.stored_key_directory().await?;
         if let Some(known) = known.filter(|known| directory.revision.is_behind(known.revision)) {
             self.require_fleet().await?;
-            let changes = directory.changes_to(&known.keys);
+            self.read_keys(&directory, read).await?;
+            let changes = read.changes_to(&known.keys);
             tracing::warn!(
                 changes = changes.len(),
                 "ZooKeeper lost changes of API keys; storing them again"
@@ -192,9 +246,8 @@ impl RequestsStore {
                 return Err(being_recovered(SUBJECT));
             }
         }
-        let known = known.map_or(&[][..], |known| &known.keys);
         Ok(KeySet {
-            keys: self.read_keys(&directory, known, read).await?,
+            keys: self.read_keys(&directory, read).await?,
             revision: directory.revision,
         })
     }
@@ -239,19 +292,6 @@ impl RequestsStore {
             version = Some(version.map_or(0, |version| version.wrapping_add(1)));
         }
         Ok(true)
-    }
-}
-
-impl Directory {
-    /// Returns the changes after which it has exactly these keys.
-    fn changes_to(&self, keys: &[ApiKey]) -> KeyChanges {
-        let wanted: BTreeMap<String, &ApiKey> = keys.iter().map(|key| (key.id(), key)).collect();
-        let revoked = self.ids.iter().filter(|id| !wanted.contains_key(*id));
-        let lost = wanted.iter().filter(|(id, _)| !self.ids.contains(*id));
-        let revoked = revoked.map(|id| (id.clone(), None));
-        revoked
-            .chain(lost.map(|(id, key)| (id.clone(), Some(json(key)))))
-            .collect()
     }
 }
 

@@ -16,6 +16,9 @@ pub struct Revision {
     created_at_ms: i64,
     /// The number of changes of the znode's data and children.
     changes: i64,
+    /// The number of children that were created or deleted.
+    #[serde(default)]
+    child_changes: i64,
     /// True if the last write stored an earlier state again. `changed_at_ms` is then the time of that state.
     is_recovered: bool,
 }
@@ -26,6 +29,7 @@ impl Revision {
         changed_at_ms: -1,
         created_at_ms: 0,
         changes: 0,
+        child_changes: 0,
         is_recovered: false,
     };
 
@@ -34,6 +38,7 @@ impl Revision {
             changed_at_ms,
             created_at_ms: stat.ctime,
             changes: i64::from(stat.version) + i64::from(stat.cversion),
+            child_changes: stat.cversion.into(),
             is_recovered,
         }
     }
@@ -41,6 +46,15 @@ impl Revision {
     /// Returns the time of the last change.
     pub(in crate::zookeeper) const fn changed_at_ms(self) -> i64 {
         self.changed_at_ms
+    }
+
+    /// Returns the number of children that were created or deleted since an earlier state, if that is known.
+    pub(super) fn child_changes_since(self, earlier: Self) -> Option<usize> {
+        let is_same_history =
+            self == earlier || self.created_at_ms == earlier.created_at_ms && !self.is_recovered;
+        usize::try_from(self.child_changes - earlier.child_changes)
+            .ok()
+            .filter(|_| is_same_history)
     }
 
     /// Returns true if this state, which was read after `known`, lacks changes of it.
@@ -64,6 +78,7 @@ mod tests {
             changed_at_ms,
             created_at_ms,
             changes,
+            child_changes: 0,
             is_recovered: false,
         }
     }

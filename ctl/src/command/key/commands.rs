@@ -1,24 +1,25 @@
-//! `weir key add`, `list` and `revoke`. A key is made here, and only its hash leaves this process.
+//! `weir key add`, `list` and `revoke`. Only the hash of a key leaves this process.
 
-use std::{process::ExitCode, time::UNIX_EPOCH};
+use std::{
+    process::ExitCode,
+    time::{Duration, UNIX_EPOCH},
+};
 
-use anyhow::{anyhow, ensure};
-use aws_lc_rs::{digest, rand};
+use anyhow::ensure;
 use serde::Serialize;
 use weir_model::requests::ApiKey;
 
-use super::{file::KeysFile, store::Store};
+use super::{
+    file::KeysFile,
+    secret::{self, PREFIX, hash},
+    store::Store,
+};
 use crate::{
     cli::{AddKey, Cli, KeyCommand, Keys},
     command::print_json,
-    number::ago,
+    number::{ago, span},
     table::{Align, Cell, Table, output_has_colour},
 };
-
-/// The start of every key, by which scanners for leaked secrets can find it.
-const PREFIX: &str = "weir_";
-/// Random bytes in a key. Nobody can search that many values, so a fast hash is enough.
-const SECRET_BYTES: usize = 24;
 
 /// A key in the output of `--json`.
 #[derive(Serialize)]
@@ -27,14 +28,28 @@ struct Shown<'k> {
     /// The key itself, only when it is new.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'k str>,
-    #[serde(flatten)]
-    record: &'k ApiKey,
+    sha256: String,
+    auth: &'k str,
+    customer: &'k str,
+    plan: Option<&'k str>,
+    scopes: &'k [String],
+    created_at_seconds: u64,
+    expires_at_seconds: Option<u64>,
 }
 
 impl<'k> Shown<'k> {
     fn of(record: &'k ApiKey) -> Self {
-        let (id, key) = (record.id(), None);
-        Self { id, key, record }
+        Self {
+            id: record.id(),
+            key: None,
+            sha256: record.sha256(),
+            auth: &record.auth,
+            customer: &record.customer,
+            plan: record.plan.as_deref(),
+            scopes: &record.scopes,
+            created_at_seconds: record.created_at_seconds,
+            expires_at_seconds: record.expires_at_seconds,
+        }
     }
 }
 
@@ -53,16 +68,13 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &Keys) -> anyhow::Result<Exi
     Ok(ExitCode::SUCCESS)
 }
 
-fn hash(key: &str) -> [u8; 32] {
-    let mut hash = [0; 32];
-    hash.copy_from_slice(digest::digest(&digest::SHA256, key.as_bytes()).as_ref());
-    hash
-}
-
 fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
-    let mut secret = [0; SECRET_BYTES];
-    rand::fill(&mut secret).map_err(|_| anyhow!("the system has no random numbers"))?;
-    let key = PREFIX.to_owned() + &secret.map(|byte| format!("{byte:02x}")).concat();
+    let key = if arguments.from_stdin {
+        secret::read()?
+    } else {
+        secret::generate()?
+    };
+    let now_seconds = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let scopes = arguments
         .scopes
         .iter()
@@ -73,23 +85,26 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
         customer: arguments.customer.clone(),
         plan: arguments.plan.clone(),
         scopes: scopes.map(str::to_owned).collect(),
-        created_at_seconds: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
+        created_at_seconds: now_seconds,
+        expires_at_seconds: arguments.expires.map(|time| now_seconds + time.as_secs()),
     };
     store.add(record.clone())?;
     warn_of_unused(store, &record.scopes);
+    let key = (!arguments.from_stdin).then_some(key.as_str());
     if cli.json {
-        let key = Some(key.as_str());
         return print_json(&Shown {
             key,
             ..Shown::of(&record)
         });
     }
-    println!("{key}");
-    eprintln!(
-        "added key {} for {}; it cannot be shown again",
-        record.id(),
-        owner(&record)
-    );
+    let added = format!("added key {} for {}", record.id(), owner(&record));
+    match key {
+        Some(key) => {
+            println!("{key}");
+            eprintln!("{added}; it cannot be shown again");
+        }
+        None => eprintln!("{added}"),
+    }
     Ok(())
 }
 
@@ -123,7 +138,9 @@ fn list(cli: &Cli, store: &Store<'_>) -> anyhow::Result<()> {
         println!("no API keys yet; create one with `weir key add AUTH CUSTOMER`");
         return Ok(());
     }
-    let columns = ["ID", "AUTH", "CUSTOMER", "PLAN", "SCOPES", "CREATED"];
+    let columns = [
+        "ID", "AUTH", "CUSTOMER", "PLAN", "SCOPES", "CREATED", "EXPIRES",
+    ];
     let mut table = Table::new(
         &columns.map(|name| (name, Align::Left)),
         output_has_colour(),
@@ -138,11 +155,24 @@ fn list(cli: &Cli, store: &Store<'_>) -> anyhow::Result<()> {
             plan,
             key.scopes.join(","),
             ago(created_at_ms),
+            key.expires_at_seconds.map(expiry).unwrap_or_default(),
         ];
         table.row(cells.map(Cell::or_missing));
     }
     print!("{table}");
     Ok(())
+}
+
+/// Formats the end of a key: `in 89 days`, or `expired`.
+fn expiry(at_seconds: u64) -> String {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    match Duration::from_secs(at_seconds).checked_sub(now) {
+        Some(left) => format!(
+            "in {}",
+            span(left.as_millis().try_into().unwrap_or(u64::MAX))
+        ),
+        None => "expired".to_owned(),
+    }
 }
 
 fn revoke(
@@ -158,7 +188,11 @@ fn revoke(
         None => target.to_owned(),
     };
     let mut keys = store.list()?;
-    keys.retain(|key| key.id().eq_ignore_ascii_case(&target) || owner(key) == target);
+    // A key from standard input has no prefix.
+    let as_key = hash(&target);
+    keys.retain(|key| {
+        key.hash == as_key || key.id().eq_ignore_ascii_case(&target) || owner(key) == target
+    });
     ensure!(
         !keys.is_empty(),
         "no key has the id or the owner {target:?}; `weir key list` shows them"

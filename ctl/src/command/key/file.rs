@@ -49,7 +49,7 @@ impl KeysFile {
     pub(super) fn add(&self, key: ApiKey) -> anyhow::Result<()> {
         let requests = self.requests()?;
         self.change(|keys| {
-            key.check(&requests, keys.len())?;
+            key.check(&requests, keys)?;
             keys.push(key);
             Ok(())
         })

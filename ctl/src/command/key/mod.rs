@@ -2,6 +2,7 @@
 
 mod commands;
 mod file;
+mod secret;
 mod store;
 
 pub(super) use commands::run;

@@ -1,8 +1,9 @@
 //! The place of the keys: a fleet, or a file.
 
+use anyhow::bail;
 use weir_model::{
     file::requests::{self, Scope},
-    requests::{ApiKey, Requests},
+    requests::{ApiKey, KeyError, Requests},
 };
 use weir_proto::admin::v1;
 
@@ -21,11 +22,24 @@ impl Store<'_> {
         match self {
             Self::File(file) => file.add(key),
             Self::Fleet(cli) => {
+                // An older node refuses this form of a key that expires, instead of storing it without its end.
+                let auth = key.stored_auth();
+                let refusal_of_old_node = key
+                    .expires_at_seconds
+                    .map(|_| KeyError::Auth(auth.clone()).to_string());
                 let request = v1::AddKeyRequest {
-                    key: Some(key.into()),
+                    key: Some(v1::ApiKey { auth, ..key.into() }),
                     author: author(),
                 };
-                ask_requests(cli, async |mut client| client.add_key(request).await).map(drop)
+                match ask_requests(cli, async |mut client| client.add_key(request).await) {
+                    Err(error)
+                        if refusal_of_old_node
+                            .is_some_and(|text| format!("{error:#}").contains(&text)) =>
+                    {
+                        bail!("the node is too old for --expires; upgrade Weir there first")
+                    }
+                    added => added.map(drop),
+                }
             }
         }
     }

@@ -16,40 +16,50 @@ use super::{
     token::{Token, TokenError},
 };
 
-/// The time between two regular fetches. A key that the issuer withdrew is accepted for that long.
-const REFRESH_PERIOD: Duration = Duration::from_mins(5);
 /// The shortest time between two fetches for tokens with an unknown key.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(30);
-/// The pause after a failed fetch. It doubles up to [`MAX_RETRY_PAUSE`].
+/// The pause after a fetch that failed or found no key. It doubles up to [`MAX_RETRY_PAUSE`].
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Maximum number of requests that wait for a fetch. Others are decided with the present keys.
 const MAX_WAITING: usize = 4_096;
 
+/// The result of the last successful fetch; `None` before the first one.
+type Fetched = Option<KeySet>;
+
 /// An issuer's keys. They stay while it cannot be reached. Dropping this ends the task.
 pub(crate) struct Issuer {
-    keys: Arc<ArcSwap<KeySet>>,
+    keys: Arc<ArcSwap<Fetched>>,
     misses: mpsc::Sender<Miss>,
 }
 
 /// A request whose key is not in a set. It continues when this is dropped.
 struct Miss {
-    keys: Arc<KeySet>,
+    keys: Arc<Fetched>,
     _waiting: oneshot::Sender<()>,
 }
 
 impl Issuer {
     pub(crate) fn start(source: KeySource, runtime: &Handle) -> Self {
-        let keys = Arc::<ArcSwap<KeySet>>::default();
+        let keys = Arc::<ArcSwap<Fetched>>::default();
         let (misses, missed) = mpsc::channel(MAX_WAITING);
         runtime.spawn(keep_fresh(source, keys.clone(), missed));
         Self { keys, misses }
     }
 
     /// Verifies a signature. For an unknown key it waits for a fetch, if one runs or may be started.
-    pub(crate) async fn verify(&self, token: &Token<'_>) -> Result<(), TokenError> {
+    pub(crate) async fn verify(
+        &self,
+        token: &Token<'_>,
+        tenant: Option<&str>,
+    ) -> Result<(), TokenError> {
+        let verify = |keys: &Fetched| {
+            keys.as_ref()
+                .ok_or(TokenError::NoKeys)?
+                .verify(token, tenant)
+        };
         let keys = self.keys.load_full();
-        let verified = keys.verify(token);
+        let verified = verify(&keys);
         if !matches!(verified, Err(TokenError::UnknownKey | TokenError::NoKeys)) {
             return verified;
         }
@@ -63,7 +73,7 @@ impl Issuer {
         if Arc::ptr_eq(&keys, &new_keys) {
             verified
         } else {
-            new_keys.verify(token)
+            verify(&new_keys)
         }
     }
 }
@@ -71,27 +81,20 @@ impl Issuer {
 /// Runs all fetches of an issuer, one at a time.
 async fn keep_fresh(
     source: KeySource,
-    keys: Arc<ArcSwap<KeySet>>,
+    keys: Arc<ArcSwap<Fetched>>,
     mut missed: mpsc::Receiver<Miss>,
 ) {
     let mut retry_pause = FIRST_RETRY_PAUSE;
     let mut next_for_unknown_key = Instant::now();
     let mut cause: Option<Miss> = None;
     loop {
-        let pause = match source.fetch().await {
-            Ok(fetched) => {
-                debug!(%source, keys = fetched.len(), "fetched the keys of an issuer");
-                keys.store(Arc::new(fetched));
-                retry_pause = FIRST_RETRY_PAUSE;
-                REFRESH_PERIOD
-            }
-            Err(error) => {
-                let kept = keys.load().len();
-                warn!(%source, %error, kept, "cannot fetch the keys of an issuer");
-                let pause = retry_pause;
-                retry_pause = MAX_RETRY_PAUSE.min(pause * 2);
-                pause
-            }
+        let pause = if refresh(&source, &keys).await {
+            retry_pause = FIRST_RETRY_PAUSE;
+            source.refresh_period()
+        } else {
+            let pause = retry_pause;
+            retry_pause = MAX_RETRY_PAUSE.min(pause * 2);
+            pause
         };
         drop(cause.take());
         let due = Instant::now() + pause;
@@ -104,4 +107,25 @@ async fn keep_fresh(
             }
         }
     }
+}
+
+/// Replaces the keys with those of the source, even if it has none left. Returns true if it has some.
+async fn refresh(source: &KeySource, keys: &ArcSwap<Fetched>) -> bool {
+    let fetched = match source.fetch().await {
+        Ok(fetched) => fetched,
+        Err(error) => {
+            let kept = Option::as_ref(&keys.load()).map_or(0, KeySet::len);
+            warn!(%source, %error, kept, "cannot fetch the keys of an issuer");
+            return false;
+        }
+    };
+    let count = fetched.len();
+    keys.store(Arc::new(Some(fetched)));
+    match count {
+        0 => {
+            warn!(%source, "the issuer has no key for RS, PS, ES256, ES384 or EdDSA; its tokens get 401")
+        }
+        keys => debug!(%source, keys, "fetched the keys of an issuer"),
+    }
+    count > 0
 }

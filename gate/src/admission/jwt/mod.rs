@@ -1,12 +1,12 @@
 //! JSON Web Tokens: their rules, and the keys of their issuers.
 
+mod claims;
+mod download;
 mod fetch;
 mod issuer;
 mod keys;
+mod tls;
 mod token;
+mod verifier;
 
-pub(super) use self::{
-    fetch::KeySource,
-    issuer::Issuer,
-    token::{Token, TokenError},
-};
+pub(super) use self::{fetch::KeySource, issuer::Issuer, token::TokenError, verifier::Verifier};

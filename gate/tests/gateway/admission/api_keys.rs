@@ -7,7 +7,7 @@ use super::issuer::{Issuer, changed};
 use crate::gateway::support::{Backend, Gate, until};
 
 /// Returns a line of the file with keys.
-fn stored(key: &str, owner: Value) -> String {
+pub(super) fn stored(key: &str, owner: Value) -> String {
     let hash = digest(&SHA256, key.as_bytes());
     let hex: String = hash
         .as_ref()

@@ -49,13 +49,19 @@ async fn requests_are_admitted_while_anything_is_left() {
                 ))
                 .await;
             assert_eq!((reply.status, remaining(&reply.headers)), (status, left));
+            assert!(
+                reply
+                    .header("ratelimit-policy")
+                    .unwrap()
+                    .ends_with(r#";qu="tokens""#)
+            );
             assert!(status == 429 || reply.body == body);
         }
         assert!(
             backend
                 .received()
                 .iter()
-                .all(|request| request.header("accept-encoding").is_none())
+                .all(|request| request.header("accept-encoding") == Some("identity"))
         );
         assert_eq!(
             gate.metric(r#"weir_answer_cost_total{source="read"}"#)

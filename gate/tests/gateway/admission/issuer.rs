@@ -1,6 +1,8 @@
 //! An issuer of tokens, with discovery.
 
 use std::{
+    net::SocketAddr,
+    path::PathBuf,
     sync::{Arc, Mutex},
     time::SystemTime,
 };
@@ -15,9 +17,19 @@ use aws_lc_rs::{
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, EncodingKey, crypto, jwk::Jwk};
+use rustls::{
+    ServerConfig,
+    crypto::aws_lc_rs::default_provider,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+};
 use serde_json::{Value, json};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+};
+use tokio_rustls::TlsAcceptor;
 
-use crate::gateway::support::{Backend, answer};
+use crate::gateway::support::{Backend, answer, free_address};
 
 /// The bytes of PKCS #8 before an RSA key of 2,048 bits.
 const PKCS8_HEAD_BYTES: usize = 26;
@@ -143,4 +155,34 @@ impl Issuer {
     pub(super) fn bearer(&self, changes: Value) -> String {
         self.key.bearer(json!({}), &self.claims(changes))
     }
+}
+
+/// Serves TLS in front of a server, and returns its address. `issue` returns the certificate and the key for a host.
+pub(super) async fn tls_front(
+    plain: SocketAddr,
+    issue: impl FnOnce(&str) -> (PathBuf, PathBuf),
+) -> SocketAddr {
+    let address = free_address();
+    let (certificate, key) = issue(&address.ip().to_string());
+    let certificates = vec![CertificateDer::from_pem_file(certificate).unwrap()];
+    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+    let config = config
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
+    let config = config.with_single_cert(certificates, PrivateKeyDer::from_pem_file(key).unwrap());
+    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind(address).await.unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let handshake = acceptor.accept(stream);
+            tokio::spawn(async move {
+                if let Ok(mut stream) = handshake.await {
+                    let mut server = TcpStream::connect(plain).await.unwrap();
+                    let _ = copy_bidirectional(&mut stream, &mut server).await;
+                }
+            });
+        }
+    });
+    address
 }

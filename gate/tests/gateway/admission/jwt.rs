@@ -1,23 +1,11 @@
 //! JSON Web Tokens, from an issuer on loopback.
 
-use std::sync::Arc;
-
 use futures::future::join_all;
 use jsonwebtoken::{Algorithm, EncodingKey};
-use rustls::{
-    ServerConfig,
-    crypto::aws_lc_rs::default_provider,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-};
 use serde_json::json;
-use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
-};
-use tokio_rustls::TlsAcceptor;
 
-use super::issuer::{Issuer, Key, changed, now};
-use crate::gateway::support::{Authority, Backend, Gate, Reply, free_address, until};
+use super::issuer::{Issuer, Key, changed, now, tls_front};
+use crate::gateway::support::{Authority, Backend, Gate, Reply, until};
 
 /// Starts a gate whose route accepts the issuer's tokens. `more` follows the route's keys.
 async fn start(issuer: &Issuer, more: &str) -> (Gate, Backend) {
@@ -251,25 +239,7 @@ async fn keys_come_only_from_a_server_with_a_trusted_certificate() {
         Backend::echo().await,
         Authority::new(),
     );
-    let (address, plain) = (free_address(), issuer.server.address);
-    let (certificate, key) = authority.issue(&address.ip().to_string());
-    let certificates = vec![CertificateDer::from_pem_file(certificate).unwrap()];
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
-    let config = config
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth();
-    let config = config.with_single_cert(certificates, PrivateKeyDer::from_pem_file(key).unwrap());
-    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
-    let listener = TcpListener::bind(address).await.unwrap();
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            if let Ok(mut stream) = acceptor.accept(stream).await {
-                let mut server = TcpStream::connect(plain).await.unwrap();
-                let _ = copy_bidirectional(&mut stream, &mut server).await;
-            }
-        }
-    });
+    let address = tls_front(issuer.server.address, |host| authority.issue(host)).await;
     let auth = issuer
         .auth("staff")
         .replace(" }", &format!(", jwks = \"https://{address}/keys\" }}"));

@@ -1,0 +1,43 @@
+//! The text of a key: a new one, or one from standard input.
+
+use anyhow::{anyhow, ensure};
+use aws_lc_rs::{digest, rand};
+
+use crate::source::Source;
+
+/// The start of every new key, by which scanners for leaked secrets can find it.
+pub(super) const PREFIX: &str = "weir_";
+/// Random bytes in a key. Nobody can search that many values, so a fast hash is enough.
+const SECRET_BYTES: usize = 24;
+/// Maximum size of a key on standard input. A longer one is refused.
+const MAX_INPUT_BYTES: u64 = 4_096;
+/// A shorter key is stored with a warning.
+const MIN_SAFE_BYTES: usize = 20;
+
+pub(super) fn generate() -> anyhow::Result<String> {
+    let mut secret = [0; SECRET_BYTES];
+    rand::fill(&mut secret).map_err(|_| anyhow!("the system has no random numbers"))?;
+    Ok(PREFIX.to_owned() + &secret.map(|byte| format!("{byte:02x}")).concat())
+}
+
+/// Reads a key from standard input. No message contains it.
+pub(super) fn read() -> anyhow::Result<String> {
+    let input = Source::StandardInput.read(MAX_INPUT_BYTES)?;
+    let key = input.trim();
+    ensure!(
+        !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_graphic()),
+        "expected one key on standard input, in printable ASCII without blanks"
+    );
+    if key.len() < MIN_SAFE_BYTES {
+        eprintln!(
+            "weir: warning: a key of fewer than {MIN_SAFE_BYTES} characters may be guessed from its hash"
+        );
+    }
+    Ok(key.to_owned())
+}
+
+pub(super) fn hash(key: &str) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest::digest(&digest::SHA256, key.as_bytes()).as_ref());
+    hash
+}
