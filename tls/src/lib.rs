@@ -21,6 +21,7 @@ mod refusal;
 mod refusal_log;
 mod rotation;
 mod secret;
+mod site_files;
 mod sites;
 mod subject;
 mod verify;

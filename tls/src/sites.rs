@@ -1,8 +1,8 @@
 //! TLS for web sites: a directory of certificates, from which the client's server name selects one.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
+    cmp::Reverse,
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError, RwLock},
 };
@@ -18,28 +18,50 @@ use tracing::{info, warn};
 use webpki::EndEntityCert;
 
 use crate::{
-    credentials::{ALPN, ALPN_HTTP, TlsError, certificates, key},
-    rotation::{Stamp, stamps},
+    credentials::{ALPN, ALPN_HTTP, TlsError},
+    rotation::Stamp,
+    site_files::SiteFiles,
+    subject::expiry,
 };
 
-/// The file for clients that send no name or an unknown one. Without it, the first file serves them.
-const DEFAULT_FILE: &str = "default.crt";
-
-/// The pairs `NAME.crt` and `NAME.key` of a directory.
+/// The pairs of certificate and key in a directory and its subdirectories.
 #[derive(Debug)]
 pub struct Sites {
     directory: PathBuf,
-    /// The pairs by the path of their certificate.
-    pairs: Mutex<BTreeMap<PathBuf, Pair>>,
-    /// The pairs by the names in their certificates. The empty name has the default.
-    by_name: RwLock<BTreeMap<String, Arc<CertifiedKey>>>,
+    pairs: Mutex<BTreeMap<SiteFiles, Pair>>,
+    by_name: RwLock<Index>,
 }
+
+/// The pairs by the names in their certificates. The empty name has the default.
+type Index = BTreeMap<String, Arc<CertifiedKey>>;
 
 #[derive(Debug, Default)]
 struct Pair {
     seen: Vec<Option<Stamp>>,
+    /// True if the last read failed in a way that a change of rights can repair.
+    is_unreadable: bool,
     /// The last content in which certificate and key matched.
     usable: Option<Arc<CertifiedKey>>,
+}
+
+impl Pair {
+    /// Reads the files if they may have changed. Returns true for new content, and each error once.
+    fn update(&mut self, files: &SiteFiles) -> Result<bool, TlsError> {
+        let seen = files.stamps();
+        let is_changed = seen != self.seen;
+        if !is_changed && !self.is_unreadable {
+            return Ok(false);
+        }
+        self.seen = seen;
+        let read = files.read();
+        self.is_unreadable = matches!(read, Err(TlsError::Unreadable { .. }));
+        match read {
+            Ok(usable) => self.usable = Some(Arc::new(usable)),
+            Err(error) if is_changed => return Err(error),
+            Err(_) => return Ok(false),
+        }
+        Ok(true)
+    }
 }
 
 impl Sites {
@@ -47,23 +69,54 @@ impl Sites {
     ///
     /// # Errors
     ///
-    /// If it has no pair, or one that cannot be used.
+    /// If it has no usable pair, or if a `NAME.crt` in the directory itself cannot be used.
     pub fn load(directory: &Path) -> Result<Arc<Self>, TlsError> {
-        let sites = Self {
-            directory: directory.to_owned(),
-            pairs: Mutex::default(),
-            by_name: RwLock::default(),
-        };
-        match sites.read_changes().into_iter().next() {
-            Some(error) => Err(error),
-            None => Ok(Arc::new(sites)),
+        let mut pairs = BTreeMap::<_, Pair>::new();
+        let mut errors = Vec::new();
+        for files in SiteFiles::list(directory)? {
+            match pairs.entry(files.clone()).or_default().update(&files) {
+                Err(error) if !files.is_secondary => return Err(error),
+                result => errors.extend(result.err()),
+            }
         }
+        let by_name = index(&pairs);
+        for error in errors {
+            if by_name.is_empty() {
+                return Err(error);
+            }
+            warn!(%error, "leaving out a certificate");
+        }
+        Ok(Arc::new(Self {
+            directory: directory.to_owned(),
+            pairs: Mutex::new(pairs),
+            by_name: RwLock::new(by_name),
+        }))
     }
 
     /// Reads the files that have changed. A pair that cannot be used keeps its previous content.
     pub fn refresh(&self) {
-        for error in self.read_changes() {
-            warn!(%error, "keeping the previous certificate");
+        // The listing fails while the directory is being replaced.
+        let Ok(found) = SiteFiles::list(&self.directory) else {
+            return;
+        };
+        let mut pairs = self.pairs.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = pairs.len();
+        pairs.retain(|files, _| !files.is_removed());
+        let mut is_changed = pairs.len() < known;
+        for files in found {
+            match pairs.entry(files.clone()).or_default().update(&files) {
+                Ok(true) => {
+                    let file = files.certificate.display();
+                    info!(%file, "new connections use the new certificate");
+                    is_changed = true;
+                }
+                Ok(false) => {}
+                Err(error) => warn!(%error, "keeping the previous certificate"),
+            }
+        }
+        let by_name = is_changed.then(|| index(&pairs));
+        if let Some(by_name) = by_name.filter(|names| !names.is_empty()) {
+            *self.by_name.write().unwrap_or_else(PoisonError::into_inner) = by_name;
         }
     }
 
@@ -81,100 +134,43 @@ impl Sites {
         config.alpn_protocols = [ALPN, ALPN_HTTP, b"http/1.0"].map(Vec::from).into();
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
-
-    /// Returns each error once, and all of them at the first call.
-    fn read_changes(&self) -> Vec<TlsError> {
-        let mut pairs = self.pairs.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_first = pairs.is_empty();
-        let found = match list(&self.directory) {
-            Ok(found) => found,
-            Err(error) if is_first => return vec![error],
-            // The directory is being replaced.
-            Err(_) => return Vec::new(),
-        };
-        let known = pairs.len();
-        pairs.retain(|path, _| path.exists() || path.with_extension("key").exists());
-        let mut is_changed = pairs.len() < known;
-        let mut errors = Vec::new();
-        for path in found {
-            let seen = stamps(&[path.clone(), path.with_extension("key")]);
-            let pair = pairs.entry(path.clone()).or_default();
-            if pair.seen == seen {
-                continue;
-            }
-            pair.seen = seen;
-            match read_pair(&path) {
-                Ok(usable) => {
-                    if !is_first {
-                        info!(file = %path.display(), "new connections use the new certificate");
-                    }
-                    (pair.usable, is_changed) = (Some(Arc::new(usable)), true);
-                }
-                Err(error) => errors.push(error),
-            }
-        }
-        let by_name = is_changed.then(|| index(&pairs));
-        if let Some(by_name) = by_name.filter(|names| !names.is_empty()) {
-            *self.by_name.write().unwrap_or_else(PoisonError::into_inner) = by_name;
-        }
-        errors
-    }
 }
 
 impl ResolvesServerCert for Sites {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
         let name = hello.server_name().unwrap_or_default();
-        let wildcard = || by_name.get(&format!("*.{}", name.split_once('.')?.1));
-        let found = by_name.get(name).or_else(wildcard);
-        found.or_else(|| by_name.get("")).cloned()
+        find(&by_name, name).or_else(|| by_name.get("")).cloned()
     }
 }
 
-/// Returns the certificates that have a key beside them; at least one.
-fn list(directory: &Path) -> Result<BTreeSet<PathBuf>, TlsError> {
-    let entries = fs::read_dir(directory).map_err(|source| TlsError::Unreadable {
-        path: directory.to_owned(),
-        source,
-    })?;
-    let paths = entries.flatten().map(|entry| entry.path());
-    let found: BTreeSet<_> = paths
-        .filter(|path| path.extension().is_some_and(|ending| ending == "crt"))
-        .filter(|path| path.with_extension("key").exists())
-        .collect();
-    if found.is_empty() {
-        return Err(TlsError::Missing {
-            path: directory.to_owned(),
-            expected: "pair of NAME.crt and NAME.key",
-        });
-    }
-    Ok(found)
+/// Returns the pair for a name, or else that for its wildcard.
+fn find<'a>(by_name: &'a Index, name: &str) -> Option<&'a Arc<CertifiedKey>> {
+    let wildcard = || by_name.get(&format!("*.{}", name.split_once('.')?.1));
+    by_name.get(name).or_else(wildcard)
 }
 
-fn read_pair(certificate: &Path) -> Result<CertifiedKey, TlsError> {
-    let key_file = certificate.with_extension("key");
-    let (chain, own) = (certificates(certificate)?, key(&key_file)?);
-    CertifiedKey::from_der(chain, own, &aws_lc_rs::default_provider()).map_err(|source| {
-        TlsError::KeyMismatch {
-            certificate: certificate.to_owned(),
-            key: key_file,
-            source,
-        }
-    })
-}
-
-/// Maps each name to the first pair that has it.
-fn index(pairs: &BTreeMap<PathBuf, Pair>) -> BTreeMap<String, Arc<CertifiedKey>> {
-    let mut by_name = BTreeMap::new();
-    for (path, pair) in pairs {
-        let Some(usable) = &pair.usable else { continue };
-        if by_name.is_empty() || path.ends_with(DEFAULT_FILE) {
-            by_name.insert(String::new(), usable.clone());
-        }
-        let leaf = usable.cert.first().map(EndEntityCert::try_from);
+/// Maps each name to the first primary pair that has it. Other names get the pair that expires last, since
+/// certbot leaves an old directory in place when the names of a certificate change.
+fn index(pairs: &BTreeMap<SiteFiles, Pair>) -> Index {
+    let usable = pairs
+        .iter()
+        .filter_map(|(files, pair)| Some((files, pair.usable.as_ref()?)));
+    let mut usable: Vec<_> = usable.collect();
+    let default = usable.iter().min_by_key(|(files, _)| !files.is_default());
+    let mut by_name = Index::from_iter(default.map(|&(_, pair)| (String::new(), pair.clone())));
+    usable.sort_by_cached_key(|(files, pair)| {
+        files
+            .is_secondary
+            .then(|| Reverse(pair.cert.first().and_then(expiry)))
+    });
+    for (files, pair) in usable {
+        let leaf = pair.cert.first().map(EndEntityCert::try_from);
         for name in leaf.iter().flatten().flat_map(|c| c.valid_dns_names()) {
             let name = name.to_ascii_lowercase();
-            by_name.entry(name).or_insert_with(|| usable.clone());
+            if !files.is_secondary || find(&by_name, &name).is_none() {
+                by_name.entry(name).or_insert_with(|| pair.clone());
+            }
         }
     }
     by_name

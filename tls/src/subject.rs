@@ -1,4 +1,4 @@
-//! The common name in a certificate's subject. It is for display only.
+//! The common name and the expiry of a certificate. No verification depends on them.
 
 use rustls::pki_types::CertificateDer;
 
@@ -9,6 +9,9 @@ const SET: u8 = 0x31;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 const UTF8_STRING: u8 = 0x0c;
 const PRINTABLE_STRING: u8 = 0x13;
+const UTC_TIME: u8 = 0x17;
+/// The number of fields before `validity`: version, serial number, algorithm and issuer.
+const FIELDS_BEFORE_VALIDITY: usize = 4;
 
 /// Returns the last common name of a certificate's subject; `None` if there is none, or its
 /// encoding is obsolete.
@@ -16,6 +19,25 @@ const PRINTABLE_STRING: u8 = 0x13;
 pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
     of_subject(parsed.subject())
+}
+
+/// Returns the end of a certificate's validity as `YYYYMMDDHHMMSSZ`, which sorts by time.
+pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, signed, _) = element(certificate)?;
+    let (_, mut fields, _) = element(signed)?;
+    for _ in 0..FIELDS_BEFORE_VALIDITY {
+        (_, _, fields) = element(fields)?;
+    }
+    let (_, validity, _) = element(fields)?;
+    let (_, _not_before, rest) = element(validity)?;
+    let (kind, not_after, _) = element(rest)?;
+    // Years of two digits are those from 1950 to 2049.
+    let century = match (kind, not_after) {
+        (UTC_TIME, [b'0'..=b'4', ..]) => "20",
+        (UTC_TIME, _) => "19",
+        _ => "",
+    };
+    Some([century, str::from_utf8(not_after).ok()?].concat())
 }
 
 /// `subject` is the content of an `RDNSequence`: sets of pairs of type and value.

@@ -21,7 +21,7 @@ pub struct Listeners {
 pub struct Settings {
     /// Answers requests in plain text with their address in HTTPS.
     pub redirect: bool,
-    /// The directory of the pairs `NAME.crt` and `NAME.key`.
+    /// The directory of the certificates and their keys.
     pub certificates: Option<PathBuf>,
     /// The peers that may name the client.
     pub trusted_proxies: Vec<Prefix>,

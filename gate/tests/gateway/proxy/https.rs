@@ -1,6 +1,6 @@
 //! TLS towards clients and towards services.
 
-use std::{fs, net::SocketAddr, sync::Arc};
+use std::{fs, net::SocketAddr, os::unix::fs::symlink, sync::Arc};
 
 use http::Version;
 use rustls::{
@@ -56,6 +56,22 @@ impl Site {
                 &format!("certificates/{file}.{ending}"),
                 &fs::read_to_string(path).unwrap(),
             );
+        }
+        CertificateDer::from_pem_file(certificate).unwrap()
+    }
+
+    /// Stores a new pair as certbot does, with links into an archive, and returns its certificate.
+    fn link(&self, directory: &str, name: &str, expiry_year: i32) -> CertificateDer<'static> {
+        let (certificate, key) = self.authority.issue_until(name, expiry_year);
+        let live = self.gate.directory().join("certificates").join(directory);
+        fs::create_dir_all(&live).unwrap();
+        for (file, path) in [("privkey.pem", &key), ("fullchain.pem", &certificate)] {
+            let archived = format!("archive/{directory}/{expiry_year}-{file}");
+            let archived = self
+                .gate
+                .write(&archived, &fs::read_to_string(path).unwrap());
+            let _ = fs::remove_file(live.join(file));
+            symlink(archived, live.join(file)).unwrap();
         }
         CertificateDer::from_pem_file(certificate).unwrap()
     }
@@ -137,6 +153,33 @@ async fn no_request_fails_while_certificates_change() {
         site.ask("b.test", &[]).await.is_ok()
     })
     .await;
+}
+
+#[tokio::test]
+async fn subdirectories_are_read_and_renewed_and_leftovers_do_no_harm() {
+    let pairs = [
+        ("own", "*.own.test"),
+        ("secret/tls", "mounted.test"),
+        ("..data/tls", "hidden.test"),
+    ];
+    let mut site = Site::start(free_address(), &pairs).await;
+    site.link("shop", "shop.test", 2020);
+    let current = site.link("shop-0001", "shop.test", 2049);
+    site.link("shop-0002", "shop.test", 1999);
+    site.link("backup", "www.own.test", 2020);
+    site.gate.write("certificates/broken/tls.crt", "");
+    site.gate.write("certificates/broken/tls.key", "");
+    site.gate = site.gate.start().await;
+    site.gate.logs("leaving out a certificate").await;
+    for name in ["www.own.test", "mounted.test"] {
+        site.ask(name, &[]).await.expect(name);
+    }
+    assert!(site.ask("hidden.test", &[]).await.is_err());
+
+    let shown = async || site.ask("shop.test", &[]).await.unwrap();
+    assert_eq!(shown().await, current);
+    let renewed = site.link("shop-0001", "shop.test", 2051);
+    until("the renewal is in use", async || shown().await == renewed).await;
 }
 
 #[tokio::test]

@@ -35,8 +35,14 @@ impl Authority {
 
     /// Returns the files with a new certificate for a host name, and with its key.
     pub(crate) fn issue(&self, name: &str) -> (PathBuf, PathBuf) {
+        self.issue_until(name, 4096)
+    }
+
+    /// Like [`Self::issue`], for a certificate that expires at the start of a year.
+    pub(crate) fn issue_until(&self, name: &str, year: i32) -> (PathBuf, PathBuf) {
         let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new([name.to_owned()]).unwrap();
+        let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         let write = |extension, text: String| {
             let path = self.directory.path().join(format!("{name}.{extension}"));
