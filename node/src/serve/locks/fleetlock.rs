@@ -1,4 +1,4 @@
-//! FleetLock, the protocol by which Fedora CoreOS and Flatcar hosts take turns to reboot.
+//! FleetLock, the protocol by which Fedora CoreOS hosts take turns to reboot.
 //!
 //! A client's slot is a kept slot of the lock `reboot`, or `reboot-GROUP`. The protocol is described in
 //! `docs/development/fleetlock/protocol.md` of `coreos/zincati`.
