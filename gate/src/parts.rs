@@ -31,9 +31,14 @@ pub(crate) struct RunningGate {
 }
 
 impl RunningGate {
-    pub(crate) fn new(counting: Counting, serves_http: bool, ratelimit: Option<Embedded>) -> Self {
+    pub(crate) fn new(
+        counting: Counting,
+        gateway: Gateway,
+        serves_http: bool,
+        ratelimit: Option<Embedded>,
+    ) -> Self {
         Self {
-            gateway: Gateway::new(counting.clone()),
+            gateway,
             counting,
             serves_http,
             ratelimit,

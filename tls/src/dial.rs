@@ -69,7 +69,15 @@ pub async fn dial(host: &str, port: u16) -> Result<TcpStream, DialError> {
         source,
     };
     let found = lookup_host((host, port)).await.map_err(unknown)?;
-    let addresses: Vec<SocketAddr> = found.take(ADDRESSES_MAX).collect();
+    dial_addresses(found.take(ADDRESSES_MAX).collect()).await
+}
+
+/// Connects to the first of these addresses that answers.
+///
+/// # Errors
+///
+/// [`DialError`] contains the reason for each address.
+pub async fn dial_addresses(addresses: Vec<SocketAddr>) -> Result<TcpStream, DialError> {
     let attempts = addresses.into_iter().map(|address| async move {
         let connected = match timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {
             Ok(connected) => connected,

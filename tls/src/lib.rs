@@ -32,7 +32,7 @@ pub use accept::{
 };
 pub use connect::{connect, connect_over};
 pub use credentials::{Credentials, TlsError, TlsFiles};
-pub use dial::{DialError, dial, first_of};
+pub use dial::{DialError, dial, dial_addresses, first_of};
 pub use identity::{Expected, Identity, IdentityError, Role};
 pub use named::{NamedServerFiles, NamedServers, is_certifiable};
 pub use named_clients::{NamedClientFiles, NamedClients};

@@ -22,6 +22,8 @@ use crate::{counting::PeerTlsFiles, proxy};
 const MAX_ADDRESSES: usize = 16;
 /// Maximum number of prefixes in `trusted_proxies`.
 const MAX_TRUSTED_PROXIES: usize = 1_024;
+/// Maximum number of entries in `socket_directories`.
+const MAX_SOCKET_DIRECTORIES: usize = 64;
 /// Maximum number of entries in `members`. There are no more partitions.
 const MAX_MEMBERS: usize = weir_gate_core::PARTITIONS;
 /// Maximum value of `max_connections`.
@@ -50,6 +52,7 @@ fn read(mut root: Table<'_>) -> Config {
         http: Vec::new(),
         https: Vec::new(),
         proxy: proxy::Settings::default(),
+        socket_directories: None,
         peers_listen: None,
         advertise: None,
         members: Vec::new(),
@@ -61,11 +64,12 @@ fn read(mut root: Table<'_>) -> Config {
         value.integer(1..=MAX_WORKERS)?.try_into().ok()
     });
     type Reader = fn(&mut Table<'_>, &mut Config);
-    let tables: [(_, Reader); 9] = [
+    let tables: [(_, Reader); 10] = [
         ("http", http),
         ("https", https),
         ("client", client),
         ("timeouts", timeouts),
+        ("services", services),
         ("peers", peers),
         ("node", node),
         ("ratelimit", ratelimit),
@@ -187,6 +191,13 @@ fn timeouts(table: &mut Table<'_>, config: &mut Config) {
     ] {
         set(time, table, key, |value| value.parsed(quantity::duration));
     }
+}
+
+fn services(table: &mut Table<'_>, config: &mut Config) {
+    let value = table.optional("socket_directories");
+    let listed = value.and_then(|value| value.list(MAX_SOCKET_DIRECTORIES));
+    config.socket_directories =
+        listed.map(|all| all.into_iter().filter_map(absolute_path).collect());
 }
 
 fn peers(table: &mut Table<'_>, config: &mut Config) {

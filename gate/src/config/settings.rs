@@ -33,6 +33,8 @@ pub struct Config {
     pub https: Vec<SocketAddr>,
     /// The settings of the proxy.
     pub proxy: proxy::Settings,
+    /// The directories of the Unix sockets that endpoints may name, if the file lists them.
+    pub socket_directories: Option<Vec<PathBuf>>,
     /// The address for other gates.
     pub peers_listen: Option<SocketAddr>,
     /// The address at which other gates of a fleet reach this one.

@@ -13,6 +13,6 @@ mod overlay;
 
 pub(crate) use self::{
     arms::{Condition, Scope},
-    entrance::{Entrance, Moment},
+    entrance::{Entrance, Moment, cookie},
 };
 pub use self::{enrolment::Enrolment, live::Live, overlay::Overlay};

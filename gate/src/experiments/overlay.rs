@@ -76,6 +76,12 @@ impl Overlay {
         self.entrances.get(&route).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the routes to which arms give another service or timeout.
+    pub(crate) fn routes_of_arms(&self) -> impl Iterator<Item = &Route> {
+        let entrances = self.entrances.values().flatten();
+        entrances.flat_map(|entrance| entrance.routes.iter().filter_map(Option::as_deref))
+    }
+
     /// Adds an experiment, of which `arms` has the document of each arm.
     fn add(&mut self, in_force: &Requests, arms: &[Requests], live: &Arc<Live>, position: usize) {
         let experiment = &live.record.experiment;

@@ -4,6 +4,7 @@ use std::{
     fmt::Display,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
+    sync::Arc,
 };
 
 use weir_model::file::requests::Scope;
@@ -14,6 +15,7 @@ use crate::{
     config::{self, Config},
     node::keys_file,
     ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
+    system_tls,
 };
 
 /// The address of a gate with a requests file, if nothing else names one.
@@ -35,7 +37,8 @@ pub struct Arguments {
     pub socket: Option<PathBuf>,
     /// The directory for the state of this user's programs. A gate with `requests` keeps its counters below it.
     pub state_home: Option<PathBuf>,
-    /// Also check the files of the rate limit service. A gate starts without them, and follows them.
+    /// Also check the files of the rate limit service and the authorities of services. A gate starts without them,
+    /// and follows them.
     pub checks_all: bool,
 }
 
@@ -112,6 +115,12 @@ impl Plan {
         self.config.requests.is_none() && self.environment.counting.peers.is_empty()
     }
 
+    /// Returns the directories of the sockets that endpoints may name; `None` for all.
+    pub(super) fn socket_directories(&self) -> Option<Arc<[PathBuf]>> {
+        let listed = self.config.socket_directories.as_deref().map(Arc::from);
+        listed.or_else(|| self.is_in_fleet().then(Arc::default))
+    }
+
     pub(super) fn serves_http(&self) -> bool {
         !self.config.http.is_empty() || !self.config.https.is_empty()
     }
@@ -132,6 +141,12 @@ impl Plan {
                 "cannot read the API keys in {}: {error}",
                 path.display()
             ));
+        }
+        let requests = self.requests.iter().filter(|_| checks_all);
+        for ca_file in requests.flat_map(RequestsFile::ca_files) {
+            if let Err(error) = system_tls::config(Some(ca_file)) {
+                add(&error);
+            }
         }
         if let Err(error) = self.config.proxy.check() {
             add(&error);

@@ -49,6 +49,12 @@ impl RequestsFile {
         self.path.with_extension("keys")
     }
 
+    /// Returns the files with the authorities of its services.
+    pub(super) fn ca_files(&self) -> impl Iterator<Item = &Path> {
+        let services = self.requests.services.iter();
+        services.filter_map(|service| service.tls.ca_file.as_ref().map(Path::new))
+    }
+
     /// Puts the content in force as version 1, and starts a thread that follows changes.
     pub(super) fn follow(self, gateway: Gateway) {
         gateway.set_policy(1, self.requests, None);

@@ -34,6 +34,9 @@ use crate::{
 const START_PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum time for the new process of a reload to become ready. Then it ends, and the old one goes on.
 const RELOAD_PATIENCE: Duration = Duration::from_secs(15);
+/// Maximum time for which a starting gate waits for the addresses of endpoints, so that a reload moves no sticky
+/// client. Then it serves without them.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two looks at the readiness of a starting gate.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time that the proxy gets beyond its own bound for draining. Then the process ends.
@@ -138,8 +141,10 @@ async fn start_parts(
         }
         None => None,
     };
-    let parts = Arc::new(RunningGate::new(counting, plan.serves_http(), ratelimit));
-    let (gateway, node_socket) = (parts.gateway.clone(), plan.config.node_socket.clone());
+    let gateway = proxy::Gateway::new(counting.clone(), plan.socket_directories());
+    let parts = RunningGate::new(counting, gateway.clone(), plan.serves_http(), ratelimit);
+    let parts = Arc::new(parts);
+    let node_socket = plan.config.node_socket.clone();
     if plan.is_in_fleet() {
         tokio::spawn(node::questions::follow(node_socket.clone(), parts.clone()));
         let experiments = experiments::Follower::start(node_socket.clone(), parts.clone());
@@ -189,6 +194,7 @@ async fn become_ready(
         ready,
     )
     .await;
+    let _ = timeout(LOOKUP_TIMEOUT, parts.gateway.names_looked_up()).await;
     match parts.obstacle() {
         Some(reason) if must => return Err(StartError::NotReady(reason)),
         Some(reason) => warn!("not ready yet: {reason}"),

@@ -2,20 +2,21 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use arc_swap::ArcSwapOption;
 use weir_model::{
     exposition::Exposition,
-    requests::{Endpoint, Requests, Source},
+    requests::{Endpoint, Requests},
 };
 
 use super::{
     exchange::explain::{DescribedRequest, Explanation},
     policy::{Document, Policy},
     report::{figures::GateFigures, metrics, snapshot::Snapshot},
-    upstream::service::Service,
+    upstream::{checks, names::Names, service::Service, unix::AllowedSockets},
 };
 use crate::{
     admission::{Admission, ResetError},
@@ -35,6 +36,8 @@ struct State {
     policy: ArcSwapOption<Policy>,
     /// The services of the policy, and others that a registry has reported.
     services: Mutex<BTreeMap<String, Arc<Service>>>,
+    names: Names,
+    sockets: AllowedSockets,
     /// Its lock also orders changes of the policy.
     experiments: Mutex<Vec<Arc<Live>>>,
     admission: Admission,
@@ -43,16 +46,19 @@ struct State {
 }
 
 impl Gateway {
-    /// Returns a gateway without a policy, which answers 503.
+    /// Returns a gateway without a policy, which answers 503. With `socket_directories`, endpoints may name only
+    /// the Unix sockets in these.
     ///
     /// # Panics
     ///
     /// Outside a runtime of tokio.
     #[must_use]
-    pub fn new(counting: Counting) -> Self {
+    pub fn new(counting: Counting, socket_directories: Option<Arc<[PathBuf]>>) -> Self {
         Self(Arc::new(State {
             policy: ArcSwapOption::empty(),
             services: Mutex::default(),
+            names: Names::new(),
+            sockets: socket_directories.map_or(AllowedSockets::All, AllowedSockets::Within),
             experiments: Mutex::default(),
             admission: Admission::new(counting.clone()),
             throttles: Throttles::new(counting),
@@ -81,7 +87,11 @@ impl Gateway {
     }
 
     fn put_in_force(&self, document: Arc<Document>, experiments: &[Arc<Live>]) {
-        let overlay = Overlay::new(&document.requests, &document.text, experiments);
+        let mut overlay = Overlay::new(&document.requests, &document.text, experiments);
+        let defaults = document.requests.version.defaults();
+        if defaults.checks_with_route_host {
+            checks::use_route_hosts(&mut overlay);
+        }
         let rules = self.0.admission.compile(&overlay);
         let requests = overlay.requests;
         let mut known = self.services();
@@ -89,14 +99,12 @@ impl Gateway {
         let services = requests.services.iter().map(|declared| {
             let service = before.remove(&declared.name);
             let service = service.unwrap_or_else(|| Service::new(&declared.name));
-            service.set_fixed(match &declared.source {
-                Source::Endpoints(endpoints) => Some(endpoints),
-                Source::Registry(_) => None,
-            });
+            service.declare(declared, &defaults, &self.0.sockets);
             known.insert(declared.name.clone(), service.clone());
             service
         });
-        let services = services.collect();
+        let services: Vec<_> = services.collect();
+        self.0.names.follow(&services);
         // A registry may already have reported for the next policy, and reports only changes.
         let waiting = before
             .into_iter()
@@ -123,6 +131,11 @@ impl Gateway {
         entry
             .or_insert_with(|| Service::new(service))
             .set_registered(endpoints);
+    }
+
+    /// Waits for the first lookup of each name whose addresses are endpoints.
+    pub(crate) async fn names_looked_up(&self) {
+        self.0.names.looked_up().await;
     }
 
     /// Returns the version of the policy in force, if there is one.

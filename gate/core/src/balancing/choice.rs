@@ -1,38 +1,92 @@
-//! The power of two choices, by fewest requests in flight.
+//! The choice among the endpoints of the best standing: by their load, or by a hash of the client.
 
-use core::time::Duration;
+use core::{ptr, time::Duration};
 
-use super::health::{Health, Standing};
+use super::{
+    health::{Health, Standing},
+    rendezvous::Score,
+};
 
-/// Draws two different endpoints by their weights, and returns the one with less load for its
-/// weight. `except` is an endpoint that the request has tried.
-pub fn choose<'a, E: AsRef<Health>>(
-    endpoints: &'a [E],
-    except: Option<&Health>,
-    now: Duration,
-    random: u64,
-) -> Option<&'a E> {
-    let is_same = |a: &Health, b: Option<&Health>| b.is_some_and(|b| core::ptr::eq(a, b));
-    let draw = |standing, first: Option<&Health>, random: u64| {
-        let weighted = endpoints.iter().filter_map(|endpoint| {
-            let health = endpoint.as_ref();
-            let is_other = !is_same(health, except) && !is_same(health, first);
-            (is_other && health.standing(now) == standing).then(|| (endpoint, health.weight(now)))
-        });
-        let total: u64 = weighted.clone().map(|(_, weight)| weight).sum();
-        let (point, mut sum) = (((random & 0xffff_ffff) * total) >> 32, 0);
-        weighted.into_iter().find(|(_, weight)| {
-            sum += weight;
-            sum > point
-        })
-    };
-    [Standing::Healthy, Standing::Ejected]
-        .into_iter()
-        .find_map(|standing| {
-            let (first, first_weight) = draw(standing, None, random)?;
+/// An endpoint as the balancer sees it.
+pub trait Candidate: AsRef<Health> {
+    /// Returns its share of the requests in relation to the other endpoints; at least 1.
+    fn weight(&self) -> u16;
+
+    /// Returns a hash of its address that is equal on all gates.
+    fn hash(&self) -> u64;
+}
+
+/// The endpoints among which one attempt of a request chooses.
+#[derive(Debug)]
+pub struct Choice<'a, E> {
+    /// All endpoints of the service.
+    pub endpoints: &'a [E],
+    /// An endpoint that the request has tried.
+    pub except: Option<&'a Health>,
+    /// True if all endpoints get requests while all of them are down.
+    pub fails_open: bool,
+    /// The time.
+    pub now: Duration,
+}
+
+impl<'a, E: Candidate> Choice<'a, E> {
+    /// Draws two different endpoints, and returns the one with fewer requests in flight: the power of two
+    /// choices. The second has the weight of the first, or an idle canary would win most comparisons.
+    #[must_use]
+    pub fn by_load(&self, random: u64) -> Option<&'a E> {
+        self.in_best_standing(|standing| {
+            let (first, first_weight) = self.draw(self.with(standing), random as u32)?;
+            let is_peer = |other: &&E| !ptr::eq(*other, first) && other.weight() == first.weight();
             let load = |endpoint: &E| u64::from(endpoint.as_ref().in_flight());
-            let second = draw(standing, Some(first.as_ref()), random >> 32)
+            let second = self
+                .draw(self.with(standing).filter(is_peer), (random >> 32) as u32)
                 .filter(|(second, weight)| load(second) * first_weight < load(first) * weight);
             Some(second.map_or(first, |(second, _)| second))
         })
+    }
+
+    /// Returns the endpoint for the hash of a client. Load and slow start differ between gates, so they do
+    /// not count.
+    #[must_use]
+    pub fn by_client(&self, client: u64) -> Option<&'a E> {
+        let score = |endpoint: &&E| Score::new(client, endpoint.hash(), endpoint.weight());
+        self.in_best_standing(|standing| self.with(standing).max_by_key(score))
+    }
+
+    fn in_best_standing(&self, choose: impl Fn(Standing) -> Option<&'a E>) -> Option<&'a E> {
+        let is_down = |endpoint: &E| endpoint.as_ref().standing(self.now) == Standing::Down;
+        let is_open = || self.fails_open && self.endpoints.iter().all(is_down);
+        [Standing::Healthy, Standing::Ejected, Standing::Down]
+            .into_iter()
+            .filter(|standing| *standing != Standing::Down || is_open())
+            .find_map(choose)
+    }
+
+    /// Returns the endpoints with a standing that the request has not tried.
+    fn with(&self, standing: Standing) -> impl Iterator<Item = &'a E> + Clone {
+        self.endpoints.iter().filter(move |endpoint| {
+            let health = endpoint.as_ref();
+            let is_tried = self.except.is_some_and(|tried| ptr::eq(health, tried));
+            !is_tried && health.standing(self.now) == standing
+        })
+    }
+
+    /// Draws an endpoint by the weights in force, and returns it with its own.
+    fn draw(
+        &self,
+        among: impl Iterator<Item = &'a E> + Clone,
+        random: u32,
+    ) -> Option<(&'a E, u64)> {
+        let mut weighted = among.map(|endpoint| {
+            let percent = endpoint.as_ref().weight_percent(self.now);
+            (endpoint, u64::from(endpoint.weight()) * percent)
+        });
+        let total: u64 = weighted.clone().map(|(_, weight)| weight).sum();
+        let point = ((u128::from(random) * u128::from(total)) >> u32::BITS) as u64;
+        let mut sum = 0;
+        weighted.find(|(_, weight)| {
+            sum += weight;
+            sum > point
+        })
+    }
 }

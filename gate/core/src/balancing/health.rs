@@ -30,7 +30,7 @@ pub enum Standing {
     Healthy,
     /// Its answers failed. It gets requests only if no endpoint is healthy.
     Ejected,
-    /// Its checks failed. It gets no requests.
+    /// Its checks failed. It gets no requests, unless all are down and the service fails open.
     Down,
 }
 
@@ -111,8 +111,8 @@ impl Health {
         self.is_down.store(false, Relaxed);
     }
 
-    /// Returns its weight, which grows during [`SLOW_START`].
-    pub(super) fn weight(&self, now: Duration) -> u64 {
+    /// Returns the percentage of its weight that is in force, which grows during [`SLOW_START`].
+    pub(super) fn weight_percent(&self, now: Duration) -> u64 {
         let age = nanos(now).saturating_sub(self.serves_from.load(Relaxed));
         (age / (nanos(SLOW_START) / FULL_WEIGHT)).clamp(FIRST_WEIGHT, FULL_WEIGHT)
     }

@@ -1,11 +1,12 @@
-//! The choice of an endpoint: health, ejection, slow start, and the budget for retries.
+//! The choice of an endpoint: weights, sticky clients, health, ejection, slow start, and the budget for retries.
 //!
 //! All cores share this state without a lock. Times are durations since any fixed start.
 
 mod budget;
 mod choice;
 mod health;
+mod rendezvous;
 
 pub use budget::RetryBudget;
-pub use choice::choose;
+pub use choice::{Candidate, Choice};
 pub use health::{EJECTION_TIME, Health, SLOW_START, Standing, record_answer};

@@ -1,53 +1,104 @@
 //! The choice of endpoints, their health, and the budget for retries.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use weir_bucket::mix;
 use weir_gate_core::balancing::{
-    EJECTION_TIME, Health, RetryBudget, SLOW_START, Standing, choose, record_answer,
+    Candidate, Choice, EJECTION_TIME, Health, RetryBudget, SLOW_START, Standing, record_answer,
 };
 
 const NOW: Duration = Duration::from_secs(100);
 
-fn endpoints(count: usize) -> Vec<Arc<Health>> {
-    (0..count).map(|_| Arc::default()).collect()
+struct Endpoint {
+    health: Health,
+    weight: u16,
+    number: usize,
+}
+
+impl AsRef<Health> for Endpoint {
+    fn as_ref(&self) -> &Health {
+        &self.health
+    }
+}
+
+impl Candidate for Endpoint {
+    fn weight(&self) -> u16 {
+        self.weight
+    }
+
+    fn hash(&self) -> u64 {
+        mix(!(self.number as u64))
+    }
+}
+
+fn weighted(weights: &[u16]) -> Vec<Endpoint> {
+    let endpoint = |(number, &weight)| Endpoint {
+        health: Health::default(),
+        weight,
+        number,
+    };
+    weights.iter().enumerate().map(endpoint).collect()
+}
+
+fn endpoints(count: usize) -> Vec<Endpoint> {
+    weighted(&vec![1; count])
+}
+
+fn among(endpoints: &[Endpoint]) -> Choice<'_, Endpoint> {
+    Choice {
+        endpoints,
+        except: None,
+        fails_open: false,
+        now: NOW,
+    }
 }
 
 /// Returns each endpoint's share of many choices, in percent.
-fn shares(all: &[Arc<Health>], except: Option<&Health>, now: Duration) -> Vec<u64> {
+fn shares(all: &[Endpoint], except: Option<&Health>, now: Duration) -> Vec<u64> {
+    let choice = Choice {
+        except,
+        now,
+        ..among(all)
+    };
     let mut counts = vec![0; all.len()];
     for draw in 0..100 * 100_u64 {
         let point = |step: u64| ((2 * step + 1) << 32) / 200;
-        let chosen = choose(
-            all,
-            except,
-            now,
-            point(draw % 100) | (point(draw / 100) << 32),
-        );
-        if let Some(chosen) = chosen {
-            counts[all.iter().take_while(|e| !Arc::ptr_eq(e, chosen)).count()] += 1;
+        if let Some(chosen) = choice.by_load(point(draw % 100) | (point(draw / 100) << 32)) {
+            counts[chosen.number] += 1;
         }
     }
     counts.iter().map(|count| count / 100).collect()
 }
 
-fn fail(all: &[Arc<Health>], index: usize, times: usize) -> bool {
-    (0..times).any(|_| record_answer(all, &all[index], true, NOW))
+/// Returns the number of the endpoint for each of many sticky clients.
+fn homes(all: &[Endpoint]) -> Vec<usize> {
+    let home = |client| among(all).by_client(mix(client)).unwrap().number;
+    (0..100_000).map(home).collect()
+}
+
+fn take_out(endpoint: &Endpoint) {
+    assert!((0..3).any(|_| endpoint.health.record_check(false, NOW)));
+}
+
+fn fail(all: &[Endpoint], index: usize, times: usize) -> bool {
+    (0..times).any(|_| record_answer(all, &all[index].health, true, NOW))
 }
 
 #[test]
 fn the_endpoint_with_fewer_requests_wins_and_a_retry_takes_another() {
     let all = endpoints(4);
     assert_eq!(shares(&all, None, NOW), [25; 4]);
-    all[0].begin_request();
+    all[0].health.begin_request();
     assert_eq!(shares(&all, None, NOW)[0], 0);
-    all[0].end_request();
-    assert_eq!(shares(&all[..3], Some(&all[1]), NOW), [50, 0, 50]);
-    assert_eq!(shares(&all[..1], Some(&all[0]), NOW), [0]);
+    all[0].health.end_request();
+    assert_eq!(shares(&all[..3], Some(&all[1].health), NOW), [50, 0, 50]);
+    assert_eq!(shares(&all[..1], Some(&all[0].health), NOW), [0]);
 }
 
 #[test]
 fn a_new_endpoint_starts_slowly() {
-    let all = [Arc::default(), Arc::new(Health::new(NOW))];
+    let mut all = endpoints(2);
+    all[1].health = Health::new(NOW);
     assert_eq!(shares(&all, None, NOW), [91, 9]);
     assert_eq!(shares(&all, None, NOW + SLOW_START / 2), [67, 33]);
     assert_eq!(shares(&all, None, NOW + SLOW_START), [50, 50]);
@@ -57,7 +108,7 @@ fn a_new_endpoint_starts_slowly() {
 fn five_consecutive_failures_eject_at_most_half() {
     let all = endpoints(2);
     assert!(!fail(&all, 0, 4));
-    record_answer(&all, &all[0], false, NOW);
+    record_answer(&all, &all[0].health, false, NOW);
     assert!(!fail(&all, 0, 4));
     assert!(fail(&all, 0, 1));
     assert!(!fail(&all, 1, 100));
@@ -87,11 +138,67 @@ fn three_checks_take_an_endpoint_out_and_two_bring_it_back() {
 fn an_ejected_endpoint_serves_if_all_others_are_down() {
     let all = endpoints(2);
     assert!(fail(&all, 0, 5));
-    let take_out = |index: usize| (0..3).any(|_| all[index].record_check(false, NOW));
-    assert!(take_out(1));
+    take_out(&all[1]);
     assert_eq!(shares(&all, None, NOW), [100, 0]);
-    assert!(take_out(0));
+    take_out(&all[0]);
     assert_eq!(shares(&all, None, NOW), [0, 0]);
+}
+
+#[test]
+fn a_service_fails_open_only_while_all_endpoints_are_down() {
+    let all = endpoints(2);
+    let retry = Choice {
+        except: Some(&all[0].health),
+        fails_open: true,
+        ..among(&all)
+    };
+    let chosen = || [retry.by_load(0), retry.by_client(0)].map(|one| Some(one?.number));
+    take_out(&all[1]);
+    assert_eq!(chosen(), [None; 2]);
+    take_out(&all[0]);
+    assert_eq!(chosen(), [Some(1); 2]);
+}
+
+#[test]
+fn weights_hold_whatever_the_load_is() {
+    let all = weighted(&[9, 9, 2]);
+    assert_eq!(shares(&all, None, NOW), [45, 45, 10]);
+    all[0].health.begin_request();
+    assert_eq!(shares(&all, None, NOW), [0, 90, 10]);
+    all[1].health.begin_request();
+    assert_eq!(shares(&all, None, NOW), [45, 45, 10]);
+    let heavy = weighted(&[u16::MAX; 1_000]);
+    assert_eq!(among(&heavy).by_load(u64::MAX).unwrap().number, 999);
+}
+
+#[test]
+fn sticky_clients_are_divided_by_weight() {
+    for weights in [&[1, 1, 1][..], &[9, 1], &[5, 2, 2, 1], &[u16::MAX, 300, 1]] {
+        let homes = homes(&weighted(weights));
+        let total: f64 = weights.iter().copied().map(f64::from).sum();
+        for (number, &weight) in weights.iter().enumerate() {
+            let found = homes.iter().filter(|home| **home == number).count() as f64;
+            let expected = homes.len() as f64 * f64::from(weight) / total;
+            assert!(
+                (found - expected).abs() < 4.0 * expected.sqrt(),
+                "{weights:?}: {found} for {weight}"
+            );
+        }
+    }
+}
+
+#[test]
+fn sticky_clients_move_only_if_their_endpoint_is_out() {
+    let mut all = weighted(&[3, 1, 3, 7, 2]);
+    let before = homes(&all);
+    all.reverse();
+    all[0].health = Health::new(NOW);
+    all[1].health.begin_request();
+    assert!(homes(&all) == before);
+    take_out(&all[2]);
+    for (before, after) in before.into_iter().zip(homes(&all)) {
+        assert_eq!(before != after, before == 2);
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Instant};
 
 use serde::Serialize;
-use weir_gate_core::balancing::Standing;
+use weir_gate_core::balancing::{Candidate as _, Standing};
 use weir_model::requests::Route;
 
 use super::figures::{GateFigures, RouteFigures, Verdict};
@@ -78,6 +78,11 @@ pub struct ServiceSnapshot {
 pub struct EndpointSnapshot {
     /// Its URL.
     pub url: String,
+    /// The host name from which the address in its URL comes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Its weight.
+    pub weight: u16,
     /// `healthy`; `ejected` after failed requests; `down` after failed checks.
     pub standing: &'static str,
     /// Its requests in flight.
@@ -141,13 +146,15 @@ impl ServiceSnapshot {
     pub(crate) fn new(service: &Service) -> Self {
         let (members, now) = (service.members.load(), clock(Instant::now()));
         let endpoints = members.iter().map(|member| EndpointSnapshot {
-            url: member.0.url.clone(),
-            standing: match member.0.health.standing(now) {
+            url: member.target.url.clone(),
+            name: member.target.endpoint.resolved_name().map(str::to_owned),
+            weight: member.weight(),
+            standing: match member.target.health.standing(now) {
                 Standing::Healthy => "healthy",
                 Standing::Ejected => "ejected",
                 Standing::Down => "down",
             },
-            in_flight: member.0.health.in_flight(),
+            in_flight: member.target.health.in_flight(),
         });
         let attempts = service.attempts.iter().map(|count| count.load(Relaxed));
         Self {

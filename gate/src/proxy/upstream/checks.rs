@@ -1,19 +1,20 @@
 //! Active checks of the endpoints' health.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    slice,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{StreamExt as _, stream};
-use http::{Request, header};
+use http::header::HOST;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
-use weir_model::requests::Scheme;
+use weir_model::requests::{HeaderPart, HealthCheck, Route};
 
-use super::{
-    link::{Http1, Http2},
-    service::{Target, clock},
-    upload::Upload,
-};
-use crate::proxy::gateway::Gateway;
+use super::{probe::probe, service::clock, target::Target};
+use crate::{experiments::Overlay, proxy::gateway::Gateway};
 
 /// The time after which a check has failed.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,56 +34,69 @@ pub(crate) async fn run(gateway: Gateway, period: Duration) {
         for (declared, service) in policy.requests.services.iter().zip(&policy.services) {
             for member in service.members.load().iter() {
                 match &declared.health {
-                    Some(path) => due.push((&declared.name, member.0.clone(), path)),
-                    None => member.0.health.forget_checks(),
+                    Some(health) => due.push((&declared.name, member.target.clone(), health)),
+                    None => member.target.health.forget_checks(),
                 }
             }
         }
-        let checks = stream::iter(due).for_each_concurrent(
-            MAX_CHECKS,
-            |(service, target, path)| async move {
-                let found = timeout(CHECK_TIMEOUT, check(&target, path)).await;
-                let found = found.unwrap_or_else(|_| Err("no answer in time".into()));
-                if target
-                    .health
-                    .record_check(found.is_ok(), clock(Instant::now()))
-                {
-                    let endpoint = &target.url;
-                    match found {
-                        Ok(()) => info!(service, endpoint, "an endpoint passes its checks again"),
-                        Err(reason) => warn!(service, endpoint, reason, "took an endpoint out"),
-                    }
-                }
-            },
-        );
-        checks.await;
+        stream::iter(due)
+            .for_each_concurrent(MAX_CHECKS, |(service, target, health)| {
+                check(service, target, health)
+            })
+            .await;
+        for service in &policy.services {
+            service.note_checks(Instant::now());
+        }
     }
 }
 
-/// Asks on a new connection. A status from 200 to 399 passes.
-async fn check(target: &Target, path: &str) -> Result<(), String> {
-    let scheme = target.endpoint.scheme;
-    let request = Request::get(path)
-        .header(
-            header::HOST,
-            target.url.rsplit('/').next().unwrap_or_default(),
-        )
-        .header(header::USER_AGENT, "weir-gate")
-        .body(Upload::default())
-        .map_err(|error| error.to_string())?;
-    let sent = if scheme == Scheme::H2c {
-        let link = Http2::connect(target).await.or(Err("no connection"))?;
-        link.send(request, scheme).await
-    } else {
-        let mut link = Http1::connect(target).await.or(Err("no connection"))?;
-        link.send(request).await
-    };
-    let status = sent
-        .map_err(|failure| failure.into_error().to_string())?
-        .status();
-    if status.is_success() || status.is_redirection() {
-        Ok(())
-    } else {
-        Err(format!("{path} answers {status}"))
+async fn check(service: &str, target: Arc<Target>, health: &HealthCheck) {
+    let found = timeout(CHECK_TIMEOUT, probe(&target, health)).await;
+    let found = found.unwrap_or_else(|_| Err("no answer in time".into()));
+    let now = clock(Instant::now());
+    if target.health.record_check(found.is_ok(), now) {
+        let endpoint = &target.url;
+        match found.map_err(|error| error.to_string()) {
+            Ok(()) => info!(service, endpoint, "an endpoint passes its checks again"),
+            Err(reason) => warn!(service, endpoint, reason, "took an endpoint out"),
+        }
+    }
+}
+
+/// Gives each check without `host` the name that the routes of its service send, if that is exactly one.
+/// The routes of arms count only for services without other routes, so an experiment changes no other check.
+pub(crate) fn use_route_hosts(overlay: &mut Overlay) {
+    let mut hosts = hosts_by_service(overlay.routes_of_arms());
+    hosts.extend(hosts_by_service(&overlay.requests.routes));
+    for (service, mut names) in hosts {
+        if let Some(check) = &mut overlay.requests.services[service].health
+            && check.host.is_none()
+            && names.len() == 1
+        {
+            check.host = names.pop_first();
+        }
+    }
+}
+
+fn hosts_by_service<'a>(
+    routes: impl IntoIterator<Item = &'a Route>,
+) -> BTreeMap<usize, BTreeSet<String>> {
+    let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
+    for route in routes {
+        hosts
+            .entry(route.service)
+            .or_default()
+            .extend(sent_hosts(route).iter().cloned());
+    }
+    hosts
+}
+
+/// Returns the names that the service of a route receives in `Host`, as far as the file states them.
+fn sent_hosts(route: &Route) -> &[String] {
+    let mut set = route.request_headers.set.iter();
+    match set.find_map(|(name, value)| (name == HOST.as_str()).then_some(&value[..])) {
+        Some([HeaderPart::Text(host)]) => slice::from_ref(host),
+        Some(_) => &[],
+        None => &route.hosts,
     }
 }

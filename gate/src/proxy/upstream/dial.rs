@@ -1,48 +1,45 @@
 //! The transport to an endpoint: its socket, and TLS.
 
-use std::{
-    error::Error,
-    io,
-    sync::{Arc, LazyLock},
-};
+use std::{error::Error, iter::once};
 
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
-use weir_model::requests::Scheme;
+use weir_model::requests::{Location, Scheme};
 
-use super::service::Target;
-use crate::system_tls;
+use super::{target::Target, tls::Verifier, unix::AllowedSockets};
 
-static TLS_HTTP1: LazyLock<Tls> = LazyLock::new(|| connector("http/1.1"));
-static TLS_HTTP2: LazyLock<Tls> = LazyLock::new(|| connector("h2"));
-
-type Tls = Result<TlsConnector, Arc<io::Error>>;
 pub(super) type ConnectError = Box<dyn Error + Send + Sync>;
 
 pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
 
-/// Resolves the endpoint's name anew, and connects to the first address that answers.
+/// The settings for connections that all endpoints of a service share.
+pub(super) struct Dialer {
+    pub(super) tls: Verifier,
+    pub(super) sockets: AllowedSockets,
+}
+
+/// Connects to an endpoint. The caller limits the time.
 pub(super) async fn open(
     target: &Target,
     is_http2: bool,
 ) -> Result<TokioIo<Box<dyn Transport>>, ConnectError> {
-    let endpoint = &target.endpoint;
-    let tls = if is_http2 { &TLS_HTTP2 } else { &TLS_HTTP1 };
-    let socket = weir_tls::dial(&endpoint.host, endpoint.port).await?;
-    Ok(TokioIo::new(if endpoint.scheme == Scheme::Https {
-        let name = ServerName::try_from(endpoint.host.clone())?;
-        Box::new((**tls).clone()?.connect(name, socket).await?)
+    let Dialer { tls, sockets } = &*target.dialer;
+    let server = match &target.endpoint.location {
+        Location::Socket(path) => return Ok(TokioIo::new(Box::new(sockets.connect(path).await?))),
+        Location::Network(server) => server,
+    };
+    let socket = match target.endpoint.address {
+        Some(address) => {
+            let fallback = target.fallback.load().as_deref().copied();
+            weir_tls::dial_addresses(once(address).chain(fallback).collect()).await?
+        }
+        None => weir_tls::dial(&server.host, server.port).await?,
+    };
+    Ok(TokioIo::new(if server.scheme == Scheme::Https {
+        Box::new(tls.secure(socket, &server.host, is_http2).await?)
     } else {
         Box::new(socket)
     }))
-}
-
-fn connector(protocol: &str) -> Tls {
-    let mut config = system_tls::config(None)?;
-    config.alpn_protocols = vec![protocol.into()];
-    Ok(Arc::new(config).into())
 }

@@ -3,6 +3,13 @@
 pub(super) mod checks;
 mod dial;
 pub(super) mod link;
+pub(super) mod names;
 pub(super) mod pool;
+mod probe;
 pub(super) mod service;
+mod sources;
+mod sticky;
+mod target;
+mod tls;
+pub(super) mod unix;
 pub(super) mod upload;

@@ -2,22 +2,27 @@
 
 use std::{
     collections::BTreeMap,
-    fmt::Display,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
-        Arc, LazyLock, Mutex, PoisonError,
+        Arc, LazyLock, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
-use arc_swap::ArcSwap;
-use tracing::warn;
-use weir_gate_core::balancing::{self, EJECTION_TIME, Health, RetryBudget};
-use weir_model::requests::Endpoint;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use http::HeaderMap;
+use tracing::{info, warn};
+use weir_gate_core::balancing::{
+    self, Candidate, Choice, EJECTION_TIME, Health, RetryBudget, Standing,
+};
+use weir_model::requests::{self, Defaults, Endpoint, Source, Sticky};
+
+pub(crate) use super::target::Target;
+use super::{dial::Dialer, sources::Sources, sticky, tls::Verifier, unix::AllowedSockets};
+use crate::admission::Identity;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-static NEXT_TARGET: AtomicU64 = AtomicU64::new(0);
 
 /// Returns a time on the clock of [`Health`].
 pub(crate) fn clock(now: Instant) -> Duration {
@@ -45,56 +50,50 @@ impl Outcome {
     ];
 }
 
-/// An endpoint of one service.
-pub(crate) struct Target {
-    /// The key of its connections in the pools.
-    pub(super) id: u64,
-    pub(crate) endpoint: Endpoint,
-    pub(crate) url: String,
-    /// True if its host is a name, whose addresses may change.
-    pub(super) is_named: bool,
-    pub(crate) health: Health,
-    is_unreachable: AtomicBool,
-}
-
-impl Target {
-    /// Returns the time for which an unused connection is kept.
-    pub(super) fn idle(&self) -> Duration {
-        Duration::from_secs(4)
-    }
-
-    /// Logs the first of consecutive failures to connect.
-    pub(super) fn note_connection(&self, failure: Option<impl Display>) {
-        let was_unreachable = self.is_unreachable.swap(failure.is_some(), Relaxed);
-        if let Some(error) = failure.filter(|_| !was_unreachable) {
-            warn!(endpoint = self.url, %error, "cannot connect to an endpoint");
-        }
-    }
-}
-
 /// A shared [`Target`], in the form that the balancer takes.
-#[derive(Clone)]
-pub(crate) struct Member(pub(crate) Arc<Target>);
+pub(crate) struct Member {
+    pub(crate) target: Arc<Target>,
+    weight: u16,
+    hash: u64,
+}
 
 impl AsRef<Health> for Member {
     fn as_ref(&self) -> &Health {
-        &self.0.health
+        &self.target.health
     }
 }
 
-/// The endpoints of a service, by their source.
+impl Candidate for Member {
+    fn weight(&self) -> u16 {
+        self.weight
+    }
+
+    fn hash(&self) -> u64 {
+        self.hash
+    }
+}
+
+/// The inputs from which the members of a service are made.
 #[derive(Default)]
-struct Sources {
-    /// The list in the policy. It overrides the registry's.
-    fixed: Option<Vec<Endpoint>>,
-    registered: Vec<Endpoint>,
+struct Setup {
+    sources: Sources,
+    /// `None` until a policy has the service.
+    dialer: Option<Arc<Dialer>>,
+    idle: Duration,
 }
 
 #[derive(Default)]
 pub(crate) struct Service {
     pub(crate) name: String,
-    sources: Mutex<Sources>,
+    setup: Mutex<Setup>,
     pub(crate) members: ArcSwap<Vec<Member>>,
+    sticky: ArcSwapOption<Sticky>,
+    /// True if `sticky` has a value. It is cheaper to read.
+    is_sticky: AtomicBool,
+    /// True if all endpoints get requests while the checks of all fail.
+    fails_open: AtomicBool,
+    /// True if that was the case after the last checks.
+    was_open: AtomicBool,
     pub(crate) budget: RetryBudget,
     /// The number of attempts for each [`Outcome`].
     pub(crate) attempts: [AtomicU64; Outcome::NAMES.len()],
@@ -109,40 +108,93 @@ impl Service {
         })
     }
 
-    pub(crate) fn set_fixed(&self, endpoints: Option<&Vec<Endpoint>>) {
-        self.change(|sources| sources.fixed = endpoints.cloned());
+    /// Applies the service's entry in a new policy.
+    pub(crate) fn declare(
+        &self,
+        declared: &requests::Service,
+        defaults: &Defaults,
+        sockets: &AllowedSockets,
+    ) {
+        self.sticky.store(declared.sticky.clone().map(Arc::new));
+        self.is_sticky.store(declared.sticky.is_some(), Relaxed);
+        self.fails_open
+            .store(defaults.serves_when_all_checks_fail, Relaxed);
+        let fixed = match &declared.source {
+            Source::Endpoints(listed) => Some(sockets.filter(&self.name, listed)),
+            Source::Registry(_) => None,
+        };
+        let mut setup = self.setup();
+        setup
+            .sources
+            .set_fixed(fixed, defaults.balances_over_addresses);
+        setup.idle = declared.idle;
+        if setup
+            .dialer
+            .as_ref()
+            .is_none_or(|dialer| dialer.tls.declared != declared.tls)
+        {
+            setup.dialer = Some(Arc::new(Dialer {
+                tls: Verifier::new(declared.tls.clone()),
+                sockets: sockets.clone(),
+            }));
+        }
+        self.update_members(&setup);
     }
 
     pub(crate) fn set_registered(&self, endpoints: Vec<Endpoint>) {
-        self.change(|sources| sources.registered = endpoints);
+        let mut setup = self.setup();
+        setup.sources.registered = endpoints;
+        self.update_members(&setup);
     }
 
     pub(crate) fn has_registered(&self) -> bool {
-        self.sources
-            .lock()
-            .is_ok_and(|sources| !sources.registered.is_empty())
+        !self.setup().sources.registered.is_empty()
+    }
+
+    /// Returns the names whose addresses are endpoints.
+    pub(super) fn names(&self) -> Vec<String> {
+        self.setup().sources.names().cloned().collect()
+    }
+
+    pub(super) fn set_addresses(&self, name: &str, addresses: &[SocketAddr]) {
+        let mut setup = self.setup();
+        if setup.sources.set_addresses(name, addresses) {
+            self.update_members(&setup);
+        }
     }
 
     /// Returns the hash that ties a client to an endpoint, if the service has `sticky`.
     pub(crate) fn affinity(
         &self,
-        _address: IpAddr,
-        _identity: Option<&crate::admission::Identity>,
-        _headers: &http::HeaderMap,
+        address: IpAddr,
+        identity: Option<&Identity>,
+        headers: &HeaderMap,
     ) -> Option<u64> {
-        None
+        if !self.is_sticky.load(Relaxed) {
+            return None;
+        }
+        sticky::client_hash(self.sticky.load().as_ref()?, address, identity, headers)
     }
 
     /// Chooses an endpoint other than `except`.
     pub(crate) fn choose(
         &self,
-        _affinity: Option<u64>,
+        affinity: Option<u64>,
         except: Option<&Target>,
         now: Instant,
     ) -> Option<Arc<Target>> {
-        let (members, except) = (self.members.load(), except.map(|target| &target.health));
-        let chosen = balancing::choose(&members, except, clock(now), fastrand::u64(..));
-        chosen.map(|member| member.0.clone())
+        let members = self.members.load();
+        let choice = Choice {
+            endpoints: &members[..],
+            except: except.map(|target| &target.health),
+            fails_open: self.fails_open.load(Relaxed),
+            now: clock(now),
+        };
+        let chosen = match affinity {
+            Some(client) => choice.by_client(client),
+            None => choice.by_load(fastrand::u64(..)),
+        };
+        chosen.map(|member| member.target.clone())
     }
 
     /// Counts an attempt, which may eject its endpoint.
@@ -158,27 +210,53 @@ impl Service {
         }
     }
 
-    fn change(&self, edit: impl FnOnce(&mut Sources)) {
-        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
-        edit(&mut sources);
+    /// Logs the start and the end of a time in which endpoints get requests although their checks fail.
+    pub(super) fn note_checks(&self, now: Instant) {
+        let members = self.members.load();
+        let is_down = |member: &Member| member.target.health.standing(clock(now)) == Standing::Down;
+        let is_open =
+            self.fails_open.load(Relaxed) && !members.is_empty() && members.iter().all(is_down);
+        let service = &self.name;
+        match (self.was_open.swap(is_open, Relaxed), is_open) {
+            (false, true) => warn!(
+                service,
+                "the health checks of all endpoints fail, so all of them still get requests"
+            ),
+            (true, false) => info!(
+                service,
+                "only endpoints that pass their checks get requests again"
+            ),
+            _ => {}
+        }
+    }
+
+    /// Replaces the members. Endpoints that stay keep their target, unless its connections were verified
+    /// under another `tls`.
+    fn update_members(&self, setup: &Setup) {
+        let Some(dialer) = &setup.dialer else { return };
         let before = self.members.load();
-        let before: BTreeMap<_, _> = before.iter().map(|m| (&m.0.endpoint, m)).collect();
-        let mut endpoints = Vec::from_iter(sources.fixed.as_ref().unwrap_or(&sources.registered));
-        endpoints.sort();
-        endpoints.dedup();
+        let kept = before.iter().map(|member| &member.target);
+        let kept = kept.filter(|target| Arc::ptr_eq(&target.dialer, dialer));
+        let kept: BTreeMap<_, _> = kept.map(|target| (&target.endpoint, target)).collect();
         let now = clock(Instant::now());
-        let member = |endpoint: &Endpoint| match before.get(endpoint) {
-            Some(&member) => member.clone(),
-            None => Member(Arc::new(Target {
-                id: NEXT_TARGET.fetch_add(1, Relaxed),
-                endpoint: endpoint.clone(),
-                url: endpoint.to_string(),
-                is_named: endpoint.host.parse::<IpAddr>().is_err(),
-                health: Health::new(now),
-                is_unreachable: AtomicBool::new(false),
-            })),
-        };
-        self.members
-            .store(Arc::new(endpoints.into_iter().map(member).collect()));
+        let mut members = Vec::new();
+        for (endpoint, terms) in setup.sources.endpoints() {
+            let target = match kept.get(&endpoint) {
+                Some(&target) => target.clone(),
+                None => Arc::new(Target::new(endpoint, dialer.clone(), now)),
+            };
+            target.set_idle(setup.idle);
+            target.fallback.store(terms.fallback.map(Arc::new));
+            members.push(Member {
+                weight: terms.weight,
+                hash: sticky::endpoint_hash(&target),
+                target,
+            });
+        }
+        self.members.store(Arc::new(members));
+    }
+
+    fn setup(&self) -> MutexGuard<'_, Setup> {
+        self.setup.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

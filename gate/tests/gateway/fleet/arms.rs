@@ -80,6 +80,7 @@ async fn arms_get_their_limits_and_routes_and_are_counted() {
         a_descriptor_without_the_unit_is_refused(&lab);
         outcomes_reach_the_leader(&lab).await;
         a_reload_changes_no_arm_and_the_log_names_it(&lab).await;
+        the_service_of_an_arm_has_its_checks_and_no_forbidden_socket(&lab).await;
     })
     .await;
 }
@@ -183,6 +184,38 @@ async fn an_arm_has_its_service_and_timeout(lab: &Lab) {
     }
     // The timeout in force is an hour.
     assert_eq!(lab.status("/moved/never", &[("x-user", &new)]).await, 504);
+}
+
+async fn the_service_of_an_arm_has_its_checks_and_no_forbidden_socket(lab: &Lab) {
+    let gate = &lab.fleet.gates[0];
+    let canary = Backend::with(|request| serve("canary", request)).await;
+    let document = format!(
+        "{}[[route]]\nname = 'shop'\nhost = 'shop.test'\npath = '/'\nservice = 'v1'\n\
+         [[service]]\nname = 'canary'\nsticky = 'header:x-user'\nhealth = '/up'\n\
+         endpoints = ['{}', {{ url = 'unix:{}/ratelimit.sock', weight = 999 }}]\n",
+        lab.document.replace("version = 1", "version = 2"),
+        canary.url(),
+        gate.directory().display(),
+    );
+    lab.fleet.apply(&document).await;
+    gate.logs("leaving out a socket").await;
+    lab.experiment(
+        "shop",
+        "header:x-user",
+        "",
+        "route.shop = { to = 'canary' }",
+    )
+    .await;
+    let users = units("shop", |number| format!("user-{number}"));
+    for (user, expected) in users.iter().zip(["v1", "canary"]) {
+        let headers = [("host", "shop.test"), ("x-user", user)];
+        assert_eq!(gate.get("/", &headers).await.body, expected);
+    }
+    let is_check = |one: &Received| one.target == "/up" && one.header("host") == Some("shop.test");
+    until("a check has the route's host", async || {
+        canary.received().iter().any(is_check)
+    })
+    .await;
 }
 
 async fn a_warm_up_treats_all_alike(lab: &Lab) {
@@ -427,6 +460,7 @@ impl Lab {
                 gate.directory().to_owned(),
             );
             gate.set("client.trusted_proxies", "['127.0.0.0/8']")
+                .set_text("timeouts.check_interval", "100ms")
                 .set_text("log.access", directory.join("access.log").display())
                 .set_text(
                     "ratelimit.listen",
