@@ -46,7 +46,9 @@ pub(super) fn read(data: &[u8], configured: Scheme) -> Instance {
         (Some(endpoints), ..) => dubbo_port(endpoints, configured)?,
         // Without the list, the port is that of the binary protocol.
         _ if class.starts_with("org.apache.dubbo.") => return Err(Unused::NotHttp),
-        (_, port, Some(tls)) if port.is_none() || configured == Scheme::Https => {
+        (_, port, Some(tls))
+            if port.is_none_or(|port| port == tls) || configured == Scheme::Https =>
+        {
             (Scheme::Https, tls)
         }
         (_, port, _) => (configured, port.ok_or(Unused::Malformed)?),

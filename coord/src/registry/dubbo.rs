@@ -1,11 +1,39 @@
 //! Dubbo's protocols, and its registrations by interface: the name of a znode is a percent-encoded URL.
 
-use weir_model::requests::Scheme;
+use weir_model::requests::{Registry, Scheme};
 
 use super::instance::{Instance, Unused, instance};
 
-/// Returns the scheme for one of Dubbo's protocols. Dubbo does not register whether it uses TLS, so the
-/// registry's `configured` scheme decides that.
+/// The value of `registry.version` or `registry.group` that selects all, as for Dubbo's consumers.
+const ANY: &str = "*";
+
+/// The version and the group of a provider. An absent one is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Variant {
+    version: String,
+    group: String,
+}
+
+impl Variant {
+    /// Checks that a registry selects the provider with this znode. Returns those parts of its variant
+    /// for which the registry has no key: providers that differ in them are mixed by accident.
+    pub(super) fn select(name: &str, registry: &Registry) -> Result<Self, Unused> {
+        let url = percent_decoded(name).ok_or(Unused::Malformed)?;
+        let part = |key, wanted: &Option<String>| {
+            let found = parameter(&url, key).unwrap_or_default();
+            match wanted {
+                None => Some(found.to_owned()),
+                Some(wanted) => (wanted == ANY || wanted == found).then(String::new),
+            }
+        };
+        Ok(Self {
+            version: part("version", &registry.version).ok_or(Unused::OtherVersion)?,
+            group: part("group", &registry.group).ok_or(Unused::OtherGroup)?,
+        })
+    }
+}
+
+/// Returns the scheme for one of Dubbo's protocols. It has TLS if the `configured` scheme has.
 pub(super) fn scheme_of(protocol: &str, configured: Scheme) -> Option<Scheme> {
     let plain = match protocol {
         "tri" | "grpc" => Scheme::H2c,
@@ -23,19 +51,24 @@ pub(super) fn scheme_of(protocol: &str, configured: Scheme) -> Option<Scheme> {
 pub(super) fn read(name: &str, configured: Scheme) -> Instance {
     let url = percent_decoded(name).ok_or(Unused::Malformed)?;
     let (protocol, rest) = url.split_once("://").ok_or(Unused::Malformed)?;
-    let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let authority = location.split('/').next().unwrap_or_default();
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
     let server = authority.rsplit('@').next().unwrap_or_default();
     let (host, port) = server.rsplit_once(':').ok_or(Unused::Malformed)?;
     let port = port.parse().map_err(|_| Unused::Malformed)?;
-    if query
-        .split('&')
-        .any(|pair| matches!(pair, "enabled=false" | "disabled=true"))
-    {
+    let has =
+        |key, value| parameter(&url, key).is_some_and(|found| found.eq_ignore_ascii_case(value));
+    let weight = parameter(&url, "weight").and_then(|weight| weight.parse::<i64>().ok());
+    if has("enabled", "false") || has("disabled", "true") || matches!(weight, Some(..=0)) {
         return Err(Unused::Disabled);
     }
     let scheme = scheme_of(protocol, configured).ok_or(Unused::NotHttp)?;
-    instance(scheme, host, port)
+    let has_tls = has("ssl-enabled", "true");
+    instance(if has_tls { Scheme::Https } else { scheme }, host, port)
+}
+
+fn parameter<'a>(url: &'a str, key: &str) -> Option<&'a str> {
+    let mut pairs = url.split_once('?')?.1.split('&');
+    pairs.find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
 }
 
 fn percent_decoded(text: &str) -> Option<String> {

@@ -13,8 +13,12 @@ pub enum Unused {
     TooMany,
     /// Its ACL does not let this host read it.
     NoAccess,
-    /// Its program has taken it out of service.
+    /// Its program has taken it out of service, or given it the weight 0.
     Disabled,
+    /// Its version is not `registry.version`.
+    OtherVersion,
+    /// Its group is not `registry.group`.
+    OtherGroup,
     /// None of its protocols is based on HTTP.
     NotHttp,
     /// Its host name has no address.
@@ -26,6 +30,11 @@ pub enum Unused {
 }
 
 impl Unused {
+    /// Returns true if the provider or the policy has asked for it.
+    pub(super) const fn is_intended(self) -> bool {
+        matches!(self, Self::Disabled | Self::OtherVersion | Self::OtherGroup)
+    }
+
     /// Returns the name in metrics and logs.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -35,6 +44,8 @@ impl Unused {
             Self::TooMany => "too_many",
             Self::NoAccess => "no_access",
             Self::Disabled => "disabled",
+            Self::OtherVersion => "other_version",
+            Self::OtherGroup => "other_group",
             Self::NotHttp => "not_http",
             Self::Unresolved => "unresolved",
             Self::LocalAddress => "local_address",

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     sync::Arc,
 };
 
@@ -9,14 +10,12 @@ use tokio::{
     sync::{mpsc, watch},
     task::{AbortHandle, JoinSet},
 };
-use weir_model::{
-    prefix::Prefix,
-    requests::{Endpoint, Registry, Service, Source},
-};
+use weir_model::requests::{Endpoint, Registry, RegistryFormat, Service, Source};
 
 use super::{
     addresses::allowed,
     directory::{Directory, Listing},
+    dubbo::Variant,
     instance::Unused,
 };
 use crate::zookeeper::PlainSession;
@@ -31,30 +30,21 @@ pub struct ServiceEndpoints {
     pub endpoints: BTreeSet<Endpoint>,
     /// The number of znodes without an endpoint for each reason, and the name of the first one.
     pub unused: BTreeMap<Unused, (usize, String)>,
+    /// The variants of the endpoints, as far as the registry does not select them.
+    variants: BTreeSet<Variant>,
 }
 
 impl ServiceEndpoints {
-    fn of(listing: &Listing, within: &[Prefix]) -> Self {
+    fn of(listing: &Listing, registry: &Registry) -> Self {
         let mut found = Self::default();
         for (name, znode) in &listing.znodes {
-            let checked = znode.as_ref().map_err(|reason| *reason);
-            match checked.and_then(|(server, addresses)| Ok((server, allowed(addresses, within)?)))
-            {
-                Ok((server, addresses)) => {
-                    found
-                        .endpoints
-                        .extend(addresses.iter().map(|address| Endpoint {
-                            host: address.to_string(),
-                            ..*server
-                        }))
-                }
-                Err(reason) => {
-                    found
-                        .unused
-                        .entry(reason)
-                        .or_insert_with(|| (0, name.clone()))
-                        .0 += 1
-                }
+            let added = match znode {
+                Ok((server, addresses)) => found.add(name, server, addresses, registry),
+                Err(reason) => Err(*reason),
+            };
+            if let Err(reason) = added {
+                let unused = found.unused.entry(reason);
+                unused.or_insert_with(|| (0, name.clone())).0 += 1;
             }
         }
         if listing.unread > 0 {
@@ -65,10 +55,41 @@ impl ServiceEndpoints {
         found
     }
 
-    /// Logs each reason when it begins to occur.
-    fn log_new_reasons(&self, service: &str, before: Option<&Self>) {
+    /// Adds the endpoints of one znode.
+    fn add(
+        &mut self,
+        znode: &str,
+        server: &Endpoint,
+        addresses: &[IpAddr],
+        registry: &Registry,
+    ) -> Result<(), Unused> {
+        let variant = match registry.format {
+            RegistryFormat::Dubbo => Variant::select(znode, registry)?,
+            RegistryFormat::Curator => Variant::default(),
+        };
+        for address in allowed(addresses, &registry.within)? {
+            let host = address.to_string();
+            self.endpoints.insert(Endpoint { host, ..*server });
+        }
+        self.variants.insert(variant);
+        Ok(())
+    }
+
+    fn is_mixed(&self) -> bool {
+        self.variants.len() > 1
+    }
+
+    /// Logs each problem when it begins to occur.
+    fn log_new_problems(&self, service: &str, before: Option<&Self>) {
+        if self.is_mixed() && !before.is_some_and(Self::is_mixed) {
+            tracing::warn!(
+                service,
+                examples = ?Vec::from_iter(self.variants.iter().take(2)),
+                "providers of several versions or groups get requests; select one with registry.version and registry.group"
+            );
+        }
         for (reason, (_, znode)) in &self.unused {
-            if *reason != Unused::Disabled
+            if !reason.is_intended()
                 && !before.is_some_and(|before| before.unused.contains_key(reason))
             {
                 tracing::warn!(
@@ -135,8 +156,8 @@ pub async fn follow_registries<P>(
                 let directory = Directory::of(registry);
                 let is_affected = only.as_ref().is_none_or(|only| *only == directory);
                 if is_affected && let Some((_, Some(listing))) = followed.get(&directory) {
-                    let found = ServiceEndpoints::of(listing, &registry.within);
-                    found.log_new_reasons(service, discovered.get(service).map(Arc::as_ref));
+                    let found = ServiceEndpoints::of(listing, registry);
+                    found.log_new_problems(service, discovered.get(service).map(Arc::as_ref));
                     discovered.insert(service.clone(), Arc::new(found));
                 }
             }

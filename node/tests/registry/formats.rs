@@ -133,6 +133,51 @@ fn all_formats_are_read_and_unusable_znodes_are_counted() {
 }
 
 #[test]
+fn versions_groups_weights_and_tls_of_registrations_are_respected() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let servers = zookeeper.connect_string();
+    let mut kazoo = kazoo(&servers);
+    let [node] = Node::fleet(&servers);
+    for (port, parameters) in [
+        (1, "version=1.4&weight=100"),
+        (2, "version=1.4&group=beta&ssl-enabled=true"),
+        (3, "version=1.40&ssl-enabled=false"),
+        (4, "application.version=1.4&groups=beta&greet.weight=0"),
+        (5, "version=1.4&weight=0"),
+    ] {
+        kazoo.ask(&format!(
+            "provider org.example.Greeter tri://192.0.2.8:{port}/Greeter?{parameters}"
+        ));
+    }
+    kazoo.ask(r#"put /services/orders/1 {"address":"192.0.2.9","port":8443,"sslPort":8443}"#);
+    let select = |keys: &str, urls| {
+        let greeter = GREETER.replace("format", &format!("{keys} format"));
+        apply(&node.path(""), &orders(REGISTRY, &greeter));
+        wait_for(&node, "greeter", urls);
+    };
+    let has_warned = || node.log().contains("several versions or groups");
+
+    select("version = '1.4', group = '',", "h2c://192.0.2.8:1");
+    wait_for(&node, "orders", "https://192.0.2.9:8443");
+    for (reason, count) in [("other_version", 2), ("other_group", 1), ("disabled", 1)] {
+        let line = format!("{{reason=\"{reason}\",service=\"greeter\"}} {count}\n");
+        wait_until(&line, || node.page("/metrics").unwrap().contains(&line));
+    }
+    select("group = 'beta',", "https://192.0.2.8:2");
+    select(
+        "version = '1.4', group = '*',",
+        "h2c://192.0.2.8:1 https://192.0.2.8:2",
+    );
+    select("version = '',", "h2c://192.0.2.8:4");
+    assert!(!has_warned());
+    select(
+        "",
+        "h2c://192.0.2.8:1 h2c://192.0.2.8:3 h2c://192.0.2.8:4 https://192.0.2.8:2",
+    );
+    wait_until("the node warns of the mixture", has_warned);
+}
+
+#[test]
 fn changes_during_a_lost_connection_are_found() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let servers = zookeeper.connect_string();
