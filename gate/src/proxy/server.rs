@@ -250,6 +250,7 @@ async fn work(index: usize, shared: Shared, mut inbox: mpsc::Receiver<Accepted>)
     });
     if timeout(settings.bounds.drain, drained).await.is_err() {
         let connections = Rc::strong_count(&open) - 1;
+        worker.has_stopped.set(true);
         warn!(connections, "closing connections that are still busy");
     }
 }

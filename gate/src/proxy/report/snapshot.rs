@@ -53,6 +53,8 @@ pub struct RouteSnapshot {
     pub refused: BTreeMap<&'static str, u64>,
     /// The requests that passed but got no answer from the service, by reason.
     pub failed: BTreeMap<&'static str, u64>,
+    /// The responses that ended after their head and before their end, by reason.
+    pub cut_off: BTreeMap<&'static str, u64>,
     /// The sum of the times to the heads of the answers.
     pub total_seconds: f64,
     /// The histogram of these times.
@@ -127,6 +129,7 @@ impl RouteSnapshot {
     fn counts(figures: &RouteFigures) -> Self {
         let mut counts = Self {
             admitted: figures.admitted.load(Relaxed),
+            cut_off: figures.cut_off().clone(),
             total_seconds: figures.total_micros.load(Relaxed) as f64 / 1e6,
             durations: figures.durations.iter().map(|n| n.load(Relaxed)).collect(),
             ..Self::default()
