@@ -3,6 +3,8 @@
 use alloc::{string::String, vec::Vec};
 use core::time::Duration;
 
+use super::version::Version;
+
 /// A route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
@@ -32,6 +34,8 @@ pub struct Route {
     pub cost: u32,
     /// The longest time for which the gate waits for the head of the response.
     pub timeout: Duration,
+    /// True if the route or `[defaults]` has `timeout`.
+    pub states_timeout: bool,
     /// The largest body of a request. `None` means unlimited.
     pub max_body_bytes: Option<u64>,
     /// The same for all messages of a gRPC call together.
@@ -53,6 +57,58 @@ impl Route {
     pub const UNROUTED_TIMEOUT: Duration = Duration::from_secs(15);
     /// The largest body on a route that states none.
     pub const DEFAULT_MAX_BODY_BYTES: u64 = 1_000_000;
+
+    /// Returns true if a request without a credential is refused.
+    #[must_use]
+    pub const fn needs_credential(&self) -> bool {
+        !self.auth.is_empty() && !self.admits_anonymous
+    }
+
+    /// Returns true if every client that may use `other` may use this route too.
+    #[must_use]
+    pub fn admits_all_clients_of(&self, other: &Self) -> bool {
+        !self.needs_credential()
+            || other.needs_credential()
+                && is_subset(&other.auth, &self.auth)
+                && is_subset(&self.scopes, &other.scopes)
+    }
+
+    /// Returns true if both routes have the same `auth` and `scopes`, in any order.
+    #[must_use]
+    pub fn has_same_guard(&self, other: &Self) -> bool {
+        self.admits_anonymous == other.admits_anonymous
+            && is_same_set(&self.auth, &other.auth)
+            && is_same_set(&self.scopes, &other.scopes)
+    }
+
+    /// Returns the headers that this route sets, and that clients may therefore send on no route.
+    pub fn reserved_headers(&self, version: Version) -> impl Iterator<Item = &str> {
+        let is_reserved = move |(name, parts): &&(String, Vec<HeaderPart>)| {
+            // Services need these two, and do not attribute them to the gate.
+            if name == "host" || name == "authorization" {
+                return false;
+            }
+            let is_about_content = name.starts_with("accept") || name.starts_with("content-");
+            !version.defaults().passes_headers_of_other_routes
+                || parts
+                    .iter()
+                    .any(|part| !matches!(part, HeaderPart::Text(_)))
+                || !self.auth.is_empty() && !is_about_content
+        };
+        self.request_headers
+            .set
+            .iter()
+            .filter(is_reserved)
+            .map(|(name, _)| name.as_str())
+    }
+}
+
+fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
+    part.iter().all(|element| whole.contains(element))
+}
+
+fn is_same_set<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    is_subset(one, other) && is_subset(other, one)
 }
 
 /// The priority of a route. The smallest is refused first.

@@ -41,7 +41,7 @@ pub struct Defaults {
     pub serves_when_all_checks_fail: bool,
     /// CORS preflights count in no limit of the file.
     pub exempts_preflights: bool,
-    /// The syntax of other products, and an `[[auth]]` named `anonymous`, are errors.
+    /// The syntax of other products, and an `[[auth]]` named `anonymous`, are errors. A header's value has `$$` for `$`.
     pub refuses_misleading_text: bool,
 }
 

@@ -7,7 +7,7 @@ use tonic::Status;
 use weir_coord::zookeeper::{PolicyError, Publication, StoredRequests};
 use weir_model::{
     PolicyVersion,
-    file::{Severity, requests::LEVEL},
+    file::{Need, Severity, requests::LEVEL},
     names::join_names,
     requests::{EntryChange, Requests, changes},
 };
@@ -45,10 +45,11 @@ impl LocalCopy {
             .iter()
             .filter(|one| one.severity == Severity::Warning);
         let mut warnings: Vec<String> = warnings.map(ToString::to_string).collect();
+        let need = checked.need.clone();
         let requests = checked.into_result();
         let requests = requests.map_err(|problems| Status::invalid_argument(lines(&problems)))?;
         let trial = trial_time(request.confirm_within_ms)?;
-        warnings.extend(self.check_readers(LEVEL, "read requests files").await?);
+        warnings.extend(self.check_readers_of_file(need).await?);
         let current = self.store.state().await.map_err(status)?.version;
         let expected = request.expected_version.map_or(current, PolicyVersion);
         if expected != current {
@@ -101,6 +102,8 @@ impl LocalCopy {
             )));
         }
         let document = self.version(target).await?;
+        let need = check(document.stored.text.clone()).await.need;
+        self.check_readers_of_file(need).await?;
         let before = self.version(state.version).await?;
         let publication = Publication {
             ends_trial: true,
@@ -163,6 +166,16 @@ impl LocalCopy {
         // The version is stored in any case.
         let _ = timeout(OWN_COPY_TIMEOUT, arrived).await;
         Ok(version)
+    }
+
+    async fn check_readers_of_file(&self, need: Option<Need>) -> Result<Option<String>, Status> {
+        match need.filter(|need| need.level > LEVEL) {
+            Some(Need { level, what }) => {
+                self.check_readers(level, &format!("read {what} in a requests file"))
+                    .await
+            }
+            None => self.check_readers(LEVEL, "read requests files").await,
+        }
     }
 
     /// Returns an error if a running daemon is below a level, which it needs to do `what`, and a warning if

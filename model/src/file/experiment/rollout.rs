@@ -103,6 +103,9 @@ fn packet_edits(text: &str, in_force: &Documents<'_>) -> Result<Vec<Edit>, Strin
 fn request_edits(text: &str, in_force: &Documents<'_>) -> Result<(Vec<Edit>, Unit), String> {
     let parse = |text| requests::parse(text, requests::Scope::Fleet).map_err(|all| sentence(&all));
     let (before, after) = (parse(in_force.requests)?, parse(text)?);
+    if before.version != after.version {
+        return Err("`version` applies to all users, so apply its change first".to_string());
+    }
     let (both, outline) = ([&before, &after], Outline::of(text));
     let found = changes(&before, &after);
     check_count(found.len())?;

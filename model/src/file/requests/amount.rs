@@ -38,6 +38,8 @@ pub(crate) enum Counted {
 pub(crate) struct Rate {
     pub(crate) tokens: NonZeroU32,
     pub(crate) seconds: NonZeroU64,
+    /// The amount before the slash, rounded down.
+    pub(super) written: u32,
 }
 
 /// A number times the prefix of its unit.
@@ -154,8 +156,10 @@ pub(crate) fn rate(text: &str, counted: Counted) -> Result<Reading<Rate>, Diagno
     let times = for_tokens * for_seconds / gcd(for_tokens, for_seconds);
     let rate = || {
         let seconds = period.as_nanos() * times / NANOS_PER_SECOND;
+        let written = (tokens / divisor).try_into().ok()?;
         let tokens = tokens.checked_mul(times)? / divisor;
         Some(Rate {
+            written,
             tokens: NonZeroU32::new(tokens.try_into().ok()?)?,
             seconds: NonZeroU64::new(u32::try_from(seconds).ok()?.into())?,
         })

@@ -7,10 +7,10 @@ use std::{
     vec::Vec,
 };
 
-use super::{amount, language::MAX_LIST, web};
+use super::{amount, foreign, language::MAX_LIST, web};
 use crate::{
     file::{Diagnostic, Value},
-    requests::{Cors, HeaderPart, RequestHeaders},
+    requests::{Cors, HeaderPart, RequestHeaders, Version},
 };
 
 /// Headers that describe a connection or the length of a message.
@@ -38,9 +38,9 @@ const DEFAULT_MAX_AGE: Duration = Duration::from_secs(600);
 /// No browser keeps a preflight longer.
 const LONGEST_MAX_AGE: Duration = Duration::from_secs(86_400);
 
-pub(super) fn request_headers(value: &Value<'_>) -> Option<RequestHeaders> {
+pub(super) fn request_headers(value: &Value<'_>, version: Version) -> Option<RequestHeaders> {
     let mut table = value.table()?;
-    let set = table.optional_as("set", |value| headers_to_set(&value));
+    let set = table.optional_as("set", |value| headers_to_set(&value, version));
     let remove = table.optional_as("remove", |value| {
         value.each(MAX_LIST, |name| name.parsed(changeable))
     });
@@ -51,7 +51,7 @@ pub(super) fn request_headers(value: &Value<'_>) -> Option<RequestHeaders> {
     })
 }
 
-fn headers_to_set(value: &Value<'_>) -> Option<Vec<(String, Vec<HeaderPart>)>> {
+fn headers_to_set(value: &Value<'_>, version: Version) -> Option<Vec<(String, Vec<HeaderPart>)>> {
     let mut set: Vec<(String, Vec<HeaderPart>)> = Vec::new();
     for (name, value) in value.entries(MAX_LIST)? {
         let header = value.parsed(|text| {
@@ -61,7 +61,13 @@ fn headers_to_set(value: &Value<'_>) -> Option<Vec<(String, Vec<HeaderPart>)>> {
                     "the header \"{name}\" is set twice"
                 )));
             }
-            Ok((name, template(text)?))
+            let parts = if version.defaults().refuses_misleading_text {
+                template(&text.replace("$$", "$"))?
+            } else {
+                template(text)?
+            };
+            foreign::report(&value, version, foreign::in_header);
+            Ok((name, parts))
         });
         set.extend(header);
     }

@@ -10,13 +10,15 @@ use std::{
 
 use super::{
     amount::{self, Counted, Rate},
+    foreign,
     language::{MAX_LIST, MAX_LONG_LIST, MAX_ROUTES, Scope},
     names::{Entry, Names},
+    surprises::REQUESTS_OF_A_PAGE,
     web,
 };
 use crate::{
     file::{Diagnostic, Severity, Table, Value, quantity},
-    requests::{Allowance, AnswerCost, ApiKey, Per, RequestLimit},
+    requests::{Allowance, AnswerCost, ApiKey, Per, RequestLimit, Version},
 };
 
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
@@ -37,6 +39,7 @@ pub(super) fn read<'d>(
     Entry { name, mut table }: Entry<'d>,
     route_names: &Names<'_>,
     scope: Scope,
+    version: Version,
 ) -> Option<LimitText<'d>> {
     let routes = table.optional_as("routes", |value| {
         let value = value.not_empty("remove \"routes\" to count all routes together")?;
@@ -53,7 +56,7 @@ pub(super) fn read<'d>(
             part.one_of(&Per::ALL.map(|per| (per.name(), per)))
         })
     });
-    let keys = Keys::take(&mut table);
+    let keys = Keys::take(&mut table, version);
     let numbers = keys.numbers(&table);
     let is_strict = keys.is_strict(scope);
     let cost = keys.cost();
@@ -63,6 +66,7 @@ pub(super) fn read<'d>(
     };
     let wait = duration(&keys.wait, SHORTEST_WAIT);
     let drop_for = duration(&keys.drop_for, SHORTEST_DROP);
+    table.not_supported_yet(&["except", "only", "count"]);
     table.finish();
     let (routes, (allowance, plans)) = (routes?, numbers?);
     let limit = RequestLimit {
@@ -87,6 +91,7 @@ pub(super) fn read<'d>(
 
 /// The values of a limit that depend on each other.
 struct Keys<'d> {
+    version: Version,
     /// `rate`, `quota` and `concurrent`, as far as they are present.
     kinds: Vec<Value<'d>>,
     burst: Option<Value<'d>>,
@@ -102,9 +107,10 @@ struct Keys<'d> {
 type Plans = BTreeMap<String, Option<Allowance>>;
 
 impl<'d> Keys<'d> {
-    fn take(table: &mut Table<'d>) -> Self {
+    fn take(table: &mut Table<'d>, version: Version) -> Self {
         let kinds = ["rate", "quota", "concurrent"].map(|key| table.optional(key));
         Self {
+            version,
             kinds: kinds.into_iter().flatten().collect(),
             burst: table.optional("burst"),
             plans: table.optional("plans"),
@@ -162,19 +168,16 @@ impl<'d> Keys<'d> {
         allowance.zip(plans)
     }
 
-    /// Reads the numbers of the limit or of a plan. A burst is one second of the rate.
+    /// Reads the numbers of the limit or of a plan. A rate gets its default burst.
     fn allowance(&self, kind: &str, value: &Value<'_>) -> Option<Allowance> {
         let counted = self.counted();
         Some(match kind {
             "rate" => {
-                let Rate { tokens, seconds } = value.amount(|text| amount::rate(text, counted))?;
-                let burst = u32::try_from(u64::from(tokens.get()) / seconds)
-                    .ok()?
-                    .max(1);
+                let rate = value.amount(|text| amount::rate(text, counted))?;
                 Allowance::Rate {
-                    seconds,
-                    tokens,
-                    burst,
+                    seconds: rate.seconds,
+                    tokens: rate.tokens,
+                    burst: self.default_burst(rate, value)?,
                 }
             }
             "quota" => {
@@ -187,6 +190,34 @@ impl<'d> Keys<'d> {
                 Allowance::Concurrent { slots }
             }
         })
+    }
+
+    /// Returns the burst of a rate without `burst`, and warns if it is far below the written amount.
+    fn default_burst(&self, rate: Rate, value: &Value<'_>) -> Option<u32> {
+        let Rate {
+            tokens,
+            seconds,
+            written,
+        } = rate;
+        if self.version.defaults().bursts_written_amount {
+            return Some(written.max(1));
+        }
+        let burst = u32::try_from(u64::from(tokens.get()) / seconds)
+            .ok()?
+            .max(1);
+        let is_small = burst < written && (burst < REQUESTS_OF_A_PAGE || self.cost.is_some());
+        if is_small && self.burst.is_none() && value.key() == "rate" {
+            let unit = if self.cost.is_some() {
+                "tokens"
+            } else {
+                "requests"
+            };
+            value.warning(
+                Diagnostic::new(format!("the burst is one second of the rate, so only {burst} of the {written} {unit} can pass at once"))
+                    .suggest(format!("write `burst = \"{written} {unit}\"`, or `version = 2`")),
+            );
+        }
+        Some(burst)
     }
 
     fn plans(&self, kind: &str, value: &Value<'_>) -> Option<Plans> {
@@ -222,8 +253,11 @@ impl<'d> Keys<'d> {
         let reserve = self.reserve.as_ref();
         let reserve =
             reserve.map(|value| self.positive(value, "a reserve is taken for each request"));
+        let path = path?;
+        let response_json = path.parsed(json_path)?;
+        foreign::report(&path, self.version, foreign::in_json_path);
         Some(Some(AnswerCost {
-            response_json: path?.parsed(json_path)?,
+            response_json,
             reserve: reserve.map_or(Some(None), |reserve| reserve.map(Some))?,
         }))
     }

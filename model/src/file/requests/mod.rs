@@ -7,6 +7,7 @@
 pub(super) mod amount;
 mod auth;
 mod consistency;
+mod foreign;
 mod headers;
 mod language;
 mod limit;
@@ -14,6 +15,7 @@ mod names;
 mod root;
 mod route;
 mod service;
+mod surprises;
 pub(super) mod web;
 
 pub use language::{LEVEL, Scope};

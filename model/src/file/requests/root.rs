@@ -8,7 +8,7 @@ use super::{
     limit,
     names::Names,
     route::RouteReader,
-    service,
+    service, surprises,
 };
 use crate::{
     file::{Diagnostic, Document, Outcome, Problem, Table},
@@ -76,20 +76,26 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let reader = RouteReader::new(defaults?, &service_names, &auth_names, version);
     let mut routes: Vec<_> = routes.into_iter().map(|entry| reader.read(entry)).collect();
     let limits = limits.into_iter();
-    let limits = limits.map(|entry| limit::read(entry, &route_names, scope));
+    let limits = limits.map(|entry| limit::read(entry, &route_names, scope, version));
     let limits: Vec<_> = limits.collect();
     consistency::check_matches(&routes);
+    consistency::check_spellings(&routes);
     consistency::attach_limits(&mut routes, &limits)?;
 
-    let routes = routes.into_iter().map(|text| Some(text?.route));
+    let routes = routes
+        .into_iter()
+        .map(|text| text.map(|text| (text.route, text.path)));
+    let (routes, places): (Vec<_>, Vec<_>) = routes.collect::<Option<_>>()?;
     let limits = limits.into_iter().map(|text| Some(text?.limit));
-    Some(Requests {
+    let requests = Requests {
         version,
-        routes: routes.collect::<Option<_>>()?,
+        routes,
         services: services.into_iter().collect::<Option<_>>()?,
         auths: auths.into_iter().collect::<Option<_>>()?,
         limits: limits.collect::<Option<_>>()?,
-    })
+    };
+    surprises::check(&requests, &places);
+    Some(requests)
 }
 
 /// Reads `version`. After an error the rest of the file is checked as the newest version.

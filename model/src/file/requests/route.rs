@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    amount, headers,
+    amount, foreign, headers,
     language::{APPLICATIONS_LEVEL, MAX_LIST},
     names::{Entry, Names},
     web,
@@ -75,7 +75,7 @@ impl Access {
 }
 
 impl Inherited {
-    fn read(table: &mut Table<'_>, auths: &Names<'_>) -> Option<Self> {
+    fn read(table: &mut Table<'_>, auths: &Names<'_>, version: Version) -> Option<Self> {
         let hosts = table.optional_as("host", |value| {
             let value = value.not_empty("remove \"host\" to serve every host")?;
             value.each(MAX_LIST, |host| host.parsed(web::host))
@@ -95,9 +95,11 @@ impl Inherited {
         let priority = table.optional_as("priority", |value| {
             value.one_of(&Priority::ALL.map(|priority| (priority.name(), priority)))
         });
-        let request_headers =
-            table.optional_as("request_headers", |value| headers::request_headers(&value));
+        let request_headers = table.optional_as("request_headers", |value| {
+            headers::request_headers(&value, version)
+        });
         let cors = table.optional_as("cors", |value| headers::cors(&value));
+        table.not_supported_yet(&["response_headers", "add_prefix"]);
         Some(Self {
             hosts: hosts?,
             ignores_case: ignores_case?,
@@ -148,7 +150,7 @@ impl<'r> RouteReader<'r> {
         auths: &'r Names<'r>,
         version: Version,
     ) -> Self {
-        let defaults = Inherited::read(&mut table, auths);
+        let defaults = Inherited::read(&mut table, auths, version);
         table.finish();
         Self {
             defaults,
@@ -160,9 +162,11 @@ impl<'r> RouteReader<'r> {
 
     pub(super) fn read<'d>(&self, Entry { name, mut table }: Entry<'d>) -> Option<RouteText<'d>> {
         let path_value = table.required("path", "\"/\"");
-        let path = path_value
-            .as_ref()
-            .and_then(|value| value.parsed(web::path));
+        let path = path_value.as_ref().and_then(|value| {
+            let path = value.parsed(web::path)?;
+            foreign::report(value, self.version, foreign::in_path);
+            Some(path)
+        });
         let methods = table.optional_as("methods", |value| methods(&value));
         let service = table.required("service", "\"my-service\"");
         let service = service.and_then(|value| self.services.find(&value));
@@ -173,7 +177,7 @@ impl<'r> RouteReader<'r> {
         let strip_prefix = table.optional_as("strip_prefix", |value| {
             value.parsed(|text| strip_prefix(text, path.as_deref()))
         });
-        let own = Inherited::read(&mut table, self.auths);
+        let own = Inherited::read(&mut table, self.auths, self.version);
         let inherited = own.zip(self.defaults.as_ref());
         let inherited = inherited.map(|(own, defaults)| own.or(defaults));
         if let Some(inherited) = &inherited {
@@ -203,6 +207,7 @@ impl<'r> RouteReader<'r> {
             scopes: inherited.scopes.unwrap_or_default(),
             limits: Vec::new(),
             cost: cost?,
+            states_timeout: inherited.timeout.is_some(),
             timeout: inherited.timeout.unwrap_or(defaults.timeout),
             max_body_bytes: inherited.max_body_bytes.unwrap_or(max_body),
             max_grpc_body_bytes: inherited.max_body_bytes.unwrap_or(max_grpc_body),

@@ -25,7 +25,7 @@ use crate::change::{Change, differences, list};
 /// A change to one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryChange {
-    /// The name of its table: `auth`, `service`, `route` or `limit`.
+    /// The name of its table: `auth`, `service`, `route` or `limit`; or `file` for the keys outside all tables.
     pub table: &'static str,
     /// The name of the entry.
     pub name: String,
@@ -48,11 +48,26 @@ pub fn changes(before: &Requests, after: &Requests) -> Vec<EntryChange> {
         let limits = all.limits.iter().zip(routes_of_limits(all));
         limits.map(|(one, routes)| (&one.name, limit(one, &routes)))
     });
-    let mut changes = compare("auth", auths);
+    let mut changes = Vec::from_iter(version_change(before, after));
+    changes.extend(compare("auth", auths));
     changes.extend(compare("service", services));
     changes.extend(compare("route", routes));
     changes.extend(compare("limit", limits));
     changes
+}
+
+/// Returns the change of `version`. The first document of a fleet has none.
+fn version_change(before: &Requests, after: &Requests) -> Option<EntryChange> {
+    let is_empty = |requests: &Requests| *requests == Requests::default();
+    if before.version == after.version || is_empty(before) || is_empty(after) {
+        return None;
+    }
+    let [before, after] = [before, after].map(|all| [("version", (all.version as u8).to_string())]);
+    Some(EntryChange {
+        table: "file",
+        name: "defaults".to_string(),
+        change: Change::Changed(differences(before, after)),
+    })
 }
 
 fn compare<'r, const N: usize>(
@@ -114,6 +129,7 @@ fn route(route: &Route, requests: &Requests) -> Settings<19> {
         limits: _,
         cost,
         timeout,
+        states_timeout,
         max_body_bytes,
         max_grpc_body_bytes,
         priority,
@@ -127,6 +143,11 @@ fn route(route: &Route, requests: &Requests) -> Settings<19> {
         Some(_) => format!("{bytes} bytes"),
         None => format!("{bytes} bytes, unlimited for gRPC"),
     });
+    let timeout = if !states_timeout && requests.version.defaults().keeps_quiet_streams {
+        format!("{timeout:?} by default")
+    } else {
+        time(Some(*timeout))
+    };
     let set: Vec<String> = set.iter().map(header).collect();
     let [origins, headers, expose_headers, credentials, max_age] =
         cors.as_ref().map(cors_values).unwrap_or_default();
@@ -139,7 +160,7 @@ fn route(route: &Route, requests: &Requests) -> Settings<19> {
         ("auth", list(&auth)),
         ("scopes", list(scopes)),
         ("cost", cost.to_string()),
-        ("timeout", time(Some(*timeout))),
+        ("timeout", timeout),
         (
             "max_body",
             max_body.unwrap_or_else(|| "unlimited".to_string()),

@@ -1,0 +1,104 @@
+//! Patterns and variables of other products. Taken as text they do nothing, which may leave a path unguarded.
+
+use std::{format, vec::Vec};
+
+use crate::{
+    file::{Diagnostic, Severity, Value},
+    requests::Version,
+};
+
+/// Variables of other proxies, in lower case, with their counterparts.
+const VARIABLES: [(&[&str], &str); 5] = [
+    (
+        &["remote_addr", "forwarded_for", "[src]"],
+        "remove it, since the gate sends the client's address in X-Forwarded-For",
+    ),
+    (
+        &["$host", "$http_host"],
+        "remove it, since the gate sends Host and X-Forwarded-Host",
+    ),
+    (
+        &["$scheme"],
+        "remove it, since the gate sends X-Forwarded-Proto",
+    ),
+    (
+        &["$request_id"],
+        "remove it, since the gate sends X-Request-Id",
+    ),
+    (&["customer", "consumer", "remote_user"], "write {customer}"),
+];
+
+/// Reports the result of `find` for a text: as an error, or as a warning in a version that accepts the text.
+pub(super) fn report(
+    value: &Value<'_>,
+    version: Version,
+    find: impl FnOnce(&str) -> Option<Diagnostic>,
+) {
+    let severity = if version.defaults().refuses_misleading_text {
+        Severity::Error
+    } else {
+        Severity::Warning
+    };
+    if let Some(diagnostic) = value.string().and_then(find) {
+        value.remark(severity, diagnostic);
+    }
+}
+
+/// Finds a regular expression or a variable in the path of a route.
+pub(super) fn in_path(text: &str) -> Option<Diagnostic> {
+    let segments: Vec<&str> = text.trim().split('/').collect();
+    let is_pattern = |segment: &&str| {
+        segment.starts_with('(')
+            || segment.ends_with('(')
+            || segment.contains(['$', '|'])
+            || segment.contains(".+")
+    };
+    let first = segments.iter().position(is_pattern)?;
+    let found = segments[first];
+    let literal = found
+        .replace('$', "%24")
+        .replace('(', "%28")
+        .replace('+', "%2B")
+        .replace('|', "%7C");
+    // A final `$` or `(/|$)` only marks the end of a segment.
+    let stem = Some(found.trim_end_matches(['$', '(']))
+        .filter(|stem| !stem.is_empty() && !is_pattern(stem));
+    let prefix = Vec::from_iter(segments[..first].iter().copied().skip(1).chain(stem)).join("/");
+    let message = format!(
+        "a path is a prefix and has no patterns, so \"{found}\" matches only this very text"
+    );
+    Some(Diagnostic::new(message).suggest(format!(
+        "write \"/{prefix}\", or \"{literal}\" if that text is meant"
+    )))
+}
+
+/// Finds a variable of nginx, Kong, HAProxy, Envoy or a shell in the value of a header.
+pub(super) fn in_header(text: &str) -> Option<Diagnostic> {
+    let text = text.replace("$$", "").to_ascii_lowercase();
+    let begins_name = |next: char| next.is_ascii_alphabetic() || "_({".contains(next);
+    let has_variable = text
+        .split('$')
+        .skip(1)
+        .any(|rest| rest.starts_with(begins_name))
+        || ["%[", "%req(", "%downstream_"]
+            .iter()
+            .any(|start| text.contains(start));
+    let known = VARIABLES
+        .iter()
+        .find(|(names, _)| names.iter().any(|name| text.contains(name)));
+    // The value may be a secret, so it is not quoted.
+    has_variable.then(|| {
+        Diagnostic::new("the gate fills in no variables, so the service would get this value as it is written").suggest(known.map_or(
+            "write the value itself, or {customer}, {auth} or {plan}; with `version = 2`, \"$$\" is a dollar sign",
+            |(_, advice)| advice,
+        ))
+    })
+}
+
+/// Finds an expression in the path of a cost.
+pub(super) fn in_json_path(text: &str) -> Option<Diagnostic> {
+    text.contains(['+', '|', '(']).then(|| {
+        Diagnostic::new("\"response_json\" is one list of keys, and no expression")
+            .suggest("write it like \"usage.total_tokens\"")
+    })
+}
