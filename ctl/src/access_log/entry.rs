@@ -28,6 +28,8 @@ pub(crate) struct Entry {
     #[serde(default)]
     pub(super) host: String,
     pub(super) path: String,
+    #[serde(default)]
+    pub(super) is_preflight: bool,
     pub(super) auth: Option<String>,
     pub(super) customer: Option<String>,
     pub(super) plan: Option<String>,

@@ -4,7 +4,7 @@ use std::{collections::HashMap, net::IpAddr};
 
 use anyhow::ensure;
 use serde::Serialize;
-use weir_gate_core::routing::{Match, Table, normalize_path};
+use weir_gate_core::routing::{Match, Table};
 use weir_model::{
     prefix::Prefix,
     requests::{Per, RequestLimit, Requests, Route},
@@ -104,20 +104,35 @@ impl<'r> Replay<'r> {
             return Ok(());
         }
         let requests = self.requests;
-        let path = normalize_path(&entry.path);
-        let route = match path.map(|path| self.table.find(&entry.host, &entry.method, &path)) {
-            Ok(Match::Route(position)) => Some(&requests.routes[position]),
+        if entry.is_preflight {
+            let is_exempt = requests.version.defaults().exempts_preflights;
+            if !is_exempt && !self.step(&entry, None, true) {
+                self.outcome.limited += 1;
+            }
+            return Ok(());
+        }
+        let route = match self
+            .table
+            .find(requests, &entry.host, &entry.method, &entry.path)
+        {
+            Ok((Match::Route(position), _)) => Some(&requests.routes[position]),
             _ => None,
         };
         let mut auths = route.iter().flat_map(|route| &route.auth);
         if !auths.any(|at| entry.auth.as_ref() == Some(&requests.auths[*at].name)) {
-            (entry.auth, entry.customer, entry.plan) = (None, None, None);
+            let is_anonymous = route.is_some_and(|route| route.admits_anonymous);
+            (entry.auth, entry.customer) = (None, None);
+            entry.plan = is_anonymous.then(|| Route::ANONYMOUS.to_owned());
         }
+        let is_refused = |route: &Route| {
+            route.needs_credential()
+                || !route.auth.is_empty() && entry.reason.as_deref() == Some("wrong_credential")
+        };
         if !self.step(&entry, route, true) {
             self.outcome.limited += 1;
         } else if route.is_none() {
             self.outcome.without_route += 1;
-        } else if entry.auth.is_none() && route.is_some_and(|route| !route.auth.is_empty()) {
+        } else if entry.auth.is_none() && route.is_some_and(is_refused) {
             self.outcome.without_customer += 1;
         } else if !self.step(&entry, route, false) {
             self.outcome.limited += 1;

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use http::{HeaderName, header};
+use http::HeaderName;
 use weir_gate_core::routing::Table;
 use weir_model::requests::Requests;
 
@@ -14,10 +14,6 @@ use crate::{
     admission::Rules,
     throttle::{Throttle, Throttles},
 };
-
-/// Headers that stay on other routes when one route sets them: no service takes them for the
-/// gate's word, and services need them.
-const NEVER_RESERVED: [HeaderName; 2] = [header::HOST, header::AUTHORIZATION];
 
 /// A version of the requests document, without the arms of experiments.
 pub(crate) struct Document {
@@ -34,7 +30,7 @@ pub(crate) struct Policy {
     pub(super) requests: Requests,
     pub(super) table: Table,
     pub(super) rules: Rules,
-    /// The headers that some route sets. No client may send them, on any route.
+    /// The headers that no client may send on any route, because some route sets them. They have `-` for `_`.
     pub(super) reserved: HashSet<HeaderName>,
     pub(super) services: Vec<Arc<Service>>,
     pub(super) throttles: Vec<Option<Arc<Throttle>>>,
@@ -56,13 +52,16 @@ impl Policy {
             names.zip(policy.figures.iter().cloned())
         });
         let mut before: HashMap<_, _> = before.collect();
-        let set = routes.clone().flat_map(|route| &route.request_headers.set);
-        let set = set.filter_map(|(name, _)| name.parse().ok());
+        let reserved = routes
+            .clone()
+            .flat_map(|route| route.reserved_headers(requests.version));
         Self {
             document,
             table: Table::new(&requests),
             rules,
-            reserved: set.filter(|name| !NEVER_RESERVED.contains(name)).collect(),
+            reserved: reserved
+                .filter_map(|name| name.replace('_', "-").parse().ok())
+                .collect(),
             throttles: services
                 .iter()
                 .map(|s| throttles.service(&s.name))

@@ -1,7 +1,10 @@
 //! The route of a request: paths in their normal form, and the table of routes.
 
 mod path;
+mod selection;
+mod slashes;
 mod table;
 
 pub use path::{PathError, is_misleading, normalize_path, strip_prefix};
-pub use table::{Match, Table, host_name};
+pub use selection::Match;
+pub use table::{Table, host_name};

@@ -25,6 +25,15 @@ pub enum PathError {
     /// Java servers skip such a segment, and others count it.
     #[error("a segment before the last begins with \";\"")]
     OnlyParameters,
+    /// Parsers of URLs read the next segment as a host.
+    #[error("the service would get a path that begins with two slashes")]
+    LeadingSlashes,
+    /// Servers disagree about the segment that `..` removes.
+    #[error("the path has \".\" or \"..\" beside %2F or //")]
+    DotsWithSlashes,
+    /// One reading of the path would avoid the route of another.
+    #[error("the route depends on how a server reads %2F or // in the path")]
+    SlashesChangeRoute,
 }
 
 /// Resolves `.` and `..`, merges slashes, and decodes letters, digits and `-._~`. Other escapes stay
@@ -38,6 +47,9 @@ pub fn normalize_path(path: &str) -> Result<Cow<'_, str>, PathError> {
     let is_plain = |pair| !matches!(pair, (_, b'%' | b'\\') | (b'/', b'/' | b'.' | b';'));
     if path.bytes().zip(relative.bytes()).all(is_plain) {
         return Ok(Cow::Borrowed(path));
+    }
+    if has_encoded_slash(relative) {
+        return Err(PathError::HiddenSeparator);
     }
     let decoded = decode_unreserved(relative)?;
     let mut normal = String::with_capacity(path.len());
@@ -72,21 +84,30 @@ pub fn normalize_path(path: &str) -> Result<Cow<'_, str>, PathError> {
 #[must_use]
 pub fn is_misleading(target: &str) -> bool {
     let path = target.split('?').next().unwrap_or_default();
-    let has_dots = names(path).any(|name| matches!(&*name, b"." | b".."));
-    has_dots || target.contains('#') || path.starts_with("//")
+    has_dot_segment(path) || target.contains('#') || path.starts_with("//")
 }
 
 /// Returns a normal path without the segments of `prefix`, with which it begins.
-#[must_use]
-pub fn strip_prefix<'a>(path: &'a str, prefix: &str) -> &'a str {
+///
+/// # Errors
+///
+/// [`PathError::LeadingSlashes`], if the rest begins like `//host`.
+pub fn strip_prefix<'a>(path: &'a str, prefix: &str) -> Result<&'a str, PathError> {
     let mut rest = path;
     for _ in names(prefix) {
         let Some(end) = rest.get(1..).and_then(|segments| segments.find('/')) else {
-            return "/";
+            return Ok("/");
         };
         rest = &rest[end + 1..];
     }
-    rest
+    check_start(rest).map(|()| rest)
+}
+
+pub(super) fn check_start(path: &str) -> Result<(), PathError> {
+    match path.as_bytes() {
+        [b'/', b'/', ..] | [b'/', b'%', b'2', b'F' | b'f', ..] => Err(PathError::LeadingSlashes),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the segments as the most tolerant server reads them, so that no spelling of a path
@@ -113,14 +134,38 @@ fn name_of(segment: &str) -> Cow<'_, [u8]> {
     Cow::Owned(name)
 }
 
-fn decode_unreserved(mut rest: &str) -> Result<String, PathError> {
+/// Returns a segment in the one form that all its spellings in upper and lower case have.
+pub(super) fn fold_case(name: &[u8]) -> Cow<'_, [u8]> {
+    if name
+        .iter()
+        .all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase())
+    {
+        return Cow::Borrowed(name);
+    }
+    // Java and .NET also compare in upper case, where `ı` equals `i` and `ſ` equals `s`.
+    let upper = String::from_utf8_lossy(name).to_uppercase();
+    let lower = upper
+        .chars()
+        .filter_map(|letter| letter.to_lowercase().next());
+    Cow::Owned(lower.collect::<String>().into_bytes())
+}
+
+pub(super) fn has_encoded_slash(path: &str) -> bool {
+    path.contains("%2F") || path.contains("%2f")
+}
+
+pub(super) fn has_dot_segment(path: &str) -> bool {
+    names(path).any(|name| matches!(&*name, b"." | b".."))
+}
+
+pub(super) fn decode_unreserved(mut rest: &str) -> Result<String, PathError> {
     if rest.contains('\\') {
         return Err(PathError::HiddenSeparator);
     }
     let mut decoded = String::with_capacity(rest.len());
     while let Some(start) = rest.find('%') {
         let byte = unescape(&rest.as_bytes()[start..]).ok_or(PathError::Escape)?;
-        if matches!(byte, b'/' | b'\\' | 0) {
+        if matches!(byte, b'\\' | 0) {
             return Err(PathError::HiddenSeparator);
         } else if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             decoded.push_str(&rest[..start]);

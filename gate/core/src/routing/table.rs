@@ -1,29 +1,20 @@
 //! The table of routes: a tree of segments for each host.
 
 use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, string::String, vec, vec::Vec};
+use core::iter::from_fn;
 
 use weir_model::requests::Requests;
 
-use super::path::names;
+use super::{
+    path::{PathError, fold_case, names, normalize_path},
+    selection::{Match, select},
+    slashes::SlashedPath,
+};
 
 /// The position of the tree for routes that name no host.
 const EVERY_HOST: usize = 0;
 
-/// The result of a look-up. Numbers are positions in [`Requests::routes`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Match<'a> {
-    /// This route serves the request.
-    Route(usize),
-    /// The longest matching path has no route for the method.
-    MethodNotAllowed {
-        /// The routes of that path, with their methods.
-        routes: &'a [(usize, Vec<String>)],
-    },
-    /// No route has this host and path.
-    NotFound,
-}
-
-/// Finds routes, with one search for each segment of the path.
+/// An index of the routes of one document. It needs one search for each segment of a path.
 #[derive(Clone, Debug)]
 pub struct Table {
     /// The root of each host's tree.
@@ -31,11 +22,14 @@ pub struct Table {
     nodes: Vec<Node>,
 }
 
+/// A path, without regard to letter case.
 #[derive(Clone, Debug, Default)]
 struct Node {
+    parent: Option<usize>,
+    depth: usize,
     children: BTreeMap<Box<[u8]>, usize>,
-    /// The routes with this path, and their methods. A route for all methods is the last.
-    routes: Vec<(usize, Vec<String>)>,
+    /// The routes with any spelling of this path. Those for all methods are the last.
+    routes: Vec<usize>,
 }
 
 impl Table {
@@ -52,50 +46,83 @@ impl Table {
                 roots.push(EVERY_HOST);
             }
             for root in roots {
-                let node = names(&route.path).fold(root, |node, name| table.child(node, &name));
-                let routes = &mut table.nodes[node].routes;
-                routes.push((index, route.methods.clone()));
-                routes.sort_by_key(|(_, methods)| methods.is_empty());
+                let node = names(&route.path)
+                    .fold(root, |node, name| table.child(node, &fold_case(&name)));
+                table.nodes[node].routes.push(index);
             }
+        }
+        for node in &mut table.nodes {
+            node.routes
+                .sort_by_key(|&index| requests.routes[index].methods.is_empty());
         }
         table
     }
 
-    /// Returns the route for a `Host` header, a method and a normal path.
+    /// Returns the route for a `Host` header, a method and a path as the client sent it, and the path
+    /// for the service. `requests` is the document of this table.
     ///
-    /// The longest path wins, and at equal length the route that names the host. Only then are
-    /// methods compared.
-    #[must_use]
-    pub fn find(&self, host: &str, method: &str, path: &str) -> Match<'_> {
-        let named = self.hosts.get(&*host_name(host)).copied();
-        let roots = [Some(EVERY_HOST), named].into_iter().flatten();
-        let found = roots.filter_map(|root| self.longest(root, path));
-        let Some((_, Node { routes, .. })) = found.max_by_key(|(depth, _)| *depth) else {
-            return Match::NotFound;
-        };
-        let allows = |methods: &[String]| methods.is_empty() || methods.iter().any(|m| m == method);
-        match routes.iter().find(|(_, methods)| allows(methods)) {
-            Some((index, _)) => Match::Route(*index),
-            None => Match::MethodNotAllowed { routes },
+    /// # Errors
+    ///
+    /// [`PathError`], if servers could disagree about the meaning of the path.
+    pub fn find<'p>(
+        &self,
+        requests: &Requests,
+        host: &str,
+        method: &str,
+        path: &'p str,
+    ) -> Result<(Match, Cow<'p, str>), PathError> {
+        let find = |path: &str| select(requests, self.prefixes(host, path), method, path);
+        let normal = normalize_path(path);
+        if matches!(normal, Ok(Cow::Borrowed(_)))
+            || !requests.version.defaults().passes_slashes
+            || !SlashedPath::is_needed_for(path)
+        {
+            return normal.map(|path| (find(&path), path));
         }
+        let path = SlashedPath::new(path)?;
+        let [found, others @ ..] = path.readings().map(find);
+        if others.iter().any(|other| *other != found) {
+            return Err(PathError::SlashesChangeRoute);
+        }
+        Ok((found, Cow::Owned(path.kept)))
     }
 
-    /// Returns the deepest node with routes along `path`, and its depth.
-    fn longest(&self, root: usize, path: &str) -> Option<(usize, &Node)> {
+    /// Returns true if a route names this host.
+    #[must_use]
+    pub fn has_host(&self, host: &str) -> bool {
+        self.hosts.contains_key(host)
+    }
+
+    /// Returns the routes of each prefix of `path`: the longest first, and at equal length those that
+    /// name the host.
+    fn prefixes(&self, host: &str, path: &str) -> impl Iterator<Item = &[usize]> {
+        let root = (!self.hosts.is_empty()).then(|| self.hosts.get(&*host_name(host)));
+        let mut named = root.flatten().map(|&root| self.deepest(root, path));
+        let mut general = Some(self.deepest(EVERY_HOST, path));
+        let depth = |node: Option<&Node>| node.map(|node| node.depth);
+        let nodes = from_fn(move || {
+            let next = if depth(named) >= depth(general) {
+                &mut named
+            } else {
+                &mut general
+            };
+            let node = (*next)?;
+            *next = node.parent.map(|parent| &self.nodes[parent]);
+            Some(node.routes.as_slice())
+        });
+        nodes.filter(|routes| !routes.is_empty())
+    }
+
+    fn deepest(&self, root: usize, path: &str) -> &Node {
         let mut names = names(path);
-        let (mut node, mut depth, mut found) = (&self.nodes[root], 0, None);
-        loop {
-            if !node.routes.is_empty() {
-                found = Some((depth, node));
-            }
-            if node.children.is_empty() {
-                return found;
-            }
-            match names.next().and_then(|name| node.children.get(&*name)) {
-                Some(&child) => (node, depth) = (&self.nodes[child], depth + 1),
-                None => return found,
-            }
+        let mut node = &self.nodes[root];
+        while !node.children.is_empty()
+            && let Some(name) = names.next()
+            && let Some(&child) = node.children.get(&*fold_case(&name))
+        {
+            node = &self.nodes[child];
         }
+        node
     }
 
     fn root(&mut self, host: &str) -> usize {
@@ -112,7 +139,11 @@ impl Table {
             .entry(name.into())
             .or_insert(next);
         if child == next {
-            self.nodes.push(Node::default());
+            self.nodes.push(Node {
+                parent: Some(parent),
+                depth: self.nodes[parent].depth + 1,
+                ..Node::default()
+            });
         }
         child
     }

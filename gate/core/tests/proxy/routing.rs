@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use weir_gate_core::routing::{Match, PathError, Table, normalize_path, strip_prefix};
 use weir_model::requests::{Requests, Route};
 
-/// Builds a table from rows of hosts, path and methods.
-fn table(rows: &[(&str, &str, &str)]) -> Table {
+/// Builds a document from rows of hosts, path and methods.
+fn table(rows: &[(&str, &str, &str)]) -> Requests {
     let words = |text: &str| text.split_whitespace().map(String::from).collect();
     let route = |&(hosts, path, methods): &(&str, &str, &str)| Route {
         name: String::new(),
@@ -18,6 +18,7 @@ fn table(rows: &[(&str, &str, &str)]) -> Table {
         limits: Vec::new(),
         cost: 1,
         timeout: Route::UNROUTED_TIMEOUT,
+        states_timeout: false,
         ignores_case: false,
         admits_anonymous: false,
         max_grpc_body_bytes: None,
@@ -27,22 +28,26 @@ fn table(rows: &[(&str, &str, &str)]) -> Table {
         request_headers: Default::default(),
         cors: None,
     };
-    Table::new(&Requests {
+    Requests {
         routes: rows.iter().map(route).collect(),
         ..Requests::default()
-    })
+    }
 }
 
 /// Checks rows of `METHOD host/path` and the position of its route, or the status.
 #[track_caller]
-fn expect(table: &Table, rows: &[(&str, usize)]) {
+fn expect(requests: &Requests, rows: &[(&str, usize)]) {
+    let table = Table::new(requests);
     for &(request, expected) in rows {
         let (method, target) = request.split_once(' ').expect("a method");
         let (host, path) = target.split_at(target.find('/').expect("a path"));
-        let found = match normalize_path(path).map(|path| table.find(host, method, &path)) {
+        let found = match table
+            .find(requests, host, method, path)
+            .map(|(found, _)| found)
+        {
             Ok(Match::Route(index)) => index,
             Ok(Match::MethodNotAllowed { .. }) => 405,
-            Ok(Match::NotFound) => 404,
+            Ok(Match::NotFound | Match::AmbiguousCase) => 404,
             Err(_) => 400,
         };
         assert_eq!(found, expected, "{request}");
@@ -183,7 +188,7 @@ fn prefixes_are_stripped_by_segment() {
         ("/v1/a/b/c/", "/b/c/"),
         ("/v1;x/a;z/b", "/b"),
     ] {
-        assert_eq!(strip_prefix(path, "/v1/a"), expected, "{path}");
+        assert_eq!(strip_prefix(path, "/v1/a"), Ok(expected), "{path}");
     }
 }
 
@@ -194,7 +199,7 @@ proptest! {
             prop_assert_eq!(normalize_path(&normal), Ok(normal.clone()));
             prop_assert!(!normal.contains("//"));
             prop_assert!(normal.split('/').all(|segment| segment != ".." && segment != "."));
-            prop_assert!(strip_prefix(&normal, "/e").starts_with('/'));
+            prop_assert!(strip_prefix(&normal, "/e").is_ok_and(|rest| rest.starts_with('/')));
         }
     }
 }

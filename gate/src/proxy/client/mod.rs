@@ -4,5 +4,5 @@ pub(super) mod address;
 pub(super) mod connection;
 mod http1;
 mod http2;
-mod proxy_protocol;
+pub(crate) mod proxy_protocol;
 mod stream;

@@ -1,10 +1,16 @@
 //! Forward authentication: another proxy asks whether it may forward a request.
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
-use weir_gate_core::routing::{is_misleading, normalize_path};
-use weir_model::requests::HeaderPart;
+use http::{HeaderMap, HeaderValue, Response, StatusCode, request::Parts};
+use weir_gate_core::routing::is_misleading;
+use weir_model::requests::{HeaderPart, Route};
 
-use super::{answer::Content, head, headers::X_FORWARDED_HOST, refusal::Refusal, state::Exchange};
+use super::{
+    answer::Content,
+    decision::{self, Admitted, Forwarder, rewrite},
+    headers::{self, X_FORWARDED_HOST},
+    refusal::Refusal,
+    state::Exchange,
+};
 use crate::proxy::policy::Policy;
 
 pub(super) const PATH: &str = "/weir/authorize";
@@ -24,76 +30,66 @@ const CREDENTIAL_WORDS: [&str; 10] = [
 /// Maximum number of fixed letters and digits in a header of the answer. More may be a secret.
 const MAX_LABEL_CHARACTERS: usize = 15;
 
-/// The request about which a proxy asks.
-pub(super) struct Question {
-    method: Method,
-    host: String,
-    uri: Uri,
-    /// True if the service, which gets the target unchanged, may read another path than the gate.
-    is_misleading: bool,
+/// Decides about the request that a subrequest describes. The response has the headers that the route
+/// sets, except secrets: a trusted proxy may also relay a client's own subrequest.
+pub(super) async fn decide(
+    exchange: &mut Exchange,
+    head: &mut Parts,
+) -> Result<Response<Content>, Refusal> {
+    head.method = single(&head.headers, "x-forwarded-method")?;
+    let host: String = single(&head.headers, X_FORWARDED_HOST.as_str())?;
+    let target: String = single(&head.headers, "x-forwarded-uri")?;
+    // Other proxies accept these characters, and the parser of URIs does not.
+    let encoded = target
+        .replace('"', "%22")
+        .replace('<', "%3C")
+        .replace('>', "%3E");
+    head.uri = encoded.parse().map_err(|_| invalid("x-forwarded-uri"))?;
+    exchange.log_target(&head.method, &host, &head.uri);
+    let policy = exchange.policy()?;
+
+    let admitted = decision::admit(exchange, &policy, &host, head, Forwarder::Other).await?;
+    if let Some(detail) = ambiguity(&policy, exchange.route(), &target, &head.headers) {
+        exchange.pass.refund();
+        // nginx would turn 400 into 500.
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "malformed").because(detail));
+    }
+    let headers = match admitted {
+        Admitted::Options(headers) => *headers,
+        Admitted::Forward(index) => {
+            let mut headers = HeaderMap::new();
+            exchange.pass.set_request_headers(&mut headers);
+            for (name, parts) in &policy.requests.routes[index].request_headers.set {
+                if may_be_secret(name, parts) {
+                    headers.remove(name);
+                }
+            }
+            headers
+        }
+    };
+    Ok(decision::own(StatusCode::OK, headers))
 }
 
-impl Question {
-    pub(super) fn read(headers: &HeaderMap) -> Result<Self, Refusal> {
-        Ok(Self {
-            method: single(headers, "x-forwarded-method")?,
-            host: single(headers, X_FORWARDED_HOST.as_str())?,
-            uri: single(headers, "x-forwarded-uri")?,
-            is_misleading: is_misleading(&single::<String>(headers, "x-forwarded-uri")?),
+/// Names a part of the request that the gate would correct, and that the proxy may forward.
+fn ambiguity(
+    policy: &Policy,
+    route: Option<&Route>,
+    target: &str,
+    headers: &HeaderMap,
+) -> Option<&'static str> {
+    if is_misleading(target) {
+        return Some("the path is not in its normal form");
+    }
+    let set = route.map_or(&[][..], |route| &route.request_headers.set);
+    let mut meant = headers.keys().filter_map(headers::with_dashes);
+    meant
+        .any(|name| {
+            rewrite::is_protected(policy, &name)
+                || set
+                    .iter()
+                    .any(|(own, _)| headers::is_alike(own, name.as_str()))
         })
-    }
-
-    /// Decides as for a request of the gate's own. The answer has the headers that the route sets,
-    /// except secrets: a trusted proxy may also relay a client's own question.
-    pub(super) async fn decide(
-        self,
-        exchange: &mut Exchange,
-        headers: &mut HeaderMap,
-    ) -> Result<Response<Content>, Refusal> {
-        let Self {
-            method, host, uri, ..
-        } = &self;
-        exchange.log_target(method, host, uri);
-        let policy = exchange.policy()?;
-        let route = head::check_method(method.as_str()).and_then(|()| {
-            let path = normalize_path(uri.path()).map_err(Refusal::malformed)?;
-            exchange.take_route(policy.table.find(host, method.as_str(), &path))
-        });
-        let mut target = uri.clone();
-        let arrival = exchange.arrival(route.as_ref().ok().copied(), &mut target, headers);
-        let decision = policy.rules.authorize(arrival).await;
-        exchange.take_decision(decision, method, uri)?;
-        let route = &policy.requests.routes[route?];
-        if let Some(detail) = self.ambiguity(&policy, headers) {
-            exchange.pass.refund();
-            // nginx would turn 400 into 500.
-            return Err(Refusal::new(StatusCode::FORBIDDEN, "malformed").because(detail));
-        }
-        let mut response = Response::new(Content::default());
-        exchange.pass.set_request_headers(response.headers_mut());
-        for (name, parts) in &route.request_headers.set {
-            if may_be_secret(name, parts) {
-                response.headers_mut().remove(name);
-            }
-        }
-        Ok(response)
-    }
-
-    /// Names a part of the request that the gate would correct, and that the proxy may forward.
-    fn ambiguity(&self, policy: &Policy, headers: &HeaderMap) -> Option<&'static str> {
-        if self.is_misleading {
-            return Some("the path is not in its normal form");
-        }
-        let names = headers.keys().map(HeaderName::as_str);
-        let mut aliases = names.filter(|name| name.contains('_'));
-        aliases
-            .any(|name| {
-                name.replace('_', "-")
-                    .parse()
-                    .is_ok_and(|name: HeaderName| policy.reserved.contains(&name))
-            })
-            .then_some("a header with \"_\" stands for one that a route sets")
-    }
+        .then_some("a header with \"_\" stands for one that the gate sets or checks")
 }
 
 /// Returns false if the fixed text of a header is only punctuation, or a short label.
@@ -116,5 +112,9 @@ fn single<T: std::str::FromStr>(headers: &HeaderMap, name: &str) -> Result<T, Re
     let mut lines = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
     let only = lines.next().filter(|_| lines.next().is_none());
     let parsed = only.and_then(|line| str::from_utf8(line).ok()?.parse().ok());
-    parsed.ok_or_else(|| Refusal::malformed(format!("the proxy must send one valid {name}")))
+    parsed.ok_or_else(|| invalid(name))
+}
+
+fn invalid(name: &str) -> Refusal {
+    Refusal::malformed(format!("the proxy must send one valid {name}"))
 }

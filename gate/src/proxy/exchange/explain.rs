@@ -2,12 +2,16 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Instant};
 
-use http::{HeaderMap, Uri};
+use http::{HeaderMap, Request, Uri, request::Parts};
 use serde::Serialize;
-use weir_gate_core::routing::{Match, normalize_path};
 use weir_model::requests::Route;
 
-use super::{head::check_method, refusal::Refusal, slot};
+use super::{
+    cors,
+    decision::plan::{Plan, plan},
+    refusal::Refusal,
+    slot,
+};
 use crate::{
     admission::{Identity, Preview},
     experiments::Enrolment,
@@ -57,8 +61,13 @@ impl Explanation {
         throttles: &Throttles,
         trial: DescribedRequest,
     ) -> Self {
-        let found = find_route(policy, &trial);
-        let index = found.as_ref().ok().copied();
+        let host = trial.url.host().unwrap_or_default();
+        let mut reported = None;
+        let mut found = trial
+            .head()
+            .and_then(|head| plan(policy, host, &head, &mut reported));
+        let index = found.as_ref().ok().and_then(Plan::route);
+        let named = reported.filter(|_| found.is_ok());
         let DescribedRequest {
             url,
             headers,
@@ -73,6 +82,13 @@ impl Explanation {
             .rules
             .preview(index, client, &url, &headers, assumed, arms);
         let mut admission = preview.await;
+        if let Ok(Plan::Preflight(rules)) = found {
+            found = cors::preflight(rules, &headers).and(found);
+            if policy.requests.version.defaults().exempts_preflights {
+                admission.limits.clear();
+                admission.refusal = policy.rules.refuse_banned(client).err();
+            }
+        }
         let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
         let route = enrolment.route().map(|route| &**route).or(route);
         let service = route.map(|route| &*policy.services[route.service]);
@@ -91,7 +107,7 @@ impl Explanation {
             .or(has_no_endpoint.then(|| Refusal::unavailable("no_endpoint", 0)));
         Self {
             policy_version: policy.document.version,
-            route: route.map(|route| route.name.clone()),
+            route: named.map(|index| policy.requests.routes[index].name.clone()),
             experiments: enrolment.names(),
             admission,
             service: service.map(|service| service.name.clone()),
@@ -110,18 +126,12 @@ impl Explanation {
     }
 }
 
-fn find_route(
-    policy: &Policy,
-    DescribedRequest { method, url, .. }: &DescribedRequest,
-) -> Result<usize, Refusal> {
-    check_method(method)?;
-    let path = normalize_path(url.path()).map_err(Refusal::malformed)?;
-    match policy
-        .table
-        .find(url.host().unwrap_or_default(), method, &path)
-    {
-        Match::Route(index) => Ok(index),
-        Match::MethodNotAllowed { .. } => Err(Refusal::not_allowed("")),
-        Match::NotFound => Err(Refusal::not_found()),
+impl DescribedRequest {
+    fn head(&self) -> Result<Parts, Refusal> {
+        let (mut head, ()) = Request::new(()).into_parts();
+        head.method = self.method.parse().map_err(Refusal::malformed)?;
+        head.uri = self.url.clone();
+        head.headers = self.headers.clone();
+        Ok(head)
     }
 }

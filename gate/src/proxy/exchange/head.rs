@@ -14,14 +14,14 @@ const MAX_URI_BYTES: usize = 8 << 10;
 const MAX_HEADER_BYTES: usize = 16 << 10;
 /// Maximum number of headers. More get 431.
 const MAX_HEADERS: usize = 100;
-/// The most that hyper reads of a head. Above it, hyper answers 431 without a body.
+/// The most that hyper reads of a head. Above it, hyper answers 431.
 pub(crate) const MAX_READ_HEAD_BYTES: usize = 128 << 10;
 /// The length of `: ` and the line break.
 const LINE_OVERHEAD_BYTES: usize = 4;
 /// The `Allow` of a refusal that belongs to no route.
-const COMMON_METHODS: &str = "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT";
+pub(super) const COMMON_METHODS: &str = "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT";
 
-/// Checks sizes, framing and method, and returns the host.
+/// Checks sizes and framing, and returns the host. That is empty if a request in HTTP/1.0 names none.
 pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
     let (headers, target) = (&head.headers, head.uri.path_and_query());
     if target.is_some_and(|target| target.as_str().len() > MAX_URI_BYTES) {
@@ -50,18 +50,27 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
         return Err(Refusal::new(status, "headers_too_large"));
     }
-    check_method(head.method.as_str())?;
     let host = match (headers.get(HOST), head.uri.authority()) {
         _ if hosts > 1 => None,
         (Some(host), Some(authority)) => {
-            let is_same = host
-                .as_bytes()
-                .eq_ignore_ascii_case(authority.as_str().as_bytes());
+            let is_same = {
+                let port = if head.uri.scheme_str() == Some("https") {
+                    ":443"
+                } else {
+                    ":80"
+                };
+                let [host, target] = [host.as_bytes(), authority.as_str().as_bytes()]
+                    .map(|name| name.strip_suffix(port.as_bytes()).unwrap_or(name));
+                host.eq_ignore_ascii_case(target)
+            };
             is_same.then(|| host.clone())
         }
         (Some(host), None) => Some(host.clone()),
-        (None, Some(authority)) if head.version == Version::HTTP_2 => {
+        (None, Some(authority)) if head.version != Version::HTTP_11 => {
             authority.as_str().parse().ok()
+        }
+        (None, None) if head.version == Version::HTTP_10 => {
+            return Ok(HeaderValue::from_static(""));
         }
         (None, _) => None,
     };
@@ -106,7 +115,7 @@ fn is_host(host: &[u8]) -> bool {
 }
 
 /// Returns true for gRPC, but not for gRPC-Web, which is ordinary HTTP.
-pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
     matches!(rest, Some([] | [b'+' | b';', ..]))

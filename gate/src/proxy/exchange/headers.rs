@@ -3,8 +3,8 @@
 use http::{
     HeaderMap, HeaderName, HeaderValue,
     header::{
-        CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, PROXY_AUTHENTICATE,
-        PROXY_AUTHORIZATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
+        ACCEPT_ENCODING, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, COOKIE, FORWARDED, HOST,
+        PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
     },
 };
 use uuid::fmt::Hyphenated;
@@ -13,6 +13,7 @@ use super::head::{has_token, tokens};
 
 pub(super) static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(super) static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub(super) static X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 pub(super) static X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(super) static X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -36,28 +37,36 @@ pub(super) fn request_id(trusted: Option<&HeaderMap>) -> HeaderValue {
 
 /// Removes from a request what concerns only this connection, and what a client could forge.
 /// Headers that name the client in other ways than `X-Forwarded-For` get the value `client`.
+///
+/// CGI and its heirs read `_` as `-`. So a header with `_` is removed too if it stands for one of the gate's
+/// own, or for one that `is_protected` selects.
 pub(super) fn clean_request(
     headers: &mut HeaderMap,
     client: &HeaderValue,
     client_header: &HeaderName,
+    is_protected: impl Fn(&HeaderName) -> bool,
 ) {
-    let accepts_trailers = has_token(headers, &TE, "trailers");
-    remove_hop_by_hop(headers, |name| match *name {
-        TE | TRAILER | PROXY_AUTHORIZATION => true,
-        // CGI and its heirs read `_` as `-`, and `Proxy` as the address of their own proxy.
-        _ => {
-            matches!(name.as_str(), "proxy" | "http2-settings")
-                || name.as_str().starts_with("x-forwarded-")
-                || name.as_str().bytes().any(|byte| byte == b'_')
-        }
-    });
-    if accepts_trailers {
-        headers.insert(TE, HeaderValue::from_static("trailers"));
-    }
-    let names_client = |name: &&HeaderName| {
-        *name == FORWARDED || *name == client_header || name.as_str() == "x-real-ip"
+    let names_client = |name: &HeaderName| {
+        name == FORWARDED || name == client_header || name.as_str() == "x-real-ip"
     };
-    for name in Vec::from_iter(headers.keys().filter(names_client).cloned()) {
+    let is_unwanted = |name: &HeaderName| {
+        is_for_the_gate(name)
+            || with_dashes(name).is_some_and(|meant| {
+                is_for_the_gate(&meant)
+                    || names_client(&meant)
+                    || [&ACCEPT_ENCODING, &CONTENT_LENGTH, &X_REQUEST_ID].contains(&&meant)
+                    || is_protected(&meant)
+            })
+    };
+    if headers.keys().any(is_unwanted) {
+        let accepts_trailers = has_token(headers, &TE, "trailers");
+        remove_listed_in_connection(headers);
+        remove_where(headers, is_unwanted);
+        if accepts_trailers {
+            headers.insert(TE, HeaderValue::from_static("trailers"));
+        }
+    }
+    for name in Vec::from_iter(headers.keys().filter(|name| names_client(name)).cloned()) {
         let value = if name == FORWARDED {
             forwarded(client)
         } else {
@@ -65,6 +74,27 @@ pub(super) fn clean_request(
         };
         headers.insert(name, value);
     }
+}
+
+/// Returns true for a header of a request that no service gets from the client.
+fn is_for_the_gate(name: &HeaderName) -> bool {
+    is_hop_by_hop(name)
+        || matches!(*name, TE | TRAILER | PROXY_AUTHORIZATION)
+        // CGI reads `Proxy` as the address of its own proxy.
+        || matches!(name.as_str(), "proxy" | "http2-settings")
+        || name.as_str().starts_with("x-forwarded-")
+}
+
+/// Returns the name with `-` for `_`, if it has any `_`.
+pub(super) fn with_dashes(name: &HeaderName) -> Option<HeaderName> {
+    let name = Some(name.as_str()).filter(|name| name.bytes().any(|byte| byte == b'_'))?;
+    name.replace('_', "-").parse().ok()
+}
+
+/// Returns true if two names differ at most in `-` and `_`.
+pub(super) fn is_alike(one: &str, other: &str) -> bool {
+    let dash = |byte| if byte == b'_' { b'-' } else { byte };
+    one.len() == other.len() && one.bytes().map(dash).eq(other.bytes().map(dash))
 }
 
 fn forwarded(client: &HeaderValue) -> HeaderValue {
@@ -77,10 +107,53 @@ fn forwarded(client: &HeaderValue) -> HeaderValue {
 
 /// Removes from an answer what concerns only the service's connection.
 pub(super) fn clean_answer(headers: &mut HeaderMap) {
+    let mut lengths = 0;
+    let mut is_clean = true;
+    for (name, value) in &*headers {
+        match *name {
+            CONTENT_LENGTH => lengths += 1 + usize::from(value.as_bytes().contains(&b',')),
+            CONNECTION if value == "keep-alive" => {}
+            _ => is_clean &= !is_hop_by_hop(name) && name != PROXY_AUTHENTICATE,
+        }
+    }
+    if lengths > 1 {
+        keep_first_length(headers);
+    }
+    if is_clean {
+        headers.remove(CONNECTION);
+        return;
+    }
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
+        keep_codings(headers);
     }
-    remove_hop_by_hop(headers, |name| name == PROXY_AUTHENTICATE);
+    remove_listed_in_connection(headers);
+    remove_where(headers, |name| {
+        is_hop_by_hop(name) || name == PROXY_AUTHENTICATE
+    });
+}
+
+/// Leaves one of several equal lengths, since clients of HTTP/2 refuse more.
+fn keep_first_length(headers: &mut HeaderMap) {
+    let first = tokens(headers, &CONTENT_LENGTH)
+        .next()
+        .map(HeaderValue::from_bytes);
+    if let Some(Ok(length)) = first {
+        headers.insert(CONTENT_LENGTH, length);
+    }
+}
+
+/// Names the transfer codings that the gate does not undo as content codings, which all versions of HTTP have.
+fn keep_codings(headers: &mut HeaderMap) {
+    let remains = |coding: &&[u8]| {
+        !["", "chunked", "identity"]
+            .iter()
+            .any(|undone| coding.eq_ignore_ascii_case(undone.as_bytes()))
+    };
+    let codings = tokens(headers, &TRANSFER_ENCODING).filter(remains);
+    for coding in Vec::from_iter(codings.flat_map(HeaderValue::from_bytes)) {
+        headers.append(CONTENT_ENCODING, coding);
+    }
 }
 
 /// Joins the cookies, which HTTP/2 may send one by one, and HTTP/1 may not.
@@ -105,8 +178,13 @@ pub(super) fn remove_where(headers: &mut HeaderMap, is_unwanted: impl Fn(&Header
     }
 }
 
-/// Removes the headers of one connection, and those that `also` selects.
-fn remove_hop_by_hop(headers: &mut HeaderMap, also: impl Fn(&HeaderName) -> bool) {
+fn is_hop_by_hop(name: &HeaderName) -> bool {
+    matches!(*name, CONNECTION | TRANSFER_ENCODING | UPGRADE)
+        || matches!(name.as_str(), "keep-alive" | "proxy-connection")
+}
+
+/// Removes `Connection`, and the headers that it names.
+fn remove_listed_in_connection(headers: &mut HeaderMap) {
     let listed =
         tokens(headers, &CONNECTION).filter(|token| !token.eq_ignore_ascii_case(b"keep-alive"));
     for name in Vec::from_iter(listed.filter_map(|token| HeaderName::from_bytes(token).ok())) {
@@ -115,9 +193,4 @@ fn remove_hop_by_hop(headers: &mut HeaderMap, also: impl Fn(&HeaderName) -> bool
         }
     }
     headers.remove(CONNECTION);
-    remove_where(headers, |name| {
-        matches!(*name, TRANSFER_ENCODING | UPGRADE)
-            || matches!(name.as_str(), "keep-alive" | "proxy-connection")
-            || also(name)
-    });
 }

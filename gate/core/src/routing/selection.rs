@@ -1,0 +1,122 @@
+//! The choice among the routes whose paths match: by letter case and method, and never around a guard.
+
+use alloc::vec::Vec;
+
+use weir_model::requests::{Per, Requests, Route};
+
+use super::path::names;
+
+/// The result of a look-up. Numbers are positions in [`Requests::routes`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Match {
+    /// This route serves the request.
+    Route(usize),
+    /// The path has no route for the method.
+    MethodNotAllowed {
+        /// The routes that serve other methods there.
+        routes: Vec<usize>,
+    },
+    /// A server that ignores letter case would read the path as that of a route with more protection.
+    AmbiguousCase,
+    /// No route has this host and path.
+    NotFound,
+}
+
+/// Selects the route. `prefixes` has the routes of each prefix of `path` in any letter case, the best first.
+pub(super) fn select<'t>(
+    requests: &Requests,
+    prefixes: impl Iterator<Item = &'t [usize]>,
+    method: &str,
+    path: &str,
+) -> Match {
+    let routes = &requests.routes;
+    // These have a better prefix than the route that is taken.
+    let mut with_other_case = Vec::new();
+    let mut with_other_methods: Vec<usize> = Vec::new();
+    for prefix in prefixes {
+        let matching = prefix
+            .iter()
+            .copied()
+            .filter(|&index| has_spelling(&routes[index], path));
+        let Some(index) = matching
+            .clone()
+            .find(|&index| takes(&routes[index], method))
+        else {
+            if matching.clone().next().is_none() {
+                with_other_case.push(prefix);
+                continue;
+            }
+            with_other_methods.extend(matching);
+            if requests.version.defaults().passes_methods_to_shorter_paths {
+                continue;
+            }
+            break;
+        };
+        let taken = &routes[index];
+        if !with_other_methods
+            .iter()
+            .all(|&other| routes[other].has_same_guard(taken))
+        {
+            break;
+        }
+        if !taken.methods.is_empty() && !taken.methods.iter().any(|listed| listed == method) {
+            with_other_methods.push(index);
+            break;
+        }
+        let is_ambiguous = with_other_case
+            .iter()
+            .any(|prefix| protects_more(requests, prefix, method, taken));
+        return if is_ambiguous {
+            Match::AmbiguousCase
+        } else {
+            Match::Route(index)
+        };
+    }
+    if with_other_methods.is_empty() {
+        return Match::NotFound;
+    }
+    Match::MethodNotAllowed {
+        routes: with_other_methods,
+    }
+}
+
+/// Returns true if `path`, which matches the route apart from letter case, has a case that the route accepts.
+fn has_spelling(route: &Route, path: &str) -> bool {
+    path.starts_with(&route.path)
+        || names(&route.path)
+            .zip(names(path))
+            .all(|(own, sent)| own == sent || route.ignores_case && own.eq_ignore_ascii_case(&sent))
+}
+
+/// Returns true if no other route may take the method. Django reads `post` as `POST`, so case is ignored.
+fn takes(route: &Route, method: &str) -> bool {
+    let mut methods = route.methods.iter();
+    route.methods.is_empty() || methods.any(|listed| listed.eq_ignore_ascii_case(method))
+}
+
+/// Returns true if the routes of `prefix` would refuse or count a request that `taken` does not.
+fn protects_more(requests: &Requests, prefix: &[usize], method: &str, taken: &Route) -> bool {
+    let mut routes = prefix.iter().map(|&index| &requests.routes[index]);
+    let mut for_method = routes
+        .clone()
+        .filter(|route| takes(route, method))
+        .peekable();
+    if for_method.peek().is_some() {
+        return for_method.any(|meant| is_avoided(meant, taken, requests));
+    }
+    !(requests.version.defaults().passes_methods_to_shorter_paths
+        && routes.all(|route| route.has_same_guard(taken)))
+}
+
+/// Returns true if a client avoids a guard or a limit of `meant` when its request takes `taken`.
+fn is_avoided(meant: &Route, taken: &Route, requests: &Requests) -> bool {
+    let counts_alike = |position: &usize| {
+        let limit = &requests.limits[*position];
+        taken.limits.contains(position)
+            && limit.hits(taken) >= limit.hits(meant)
+            && !limit.per.contains(&Per::Route)
+            && (!limit.per.contains(&Per::Customer)
+                || meant.auth.iter().all(|one| taken.auth.contains(one)))
+    };
+    !meant.admits_all_clients_of(taken) || !meant.limits.iter().all(counts_alike)
+}

@@ -1,0 +1,85 @@
+//! The route of a request, for the proxy, for forward authentication and for `weir explain`.
+
+use std::{borrow::Cow, collections::BTreeSet};
+
+use http::{Method, StatusCode, request::Parts};
+use weir_gate_core::routing::{Match, strip_prefix};
+use weir_model::requests::Cors;
+
+use crate::proxy::{
+    exchange::{authorize, cors, head, refusal::Refusal},
+    policy::Policy,
+};
+
+/// The next step of a request with a sound head.
+pub(crate) enum Plan<'a> {
+    /// It goes to the service of this route, perhaps with another path.
+    Forward(usize, Option<String>),
+    /// It is the preflight of a browser.
+    Preflight(&'a Cors),
+    /// It is `OPTIONS *`.
+    ServerOptions,
+}
+
+impl Plan<'_> {
+    /// Returns the route whose authentication and limits apply.
+    pub(crate) const fn route(&self) -> Option<usize> {
+        match self {
+            Self::Forward(index, _) => Some(*index),
+            Self::Preflight(_) | Self::ServerOptions => None,
+        }
+    }
+}
+
+/// Finds the route. A preflight takes that of the method it asks for, if that route has `cors`.
+///
+/// `reported` gets the route for logs and metrics, which preflights and refused methods have too.
+pub(crate) fn plan<'a>(
+    policy: &'a Policy,
+    host: &str,
+    head: &Parts,
+    reported: &mut Option<usize>,
+) -> Result<Plan<'a>, Refusal> {
+    head::check_method(head.method.as_str())?;
+    let sent = match head.uri.path() {
+        "*" if head.method == Method::OPTIONS => return Ok(Plan::ServerOptions),
+        authorize::PATH => return Err(Refusal::not_found()),
+        path => path,
+    };
+    let routes = &policy.requests.routes;
+    let find = |method| policy.table.find(&policy.requests, host, method, sent);
+    if let Some(method) = cors::asked_method(head)
+        && let Ok((Match::Route(index), _)) = find(method)
+        && let Some(cors) = &routes[index].cors
+    {
+        *reported = Some(index);
+        return Ok(Plan::Preflight(cors));
+    }
+    let (found, path) = find(head.method.as_str()).map_err(Refusal::malformed)?;
+    let index = match found {
+        Match::Route(index) => *reported.insert(index),
+        Match::NotFound => return Err(Refusal::not_found()),
+        Match::AmbiguousCase => {
+            let refusal = Refusal::new(StatusCode::NOT_FOUND, "ambiguous_path");
+            return Err(
+                refusal.because("the path differs from that of a route only in letter case")
+            );
+        }
+        Match::MethodNotAllowed { routes: others } => {
+            *reported = others.first().copied();
+            let methods = others.iter().flat_map(|&index| &routes[index].methods);
+            let methods = BTreeSet::from_iter(methods.map(String::as_str));
+            return Err(Refusal::not_allowed(&Vec::from_iter(methods).join(", ")));
+        }
+    };
+    let changed = match (&routes[index].strip_prefix, path) {
+        (Some(prefix), path) => Some(
+            strip_prefix(&path, prefix)
+                .map_err(Refusal::malformed)?
+                .to_owned(),
+        ),
+        (None, Cow::Owned(path)) => Some(path),
+        (None, Cow::Borrowed(_)) => None,
+    };
+    Ok(Plan::Forward(index, changed))
+}

@@ -1,0 +1,124 @@
+//! The changes by which the head of a client's request becomes the head for its service.
+
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Uri, Version,
+    header::{HOST, VIA},
+    request::Parts,
+    uri::PathAndQuery,
+};
+use weir_model::requests::Route;
+
+use crate::proxy::{
+    client::address,
+    exchange::{
+        headers::{self, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PREFIX, X_FORWARDED_PROTO},
+        refusal::Refusal,
+        state::Exchange,
+    },
+    policy::Policy,
+};
+
+/// The `Host` for a request in HTTP/1.0 that has none. Servers that check the host usually accept it.
+pub(super) const DEFAULT_HOST: &str = "localhost";
+/// The same if [`DEFAULT_HOST`] has routes of its own, whose guards the request has not passed.
+const UNKNOWN_HOST: &str = "unknown.invalid";
+
+/// Removes the headers that no client may send. Returns the client's address as the value of a header.
+pub(super) fn remove_forgeable(
+    exchange: &Exchange,
+    policy: &Policy,
+    headers: &mut HeaderMap,
+) -> HeaderValue {
+    let client = &exchange.client;
+    let address = if exchange.address == client.peer.address {
+        client.peer.text.clone()
+    } else {
+        address::to_header(exchange.address)
+    };
+    let client_header = &client.worker.shared.settings.client_header;
+    headers::clean_request(headers, &address, client_header, |name| {
+        !policy.requests.version.defaults().passes_underscores || is_protected(policy, name)
+    });
+    address
+}
+
+/// Returns true if a service may trust a header because of the policy.
+pub(crate) fn is_protected(policy: &Policy, name: &HeaderName) -> bool {
+    policy.reserved.contains(name)
+}
+
+/// Returns true if a route sets or removes a header, in any spelling with `-` and `_`.
+fn is_changed_by(route: &Route, name: &HeaderName) -> bool {
+    let changes = &route.request_headers;
+    let mut changed = changes
+        .set
+        .iter()
+        .map(|(name, _)| name)
+        .chain(&changes.remove);
+    changed.any(|own| headers::is_alike(own, name.as_str()))
+}
+
+/// Gives the target the origin form, with another path if there is one.
+pub(super) fn set_path(uri: &mut Uri, path: Option<String>) -> Result<(), Refusal> {
+    if let Some(mut target) = path {
+        if let Some(query) = uri.query() {
+            target.extend(["?", query]);
+        }
+        *uri = PathAndQuery::try_from(target)
+            .map_err(Refusal::malformed)?
+            .into();
+    } else if uri.authority().is_some()
+        && let Some(relative) = uri.path_and_query()
+    {
+        *uri = relative.clone().into();
+    }
+    Ok(())
+}
+
+/// Adds the headers that a route can remove, and removes those that routes set or remove.
+pub(super) fn apply_route(policy: &Policy, route: &Route, head: &mut Parts) {
+    let headers = &mut head.headers;
+    if !policy.reserved.is_empty() {
+        headers::remove_where(headers, |name| policy.reserved.contains(name));
+    }
+    let via = match head.version {
+        Version::HTTP_10 => const { HeaderValue::from_static("1.0 weir") },
+        Version::HTTP_2 => const { HeaderValue::from_static("2 weir") },
+        _ => const { HeaderValue::from_static("1.1 weir") },
+    };
+    headers.append(VIA, via);
+    if let Some(prefix) = &route.strip_prefix
+        && policy.requests.version.defaults().sends_forwarded_prefix
+        && let Ok(prefix) = prefix.parse()
+    {
+        headers.insert(&X_FORWARDED_PREFIX, prefix);
+    }
+    if !route.request_headers.set.is_empty() || !route.request_headers.remove.is_empty() {
+        headers::remove_where(headers, |name| name != HOST && is_changed_by(route, name));
+    }
+}
+
+/// Sets the headers that describe the client's request.
+pub(super) fn set_forwarded(
+    policy: &Policy,
+    head: &mut Parts,
+    mut host: HeaderValue,
+    address: HeaderValue,
+    is_https: bool,
+) {
+    if host.is_empty() {
+        let has_routes = policy.table.has_host(DEFAULT_HOST);
+        host = HeaderValue::from_static(if has_routes {
+            UNKNOWN_HOST
+        } else {
+            DEFAULT_HOST
+        });
+    }
+    if head.version != Version::HTTP_11 {
+        head.headers.insert(HOST, host.clone());
+    }
+    let scheme = HeaderValue::from_static(if is_https { "https" } else { "http" });
+    head.headers.insert(&X_FORWARDED_FOR, address);
+    head.headers.insert(&X_FORWARDED_HOST, host);
+    head.headers.insert(&X_FORWARDED_PROTO, scheme);
+}
