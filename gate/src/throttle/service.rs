@@ -11,7 +11,9 @@ use std::{
 };
 
 use tokio::{sync::oneshot, time::timeout};
-use weir_gate_core::throttle::{self as pure, Arrival, Fleet, Outcome, Reason, Request, Ticket};
+use weir_gate_core::throttle::{
+    self as pure, Arrival, Ended, Fleet, Outcome, Reason, Request, Ticket,
+};
 use weir_model::requests::Priority;
 
 use super::report::{Explanation, Snapshot};
@@ -48,6 +50,7 @@ pub struct Refusal {
 #[must_use]
 pub struct Permit {
     throttle: Arc<Throttle>,
+    customer: u64,
     granted: Instant,
     waited: Duration,
     outcome: Outcome,
@@ -98,6 +101,7 @@ impl Throttle {
             _ => Ok(self.permit(arrived)),
         };
         let mut permit = decision.map_err(|reason| self.refusal(reason))?;
+        permit.customer = request.customer;
         permit.waited = permit.granted.saturating_duration_since(arrived);
         Ok(permit)
     }
@@ -178,6 +182,7 @@ impl Throttle {
     fn permit(self: &Arc<Self>, granted: Instant) -> Permit {
         Permit {
             throttle: Arc::clone(self),
+            customer: 0,
             granted,
             waited: Duration::ZERO,
             outcome: Outcome::Abandoned,
@@ -222,11 +227,15 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let ended = Instant::now();
-        let latency = ended.saturating_duration_since(self.granted);
-        self.throttle.change(ended, |state, _| {
-            state.finish(self.outcome, latency, self.waited)
-        });
+        let instant = Instant::now();
+        let ended = Ended {
+            outcome: self.outcome,
+            customer: self.customer,
+            waited: self.waited,
+            latency: instant.saturating_duration_since(self.granted),
+        };
+        self.throttle
+            .change(instant, |state, now| state.finish(&ended, now));
     }
 }
 

@@ -78,6 +78,11 @@ impl Base {
         self.fastest_with(PROMPT_SLACK, recent)
     }
 
+    /// Returns true if a latency exceeds the mean by no more than the slack.
+    pub(super) fn is_usual(&self, latency: f32) -> bool {
+        latency < self.mean + self.slack()
+    }
+
     /// Returns the factor for the requests in flight that would make the delay equal to the slack.
     /// Without congestion only clear signs count, because a wrong cut would cause refusals.
     pub(super) fn gradient(&self, measured: &Measurement, is_congested: bool) -> f32 {

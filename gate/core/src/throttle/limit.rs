@@ -7,12 +7,15 @@ use core::time::Duration;
 
 use super::{
     base::{Base, FAILURE_SLACK},
-    request::Outcome,
+    ceiling::Ceiling,
+    departures::Departures,
+    request::{Ended, Outcome},
     window::{Measurement, Window},
 };
 use crate::time::TICK;
 
-/// The smallest limit. These requests show when a service has recovered.
+/// The smallest limit, unless clients cannot wait for one other request. These requests show when a
+/// service has recovered.
 pub const MIN_LIMIT: u32 = 2;
 /// The largest limit.
 pub const MAX_LIMIT: u32 = 4_096;
@@ -35,13 +38,24 @@ const MOST: f32 = 0.5;
 /// Cuts are useless if this part of the limit, after [`TRIAL_WINDOWS`], is no better.
 const TRIAL_PART: f32 = 0.25;
 const TRIAL_WINDOWS: u32 = 3;
+/// A trial is longer while clients leave, since the service first works off their requests.
+const DRAINING_TRIAL_WINDOWS: u32 = 8;
 /// After this number of windows a trial ignores other gates that refuse nothing.
 const MAX_TRIAL_WINDOWS: u32 = 30;
+
+/// Departures say nothing about a new service for this number of seconds, unless it responds earlier.
+const FIRST_ANSWER_SECONDS: f32 = 1.0;
+/// The number of responses that the recent latency follows.
+const RECENT_ANSWERS: u32 = 4;
+/// The longest time for which the service is assumed to work on an abandoned request.
+const MAX_ABANDONED_WORK: Duration = Duration::from_secs(5);
 
 /// The circumstances of a tick.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     pub(super) in_flight: u32,
+    /// The slots among those whose request has ended already.
+    pub(super) abandoned: u32,
     /// True while some gate refuses requests, or this one has a lasting queue.
     pub(super) is_congested: bool,
     pub(super) is_fleet_refusing: bool,
@@ -57,13 +71,17 @@ struct Trial {
     windows: u32,
 }
 
-/// The limit, always from [`MIN_LIMIT`] to [`MAX_LIMIT`].
+/// The limit, always from 1 to [`MAX_LIMIT`].
 #[derive(Debug)]
 pub(super) struct AdaptiveLimit {
     limit: f32,
     window: Window,
     base: Option<Base>,
     trial: Option<Trial>,
+    departures: Departures,
+    ceiling: Ceiling,
+    /// A moving average of about [`RECENT_ANSWERS`] latencies.
+    recent_latency: Duration,
     /// The number of coming ends that still show the state before the last cut.
     stale: u32,
     /// The bound of quick growth.
@@ -71,7 +89,7 @@ pub(super) struct AdaptiveLimit {
     is_failing: bool,
     /// The errors since the last end that said something about the load.
     errors: u32,
-    /// The latency of the first request that ended. It stands in for the base during the first window.
+    /// The latency of the first response. It stands in for the base during the first window.
     first_latency: Option<f32>,
     /// The seconds of the first window in which requests were in flight.
     warming: f32,
@@ -84,6 +102,9 @@ impl AdaptiveLimit {
             window: Window::default(),
             base: None,
             trial: None,
+            departures: Departures::default(),
+            ceiling: Ceiling::default(),
+            recent_latency: Duration::ZERO,
             stale: 0,
             proven: UNPROVEN_LIMIT,
             is_failing: false,
@@ -102,6 +123,33 @@ impl AdaptiveLimit {
         Duration::try_from_secs_f32(self.base?.mean).ok()
     }
 
+    /// Returns the base latency, or the first latency while that is unknown.
+    fn usual_latency(&self) -> Option<Duration> {
+        self.base_latency()
+            .or_else(|| Duration::try_from_secs_f32(self.first_latency?).ok())
+    }
+
+    /// Returns the time for which the service probably goes on with a request whose client has left.
+    pub(super) fn abandoned_work(&self, ended: &Ended) -> Option<Duration> {
+        let rest = self.recent_latency.saturating_sub(ended.latency);
+        Some(self.usual_latency()?.max(rest).min(MAX_ABANDONED_WORK))
+    }
+
+    /// Returns the time that clients wait beyond the usual latency, if some have left.
+    pub(super) fn spare_time(&self) -> Option<Duration> {
+        Some(
+            self.departures
+                .patience()?
+                .saturating_sub(self.usual_latency()?),
+        )
+    }
+
+    /// Returns true if clients leave when they have to wait for one other request.
+    fn is_hurried(&self) -> bool {
+        self.spare_time()
+            .is_some_and(|spare| Some(spare) < self.usual_latency())
+    }
+
     /// Returns true if the last tick found that most requests fail.
     pub(super) const fn is_failing(&self) -> bool {
         self.is_failing
@@ -112,24 +160,56 @@ impl AdaptiveLimit {
     }
 
     /// Records the end of a request.
-    pub(super) fn record(&mut self, outcome: Outcome, latency: Duration, waited: Duration) {
-        let patience = (waited + latency).as_secs_f32();
-        let latency = latency.as_secs_f32();
-        self.first_latency.get_or_insert(latency);
-        self.errors = match outcome {
-            Outcome::Failed => self.errors.saturating_add(1),
-            _ => 0,
+    pub(super) fn record(&mut self, ended: &Ended, now: Duration) {
+        let latency = ended.latency.as_secs_f32();
+        let is_failure = match ended.outcome {
+            Outcome::Answered => {
+                self.note_answer(ended, now);
+                false
+            }
+            Outcome::Abandoned => {
+                self.is_overdue(ended) && self.departures.note_departure(ended, now)
+            }
+            Outcome::Overloaded => true,
+            Outcome::Failed => false,
         };
+        if is_failure || ended.outcome == Outcome::Answered {
+            self.errors = 0;
+        } else if ended.outcome == Outcome::Failed {
+            self.errors = self.errors.saturating_add(1);
+        }
         if self.stale > 0 {
             self.stale -= 1;
-            return;
+        } else if is_failure {
+            self.window.add_failure();
+        } else if ended.outcome == Outcome::Answered {
+            self.window.add_answer(latency);
         }
-        match outcome {
-            Outcome::Answered => self.window.add_answer(latency),
-            // A client that leaves early says nothing about the service.
-            Outcome::Abandoned if self.base.is_some_and(|base| patience < 2.0 * base.mean) => {}
-            Outcome::Overloaded | Outcome::Abandoned => self.window.add_failure(),
-            Outcome::Failed => {}
+    }
+
+    fn note_answer(&mut self, ended: &Ended, now: Duration) {
+        let latency = ended.latency.as_secs_f32();
+        let first = *self.first_latency.get_or_insert(latency);
+        self.recent_latency =
+            (self.recent_latency * (RECENT_ANSWERS - 1) + ended.latency) / RECENT_ANSWERS;
+        if !self.base.unwrap_or(Base::at(first)).is_usual(latency) {
+            return self.departures.note_slow_answer(ended);
+        }
+        self.departures.note_prompt_answer(ended, now);
+        if self.is_hurried()
+            && let Some(limit) = self.ceiling.take_limit_after_collapse()
+        {
+            // The service has worked off the abandoned requests, whose failures no longer matter.
+            self.set(self.limit.max(limit));
+            self.window.restart(0, now);
+        }
+    }
+
+    /// Returns true if a healthy service would usually have responded before the client left.
+    fn is_overdue(&self, ended: &Ended) -> bool {
+        match self.usual_latency() {
+            Some(usual) => ended.total() > usual,
+            None => self.warming > FIRST_ANSWER_SECONDS,
         }
     }
 
@@ -141,6 +221,8 @@ impl AdaptiveLimit {
         }
         let is_prompt = self.has_prompt_answer();
         if let Some(measured) = self.window.close(demand.in_flight, now) {
+            self.departures
+                .close_window(measured.failures > FAILURE_SLACK, now);
             self.adapt(&measured, demand);
         }
         let has_room = is_prompt && self.trial.is_none() && self.stale == 0;
@@ -163,15 +245,20 @@ impl AdaptiveLimit {
 
     fn adapt(&mut self, measured: &Measurement, demand: Demand) {
         let used = self.limit.min(measured.peak as f32);
+        self.ceiling
+            .adapt(measured, used, demand.is_congested && self.is_hurried());
         if measured.failures > MOST {
             self.trial = None;
             self.is_failing = true;
+            self.ceiling.note_collapse();
             return self.cut(used * (1.0 - measured.failures).max(TRIAL_PART), demand);
         }
         let is_reached = measured.peak >= self.value();
         let holds_back = is_reached || demand.is_congested;
         let base = self.base.get_or_insert_with(|| Base::estimate(measured));
         base.follow(measured, !holds_back && !measured.is_filling);
+        self.ceiling
+            .note_busy_workers(used.min(measured.throughput * base.mean));
         self.proven = UNPROVEN_LIMIT.max(measured.throughput * (PROOF_SECONDS + 2.0 * base.mean));
         let gradient = base.gradient(measured, demand.is_congested);
         let gradient = gradient.clamp(GRADIENTS.0, GRADIENTS.1);
@@ -179,7 +266,8 @@ impl AdaptiveLimit {
             self.trial = None;
             if is_reached && self.limit < self.proven {
                 // The constant part makes the limits of several gates converge.
-                self.set(self.limit * gradient + 0.5);
+                let grown = self.limit * gradient + 0.5;
+                self.set(self.ceiling.bound(self.limit, grown));
             }
         } else if !is_reached {
             // The limit may date from a peak long ago.
@@ -205,7 +293,7 @@ impl AdaptiveLimit {
 
     fn cut(&mut self, limit: f32, demand: Demand) {
         self.set(limit);
-        self.stale = demand.in_flight;
+        self.stale = demand.in_flight - demand.abandoned;
     }
 
     /// Returns the former limit if far fewer requests fare no better. Then the service is slow, but not
@@ -229,11 +317,18 @@ impl AdaptiveLimit {
         // The load of another gate would hide the effect of the cuts.
         let is_alone = demand.fleet_in_flight as f32 <= small
             || (!demand.is_fleet_refusing && trial.windows > MAX_TRIAL_WINDOWS);
-        (trial.windows > TRIAL_WINDOWS && self.limit <= small && is_alone).then_some(trial.limit)
+        let is_draining = self.departures.patience().is_some() && measured.failures > FAILURE_SLACK;
+        let windows = if is_draining {
+            DRAINING_TRIAL_WINDOWS
+        } else {
+            TRIAL_WINDOWS
+        };
+        (trial.windows > windows && self.limit <= small && is_alone).then_some(trial.limit)
     }
 
     fn set(&mut self, limit: f32) {
-        self.limit = limit.clamp(MIN_LIMIT as f32, MAX_LIMIT as f32);
+        let least = if self.is_hurried() { 1 } else { MIN_LIMIT };
+        self.limit = limit.clamp(least as f32, MAX_LIMIT as f32);
     }
 }
 
@@ -246,12 +341,19 @@ mod tests {
         for tick in 10 * second..10 * second + 100 {
             let demand = Demand {
                 in_flight: limit.value(),
+                abandoned: 0,
                 is_congested: true,
                 is_fleet_refusing: false,
                 fleet_in_flight: 0,
             };
             limit.note_in_flight(demand.in_flight);
-            (0..demand.in_flight).for_each(|_| limit.record(outcome, TICK, Duration::ZERO));
+            let ended = Ended {
+                outcome,
+                customer: 0,
+                waited: Duration::ZERO,
+                latency: TICK,
+            };
+            (0..demand.in_flight).for_each(|_| limit.record(&ended, TICK * tick));
             limit.tick(demand, TICK * (tick + 1));
         }
         limit.value()

@@ -9,11 +9,16 @@
 //! | overload | `overload.rs` | Maurer, "Fail at Scale" (ACM Queue, 2015) |
 //! | levels | `level.rs` | Zhou et al., "Overload Control for Scaling WeChat Microservices" (SoCC 2018) |
 //! | fairness | `usage.rs`, `queue.rs` | Zhang, "VirtualClock" (SIGCOMM 1990) |
+//!
+//! `departures.rs` and `ceiling.rs` deal with clients that leave, and `pauses.rs` with blocked workers.
 
 mod base;
+mod ceiling;
+mod departures;
 mod level;
 mod limit;
 mod overload;
+mod pauses;
 mod queue;
 mod request;
 mod state;
@@ -23,5 +28,5 @@ mod window;
 pub use level::Level;
 pub use limit::{MAX_LIMIT, MIN_LIMIT};
 pub use queue::{MAX_QUEUED, Ticket};
-pub use request::{Outcome, Reason, Request};
+pub use request::{Ended, Outcome, Reason, Request};
 pub use state::{Arrival, Fleet, Status, Throttle};

@@ -9,6 +9,8 @@ use core::time::Duration;
 const RISES: u32 = 4;
 /// An overload ends after this time without a refusal.
 const RECOVERY: Duration = Duration::from_secs(1);
+/// A slow service needs this number of its latencies instead, since its requests are rare.
+const RECOVERY_LATENCIES: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Overload {
@@ -29,8 +31,14 @@ impl Overload {
         self.refused = Some(now);
     }
 
-    /// Takes the number of requests that wait or are in flight. Call it once a tick.
-    pub(super) fn tick(&mut self, backlog: usize, is_wait_long: bool, now: Duration) {
+    /// Takes the number of requests that wait or are in flight, and the base latency. Call it once a tick.
+    pub(super) fn tick(
+        &mut self,
+        backlog: usize,
+        is_wait_long: bool,
+        latency: Duration,
+        now: Duration,
+    ) {
         if backlog <= self.peak / 2 {
             (self.peak, self.rises) = (backlog, 0);
         } else if backlog > self.peak + self.peak / 16 {
@@ -39,7 +47,8 @@ impl Overload {
                 self.note_refusal(now);
             }
         }
-        self.refused
-            .take_if(|refused| now.saturating_sub(*refused) >= RECOVERY);
+        self.refused.take_if(|refused| {
+            now.saturating_sub(*refused) >= RECOVERY.max(RECOVERY_LATENCIES * latency)
+        });
     }
 }

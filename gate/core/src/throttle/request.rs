@@ -16,6 +16,26 @@ pub struct Request {
     pub time_left: Duration,
 }
 
+/// A request that had a slot.
+#[derive(Clone, Copy, Debug)]
+pub struct Ended {
+    /// The way in which it ended.
+    pub outcome: Outcome,
+    /// Its [`Request::customer`].
+    pub customer: u64,
+    /// The time for which it waited for the slot.
+    pub waited: Duration,
+    /// The time for which it held the slot.
+    pub latency: Duration,
+}
+
+impl Ended {
+    /// Returns the time for which the client has waited.
+    pub(super) fn total(&self) -> Duration {
+        self.waited + self.latency
+    }
+}
+
 /// The end of a request that passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {

@@ -1,13 +1,15 @@
 //! The decisions of a throttle.
 
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use super::{
     level::Level,
     limit::{AdaptiveLimit, Demand},
     overload::Overload,
+    pauses::Pauses,
     queue::{Entry, MAX_QUEUED, Queue, Ticket},
-    request::{Outcome, Reason, Request},
+    request::{Ended, Outcome, Reason, Request},
     usage::Usage,
 };
 
@@ -18,6 +20,10 @@ const MAX_LONG_WAITS: u32 = 6;
 /// The longest wait in an overload, so that the service gets requests whose clients still wait. Slow
 /// services get their latency.
 const SHORT_WAIT: Duration = Duration::from_millis(200);
+/// In an overload the queue takes one of this number of parts of the time that clients can spare.
+const SPARE_TIME_PARTS: u32 = 3;
+/// A service may need this multiple of its longest recent pause to catch up.
+const CATCH_UP_PAUSES: u32 = 4;
 /// The latency that is assumed until the service has answered.
 const UNKNOWN_LATENCY: Duration = Duration::from_millis(250);
 /// The length of the queue in an overload, in addition to half the limit. It keeps the service busy,
@@ -96,6 +102,9 @@ struct Served {
 pub struct Throttle<W> {
     limit: AdaptiveLimit,
     in_flight: u32,
+    /// The times at which the slots of abandoned requests become free. They count in `in_flight`.
+    abandoned: VecDeque<Duration>,
+    pauses: Pauses,
     queue: Queue<W>,
     usage: Usage,
     overload: Overload,
@@ -112,6 +121,8 @@ impl<W> Default for Throttle<W> {
         Self {
             limit: AdaptiveLimit::new(),
             in_flight: 0,
+            abandoned: VecDeque::new(),
+            pauses: Pauses::default(),
             queue: Queue::new(),
             usage: Usage::new(),
             overload: Overload::default(),
@@ -176,6 +187,9 @@ impl<W> Throttle<W> {
 
     /// Returns a waiting request that has got a slot, or is refused.
     pub fn next_decision(&mut self, now: Duration) -> Option<(W, Result<(), Reason>)> {
+        while self.abandoned.pop_front_if(|free| *free <= now).is_some() {
+            self.in_flight -= 1;
+        }
         let (entry, reason) = if self.overload.is_on()
             && let Some(late) = self
                 .queue
@@ -200,6 +214,10 @@ impl<W> Throttle<W> {
     pub fn cancel(&mut self, ticket: Ticket) -> Option<W> {
         let entry = self.queue.remove(ticket)?;
         self.usage.refund(entry.customer);
+        // Clients that leave before they can be refused must not end an overload.
+        if self.overload.is_on() {
+            self.overload.note_refusal(self.ticked);
+        }
         Some(entry.waiter)
     }
 
@@ -214,10 +232,18 @@ impl<W> Throttle<W> {
         Some(waiter)
     }
 
-    /// Frees a slot that was held for `latency`, by a request that had `waited` for it.
-    pub fn finish(&mut self, outcome: Outcome, latency: Duration, waited: Duration) {
-        self.limit.record(outcome, latency, waited);
-        self.in_flight -= 1;
+    /// Frees a slot. Most services go on working for a client that has left, so such a slot
+    /// stays taken for as long as a response takes.
+    pub fn finish(&mut self, ended: &Ended, now: Duration) {
+        self.limit.record(ended, now);
+        self.pauses.note_end();
+        if ended.outcome == Outcome::Abandoned
+            && let Some(work) = self.limit.abandoned_work(ended)
+        {
+            self.abandoned.push_back(now + work);
+        } else {
+            self.in_flight -= 1;
+        }
     }
 
     /// Adapts to the last tick. Call it every [`TICK`](crate::TICK).
@@ -230,17 +256,23 @@ impl<W> Throttle<W> {
         }
         let backlog = self.in_flight as usize + self.queue.len();
         let is_wait_long = self.queue.longest_wait(now) > self.long_wait();
-        self.overload.tick(backlog, is_wait_long, now);
+        let latency = self.limit.base_latency().unwrap_or_default();
+        self.overload.tick(backlog, is_wait_long, latency, now);
         let is_queue_lasting = now.saturating_sub(self.emptied) > MAX_LONG_WAITS * self.long_wait();
         let is_fleet_refusing = fleet.level != Level::OPEN;
+        if self.overload.is_on() || is_fleet_refusing {
+            self.pauses.note_overload();
+        }
+        self.pauses.tick(self.in_flight);
         let demand = Demand {
             in_flight: self.in_flight,
+            abandoned: self.abandoned.len() as u32,
             is_congested: self.overload.is_on() || is_fleet_refusing || is_queue_lasting,
             is_fleet_refusing,
             fleet_in_flight: fleet.in_flight,
         };
         self.limit.tick(demand, now);
-        if self.limit.is_failing() && self.queue.len() > 0 {
+        if self.limit.is_failing() && backlog > self.limit.value() as usize {
             self.overload.note_refusal(now);
         }
         self.served.rotate_right(1);
@@ -269,11 +301,16 @@ impl<W> Throttle<W> {
     }
 
     fn long_wait(&self) -> Duration {
-        LONG_WAIT.max(2 * self.limit.base_latency().unwrap_or(UNKNOWN_LATENCY))
+        let latency = self.limit.base_latency().unwrap_or(UNKNOWN_LATENCY);
+        let pause = self.pauses.longest().saturating_sub(latency);
+        LONG_WAIT.max(2 * latency).max(CATCH_UP_PAUSES * pause)
     }
 
     fn short_wait(&self) -> Duration {
-        SHORT_WAIT.max(self.limit.base_latency().unwrap_or_default())
+        let wait = SHORT_WAIT.max(self.limit.base_latency().unwrap_or_default());
+        self.limit
+            .spare_time()
+            .map_or(wait, |spare| wait.min(spare / SPARE_TIME_PARTS))
     }
 
     fn max_queued(&self) -> usize {

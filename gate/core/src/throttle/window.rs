@@ -89,12 +89,17 @@ impl Window {
             peak: self.peak,
             is_filling: in_flight > self.in_flight_at_start,
         };
+        self.restart(in_flight, now);
+        Some(measurement)
+    }
+
+    /// Drops all samples.
+    pub(super) fn restart(&mut self, in_flight: u32, now: Duration) {
         *self = Self {
             begun: now,
             in_flight_at_start: in_flight,
             peak: in_flight,
             ..Self::default()
         };
-        Some(measurement)
     }
 }

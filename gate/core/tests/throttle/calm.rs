@@ -74,3 +74,32 @@ fn a_large_service_gets_all_its_traffic_from_the_start() {
         check(&name, scenario.run(2).count(End::Refused), ..=0.0);
     }
 }
+
+#[test]
+fn slow_routes_and_streams_that_block_all_workers_for_a_moment_are_no_overload() {
+    const FAST: f64 = 0.005;
+    // The slow route and the streams each have `part` of the requests.
+    for (workers, part, slow, stream) in [
+        (2, 0.05, 0.5, 1.0),
+        (4, 0.1, 0.3, 1.0),
+        (4, 0.03, 1.0, 3.0),
+        (4, 0.01, 0.5, 2.0),
+        (8, 0.03, 2.0, 5.0),
+        (8, 0.01, 1.0, 2.0),
+    ] {
+        let capacity = workers as f64 / (FAST + part * (slow + stream));
+        let load = Load::rate(capacity / 2.0, 0.0..60.0).customers(20);
+        let reply = move |_, random: &mut Random| match random.uniform() / part {
+            ..1.0 => Reply::Work(slow),
+            ..2.0 => Reply::Stream(stream),
+            _ => Reply::Work(FAST),
+        };
+        let scenario = Scenario::new([load]).workers(workers).reply(reply);
+        let name = format!("refused, {workers} workers, streams of {stream} s");
+        check(
+            &name,
+            scenario.patient().run(20).count(End::Refused),
+            ..=0.0,
+        );
+    }
+}

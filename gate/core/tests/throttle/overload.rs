@@ -171,3 +171,26 @@ fn services_of_other_sizes_keep_their_goodput() {
         check(&name, records.goodput(12.0..20.0) / capacity, 0.9..);
     }
 }
+
+#[test]
+fn the_pauses_of_a_service_with_streams_do_not_hide_an_overload() {
+    let capacity = 4.0 / (0.05 * 2.0 + 0.95 * 0.005);
+    let loads = [
+        Load::rate(0.5 * capacity, 0.0..20.0),
+        Load::rate(3.0 * capacity, 20.0..80.0),
+    ];
+    let scenario = Scenario::new(loads).workers(4).reply(|_, random| {
+        if random.uniform() < 0.05 {
+            Reply::Stream(2.0)
+        } else {
+            Reply::Work(0.005)
+        }
+    });
+    let records = scenario.patient().run(4).during(40.0..80.0);
+    check(
+        "streams, goodput",
+        records.goodput(40.0..80.0) / capacity,
+        0.8..,
+    );
+    check("streams, p99", records.p99(), ..4.0);
+}

@@ -28,6 +28,8 @@ impl Random {
 pub(crate) enum Reply {
     /// A worker needs this time.
     Work(f64),
+    /// A worker sends the head at once, and needs this time for the body.
+    Stream(f64),
     /// An answer after a millisecond, without a worker.
     Cached,
     Error,
@@ -54,6 +56,10 @@ pub(crate) struct Load {
     pub(crate) retries: u32,
     /// The only gate that it uses.
     pub(crate) gate: Option<usize>,
+    /// The timeout of its clients, if it is shorter than the scenario's.
+    pub(crate) timeout: Option<f64>,
+    /// The work for each request, if it has a route of its own.
+    pub(crate) work: Option<f64>,
 }
 
 impl Load {
@@ -65,16 +71,28 @@ impl Load {
             customers: 1,
             retries: 0,
             gate: None,
+            timeout: None,
+            work: None,
         }
+    }
+
+    /// Returns a steady load, in requests a second.
+    pub(crate) fn rate(rate: f64, during: Range<f64>) -> Self {
+        Self::new(Pace::Rate(rate, rate), during)
     }
 
     /// Returns a steady load, as a multiple of [`CAPACITY`].
     pub(crate) fn times(factor: f64, during: Range<f64>) -> Self {
-        Self::new(Pace::Rate(factor * CAPACITY, factor * CAPACITY), during)
+        Self::rate(factor * CAPACITY, during)
     }
 
     pub(crate) fn priority(self, priority: Priority) -> Self {
         Self { priority, ..self }
+    }
+
+    pub(crate) fn leaving_after(mut self, timeout: f64) -> Self {
+        self.timeout = Some(timeout);
+        self
     }
 
     pub(crate) fn customers(self, customers: usize) -> Self {

@@ -8,7 +8,9 @@ use std::{
 use weir_bucket::mix;
 use weir_gate_core::{
     TICK,
-    throttle::{Arrival, Fleet, Level, MAX_QUEUED, Outcome, Request, Status, Throttle, Ticket},
+    throttle::{
+        Arrival, Ended, Fleet, Level, MAX_QUEUED, Outcome, Request, Status, Throttle, Ticket,
+    },
 };
 
 use super::{
@@ -39,8 +41,15 @@ enum Stage {
 struct Call {
     record: Record,
     gate: usize,
+    customer: u64,
     attempt: u32,
     stage: Stage,
+}
+
+struct Job {
+    call: usize,
+    time: f64,
+    is_stream: bool,
 }
 
 struct Simulation<'a> {
@@ -55,7 +64,7 @@ struct Simulation<'a> {
     levels: Vec<Option<(Level, u32)>>,
     calls: Vec<Call>,
     in_flight: u32,
-    backlog: VecDeque<(usize, f64)>,
+    backlog: VecDeque<Job>,
     busy_workers: usize,
 }
 
@@ -206,6 +215,7 @@ impl<'a> Simulation<'a> {
                 end: None,
             },
             gate,
+            customer: request.customer,
             attempt,
             stage: Stage::Ended,
         });
@@ -219,7 +229,8 @@ impl<'a> Simulation<'a> {
             }
         }
         if self.calls[call].record.end.is_none() {
-            self.after(self.scenario.client_timeout, Event::ClientTimeout(call));
+            let timeout = source.timeout.unwrap_or(self.scenario.client_timeout);
+            self.after(timeout, Event::ClientTimeout(call));
         }
         gate
     }
@@ -227,9 +238,18 @@ impl<'a> Simulation<'a> {
     fn pass(&mut self, call: usize) {
         self.calls[call].stage = Stage::Passed(self.now);
         self.in_flight += 1;
-        let outcome = match (self.scenario.reply)(self.now, &mut self.random) {
-            Reply::Work(time) => {
-                self.backlog.push_back((call, time));
+        let reply = match self.scenario.loads[self.calls[call].record.load].work {
+            Some(time) => Reply::Work(time),
+            None => (self.scenario.reply)(self.now, &mut self.random),
+        };
+        let outcome = match reply {
+            Reply::Work(time) | Reply::Stream(time) => {
+                let is_stream = matches!(reply, Reply::Stream(_));
+                self.backlog.push_back(Job {
+                    call,
+                    time,
+                    is_stream,
+                });
                 return self.work();
             }
             Reply::Cached => Outcome::Answered,
@@ -242,10 +262,13 @@ impl<'a> Simulation<'a> {
 
     fn work(&mut self) {
         if self.busy_workers < self.scenario.workers
-            && let Some((call, time)) = self.backlog.pop_front()
+            && let Some(job) = self.backlog.pop_front()
         {
             self.busy_workers += 1;
-            self.after(time, Event::Worked(call));
+            self.after(job.time, Event::Worked(job.call));
+            if job.is_stream {
+                self.after(0.001, Event::Answer(job.call, Outcome::Answered));
+            }
         }
     }
 
@@ -260,7 +283,13 @@ impl<'a> Simulation<'a> {
                 if let Some(throttle) = self.gates.get_mut(gate) {
                     let [latency, waited] = [self.now - time, time - self.calls[call].record.sent]
                         .map(Duration::from_secs_f64);
-                    throttle.finish(outcome, latency, waited);
+                    let ended = Ended {
+                        outcome,
+                        customer: self.calls[call].customer,
+                        waited,
+                        latency,
+                    };
+                    throttle.finish(&ended, Duration::from_secs_f64(self.now));
                 }
             }
         }

@@ -1,0 +1,62 @@
+//! The memory of a limit whose clients leave soon after the usual latency.
+//!
+//! With such clients a limit that is slightly too high loses most responses, and the service then needs
+//! seconds for the abandoned requests. So the limit returns quickly to a value that has worked, and
+//! slowly to one that has not.
+
+use super::{base::FAILURE_SLACK, window::Measurement};
+
+/// The ceiling, as a part of the limit that was too high.
+const PART: f32 = 0.75;
+/// The factor for one window above the ceiling.
+const CAUTIOUS_GRADIENT: f32 = 1.02;
+/// The part of the proven workers that is remembered after one window.
+const KEPT: f32 = 0.9;
+
+#[derive(Debug, Default)]
+pub(super) struct Ceiling {
+    /// The limit above which growth is slow.
+    limit: Option<f32>,
+    /// True if the last window had many failures. Those of the next one say nothing about its limit.
+    had_failures: bool,
+    /// The most requests that the service has recently worked on at once.
+    workers: f32,
+    has_collapsed: bool,
+}
+
+impl Ceiling {
+    /// Follows a window in which `used` slots were taken.
+    pub(super) fn adapt(&mut self, measured: &Measurement, used: f32, is_needed: bool) {
+        let has_failures = measured.failures > FAILURE_SLACK;
+        if !is_needed {
+            self.limit = None;
+        } else if has_failures && !self.had_failures {
+            self.limit = Some(PART * used);
+        }
+        self.had_failures = has_failures;
+    }
+
+    /// Records a window in which most requests have failed.
+    pub(super) fn note_collapse(&mut self) {
+        self.workers *= KEPT;
+        self.has_collapsed = true;
+    }
+
+    /// Records any other window.
+    pub(super) fn note_busy_workers(&mut self, workers: f32) {
+        self.workers = workers.max(KEPT * self.workers);
+        self.has_collapsed = false;
+    }
+
+    /// Returns a limit that has worked, once after each collapse.
+    pub(super) fn take_limit_after_collapse(&mut self) -> Option<f32> {
+        core::mem::take(&mut self.has_collapsed).then_some(self.workers)
+    }
+
+    /// Returns the value that a `limit` may have in place of `grown`.
+    pub(super) fn bound(&self, limit: f32, grown: f32) -> f32 {
+        self.limit.map_or(grown, |ceiling| {
+            grown.min(ceiling.max(limit * CAUTIOUS_GRADIENT))
+        })
+    }
+}

@@ -1,0 +1,104 @@
+//! Clients that leave before their response. The service still does their work.
+
+use super::{
+    records::{End, check},
+    scenario::{CAPACITY, Load, Random, Reply, Scenario},
+};
+
+/// Returns a service whose times deviate from `work` by up to the part `spread`.
+fn around(work: f64, spread: f64) -> impl Fn(f64, &mut Random) -> Reply {
+    move |_, random| Reply::Work(work * (1.0 + spread * (2.0 * random.uniform() - 1.0)))
+}
+
+#[test]
+fn goodput_stays_if_clients_leave_soon_after_the_usual_latency() {
+    for (workers, work) in [
+        (1, 0.2),
+        (2, 0.3),
+        (3, 0.6),
+        (4, 0.2),
+        (8, 0.05),
+        (8, 1.0),
+        (50, 0.4),
+    ] {
+        for (start, customers, spread) in [
+            (8.0, 200, 0.01),
+            (8.0, 1, 0.01),
+            (0.0, 200, 0.01),
+            (8.0, 200, 0.25),
+            (8.0, 1, 0.25),
+        ] {
+            let capacity = workers as f64 / work;
+            let loads = [
+                Load::rate(0.4 * capacity, 0.0..start),
+                Load::rate(3.0 * capacity, start..50.0),
+            ];
+            let loads = loads.map(|load| load.customers(customers).leaving_after(1.5 * work));
+            let scenario = Scenario::new(loads).workers(workers);
+            let records = scenario.reply(around(work, spread)).run(3);
+            let name = format!(
+                "{workers} workers, {work} s ± {spread}, {customers} customers from {start} s"
+            );
+            check(&name, records.goodput(start + 18.0..50.0) / capacity, 0.7..);
+        }
+    }
+}
+
+#[test]
+fn an_impatient_client_does_not_close_a_healthy_service() {
+    // The others need 300 ms. The impatient client uses their route, or a slower one.
+    for (timeout, work) in [(0.02, 0.3), (0.25, 0.3), (0.45, 5.0), (1.0, 5.0)] {
+        for (start, rate) in [(0.0, 20.0), (5.0, 20.0), (5.0, 1.0)] {
+            let impatient = Load {
+                work: Some(work),
+                ..Load::rate(100.0, start..30.0).leaving_after(timeout)
+            };
+            let others = Load::rate(rate, 0.0..30.0).customers(20);
+            let scenario = Scenario::new([others, impatient]).workers(usize::MAX);
+            let records = scenario.reply(around(0.3, 0.1)).patient().run(4);
+            let name = format!("{rate} requests/s beside a timeout of {timeout} s from {start} s");
+            check(&name, records.of_load(0).success(), 0.99..);
+        }
+    }
+}
+
+#[test]
+fn a_client_gains_no_share_by_leaving_at_once() {
+    let loads = [
+        Load::rate(10.0, 0.0..60.0).customers(20),
+        Load::rate(120.0, 5.0..60.0).leaving_after(0.02),
+    ];
+    let scenario = Scenario::new(loads).reply(around(0.2, 0.1));
+    let others = scenario.run(4).of_load(0).during(30.0..60.0);
+    check("success of the others", others.success(), 0.9..);
+}
+
+#[test]
+fn responses_from_a_cache_do_not_hide_that_many_clients_leave() {
+    let loads = [Load::times(0.5, 0.0..5.0), Load::times(4.0, 5.0..30.0)];
+    let scenario = Scenario::new(loads.map(|load| load.customers(50))).reply(|_, random| {
+        if random.uniform() < 0.5 {
+            Reply::Cached
+        } else {
+            Reply::Work(2.0 * random.work())
+        }
+    });
+    let records = scenario.run(2).during(15.0..30.0);
+    check("goodput", records.goodput(15.0..30.0) / CAPACITY, 0.9..);
+    let late = records.count(End::TimedOut) / records.count(End::Answered);
+    check("timeouts for each response", late, ..0.05);
+}
+
+#[test]
+fn patient_clients_pass_after_an_overload_of_impatient_ones() {
+    for (workers, work) in [(1, 0.2), (3, 0.6), (50, 0.4)] {
+        let capacity = workers as f64 / work;
+        let loads = [
+            Load::rate(3.0 * capacity, 0.0..20.0).leaving_after(1.5 * work),
+            Load::rate(0.5 * capacity, 20.0..60.0),
+        ];
+        let scenario = Scenario::new(loads.map(|load| load.customers(50))).workers(workers);
+        let records = scenario.reply(around(work, 0.1)).patient().run(6);
+        check("afterwards", records.during(30.0..60.0).success(), 1.0..);
+    }
+}
