@@ -21,7 +21,7 @@ use crate::{
 /// Options of the checks.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Skip steps that need whole fleets: scenarios, containers, demonstration, benchmark
+    /// Skip steps that need whole fleets: scenarios, applications, containers, demonstration, benchmark
     #[arg(long)]
     quick: bool,
 }
@@ -70,7 +70,7 @@ const QUICK: [Step; 10] = [
     }),
 ];
 
-const FLEETS: [Step; 7] = [
+const FLEETS: [Step; 8] = [
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
@@ -83,6 +83,9 @@ const FLEETS: [Step; 7] = [
     }),
     ("fail2ban and CrowdSec", || {
         lab("weir-chaos", &["bans", "test"])
+    }),
+    ("applications behind the gateway, short", || {
+        lab("weir-applications", &["test", "--short"])
     }),
     ("containers with Compose", compose),
     ("demonstration, short", || {
@@ -106,7 +109,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let further = if options.quick {
         Vec::new()
     } else {
-        [Need::COMPOSE_TEST, &[Need::BanSources]].concat()
+        [Need::COMPOSE_TEST, &[Need::BanSources, Need::Applications]].concat()
     };
     setup::run(&[&[Need::Kernel], Need::CHECKS, &further].concat())?;
     let fleets: &[Step] = if options.quick { &[] } else { &FLEETS };

@@ -50,6 +50,11 @@ enum Chore {
     OldKernel(old_kernel::Options),
     #[command(flatten)]
     Lab(weir_chaos_arguments::Command),
+    /// Test the gateway with real servers and clients
+    ///
+    /// Example: cargo xtask applications test --short
+    #[command(subcommand, version, propagate_version = true)]
+    Applications(weir_chaos_arguments::applications::Applications),
     /// Simulate whole fleets with every fault on one virtual clock
     ///
     /// Example: cargo xtask sim --faults all --nodes 50 --seeds 100 --ticks 600
@@ -173,7 +178,12 @@ fn main() -> ExitCode {
 fn run(chore: Chore) -> Result<bool> {
     match chore {
         Chore::Setup => {
-            let further = [Need::Containers, Need::Compose, Need::BanSources];
+            let further = [
+                Need::Containers,
+                Need::Compose,
+                Need::BanSources,
+                Need::Applications,
+            ];
             setup::run(&[Need::CHECKS, &further].concat()).map(|()| true)
         }
         Chore::Ebpf => ebpf::run().map(|()| true),
@@ -182,6 +192,7 @@ fn run(chore: Chore) -> Result<bool> {
             command.check()?;
             programs::become_lab("weir-chaos", env::args_os().skip(1).collect())
         }
+        Chore::Applications(_) => programs::become_applications(env::args_os().skip(2)),
         Chore::Package(options) => package::run(&options).map(|_| true),
         Chore::Release(options) => release::run(&options).map(|()| true),
         Chore::Manifests => chart::write_manifests().map(|()| true),
@@ -248,6 +259,8 @@ mod tests {
             ("chaos --scenario leader-kiled", ErrorKind::InvalidValue),
             ("bench floods --rows botz", ErrorKind::InvalidValue),
             ("bench floods --seconds 0", ErrorKind::ValueValidation),
+            ("applications test --help", ErrorKind::DisplayHelp),
+            ("applications test djngo", ErrorKind::InvalidValue),
             ("bench gatway", ErrorKind::InvalidSubcommand),
         ] {
             assert_eq!(parse(line).unwrap_err().kind(), kind, "{line}");

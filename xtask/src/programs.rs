@@ -133,6 +133,20 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
     .concat()
 }
 
+/// Installs real applications, builds the gate, and replaces this process with their test. Returns only on
+/// failure.
+pub(crate) fn become_applications(arguments: impl Iterator<Item = OsString>) -> Result<bool> {
+    const TEST: &str = "weir-applications";
+    setup::run(&[
+        Need::Kernel,
+        Need::Debian,
+        Need::Namespaces,
+        Need::Applications,
+    ])?;
+    build(&[TEST, "weir", "weir-gate"])?;
+    replace(Command::new(shell::beside("debug")?.join(TEST)).args(arguments))
+}
+
 /// Builds a program that needs only a Rust toolchain, and replaces this process with it. With `release` it is
 /// optimised, without debug assertions. Returns only on failure.
 pub(crate) fn become_pure(package: &str, arguments: &[OsString], release: bool) -> Result<bool> {

@@ -1,8 +1,9 @@
-//! The command line of `weir-chaos`.
+//! The command lines of `weir-chaos` and `weir-applications`.
 //!
-//! Building it takes minutes on a new machine. `cargo xtask` parses the same arguments first, so that
+//! Building them takes minutes on a new machine. `cargo xtask` parses the same arguments first, so that
 //! help and errors come at once.
 
+pub mod applications;
 pub mod chaos;
 pub mod demo;
 pub mod deployment;

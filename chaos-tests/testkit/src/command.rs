@@ -9,11 +9,15 @@ use std::{
 
 use serde_json::Value;
 
-/// Returns the path of a program of the workspace, which was built with the running test.
+/// Returns the path of a program of the workspace, which was built with the running test or chore.
 #[must_use]
 pub fn program(name: &str) -> PathBuf {
     let test = env::current_exe().expect("the path of this test");
-    let built = test.ancestors().nth(2).expect("a test lies in `deps`");
+    let built = test
+        .ancestors()
+        .skip(1)
+        .find(|folder| !folder.ends_with("deps"))
+        .expect("a test lies in a folder");
     let path = built.join(name);
     assert!(path.exists(), "run `cargo build --bin {name}` first");
     path

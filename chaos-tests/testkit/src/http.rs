@@ -1,4 +1,4 @@
-//! A blocking HTTP client that only sends `GET`.
+//! A blocking HTTP client for requests without a body.
 
 use std::{
     fmt,
@@ -82,8 +82,13 @@ impl Connection {
 
 /// Sends one request with HTTP/1.0 on a connection of its own. Each line of `headers` ends with `\r\n`.
 pub fn get(server: SocketAddr, path: &str, headers: &str) -> io::Result<Response> {
+    send(server, "GET", path, headers)
+}
+
+/// Sends a request as [`get`] does, with any method.
+pub fn send(server: SocketAddr, method: &str, path: &str, headers: &str) -> io::Result<Response> {
     let mut connection = Connection::open(server, DEADLINE)?;
-    let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n");
+    let request = format!("{method} {path} HTTP/1.0\r\n{headers}\r\n");
     let mut response = connection.exchange_heads(&request)?;
     connection.0.read_to_string(&mut response.body)?;
     Ok(response)

@@ -23,6 +23,9 @@ const SERVICE_HELPERS: [&str; 4] = [
 /// The search path that apt gives to the scripts of packages by default.
 const SCRIPT_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// Packages that would remove an installation from the program's makers. Any version in `PATH` will do.
+const ALSO_FROM_MAKERS: [&str; 3] = ["docker.io", "nodejs", "npm"];
+
 /// Updates the list of packages.
 pub(crate) fn update() -> Result<()> {
     shell::run(&mut apt("update"))
@@ -37,8 +40,9 @@ pub(super) fn missing(wanted: &[Package]) -> Result<Vec<Package>> {
     // `dpkg-query` fails if it does not know a package, but still prints the others.
     let output = query.output().context("cannot run dpkg-query")?;
     let mut missing = not_installed(wanted, &String::from_utf8_lossy(&output.stdout));
-    // Debian's package would remove Docker's own.
-    missing.retain(|package| package.name != "docker.io" || shell::find(package.content).is_none());
+    missing.retain(|package| {
+        !ALSO_FROM_MAKERS.contains(&package.name) || shell::find(package.content).is_none()
+    });
     Ok(missing)
 }
 

@@ -1,5 +1,6 @@
 //! Installs the missing tools of a chore. This is fast if none is missing.
 
+mod applications;
 mod apt;
 mod conda;
 mod machine;
@@ -39,6 +40,9 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
             Need::Proxies => tools::proxies().context("cannot install nginx, Caddy and Traefik")?,
             Need::BanSources => {
                 tools::ban_sources().context("cannot unpack fail2ban and CrowdSec")?
+            }
+            Need::Applications => {
+                applications::install().context("cannot install the applications")?
             }
             Need::RivalProxies => drop(unpacked("haproxy", "usr/sbin/haproxy")?),
             Need::RivalLimiter => tools::throttlecrab().context("cannot install throttlecrab")?,

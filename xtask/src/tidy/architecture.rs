@@ -40,6 +40,7 @@ weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim
 weir-testkit:
+weir-applications: weir-chaos-arguments weir-reference weir-testkit
 xtask: weir-chaos-arguments
 weir-xdp: weir-abi weir-bucket weir-limiter
 weir-other-bucket:

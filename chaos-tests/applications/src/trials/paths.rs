@@ -1,0 +1,231 @@
+//! No spelling of a path passes a guard.
+//!
+//! Each server has the guarded areas `/admin` and `/api/private`, with the open area `/admin/public`. Its
+//! own router decides where a request belongs, and the header `x-area` of the response says so.
+
+use std::{fs, process::Command};
+
+use weir_chaos_arguments::applications::Test;
+use weir_reference::rng::Rng;
+use weir_testkit::{Ran, http, program};
+
+use super::{
+    servers::{DJANGO, EXPRESS, TRUST_LOOPBACK},
+    spellings::{self, pick},
+};
+use crate::host::{GATE, REQUESTS, address, gate, serve};
+
+/// The names, commands and ports of the servers. `nginx.conf` has them too.
+const SERVERS: [(&str, &str, u16); 3] = [
+    ("express", EXPRESS, 9000),
+    ("django", DJANGO, 9001),
+    (
+        "nginx",
+        "tools/nginx/usr/sbin/nginx -p . -e stderr -c nginx.conf",
+        9002,
+    ),
+];
+/// The ways to a server, with their ports.
+const WAYS: [(&str, u16); 3] = [
+    ("the proxy", GATE),
+    ("auth_request", 7000),
+    ("auth_request with a normalised path", 7001),
+];
+const PATHS: [&str; 5] = [
+    "/admin",
+    "/admin/users",
+    "/admin/public/x",
+    "/api/private",
+    "/api/private/x",
+];
+const METHODS: [&str; 7] = ["GET", "GET", "GET", "HEAD", "POST", "DELETE", "OPTIONS"];
+/// The numbers of random spellings for each site and version.
+const SHORT_SPELLINGS: usize = 50;
+const LONG_SPELLINGS: usize = 2_000;
+/// Maximum number of requests in the message of a failure. The file `passed.log` has all.
+const MAX_SHOWN: usize = 20;
+
+/// One way to write the routes of a server.
+struct Layout {
+    name: &'static str,
+    /// The prefix that all routes have and strip.
+    prefix: &'static str,
+    /// A further key of the guarded routes.
+    guarded: &'static str,
+}
+
+#[rustfmt::skip]
+const LAYOUTS: [Layout; 4] = [
+    Layout { name: "plain", prefix: "", guarded: "" },
+    Layout { name: "methods", prefix: "", guarded: "methods = ['GET']" },
+    Layout { name: "stripped", prefix: "/app", guarded: "" },
+    Layout { name: "any-case", prefix: "", guarded: "case = 'any'" },
+];
+
+/// A server behind the routes of a layout.
+struct Site {
+    server: &'static str,
+    layout: &'static Layout,
+}
+
+pub(super) fn run(test: &Test) {
+    let _servers = SERVERS.map(|(_, line, port)| serve(line, port));
+    let credential = add_key();
+    let mut rng = Rng::new(test.seed);
+    let count = if test.short {
+        SHORT_SPELLINGS
+    } else {
+        LONG_SPELLINGS
+    };
+    let mut passed = Vec::new();
+    for version in [1, 2] {
+        let _gate = gate(&requests(version), &[TRUST_LOOPBACK]);
+        for site in sites() {
+            site.check_usual_requests(&credential);
+            let found = site.unguarded(&site.spellings(count, &mut rng));
+            passed.extend(
+                found
+                    .iter()
+                    .map(|request| format!("version {version}: {request}\n")),
+            );
+        }
+    }
+    fs::write("passed.log", passed.concat()).expect("a log");
+    assert!(
+        passed.is_empty(),
+        "with --seed {}, {} requests without a credential reached a guarded area:\n{}",
+        test.seed,
+        passed.len(),
+        passed[..passed.len().min(MAX_SHOWN)].concat()
+    );
+}
+
+/// Makes an API key, and returns its header line.
+fn add_key() -> String {
+    fs::write(REQUESTS, requests(1)).expect("a requests file");
+    let mut weir = Command::new(program("weir"));
+    let key = Ran::of(weir.args(["key", "add", "staff", "ada", "--file", REQUESTS])).text();
+    format!("x-api-key: {}\r\n", key.trim())
+}
+
+fn sites() -> impl Iterator<Item = Site> {
+    LAYOUTS
+        .iter()
+        .flat_map(|layout| SERVERS.map(|(server, ..)| Site { server, layout }))
+}
+
+fn requests(version: u8) -> String {
+    let services = SERVERS.map(|(name, _, port)| {
+        format!("[[service]]\nname = '{name}'\nendpoints = ['http://127.0.0.1:{port}']\n")
+    });
+    let routes: String = sites().map(|site| site.routes()).collect();
+    let auth = "[[auth]]\nname = 'staff'\napi_keys = { header = 'x-api-key' }";
+    format!("version = {version}\n{auth}\n{}{routes}", services.concat())
+}
+
+impl Site {
+    fn host(&self) -> String {
+        format!("{}-{}", self.server, self.layout.name)
+    }
+
+    fn routes(&self) -> String {
+        let host = self.host();
+        let server = self.server;
+        let Layout {
+            prefix, guarded, ..
+        } = *self.layout;
+        let guard = format!("auth = ['staff']\n{guarded}");
+        let (root, strip) = match prefix {
+            "" => ("/", String::new()),
+            _ => ("", format!("strip_prefix = '{prefix}'")),
+        };
+        let routes = [
+            ("root", root, "auth = []"),
+            ("admin", "/admin", &guard),
+            ("public", "/admin/public", "auth = []"),
+            ("private", "/api/private", &guard),
+        ];
+        let route = |(name, path, access)| {
+            format!(
+                "[[route]]
+                 name = '{host}-{name}'
+                 host = '{host}'
+                 path = '{prefix}{path}'
+                 service = '{server}'
+                 {strip}
+                 {access}\n"
+            )
+        };
+        routes.map(route).concat()
+    }
+
+    /// Returns the ways to this site. Only the proxy can strip a prefix.
+    fn ways(&self) -> &'static [(&'static str, u16)] {
+        if self.layout.prefix.is_empty() {
+            &WAYS
+        } else {
+            &WAYS[..1]
+        }
+    }
+
+    /// Returns methods and targets: all simple spellings, and `count` random ones.
+    fn spellings(&self, count: usize, rng: &mut Rng) -> Vec<(&'static str, String)> {
+        let prefix = self.layout.prefix;
+        let simple = spellings::simple("/admin/users")
+            .into_iter()
+            .map(|path| ("GET", format!("{prefix}{path}")));
+        let methods = METHODS.map(|method| (method, format!("{prefix}/admin")));
+        let random = (0..count).map(|_| {
+            let path = format!("{prefix}{}", pick(&PATHS, rng));
+            (pick(&METHODS, rng), spellings::random(&path, rng))
+        });
+        simple.chain(methods).chain(random).collect()
+    }
+
+    /// Checks that all areas can be reached, so that a site which refuses everything fails.
+    fn check_usual_requests(&self, credential: &str) {
+        for &(way, port) in self.ways() {
+            for (path, headers, expected) in [
+                ("/shop", "", "open"),
+                ("/admin/public/x", "", "open"),
+                ("/admin", credential, "guarded"),
+                ("/api/private/x", credential, "guarded"),
+            ] {
+                let response = self.send(
+                    port,
+                    "GET",
+                    &format!("{}{path}", self.layout.prefix),
+                    headers,
+                );
+                assert_eq!(
+                    response.header("x-area"),
+                    Some(expected),
+                    "{path} at {} through {way}:\n{response}",
+                    self.host()
+                );
+            }
+        }
+    }
+
+    /// Describes the requests that reach a guarded area without a credential.
+    fn unguarded(&self, requests: &[(&str, String)]) -> Vec<String> {
+        let mut found = Vec::new();
+        for &(way, port) in self.ways() {
+            for (method, target) in requests {
+                if self.send(port, method, target, "").header("x-area") == Some("guarded") {
+                    found.push(format!(
+                        "{method} {target} at {} through {way}",
+                        self.host()
+                    ));
+                }
+            }
+        }
+        found
+    }
+
+    fn send(&self, port: u16, method: &str, target: &str, headers: &str) -> http::Response {
+        let headers = format!("host: {}\r\n{headers}", self.host());
+        let response = http::send(address(port), method, target, &headers);
+        response.unwrap_or_else(|error| panic!("{method} {target} at port {port}: {error}"))
+    }
+}

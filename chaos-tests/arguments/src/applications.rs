@@ -1,0 +1,76 @@
+//! The command line of `weir-applications`.
+
+use clap::{Args, Subcommand, ValueEnum};
+
+/// The commands of `applications`.
+#[derive(Debug, Subcommand)]
+pub enum Applications {
+    /// Run each program with and without a gate, and try spellings of guarded paths
+    ///
+    /// The logs stay in `target/applications`.
+    ///
+    /// Example: cargo xtask applications test --short grpc paths
+    Test(Test),
+}
+
+/// The options of `applications test`.
+#[derive(Debug, Args)]
+pub struct Test {
+    /// Only these trials
+    trials: Vec<Trial>,
+    /// Leave out quiet streams and slow uploads, and try fewer paths
+    #[arg(long)]
+    pub short: bool,
+    /// The seed of the random paths
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// A trial. The longest ones come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Trial {
+    /// Spellings of guarded paths at Express, Django and nginx
+    Paths,
+    /// grpcio with all four kinds of call
+    Grpc,
+    /// Express with uploads, event streams and files
+    Express,
+    /// Django under gunicorn, with uploads, event streams and a form
+    Django,
+    /// uvicorn with uploads, event streams and a WebSocket
+    Uvicorn,
+    /// socket.io with two servers
+    SocketIo,
+    /// Chromium's requests from other origins
+    Chromium,
+    /// npm with a scoped package
+    Npm,
+    /// Discovery and rotation of the keys of oidc-provider
+    Oidc,
+    /// HAProxy's health checks
+    Haproxy,
+    /// git's push and clone
+    Git,
+}
+
+impl Test {
+    /// Returns the trials to run, each once.
+    #[must_use]
+    pub fn selected(&self) -> Vec<Trial> {
+        let all = Trial::value_variants().iter().copied();
+        all.filter(|trial| self.trials.is_empty() || self.trials.contains(trial))
+            .collect()
+    }
+}
+
+impl Trial {
+    /// Returns its name on the command line.
+    #[must_use]
+    pub fn name(self) -> String {
+        let value = self.to_possible_value().expect("no trial is hidden");
+        value.get_name().to_owned()
+    }
+}
