@@ -1,14 +1,21 @@
 //! The admin port: metrics and health.
 
-use std::sync::Arc;
+use std::{io::Cursor, sync::Arc};
 
 use http::StatusCode;
+use tokio::{
+    io::{self, AsyncReadExt as _},
+    time::timeout,
+};
 
 use crate::{
     parts::RunningGate,
+    proxy::proxy_protocol,
     serving::{
-        listen::{Closing, Listener},
-        pages::{self, MAX_READERS, PROMETHEUS_TEXT, Response, TEXT, long_page, response},
+        listen::{Closing, Listener, Stream},
+        pages::{
+            self, MAX_READERS, PROMETHEUS_TEXT, READ_TIMEOUT, Response, TEXT, long_page, response,
+        },
     },
 };
 
@@ -17,8 +24,25 @@ const PAGES: &str =
 
 /// Serves until `closing`.
 pub(crate) async fn serve(listener: Listener, parts: Arc<RunningGate>, closing: Closing) {
+    let connection = |stream| connection(stream, parts.clone(), closing.clone());
+    listener
+        .serve(MAX_READERS, closing.clone(), connection)
+        .await;
+}
+
+/// Serves one connection. Load balancers that use the PROXY protocol send its header in health checks too. No
+/// page depends on the client's address, so every peer may send one.
+async fn connection(stream: Stream, parts: Arc<RunningGate>, closing: Closing) {
+    let (mut reader, writer) = io::split(stream);
+    let start = tokio::select! {
+        biased;
+        start = timeout(READ_TIMEOUT, proxy_protocol::skip(&mut reader)) => start,
+        () = closing.clone().begun() => return,
+    };
+    let Ok(Ok(start)) = start else { return };
+    let stream = io::join(Cursor::new(start).chain(reader), writer);
     let answer = move |request: http::Request<_>| answer(request.uri().clone(), parts.clone());
-    pages::serve(listener, MAX_READERS, closing, answer).await;
+    pages::connection(Box::new(stream), answer, closing).await;
 }
 
 async fn answer(uri: http::Uri, parts: Arc<RunningGate>) -> Response {

@@ -33,7 +33,8 @@ pub(crate) async fn serve<F: Future<Output = Response> + Send + 'static>(
     listener.serve(most, closing.clone(), connection).await;
 }
 
-async fn connection<F: Future<Output = Response>>(
+/// Serves one connection until it ends, or until its last request after `closing`.
+pub(crate) async fn connection<F: Future<Output = Response>>(
     stream: Stream,
     answer: impl Fn(Request<Incoming>) -> F,
     closing: Closing,

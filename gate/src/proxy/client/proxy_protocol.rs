@@ -1,6 +1,8 @@
 //! The header of the PROXY protocol, versions 1 and 2.
 
-use std::net::IpAddr;
+use std::{io, net::IpAddr};
+
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 const SIGNATURE_1: &[u8] = b"PROXY ";
 const SIGNATURE_2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -46,6 +48,19 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(Header, usize)> {
     Some(source.map_or((Header::Invalid, 0), |source| {
         (Header::Valid(source), length)
     }))
+}
+
+/// Reads past the header of a connection, if it has one. Returns the bytes that were read beyond it.
+pub(crate) async fn skip(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let mut start = Vec::new();
+    while stream.read_buf(&mut start).await? > 0 {
+        match parse(&start) {
+            Some((Header::Invalid, _)) => return Err(io::ErrorKind::InvalidData.into()),
+            Some((_, length)) => return Ok(start.split_off(length)),
+            None => {}
+        }
+    }
+    Err(io::ErrorKind::UnexpectedEof.into())
 }
 
 fn text_source(line: &[u8]) -> Option<Option<IpAddr>> {
