@@ -55,6 +55,9 @@ pub enum TlsError {
         /// The system's error.
         source: io::Error,
     },
+    /// The error of another reader, which names the file.
+    #[error(transparent)]
+    Reader(io::Error),
     /// The file lacks the expected content.
     #[error("{path} has no {expected} as PEM")]
     Missing {

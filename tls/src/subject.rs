@@ -111,6 +111,23 @@ mod tests {
     }
 
     #[test]
+    fn the_expiry_is_read_in_both_forms_and_damage_causes_no_panic() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        for year in [1950, 1999, 2000, 2049, 2050, 9999] {
+            let mut params = rcgen::CertificateParams::default();
+            params.not_after = rcgen::date_time_ymd(year, 3, 7);
+            let whole = params.self_signed(&key).unwrap().der().clone();
+            assert_eq!(expiry(&whole), Some(format!("{year}0307000000Z")));
+            for index in 0..whole.len() {
+                assert_eq!(expiry(&whole[..index].into()), None);
+                let mut damaged = whole.to_vec();
+                damaged[index] ^= 0x82;
+                expiry(&damaged.into());
+            }
+        }
+    }
+
+    #[test]
     fn the_common_name_is_read_from_the_subject() {
         let authority = Authority::create(Duration::from_secs(60)).expect("an authority");
         for name in ["ada", "Ada of the night shift", "Åsa"] {

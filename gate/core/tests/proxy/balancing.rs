@@ -191,6 +191,11 @@ fn sticky_clients_are_divided_by_weight() {
 fn sticky_clients_move_only_if_their_endpoint_is_out() {
     let mut all = weighted(&[3, 1, 3, 7, 2]);
     let before = homes(&all);
+    // The formula gives these in floating point too. Gates of other versions rely on them.
+    assert_eq!(
+        before[..16],
+        [3, 0, 3, 3, 3, 0, 0, 2, 2, 3, 4, 3, 2, 3, 4, 3]
+    );
     all.reverse();
     all[0].health = Health::new(NOW);
     all[1].health.begin_request();

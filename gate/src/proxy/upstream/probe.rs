@@ -18,6 +18,8 @@ use super::{
 };
 use crate::ratelimit::wire::health::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 
+/// The longest head of a response. A longer one fails the check.
+const MAX_HEAD_BYTES: u32 = 64 << 10;
 /// The longest body of a response to gRPC's health call. A longer one fails the check.
 const MAX_GRPC_BYTES: usize = 1_024;
 /// The first byte of a message of gRPC without compression.
@@ -31,11 +33,17 @@ pub(super) async fn probe(target: &Target, check: &HealthCheck) -> Result<(), Co
     // Dropping the set closes the connection.
     let mut tasks = JoinSet::new();
     let response = if is_http2 {
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), transport).await?;
+        let (mut sender, connection) = http2::Builder::new(TokioExecutor::new())
+            .max_header_list_size(MAX_HEAD_BYTES)
+            .handshake(transport)
+            .await?;
         tasks.spawn(connection);
         sender.send_request(request).await?
     } else {
-        let (mut sender, connection) = http1::handshake(transport).await?;
+        let (mut sender, connection) = http1::Builder::new()
+            .max_buf_size(MAX_HEAD_BYTES as usize)
+            .handshake(transport)
+            .await?;
         tasks.spawn(connection);
         sender.send_request(request).await?
     };

@@ -1,7 +1,7 @@
 //! TLS towards the endpoints of one service.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
 
@@ -54,19 +54,15 @@ impl Verifier {
         }
         let file = self.declared.ca_file.as_ref().map(PathBuf::from);
         let watched = WatchedFiles::new(Vec::from_iter(file.clone()), move |_| {
-            Connectors::read(file.clone())
+            Connectors::read(file.as_deref())
         })?;
         Ok(self.connectors.get_or_init(|| watched).current())
     }
 }
 
 impl Connectors {
-    fn read(ca_file: Option<PathBuf>) -> Result<Self, TlsError> {
-        let config =
-            system_tls::config(ca_file.as_deref()).map_err(|source| TlsError::Unreadable {
-                path: ca_file.unwrap_or_default(),
-                source,
-            })?;
+    fn read(ca_file: Option<&Path>) -> Result<Self, TlsError> {
+        let config = system_tls::config(ca_file).map_err(TlsError::Reader)?;
         let [http1, http2] = ["http/1.1", "h2"].map(|protocol| {
             let mut config = config.clone();
             config.alpn_protocols = vec![protocol.into()];

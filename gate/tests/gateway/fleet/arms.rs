@@ -190,7 +190,7 @@ async fn the_service_of_an_arm_has_its_checks_and_no_forbidden_socket(lab: &Lab)
     let gate = &lab.fleet.gates[0];
     let canary = Backend::with(|request| serve("canary", request)).await;
     let document = format!(
-        "{}[[route]]\nname = 'shop'\nhost = 'shop.test'\npath = '/'\nservice = 'v1'\n\
+        "{}[[route]]\nname = 'shop'\nhost = 'shop.test'\npath = '/'\nservice = 'v1'\nauth = []\n\
          [[service]]\nname = 'canary'\nsticky = 'header:x-user'\nhealth = '/up'\n\
          endpoints = ['{}', {{ url = 'unix:{}/ratelimit.sock', weight = 999 }}]\n",
         lab.document.replace("version = 1", "version = 2"),

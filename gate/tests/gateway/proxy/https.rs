@@ -132,6 +132,10 @@ async fn the_name_selects_the_certificate_and_plain_text_is_redirected() {
         (308, Some(&*location))
     );
     assert_eq!(site.gate.get("/weir/authorize", &[]).await.status, 404);
+    for (token, status) in [("abc", 200), ("../../a", 308)] {
+        let path = format!("/.well-known/acme-challenge/{token}");
+        assert_eq!(site.gate.get(&path, &[]).await.status, status);
+    }
 }
 
 #[tokio::test]
