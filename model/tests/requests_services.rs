@@ -200,7 +200,7 @@ proptest! {
     fn an_endpoint_reads_back_and_no_socket_leaves_its_directory(text in spelling()) {
         if let Some(found) = location(&text) {
             if let Location::Socket(path) = &found {
-                prop_assert!(path.starts_with('/') && !format!("{path}/").contains("/../"));
+                prop_assert!(path.starts_with('/') && !path.split('/').any(|name| name == ".."));
             }
             prop_assert_eq!(location(&found.to_string()), Some(found));
         }

@@ -16,6 +16,7 @@ mod upstream;
 mod watch;
 mod worker;
 
+pub(crate) use self::client::proxy_protocol;
 pub(crate) use self::exchange::explain::{DescribedRequest, Explanation};
 pub use self::{
     gateway::Gateway,
