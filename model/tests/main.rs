@@ -18,4 +18,5 @@ mod one_host;
 mod requests_auth;
 mod requests_file;
 mod requests_services;
+mod requests_versions;
 mod splits;

@@ -25,7 +25,7 @@ fn file(service: &str, route: &str, rest: &str) -> String {
 
 const ENDPOINTS: &str = "endpoints = [\"http://192.0.2.7:8080\"]";
 
-fn with_route(lines: &str) -> String {
+pub(crate) fn with_route(lines: &str) -> String {
     let path = if lines.starts_with("path") {
         ""
     } else {
@@ -38,11 +38,11 @@ fn with_service(lines: &str) -> String {
     file(lines, "path = \"/\"", "")
 }
 
-fn with_limit(lines: &str) -> String {
+pub(crate) fn with_limit(lines: &str) -> String {
     with_route(&format!("[[limit]]\nname = \"customer\"\n{lines}"))
 }
 
-fn with_auth(lines: &str) -> String {
+pub(crate) fn with_auth(lines: &str) -> String {
     with_route(&format!(
         "auth = \"staff\"\n[[auth]]\nname = \"staff\"\n{lines}"
     ))
@@ -53,12 +53,12 @@ fn edge(from: &str, to: &str) -> String {
     EDGE.replacen(from, to, 1)
 }
 
-fn valid(text: &str) -> Requests {
+pub(crate) fn valid(text: &str) -> Requests {
     parse(text, Scope::Fleet).unwrap_or_else(|problems| panic!("{problems:#?} in\n{text}"))
 }
 
 #[track_caller]
-fn assert_one_error(text: &str, scope: Scope, expected: &str) {
+pub(crate) fn assert_one_error(text: &str, scope: Scope, expected: &str) {
     let problems = parse(text, scope).expect_err(expected);
     let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
     assert!(
@@ -378,8 +378,13 @@ fn a_key_needs_a_meaning_in_the_document() {
             plan: Some(plan.to_owned()),
             scopes: vec![scope.to_owned()],
             created_at_seconds: 0,
+            expires_at_seconds: None,
         };
-        key.check(&requests, stored)
+        let other = ApiKey {
+            hash: [1; 32],
+            ..key.clone()
+        };
+        key.check(&requests, &vec![other; stored])
             .err()
             .map(|error| error.to_string())
     };

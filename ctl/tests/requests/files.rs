@@ -199,3 +199,22 @@ fn a_replay_applies_costs_plans_windows_and_slots() {
     weir_in(directory.path(), "replay edge.toml --log edge.toml")
         .fails_with("is not a gate's access log");
 }
+
+#[test]
+fn a_replay_counts_anonymous_clients_and_the_preflights_of_version_1() {
+    let file = "[[auth]]\nname = 'users'\napi_keys = {}\n[[service]]\nname = 'a'\nendpoints = 'http://a'\n\
+                [[route]]\nname = 'a'\npath = '/'\nservice = 'a'\nauth = ['users', 'anonymous']\n\
+                [[limit]]\nname = 'address'\nper = 'address'\nquota = '3 requests/day'\n\
+                [[limit]]\nname = 'plan'\nper = 'customer'\nquota = '9 requests/day'\nplans.anonymous = '1 request/day'";
+    let line = |method| {
+        let entry = json!({"time": "2026-12-25T10:00:00Z", "address": "192.0.2.1", "method": method, "path": "/",
+            "is_preflight": method == "OPTIONS"});
+        format!("{entry}\n").repeat(3)
+    };
+    for (version, limited) in [(1, 5), (2, 2)] {
+        let directory = with_edge(&format!("version = {version}\n{file}"));
+        fs::write(directory.path().join("log"), line("GET") + &line("OPTIONS")).unwrap();
+        let outcome = weir_in(directory.path(), "replay edge.toml --log log --json").json();
+        assert_eq!(outcome["limited"], limited, "{outcome}");
+    }
+}

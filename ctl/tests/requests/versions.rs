@@ -93,3 +93,22 @@ fn a_trial_ends_after_the_death_of_the_leader() {
             .ends_with("4 entries change; version 3 is in force\n")
     );
 }
+
+#[test]
+fn version_2_reaches_no_member_that_cannot_read_it() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [node] = Node::fleet(&zookeeper.connect_string());
+    let older = document(service(), "first");
+    let newer = older.replace("version = 1", "version = 2");
+    with_file(&node, "apply -", &newer).text();
+
+    let _old = old_daemon(&zookeeper, 6);
+    let applied = with_file(&node, "apply - --json", &older).json();
+    assert_eq!(
+        applied["changes"][0]["fields"],
+        json!([{"field": "version", "before": "2", "after": "1"}])
+    );
+    let refusal = "edge-old (version 0.0.9) cannot read `version = 2`";
+    with_file(&node, "apply -", &newer).fails_with(refusal);
+    weir(&node, "rollback --document requests").fails_with(refusal);
+}

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use weir_gate_core::routing::{Match, PathError, Table, normalize_path, strip_prefix};
-use weir_model::requests::{Requests, Route};
+use weir_model::requests::{Requests, Route, Version};
 
 /// Builds a document from rows of hosts, path and methods.
 fn table(rows: &[(&str, &str, &str)]) -> Requests {
@@ -192,7 +192,101 @@ fn prefixes_are_stripped_by_segment() {
     }
 }
 
+#[test]
+fn version_2_passes_a_method_to_a_shorter_path_with_the_same_guard() {
+    let mut requests = table(&[
+        ("", "/", ""),
+        ("", "/a", "PUT"),
+        ("", "/a/b", "POST"),
+        ("h", "/a", "PATCH"),
+        ("", "/a/b/c", "POST"),
+    ]);
+    requests.version = Version::Two;
+    requests.routes[4].auth = vec![0];
+    expect(
+        &requests,
+        &[
+            ("PUT x/a/b", 1),
+            ("GET x/a/b", 0),
+            ("PUT h/a", 1),
+            ("PATCH h/a/b", 3),
+            ("put x/a/b", 405),
+            ("GET x/a/b/c", 405),
+        ],
+    );
+    requests.routes[1].auth = vec![0];
+    expect(&requests, &[("PUT x/a/b", 405), ("GET x/a/b", 405)]);
+}
+
+#[test]
+fn letter_case_avoids_no_scope_and_no_other_credential() {
+    let mut requests = table(&[
+        ("", "/", ""),
+        ("", "/same", ""),
+        ("", "/scoped", ""),
+        ("", "/Fewer", ""),
+        ("", "/open", ""),
+    ]);
+    for (route, auth) in requests
+        .routes
+        .iter_mut()
+        .zip([&[0, 1][..], &[1, 0], &[0, 1], &[0], &[]])
+    {
+        route.auth = auth.to_vec();
+    }
+    requests.routes[2].scopes = vec!["export".into()];
+    expect(
+        &requests,
+        &[
+            ("GET a/Same", 0),
+            ("GET a/Scoped", 404),
+            ("GET a/fewer", 404),
+            ("GET a/Fewer", 3),
+            ("GET a/Open", 0),
+        ],
+    );
+}
+
+/// Returns the segments of a path for a server that has the habits whose bits are set.
+fn as_a_server_reads(path: &str, habits: u8) -> Vec<String> {
+    let [decodes, merges, folds, resolves] = [1, 2, 4, 8].map(|bit| habits & bit != 0);
+    let path = if decodes {
+        path.replace("%2F", "/").replace("%2e", ".")
+    } else {
+        path.into()
+    };
+    let mut segments = Vec::new();
+    for segment in path.split('/').skip(1) {
+        match segment {
+            "" if merges => {}
+            "." if resolves => {}
+            ".." if resolves => drop(segments.pop()),
+            name if folds => segments.push(name.to_lowercase()),
+            name => segments.push(name.to_owned()),
+        }
+    }
+    segments
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(5_000))]
+
+    #[test]
+    fn no_server_reads_the_path_of_an_open_route_as_a_guarded_one(
+        path in "/([abAB.]|a|\\.\\.|%2e%2e)((/|/|//|%2F)([abAB.]|b|\\.\\.|%2e%2e)){0,4}",
+        version in prop::sample::select(&[Version::One, Version::Two][..]),
+    ) {
+        let mut requests = table(&[("", "/", ""), ("", "/a/b", ""), ("", "/a/b/a", "")]);
+        requests.version = version;
+        requests.routes[1].auth = vec![0];
+        if let Ok((Match::Route(0 | 2), sent)) = Table::new(&requests).find(&requests, "h", "GET", &path) {
+            for habits in 0..16 {
+                let read = as_a_server_reads(&sent, habits).join("/") + "/";
+                prop_assert!(!read.starts_with("a/b/") || read.starts_with("a/b/a/"), "{sent} as {read}");
+            }
+        }
+    }
+
     #[test]
     fn a_normal_path_stays_as_it_is(path in "/(/|\\.|%2e|%25|%3b|%|;|2|e|ä){0,12}") {
         if let Ok(normal) = normalize_path(&path) {

@@ -194,3 +194,37 @@ fn remove_listed_in_connection(headers: &mut HeaderMap) {
     }
     headers.remove(CONNECTION);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn map(lines: &str) -> HeaderMap {
+        let pairs = lines.lines().map(|line| line.split_once(": ").unwrap());
+        pairs
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
+            .collect()
+    }
+
+    #[test]
+    fn a_response_keeps_its_codings_and_one_length() {
+        for (received, sent) in [
+            ("content-length: 5\ncontent-length: 5", "content-length: 5"),
+            (
+                "content-length: 5, 5\nconnection: keep-alive",
+                "content-length: 5",
+            ),
+            ("transfer-encoding: chunked\ncontent-length: 5", ""),
+            ("transfer-encoding: gzip, Chunked", "content-encoding: gzip"),
+            (
+                "content-encoding: br\ntransfer-encoding: gzip",
+                "content-encoding: br\ncontent-encoding: gzip",
+            ),
+            ("connection: keep-alive\nconnection: x-a\nx-a: 1", ""),
+        ] {
+            let mut headers = map(received);
+            clean_answer(&mut headers);
+            assert_eq!(headers, map(sent), "{received}");
+        }
+    }
+}

@@ -7,7 +7,11 @@ use std::{
     vec::Vec,
 };
 
-use super::{amount, foreign, language::MAX_LIST, web};
+use super::{
+    amount, foreign,
+    language::{APPLICATIONS_LEVEL, MAX_LIST},
+    web,
+};
 use crate::{
     file::{Diagnostic, Value},
     requests::{Cors, HeaderPart, RequestHeaders, Version},
@@ -134,7 +138,13 @@ pub(super) fn cors(value: &Value<'_>) -> Option<Option<Cors>> {
     let origins = table.required("origins", "[\"https://shop.example.net\"]");
     let origins = origins.and_then(|value| {
         let value = value.not_empty("list origins, or write \"*\" for all")?;
-        all_or_each(value, web::origin)
+        all_or_each(value, |text| {
+            let origin = web::origin(text)?;
+            if web::url(text).is_err() {
+                value.needs(APPLICATIONS_LEVEL, "an origin with a scheme of its own");
+            }
+            Ok(origin)
+        })
     });
     let headers = table.optional_as("headers", |value| all_or_each(&value, web::header_name));
     let expose_headers = table.optional_as("expose_headers", |value| {
@@ -169,7 +179,7 @@ pub(super) fn cors(value: &Value<'_>) -> Option<Option<Cors>> {
 /// Reads a list; the inner `None` stands for one that contains `*`.
 fn all_or_each(
     value: &Value<'_>,
-    read: fn(&str) -> Result<String, Diagnostic>,
+    read: impl Fn(&str) -> Result<String, Diagnostic>,
 ) -> Option<Option<Vec<String>>> {
     let element = |text: &str| (text.trim() != "*").then(|| read(text)).transpose();
     let elements = value.each(MAX_LIST, |value| value.parsed(element))?;

@@ -6,7 +6,7 @@ use http::{
     request::Parts,
     uri::PathAndQuery,
 };
-use weir_model::requests::Route;
+use weir_model::requests::{Auth, Route};
 
 use crate::proxy::{
     client::address,
@@ -44,7 +44,8 @@ pub(super) fn remove_forgeable(
 
 /// Returns true if a service may trust a header because of the policy.
 pub(crate) fn is_protected(policy: &Policy, name: &HeaderName) -> bool {
-    policy.reserved.contains(name)
+    let mut credentials = policy.requests.auths.iter().filter_map(Auth::header);
+    policy.reserved.contains(name) || credentials.any(|header| header == name.as_str())
 }
 
 /// Returns true if a route sets or removes a header, in any spelling with `-` and `_`.
