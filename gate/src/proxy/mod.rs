@@ -2,16 +2,20 @@
 //!
 //! `server` gives each connection to a `worker`, which has one core. `client` speaks with the client,
 //! `exchange` takes one request from its head to the end of its answer, and `upstream` speaks with
-//! services. [`Gateway`] has the policy that all workers share.
+//! services. Both sides receive and send through `body`. [`Gateway`] has the policy that all workers
+//! share.
 
 mod body;
+mod cause;
 mod client;
 mod exchange;
 mod gateway;
+mod grpc;
 mod policy;
 mod report;
 mod server;
 mod settings;
+mod task;
 mod upstream;
 mod watch;
 mod worker;

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use super::settings::Bounds;
+use super::{cause::Cause, settings::Bounds};
 
 /// The interval of [`Watches::sweep`], and so the precision of the limits.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,10 +28,14 @@ pub(crate) enum Phase {
     Deciding,
     /// The next part of the request's body, before the answer has begun.
     Uploading,
+    /// The same for a stream of messages, which may be quiet for long.
+    QuietUpload,
     /// The client's reading of the answer.
     Downloading,
     /// The next part of the answer, on a route with this timeout.
     Streaming(Duration),
+    /// The same for a stream of messages, which may be quiet for long.
+    QuietDownload(Duration),
     /// Bytes of a WebSocket.
     Tunnel,
     /// The end of a connection with HTTP/2, whose streams have watches of their own.
@@ -51,7 +55,8 @@ impl Phase {
             Self::Deciding => Duration::MAX,
             Self::Uploading | Self::Downloading => bounds.stall,
             Self::Streaming(timeout) => bounds.stall.max(timeout),
-            Self::Tunnel => bounds.tunnel_idle,
+            Self::QuietDownload(timeout) => bounds.tunnel_idle.max(timeout),
+            Self::Tunnel | Self::QuietUpload => bounds.tunnel_idle,
             Self::Multiplexing {
                 has_streams,
                 is_leaving,
@@ -61,6 +66,18 @@ impl Phase {
                 (false, false) => bounds.idle,
                 (false, true) => bounds.drain_idle,
             },
+        }
+    }
+
+    /// Returns the cause for a request that ends at the limit. GOAWAY ends none.
+    const fn cause(self) -> Option<Cause> {
+        match self {
+            Self::Head | Self::Uploading | Self::Downloading => Some(Cause::ClientStalled),
+            Self::Streaming(_) => Some(Cause::ServiceStalled),
+            Self::Idle | Self::Tunnel | Self::QuietUpload | Self::QuietDownload(_) => {
+                Some(Cause::Idle)
+            }
+            Self::Deciding | Self::Multiplexing { .. } => None,
         }
     }
 
@@ -78,8 +95,10 @@ pub(crate) struct Watch {
     /// The number of sweeps since the last progress.
     age: Cell<u32>,
     is_expired: Cell<bool>,
-    /// True if the connection has to end at once, with all its streams.
-    is_evicted: Cell<bool>,
+    /// The first cause for which the connection or stream ends early.
+    cause: Cell<Option<Cause>>,
+    /// True while only the close of the connection can mark the end of the response, as in HTTP/1.0.
+    pub(super) ends_by_close: Cell<bool>,
     /// The watch of a stream's connection.
     connection: Option<Rc<Self>>,
     waker: RefCell<Waker>,
@@ -113,12 +132,22 @@ impl Watch {
 
     /// Ends the present [`Self::guard`], or the next one.
     pub(super) fn expire(&self) {
+        self.cause.update(|first| first.or(self.phase().cause()));
         self.is_expired.set(true);
         self.waker.borrow().wake_by_ref();
     }
 
+    pub(super) fn set_cause(&self, cause: Cause) {
+        self.cause.update(|first| first.or(Some(cause)));
+    }
+
+    pub(super) fn cause(&self) -> Option<Cause> {
+        self.cause.get().or(self.connection().cause.get())
+    }
+
+    /// Returns true if the connection has to end at once, with all its streams.
     pub(super) fn is_evicted(&self) -> bool {
-        self.is_evicted.get()
+        self.cause() == Some(Cause::Evicted)
     }
 
     fn connection(&self) -> &Self {
@@ -126,8 +155,10 @@ impl Watch {
     }
 
     fn is_stalled(&self) -> bool {
-        matches!(self.phase(), Phase::Uploading | Phase::Downloading)
-            && SWEEP_INTERVAL * self.age.get() > CROWDED_STALL
+        matches!(
+            self.phase(),
+            Phase::Uploading | Phase::QuietUpload | Phase::Downloading
+        ) && SWEEP_INTERVAL * self.age.get() > CROWDED_STALL
     }
 
     /// Runs `work`. Returns `None` if the watch expires first.
@@ -154,7 +185,8 @@ impl Watches {
             phase: Cell::new(phase),
             age: Cell::new(0),
             is_expired: Cell::new(false),
-            is_evicted: Cell::new(false),
+            cause: Cell::new(None),
+            ends_by_close: Cell::new(false),
             connection,
             waker: RefCell::new(Waker::noop().clone()),
         });
@@ -184,11 +216,11 @@ impl Watches {
     fn evict_longest_stalled(&self) -> bool {
         let all = self.0.borrow();
         let open = all.iter().rev().filter_map(Weak::upgrade);
-        let stalled = open.filter(|watch| watch.is_stalled() && !watch.connection().is_evicted());
+        let stalled = open.filter(|watch| watch.is_stalled() && watch.cause().is_none());
         let Some(longest) = stalled.max_by_key(|watch| watch.age.get()) else {
             return false;
         };
-        longest.connection().is_evicted.set(true);
+        longest.connection().set_cause(Cause::Evicted);
         longest.connection().expire();
         true
     }

@@ -1,12 +1,17 @@
 //! The state of one core. Nothing in it is locked, and a connection stays on its core.
 
-use std::{cell::Cell, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    time::SystemTime,
+};
 
+use http::HeaderValue;
 use tokio_rustls::TlsAcceptor;
 
 use super::{
-    gateway::Gateway, report::access_log::AccessLog, settings::Settings, upstream::pool::Pools,
-    watch::Watches,
+    body::intake::Backlog, gateway::Gateway, report::access_log::AccessLog, settings::Settings,
+    upstream::pool::Pools, watch::Watches,
 };
 
 /// The parts that all workers get from the start of the proxy.
@@ -25,6 +30,9 @@ pub(crate) struct Worker {
     pub(super) shared: Shared,
     pub(super) watches: Watches,
     pub(super) pools: Rc<Pools>,
+    pub(super) backlog: Rc<Backlog>,
+    /// The value of `Date`, if a response has needed it since the last sweep.
+    date: RefCell<Option<HeaderValue>>,
     pub(super) is_draining: Cell<bool>,
     /// True once the time for the last requests has passed.
     pub(super) has_stopped: Cell<bool>,
@@ -36,9 +44,20 @@ impl Worker {
             shared,
             watches: Watches::default(),
             pools: Rc::new(Pools::new(max_connections)),
+            backlog: Rc::default(),
+            date: RefCell::default(),
             is_draining: Cell::new(false),
             has_stopped: Cell::new(false),
         })
+    }
+
+    /// Returns the present time for the header `Date`.
+    pub(super) fn date(&self) -> HeaderValue {
+        let now = || {
+            let text = httpdate::fmt_http_date(SystemTime::now());
+            text.try_into().unwrap_or(HeaderValue::from_static(""))
+        };
+        self.date.borrow_mut().get_or_insert_with(now).clone()
     }
 
     /// Does the periodic work.
@@ -46,6 +65,8 @@ impl Worker {
         let bounds = &self.shared.settings.bounds;
         self.watches.sweep(bounds, self.is_draining.get());
         self.pools.sweep();
+        self.backlog.sweep();
+        self.date.take();
         if let Some(log) = &self.shared.access_log {
             log.flush();
         }

@@ -49,6 +49,9 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Flow-control window: room for a few of the largest messages.
 const WINDOW_BYTES: u32 = 4 * MAX_MESSAGE_BYTES as u32;
+/// The window of a connection, whose one stream stays within [`WINDOW_BYTES`]. h2 ends a connection if
+/// its unread frames, at up to 256 bytes each, exceed half of it. After a pause thousands arrive at once.
+const CONNECTION_WINDOW_BYTES: u32 = 64 * WINDOW_BYTES;
 
 /// The content of a server's `Hello`.
 #[derive(Clone, Copy)]
@@ -119,7 +122,7 @@ impl Links {
         let service = PeersServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let served = Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_concurrent_streams(1)
             .http2_keepalive_interval(Some(PING_INTERVAL))
             .serve_with_incoming(service, connections);
@@ -360,7 +363,7 @@ fn endpoint(address: impl Display) -> Result<Endpoint, String> {
     Ok(endpoint
         .map_err(|error| explain(&error))?
         .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES))
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
 }
 
 fn expected(host: Option<NodeId>, security: &Security) -> Expected {

@@ -1,4 +1,96 @@
-//! Bodies in transit.
+//! Bodies in transit. Clients and services share this code.
+//!
+//! HTTP/2 uses h2 without hyper, which reports some resets as the end of a body, and cannot take a
+//! frame out of h2 without opening the window.
 
-/// A body that the gate receives.
-pub(crate) type Inbound = hyper::body::Incoming;
+mod inbox;
+pub(super) mod intake;
+pub(super) mod send;
+
+use std::{
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use h2::{Reason, RecvStream};
+use http::{HeaderMap, header::CONTENT_LENGTH};
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+use thiserror::Error;
+
+use self::{inbox::Inbox, intake::Intake};
+
+/// The error of a body that has ended too early.
+#[derive(Clone, Copy, Debug, Default, Error)]
+#[error("the body is incomplete")]
+pub(crate) struct Incomplete {
+    /// The code with which the sender has reset its stream, if it has.
+    pub(crate) reset: Option<Reason>,
+}
+
+/// A body that the gate receives. It ends without an error only if it is complete.
+pub(crate) struct Inbound(Source);
+
+enum Source {
+    Empty,
+    Http1(Incoming),
+    Http2(Inbox),
+}
+
+impl Inbound {
+    /// Returns the body that follows `headers` on the connection of `intake`.
+    pub(super) fn http2(stream: RecvStream, headers: &HeaderMap, intake: &Rc<Intake>) -> Self {
+        if stream.is_end_stream() {
+            return Self(Source::Empty);
+        }
+        // h2 holds the sender to this length.
+        let length = headers.get(CONTENT_LENGTH);
+        let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        Self(Source::Http2(Inbox::new(stream, length, intake.clone())))
+    }
+}
+
+impl From<Incoming> for Inbound {
+    fn from(body: Incoming) -> Self {
+        Self(Source::Http1(body))
+    }
+}
+
+impl Body for Inbound {
+    type Data = Bytes;
+    type Error = Incomplete;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
+        match &mut self.0 {
+            Source::Empty => Poll::Ready(None),
+            Source::Http1(body) => Pin::new(body)
+                .poll_frame(cx)
+                .map_err(|_| Incomplete::default()),
+            Source::Http2(inbox) => inbox.poll_frame(cx),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.0 {
+            Source::Empty => true,
+            Source::Http1(body) => body.is_end_stream(),
+            Source::Http2(inbox) => inbox.is_read(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.0 {
+            Source::Empty => SizeHint::with_exact(0),
+            Source::Http1(body) => body.size_hint(),
+            Source::Http2(inbox) => inbox
+                .bytes_left()
+                .map(SizeHint::with_exact)
+                .unwrap_or_default(),
+        }
+    }
+}

@@ -61,11 +61,29 @@ impl ClientStream {
         }
     }
 
+    /// Fails if an orderly close, also that of TLS, would make a part of a response look complete.
+    fn check_intact(&self) -> io::Result<()> {
+        if self.watch.ends_by_close.get() && self.watch.cause().is_some() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        Ok(())
+    }
+
     fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if written.is_ready() {
             self.watch.note_progress();
         }
         written
+    }
+}
+
+impl Drop for ClientStream {
+    /// Resets the connection if nothing else tells the client that its response is incomplete.
+    fn drop(&mut self) {
+        let is_responding = self.watch.ends_by_close.get() && self.watch.phase() != Phase::Idle;
+        if is_responding || self.check_intact().is_err() {
+            let _ = self.socket.set_zero_linger();
+        }
     }
 }
 
@@ -96,6 +114,7 @@ impl AsyncWrite for ClientStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_intact()?;
         let written = Pin::new(&mut self.socket).poll_write(cx, bytes);
         self.note(written)
     }
@@ -105,6 +124,7 @@ impl AsyncWrite for ClientStream {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_intact()?;
         let written = Pin::new(&mut self.socket).poll_write_vectored(cx, slices);
         self.note(written)
     }
@@ -118,6 +138,8 @@ impl AsyncWrite for ClientStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check_intact()?;
+        self.watch.ends_by_close.set(false);
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }

@@ -7,18 +7,25 @@ use std::{
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use hyper::{body::Incoming, upgrade::Upgraded};
+use hyper::upgrade::Upgraded;
 
 use super::{outcome::has_grpc_error, state::Exchange};
-use crate::proxy::upstream::pool::Lease;
-use crate::proxy::watch::Phase;
+use crate::proxy::{
+    body::{Inbound, Incomplete},
+    cause::Cause,
+    grpc,
+    upstream::{pool::Lease, service::Outcome, upload::UploadError},
+    watch::Phase,
+};
 
 /// The content of an answer.
 pub(super) enum Content {
     /// The gate's own bytes that are still to be sent.
     Own(Bytes),
     /// The unfinished body of a service.
-    Service(Incoming, Lease),
+    Service(Inbound, Lease),
+    /// The error that follows the part of a body which has arrived.
+    CutOff(Cause, Incomplete),
     /// The connection of a service that has agreed to a WebSocket.
     Tunnel(Upgraded, Lease),
 }
@@ -42,13 +49,15 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    pub(super) fn new(content: Content, exchange: Box<Exchange>) -> Self {
+    /// With `is_bodiless`, the method or the status rules out a body.
+    pub(super) fn new(content: Content, exchange: Box<Exchange>, is_bodiless: bool) -> Self {
         let mut answer = Self {
             content,
             exchange: Some(exchange),
         };
         // hyper does not poll an empty body.
-        if matches!(&answer.content, Content::Service(body, _) if body.is_end_stream()) {
+        if matches!(&answer.content, Content::Service(body, _) if is_bodiless || body.is_end_stream())
+        {
             answer.complete();
         }
         answer
@@ -74,17 +83,71 @@ impl Answer {
     }
 }
 
+impl Drop for Answer {
+    fn drop(&mut self) {
+        let (cause, exchange) = match (&self.content, &self.exchange) {
+            // hyper stops at the declared length, which may precede the end of a stream.
+            (Content::Service(body, _), _) if body.size_hint().exact() == Some(0) => {
+                return self.complete();
+            }
+            (Content::Service(..), Some(exchange)) => {
+                (exchange.cause().unwrap_or(Cause::Cancelled), exchange)
+            }
+            (Content::CutOff(cause, _), Some(exchange)) => (*cause, exchange),
+            _ => return,
+        };
+        exchange.watch.set_cause(cause);
+    }
+}
+
+/// Returns the cause of a broken response. The gate breaks it itself if the request's body fails.
+fn blame(error: Incomplete, exchange: &mut Exchange, lease: &mut Lease) -> Cause {
+    exchange.enrolment.count_late_error();
+    match exchange
+        .upload
+        .as_ref()
+        .and_then(|upload| upload.error.get())
+    {
+        Some(UploadError::TooLarge) => Cause::BodyTooLarge,
+        Some(UploadError::Malformed) => Cause::ProtocolError,
+        None => {
+            // Services also reset a stream when the client's deadline has passed.
+            if error.reset.is_none() {
+                lease.conclude(Outcome::Broken);
+            }
+            Cause::Broken
+        }
+    }
+}
+
+/// Counts a part of a service's body.
+fn count(frame: &Frame<Bytes>, exchange: &mut Exchange, lease: &mut Lease) {
+    if let Some(data) = frame.data_ref() {
+        exchange.bytes += data.len() as u64;
+        exchange.pass.read_answer(data);
+    } else if let Some(trailers) = frame
+        .trailers_ref()
+        .filter(|trailers| has_grpc_error(trailers))
+    {
+        exchange.enrolment.count_late_error();
+        if grpc::blames_endpoint(trailers) {
+            lease.conclude(Outcome::ServerError);
+        }
+    }
+}
+
 impl Body for Answer {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Incomplete;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
         let this = self.get_mut();
-        let (body, exchange) = match (&mut this.content, &mut this.exchange) {
-            (Content::Service(body, _), Some(exchange)) => (body, exchange),
+        let (body, lease, exchange) = match (&mut this.content, &mut this.exchange) {
+            (Content::Service(body, lease), Some(exchange)) => (body, lease, exchange),
+            (Content::CutOff(_, error), _) => return Poll::Ready(Some(Err(*error))),
             (Content::Own(bytes), Some(exchange)) if !bytes.is_empty() => {
                 exchange.bytes = bytes.len() as u64;
                 return Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes)))));
@@ -92,31 +155,21 @@ impl Body for Answer {
             _ => return Poll::Ready(None),
         };
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
-            let timeout = exchange.timeout();
-            exchange
-                .watch
-                .enter(Phase::Streaming(timeout.unwrap_or_default()));
+            exchange.watch.enter(exchange.pause);
             return Poll::Pending;
         };
-        let frame = frame.transpose().inspect_err(|_| {
-            exchange.log("is_cut_off", true);
-            exchange.enrolment.count_late_error();
-        })?;
         exchange.watch.enter(Phase::Downloading);
         exchange.watch.note_progress();
-        let data = frame.as_ref().and_then(Frame::data_ref);
-        if let Some(data) = data {
-            exchange.bytes += data.len() as u64;
-            exchange.pass.read_answer(data);
-        } else if exchange.enrolment.takes_part()
-            && frame
-                .as_ref()
-                .and_then(Frame::trailers_ref)
-                .is_some_and(has_grpc_error)
-        {
-            exchange.enrolment.count_late_error();
-        }
-        if data.is_none() || body.is_end_stream() {
+        let frame = match frame.transpose() {
+            Ok(frame) => frame.inspect(|frame| count(frame, exchange, lease)),
+            Err(error) => {
+                this.content = Content::CutOff(blame(error, exchange, lease), error);
+                // The error discards unsent bytes, so the connection gets a turn to send them.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+        };
+        if !frame.as_ref().is_some_and(Frame::is_data) || body.is_end_stream() {
             this.complete();
         }
         Poll::Ready(frame.map(Ok))
@@ -130,6 +183,7 @@ impl Body for Answer {
         match &self.content {
             Content::Own(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Content::Service(body, _) => body.size_hint(),
+            Content::CutOff(..) => SizeHint::default(),
             Content::Tunnel(..) => SizeHint::with_exact(0),
         }
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod answer;
 mod authorize;
+mod call;
 mod cors;
 pub(super) mod decision;
 pub(super) mod explain;
@@ -13,3 +14,4 @@ pub(super) mod refusal;
 pub(super) mod request;
 mod slot;
 pub(super) mod state;
+mod timeouts;

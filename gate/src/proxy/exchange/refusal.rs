@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::{
     admission,
-    proxy::{report::figures::Verdict, upstream::upload::UploadError},
+    proxy::{grpc, report::figures::Verdict, upstream::upload::UploadError},
 };
 
 /// An answer that the gate gives in place of a service.
@@ -96,13 +96,7 @@ impl Refusal {
                 Some(limit) => format!("{title}: limit {limit}"),
                 None => title.to_owned(),
             };
-            let headers = response.headers_mut();
-            headers.insert("grpc-status", code.into());
-            headers.extend(
-                message
-                    .parse()
-                    .map(|text| (HeaderName::from_static("grpc-message"), text)),
-            );
+            *response.headers_mut() = grpc::status(code, &message);
             "application/grpc"
         } else {
             let problem = Problem {

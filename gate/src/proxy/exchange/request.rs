@@ -5,7 +5,6 @@ use std::{rc::Rc, time::Duration};
 use http::{Method, Request, Response, StatusCode, Version, header::EXPECT};
 use http_body::Body as _;
 use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use super::{
@@ -16,7 +15,7 @@ use super::{
     headers::X_FORWARDED_FOR,
     state::{Client, Exchange},
 };
-use crate::proxy::{report::figures::Verdict, watch::Watch};
+use crate::proxy::{body::Inbound, report::figures::Verdict, watch::Watch};
 
 /// The most that is read of a refused body, to keep its connection. With more, it is closed.
 pub(crate) const MAX_DISCARDED_BYTES: u64 = 64 << 10;
@@ -29,9 +28,10 @@ pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) fn handle(
     client: Rc<Client>,
     watch: Rc<Watch>,
-    request: Request<Incoming>,
+    request: Request<impl Into<Inbound>>,
 ) -> impl Future<Output = Response<Answer>> + Unpin {
     let (mut head, body) = request.into_parts();
+    let body: Inbound = body.into();
     let is_question = head.uri.path() == authorize::PATH;
     // A proxy that asks would take the status 200 of gRPC for a permission.
     let is_grpc = head::is_grpc(&head.headers) && !is_question;
@@ -45,7 +45,13 @@ pub(crate) fn handle(
     Box::pin(async move {
         let mut refusal = match decide(&mut exchange, &mut head, &mut body, is_grpc).await {
             Ok(response) => {
-                return finish(exchange, response.status(), Verdict::Admitted, response);
+                return finish(
+                    exchange,
+                    &method,
+                    response.status(),
+                    Verdict::Admitted,
+                    response,
+                );
             }
             Err(refusal) => refusal,
         };
@@ -67,6 +73,7 @@ pub(crate) fn handle(
         };
         finish(
             exchange,
+            &method,
             status,
             verdict,
             refusal.into_response(is_grpc).map(content),
@@ -77,16 +84,19 @@ pub(crate) fn handle(
 /// Completes the head of an answer. `status` is that of the log, also for a refusal in gRPC.
 fn finish(
     mut exchange: Box<Exchange>,
+    method: &Method,
     status: StatusCode,
     verdict: Verdict,
     mut response: Response<Content>,
 ) -> Response<Answer> {
     exchange.answer(status, verdict, response.headers_mut());
-    response.map(|content| Answer::new(content, exchange))
+    let is_bodiless = method == Method::HEAD
+        || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+    response.map(|content| Answer::new(content, exchange, is_bodiless))
 }
 
 /// Reads a refused body. Returns false if it is too long or too late, or was being forwarded.
-async fn discard(body: Option<Incoming>) -> bool {
+async fn discard(body: Option<Inbound>) -> bool {
     let Some(body) = body.filter(|body| body.size_hint().lower() <= MAX_DISCARDED_BYTES) else {
         return false;
     };

@@ -26,16 +26,21 @@ use crate::{
     admission::{self, Arrival, Identity, Pass},
     experiments::Enrolment,
     proxy::{
+        cause::Cause,
         client::address::{self, Peer},
         policy::Policy,
-        report::{figures::Verdict, line::Line},
+        report::{
+            figures::{RouteFigures, Verdict},
+            line::Line,
+        },
+        upstream::upload::UploadReport,
         watch::{Phase, Watch},
         worker::Worker,
     },
 };
 
-/// The status in the log for a request whose client left before the answer, as in nginx.
-const CLIENT_LEFT: u16 = 499;
+/// The longest `X-Request-Id` of a service in the log. The rest is left out.
+const MAX_LOGGED_ID_BYTES: usize = 200;
 
 /// A client's connection.
 pub(crate) struct Client {
@@ -57,9 +62,13 @@ pub(super) struct Exchange {
     origin: Option<HeaderValue>,
     pub(super) pass: Pass,
     pub(super) enrolment: Enrolment,
+    pub(super) upload: Option<Rc<UploadReport>>,
+    /// The phase in which the response waits for the service's next bytes.
+    pub(super) pause: Phase,
     /// The bytes of the answer's body so far.
     pub(super) bytes: u64,
-    is_answered: bool,
+    /// The treatment of the request, from the head of its response on.
+    verdict: Option<Verdict>,
     line: Option<Line>,
 }
 
@@ -99,8 +108,10 @@ impl Exchange {
             origin: head.headers.get(ORIGIN).cloned(),
             pass: Pass::default(),
             enrolment: Enrolment::default(),
+            upload: None,
+            pause: Phase::Downloading,
             bytes: 0,
-            is_answered: false,
+            verdict: None,
             line,
             client,
             watch,
@@ -133,10 +144,20 @@ impl Exchange {
         Some(&self.policy.as_ref()?.requests.routes[self.route?])
     }
 
-    /// Returns the timeout of the route, as the request's arm has it.
-    pub(super) fn timeout(&self) -> Option<Duration> {
-        let of_arm = self.enrolment.route().map(|route| &**route);
-        of_arm.or_else(|| self.route()).map(|route| route.timeout)
+    pub(super) fn keeps_quiet_streams(&self) -> bool {
+        let version = self.policy.as_ref().map(|policy| policy.requests.version);
+        version.is_some_and(|version| version.defaults().keeps_quiet_streams)
+    }
+
+    /// Returns the cause for which the request ends early, if one is known.
+    pub(super) fn cause(&self) -> Option<Cause> {
+        let stop = self
+            .client
+            .worker
+            .has_stopped
+            .get()
+            .then_some(Cause::Stopped);
+        self.watch.cause().or(stop)
     }
 
     pub(super) fn arrival<'a>(
@@ -190,14 +211,18 @@ impl Exchange {
         if let Some(cors) = self.route().and_then(|route| route.cors.as_ref()) {
             cors::permit(cors, self.origin.as_ref(), headers);
         }
-        headers.insert(
-            &X_REQUEST_ID,
-            std::mem::replace(&mut self.id, HeaderValue::from_static("")),
-        );
+        let id = std::mem::replace(&mut self.id, HeaderValue::from_static(""));
+        if let Some(own) = headers.insert(&X_REQUEST_ID, id)
+            && let Some(line) = &mut self.line
+            && own != headers[&X_REQUEST_ID]
+        {
+            let own = &own.as_bytes()[..own.len().min(MAX_LOGGED_ID_BYTES)];
+            line.add("service_request_id", String::from_utf8_lossy(own));
+        }
         if self.client.worker.is_draining.get() && status != StatusCode::SWITCHING_PROTOCOLS {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        self.is_answered = true;
+        self.verdict = Some(verdict);
         self.watch.enter(Phase::Downloading);
         self.count(status.as_u16(), verdict, headers);
     }
@@ -207,17 +232,31 @@ impl Exchange {
         if self.enrolment.takes_part() {
             self.count_in_experiments(outcome::of(status, verdict, headers, waited), waited);
         }
-        let routed = self.policy.as_deref().zip(self.route);
-        let unrouted = || &self.client.worker.shared.gateway.figures().unrouted;
-        let figures = routed.map_or_else(unrouted, |(policy, index)| &policy.figures[index]);
-        figures.count(verdict, waited);
+        self.figures().count(verdict, waited);
         let Some(line) = &mut self.line else { return };
-        if let Some((policy, index)) = routed {
+        if let Some((policy, index)) = self.policy.as_deref().zip(self.route) {
             line.add("route", &policy.requests.routes[index].name);
         }
         line.add("status", status);
         if let Verdict::Refused(reason) | Verdict::Failed(reason) = verdict {
             line.add("reason", reason);
+        }
+    }
+
+    fn figures(&self) -> &RouteFigures {
+        match self.policy.as_deref().zip(self.route) {
+            Some((policy, index)) => &policy.figures[index],
+            None => &self.client.worker.shared.gateway.figures().unrouted,
+        }
+    }
+
+    #[cold]
+    fn count_cut_off(&mut self, verdict: Verdict, cause: Cause) {
+        self.figures().count_cut_off(cause);
+        self.log("is_cut_off", true);
+        // The line of a refusal has its reason already.
+        if verdict == Verdict::Admitted {
+            self.log("reason", cause.reason());
         }
     }
 
@@ -232,10 +271,18 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
-        if self.is_answered {
+        if let Some(verdict) = self.verdict {
             self.watch.enter(Phase::Idle);
+            if let Some(cause) = self.cause() {
+                self.count_cut_off(verdict, cause);
+            }
         } else {
-            self.count(CLIENT_LEFT, Verdict::Failed("cancelled"), &HeaderMap::new());
+            let cause = self.cause().unwrap_or(Cause::Cancelled);
+            self.count(
+                cause.status(),
+                Verdict::Failed(cause.reason()),
+                &HeaderMap::new(),
+            );
         }
         if let Some((line, log)) = self
             .line

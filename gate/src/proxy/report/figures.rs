@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use crate::proxy::cause::Cause;
+
 /// The upper bounds of the histogram of durations, in microseconds.
 pub(super) const DURATION_BOUNDS: [u64; 13] = [
     500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
@@ -41,7 +43,18 @@ pub(super) const REFUSALS: &[&str] = &[
     "wrong_credential",
 ];
 /// The reasons of [`Verdict::Failed`].
-pub(super) const FAILURES: &[&str] = &["broken", "cancelled", "timeout", "unreachable"];
+pub(super) const FAILURES: &[&str] = &[
+    "broken",
+    "cancelled",
+    "client_stalled",
+    "evicted",
+    "idle",
+    "protocol_error",
+    "stopped",
+    "timeout",
+    "unprocessed",
+    "unreachable",
+];
 
 /// The treatment of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,6 +103,10 @@ impl RouteFigures {
         let bucket = DURATION_BOUNDS.partition_point(|&bound| bound < micros);
         self.durations[bucket].fetch_add(1, Relaxed);
         self.total_micros.fetch_add(micros, Relaxed);
+    }
+
+    pub(crate) fn count_cut_off(&self, cause: Cause) {
+        *self.cut_off().entry(cause.reason()).or_default() += 1;
     }
 
     pub(super) fn cut_off(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {

@@ -6,9 +6,10 @@ use super::{
     figures::{DURATION_BOUNDS, FAILURES, REFUSALS},
     snapshot::{RouteSnapshot, ServiceSnapshot, Snapshot},
 };
+use crate::proxy::cause::Cause;
 
 /// Maximum number of routes whose series exist before their first request, which `rate` would otherwise miss.
-/// Each has about 40, and there may be thousands of routes. A series of a further route begins with a request.
+/// Each has about 60, and there may be thousands of routes. A series of a further route begins with a request.
 const MAX_ROUTES_FROM_ZERO: usize = 256;
 
 /// Appends the metrics of a snapshot.
@@ -23,6 +24,7 @@ pub(crate) fn write(snapshot: &Snapshot, page: &mut Exposition) {
             .filter(|route| route.durations.iter().any(|&n| n > 0)),
     );
     requests(page, &routes, from_zero);
+    cut_off(page, &routes, from_zero);
     durations(page, &routes);
     services(page, &snapshot.services);
     for (name, help, count) in [
@@ -67,6 +69,19 @@ fn requests(page: &mut Exposition, routes: &[&RouteSnapshot], from_zero: usize) 
                     .iter()
                     .filter(|reason| !counts.contains_key(*reason));
                 unused.for_each(|reason| sample(verdict, reason, 0));
+            }
+        }
+    }
+}
+
+fn cut_off(page: &mut Exposition, routes: &[&RouteSnapshot], from_zero: usize) {
+    let help = "Responses that ended after their head and before their end.";
+    let mut family = page.family("weir_responses_cut_off_total", Kind::Counter, help);
+    for (index, route) in routes.iter().enumerate() {
+        for reason in Cause::REASONS {
+            let count = route.cut_off.get(reason).copied().unwrap_or_default();
+            if count > 0 || index < from_zero {
+                family.sample(&[("route", &*route.name), ("reason", reason)], count);
             }
         }
     }

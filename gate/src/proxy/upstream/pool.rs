@@ -7,19 +7,23 @@ use std::{
     collections::BTreeMap,
     rc::Rc,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures::FutureExt as _;
-use http::Request;
+use http::{HeaderMap, Request};
 use tokio::{sync::OnceCell, task::spawn_local, time::timeout};
 
 use super::{
-    link::{Http1, Http2, MAX_STREAMS, NoLink, Sent},
-    service::Target,
+    link::{
+        NoLink, Sent,
+        http1::{Http1, announced_idle},
+        http2::{Http2, MAX_STREAMS},
+    },
+    service::{Outcome, Service, Target},
     upload::Upload,
 };
-use crate::proxy::watch::SWEEP_INTERVAL;
+use crate::proxy::task::Task;
 
 /// The age after which a connection to a name gets no more requests, so that the name is resolved
 /// again.
@@ -29,30 +33,46 @@ const MAX_IDLE_CONNECTIONS: usize = 1_024;
 /// The time for the rest of a request's body after the end of its answer. Then it is cut off.
 const LATE_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Shared = Rc<Pooled<OnceCell<Result<Http2, NoLink>>>>;
+type Own = Pooled<Counted<Http1>>;
+type Shared = Rc<Pooled<OnceCell<Result<Counted<Http2>, NoLink>>>>;
 
 pub(crate) struct Pools {
     by_target: RefCell<BTreeMap<u64, Pool>>,
-    /// The time that the sweeps have counted.
+    started: Instant,
+    /// The time of the last sweep, since the start.
     now: Cell<Duration>,
-    /// Its count of references measures the connections with HTTP/1.1.
+    /// Its count of references measures the connections.
     open: Rc<()>,
     /// Their maximum. Without it, each stream of a client could take a file and a port.
     max_open: usize,
 }
 
-/// A connection with HTTP/1.1, and its place in [`Pools::open`].
-struct Counted {
-    http: Http1,
+/// A connection, and its place in [`Pools::open`].
+struct Counted<T> {
+    http: T,
     _place: Rc<()>,
 }
 
 #[derive(Default)]
 struct Pool {
     /// The unused connections with HTTP/1.1, the latest last.
-    idle: Vec<Pooled<Counted>>,
+    idle: Vec<Own>,
     /// The connections with HTTP/2. Each request holds a reference, also while it connects.
     shared: Vec<Shared>,
+}
+
+impl Pool {
+    /// Closes one unused connection. Returns false if there is none.
+    fn close_unused(&mut self) -> bool {
+        let is_unused =
+            |shared: &mut Shared| requests(shared) == 0 && matches!(shared.link.get(), Some(Ok(_)));
+        self.idle.pop().is_some() || self.shared.extract_if(.., is_unused).next().is_some()
+    }
+}
+
+/// Returns the number of requests on a connection of a pool.
+fn requests(shared: &Shared) -> usize {
+    Rc::strong_count(shared) - 1
 }
 
 struct Pooled<T> {
@@ -85,6 +105,7 @@ impl Pools {
     pub(crate) fn new(max_open: usize) -> Self {
         Self {
             by_target: RefCell::default(),
+            started: Instant::now(),
             now: Cell::default(),
             open: Rc::default(),
             max_open,
@@ -93,18 +114,19 @@ impl Pools {
 
     /// Closes the connections that have expired.
     pub(crate) fn sweep(&self) {
-        self.now.update(|now| now + SWEEP_INTERVAL);
+        self.now.set(self.started.elapsed());
         let now = self.now.get();
         self.by_target.borrow_mut().retain(|_, pool| {
             for busy in pool
                 .shared
                 .iter()
-                .filter(|shared| Rc::strong_count(shared) > 1)
+                .filter(|shared| requests(shared) > 0)
             {
                 busy.used_at.set(now);
             }
             pool.idle.retain(|idle| idle.is_current(now));
-            pool.shared.retain(|shared| shared.is_current(now));
+            let is_closed = |shared: &Shared| matches!(shared.link.get(), Some(Ok(link)) if !link.http.is_open());
+            pool.shared.retain(|shared| shared.is_current(now) && !is_closed(shared));
             !pool.idle.is_empty() || !pool.shared.is_empty()
         });
     }
@@ -118,18 +140,18 @@ impl Pools {
         let load = Load::begin(target.clone());
         // Connecting is boxed, so that the future of the common request stays small.
         let (connection, is_reused) = if is_http2 {
-            let shared = self.share(target);
+            let mut shared = self.share(target);
             let is_reused = shared.link.initialized();
             if !is_reused {
-                let link = Box::pin(shared.link.get_or_init(|| Http2::connect(target))).await;
-                link.as_ref().map_err(|cause| *cause)?;
+                shared = Box::pin(self.connect_shared(shared, target)).await?;
             }
-            (Connection::Shared(shared), is_reused)
+            (Connection::Shared(shared, None), is_reused)
         } else if let Some(idle) = self.take_idle(target) {
             (Connection::Own(idle), true)
         } else {
+            let link = Box::pin(self.connect(Http1::connect, target)).await?;
             (
-                Connection::Own(Box::pin(self.connect(target)).await?),
+                Connection::Own(Pooled::new(link, target, self.now.get())),
                 false,
             )
         };
@@ -142,8 +164,14 @@ impl Pools {
 
     /// Takes a connection back whose answer is complete.
     pub(crate) fn release(self: &Rc<Self>, lease: Lease) {
-        let (Connection::Own(mut own), id) = (lease.connection, lease.load.0.id) else {
-            return;
+        let id = lease.load.target.id;
+        let mut own = match lease.connection {
+            Connection::Own(own) => own,
+            Connection::Shared(shared, Some(uploading)) if !uploading.is_finished() => {
+                spawn_local(timeout(LATE_BODY_TIMEOUT, uploading.join()).map(|_| drop(shared)));
+                return;
+            }
+            Connection::Shared(..) => return,
         };
         if own.link.http.sender.is_ready() {
             self.keep(id, own);
@@ -157,21 +185,43 @@ impl Pools {
         }
     }
 
-    /// Opens a connection with HTTP/1.1. At the bound it replaces an unused one.
-    async fn connect(&self, target: &Target) -> Result<Pooled<Counted>, NoLink> {
-        if Rc::strong_count(&self.open) > self.max_open {
-            let mut pools = self.by_target.borrow_mut();
-            let unused = pools.values_mut().find_map(|pool| pool.idle.pop());
-            unused.ok_or(NoLink::Exhausted)?;
+    /// Opens a connection. At the bound it replaces an unused one.
+    async fn connect<T>(
+        &self,
+        connect: impl AsyncFnOnce(&Target) -> Result<T, NoLink>,
+        target: &Target,
+    ) -> Result<Counted<T>, NoLink> {
+        if Rc::strong_count(&self.open) > self.max_open
+            && !self
+                .by_target
+                .borrow_mut()
+                .values_mut()
+                .any(Pool::close_unused)
+        {
+            return Err(NoLink::Exhausted);
         }
-        let link = Counted {
+        Ok(Counted {
             _place: self.open.clone(),
-            http: Http1::connect(target).await?,
-        };
-        Ok(Pooled::new(link, target, self.now.get()))
+            http: connect(target).await?,
+        })
     }
 
-    fn keep(&self, target: u64, own: Pooled<Counted>) {
+    /// Waits for a new connection. The requests above the endpoint's limit move on to the next one.
+    async fn connect_shared(&self, mut shared: Shared, target: &Target) -> Result<Shared, NoLink> {
+        loop {
+            let link = shared
+                .link
+                .get_or_init(|| self.connect(Http2::connect, target))
+                .await;
+            let link = link.as_ref().map_err(|cause| *cause)?;
+            if requests(&shared) <= link.http.max_streams() {
+                return Ok(shared);
+            }
+            shared = self.share(target);
+        }
+    }
+
+    fn keep(&self, target: u64, own: Own) {
         own.used_at.set(self.now.get());
         let mut pools = self.by_target.borrow_mut();
         let idle = &mut pools.entry(target).or_default().idle;
@@ -180,7 +230,7 @@ impl Pools {
         }
     }
 
-    fn take_idle(&self, target: &Target) -> Option<Pooled<Counted>> {
+    fn take_idle(&self, target: &Target) -> Option<Own> {
         let mut pools = self.by_target.borrow_mut();
         let idle = &mut pools.get_mut(&target.id)?.idle;
         std::iter::from_fn(|| idle.pop()).find(|own| own.link.http.sender.is_ready())
@@ -189,9 +239,16 @@ impl Pools {
     fn share(&self, target: &Target) -> Shared {
         let mut pools = self.by_target.borrow_mut();
         let all = &mut pools.entry(target.id).or_default().shared;
-        let is_open = |link: &Result<Http2, _>| link.as_ref().is_ok_and(|link| !link.0.is_closed());
-        all.retain(|shared| shared.link.get().is_none_or(is_open));
-        let has_room = |shared: &Rc<_>| Rc::strong_count(shared) <= MAX_STREAMS as usize;
+        all.retain(|shared| !matches!(shared.link.get(), Some(Err(_))));
+        // A connection that is still opening will probably have the limit of the others.
+        let known = all
+            .iter()
+            .find_map(|shared| shared.link.get()?.as_ref().ok());
+        let expected = known.map_or(MAX_STREAMS, |link| link.http.max_streams());
+        let has_room = |shared: &Shared| match shared.link.get() {
+            Some(Ok(link)) => requests(shared) < link.http.max_streams() && link.http.is_open(),
+            _ => requests(shared) < expected,
+        };
         let free = all.iter().position(has_room);
         let index = free.unwrap_or_else(|| {
             all.push(Rc::new(Pooled::new(
@@ -215,8 +272,9 @@ pub(crate) struct Lease {
 }
 
 enum Connection {
-    Own(Pooled<Counted>),
-    Shared(Shared),
+    Own(Own),
+    /// A stream, with the task that sends the request's body.
+    Shared(Shared, Option<Task>),
 }
 
 impl Lease {
@@ -224,28 +282,63 @@ impl Lease {
     pub(crate) fn send(&mut self, request: Request<Upload>) -> impl Future<Output = Sent> + use<> {
         match &mut self.connection {
             Connection::Own(own) => own.link.http.send(request).left_future(),
-            Connection::Shared(shared) => match shared.link.get() {
-                Some(Ok(link)) => link
-                    .send(request, self.load.0.endpoint.scheme)
-                    .right_future(),
+            Connection::Shared(shared, uploading) => match shared.link.get() {
+                Some(Ok(link)) => {
+                    let scheme = self.load.target.endpoint.scheme;
+                    link.http.send(request, scheme, uploading).right_future()
+                }
                 _ => unreachable!("a lease is made after its connection"),
             },
         }
     }
+
+    /// Takes the endpoint's idle timeout from the first response on a connection.
+    pub(crate) fn note_response(&mut self, headers: &HeaderMap) {
+        if !self.is_reused
+            && let Connection::Own(own) = &mut self.connection
+            && let Some(announced) = announced_idle(headers)
+        {
+            own.idle = own.idle.min(announced);
+        }
+    }
+
+    /// Counts the attempt at `service` only at its end, since gRPC has its status there.
+    pub(crate) fn defer_outcome(&mut self, service: Arc<Service>) {
+        self.load.deferred = Some(service);
+    }
+
+    /// Counts a deferred attempt. Without this call it counts as answered.
+    pub(crate) fn conclude(&mut self, outcome: Outcome) {
+        self.load.conclude(outcome);
+    }
 }
 
 /// A request in flight at an endpoint.
-struct Load(Arc<Target>);
+struct Load {
+    target: Arc<Target>,
+    /// The service, if it has yet to count the attempt.
+    deferred: Option<Arc<Service>>,
+}
 
 impl Load {
     fn begin(target: Arc<Target>) -> Self {
         target.health.begin_request();
-        Self(target)
+        Self {
+            target,
+            deferred: None,
+        }
+    }
+
+    fn conclude(&mut self, outcome: Outcome) {
+        if let Some(service) = self.deferred.take() {
+            service.record(&self.target, outcome, Instant::now());
+        }
     }
 }
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.0.health.end_request();
+        self.conclude(Outcome::Answered);
+        self.target.health.end_request();
     }
 }

@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
+use super::setup::{logged, logging_gate};
 use crate::gateway::support::{Backend, Gate, answer, request, until};
 
 fn lines(path: &Path) -> Vec<Value> {
@@ -71,4 +72,21 @@ async fn a_line_has_the_cost_of_its_answer() {
     gate.get("/", &[]).await;
     until("the line is written", async || lines(&path).len() == 1).await;
     assert_eq!(lines(&path)[0]["cost"], 70);
+}
+
+#[tokio::test]
+async fn a_line_has_the_request_id_of_the_service() {
+    let backend = Backend::with(async |_| {
+        let mut response = answer(200, "");
+        response
+            .headers_mut()
+            .insert("x-request-id", "req_\"7".parse().unwrap());
+        response
+    })
+    .await;
+    let gate = logging_gate(1, &[backend.url()], "").start().await;
+    let reply = gate.get("/", &[]).await;
+    let line = logged(&gate, "/").await;
+    assert_eq!(line["service_request_id"], "req_\"7");
+    assert_eq!(line["request_id"].as_str(), reply.header("x-request-id"));
 }

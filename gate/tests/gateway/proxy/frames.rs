@@ -1,4 +1,4 @@
-//! A client of HTTP/2 that sends frames as a test likes.
+//! An end of HTTP/2 that sends frames as a test likes.
 
 use std::net::SocketAddr;
 
@@ -56,7 +56,8 @@ impl Frames {
     /// Returns the next event: `200`, `400`, `answer`, `pong`, `reset CODE`, `goaway CODE` or `closed`.
     pub(super) async fn event(&mut self) -> String {
         loop {
-            let Some((kind, payload)) = timeout(DEADLINE, self.read()).await.expect("a frame")
+            let Some((kind, _, _, payload)) =
+                timeout(DEADLINE, self.read()).await.expect("a frame")
             else {
                 return "closed".into();
             };
@@ -84,11 +85,13 @@ impl Frames {
         }
     }
 
-    async fn read(&mut self) -> Option<(u8, Vec<u8>)> {
+    /// Returns the kind, the flags, the stream and the payload of the next frame.
+    pub(super) async fn read(&mut self) -> Option<(u8, u8, u32, Vec<u8>)> {
         let mut head = [0; 9];
         self.0.0.read_exact(&mut head).await.ok()?;
         let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
         self.0.0.read_exact(&mut payload).await.ok()?;
-        Some((head[3], payload))
+        let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
+        Some((head[3], head[4], stream, payload))
     }
 }

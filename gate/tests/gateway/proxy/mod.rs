@@ -1,13 +1,18 @@
 //! The proxy: protocols, refusals, endpoints, and the cases of security.
 
 mod access_log;
+mod cut_off;
 mod endpoints;
 mod frames;
 mod framing;
+mod grpc;
 mod headers;
 mod http2;
 mod https;
+mod links;
 mod refusals;
+mod scripted;
 mod setup;
 mod slow;
 mod streams;
+mod uploads;

@@ -162,6 +162,12 @@ async fn above_the_bound_a_connection_with_a_stalled_body_is_closed() {
         })
         .await;
         stalled.remove(0).rest().await;
+        let evicted = async || {
+            gate.metric(r#"weir_requests_total{reason="evicted"}"#)
+                .await
+                > 0.0
+        };
+        until("the request is counted", evicted).await;
     }
 }
 
@@ -178,21 +184,6 @@ async fn streams_open_no_more_connections_to_services_than_the_bound() {
     drop(client);
     let is_served = async || gate.get("/", &[]).await.status == 200;
     until("the connections are free", is_served).await;
-}
-
-#[tokio::test]
-async fn a_timeout_after_a_late_body_is_not_a_failure_of_the_endpoint() {
-    let (backend, gate) = crowded().await;
-    gate.apply(&backend.requests("timeout = '2s'")).await;
-    let mut late = Raw::send(gate.http, PUT).await;
-    assert_eq!(late.reply().await.unwrap().status, 100);
-    tokio::time::sleep(std::time::Duration::from_millis(1_400)).await;
-    late.write("x").await;
-    assert_eq!(late.reply().await.unwrap().status, 504);
-    assert_eq!(gate.metric(ATTEMPTS).await, 0.0);
-    let mut prompt = Raw::send(gate.http, GET.replace("GET", "DELETE")).await;
-    assert_eq!(prompt.reply().await.unwrap().status, 504);
-    assert_eq!(gate.metric(ATTEMPTS).await, 1.0);
 }
 
 #[tokio::test]

@@ -1,0 +1,62 @@
+//! The sending of a body in HTTP/2.
+
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use h2::SendStream;
+use http_body::Body;
+
+/// The bytes of one stream that wait in h2 for the socket. Then the body is not read on.
+pub(crate) const MAX_UNSENT_BYTES: usize = 64 << 10;
+
+/// Sends `body` until it ends, or the peer resets the stream. After an error of the body, the caller
+/// has to end the stream.
+pub(crate) async fn send_body<B>(
+    body: &mut B,
+    stream: &mut SendStream<Bytes>,
+) -> Result<(), B::Error>
+where
+    B: Body<Data = Bytes> + Unpin,
+{
+    loop {
+        let next = poll_fn(|cx| match stream.poll_reset(cx) {
+            Poll::Ready(_) => Poll::Ready(None),
+            Poll::Pending => Pin::new(&mut *body).poll_frame(cx).map(Some),
+        });
+        let Some(frame) = next.await else {
+            return Ok(());
+        };
+        let data = match frame.transpose()?.map(|frame| frame.into_data()) {
+            Some(Ok(data)) => data,
+            Some(Err(trailers)) => {
+                let _ = stream.send_trailers(trailers.into_trailers().unwrap_or_default());
+                return Ok(());
+            }
+            None => {
+                let _ = stream.send_data(Bytes::new(), true);
+                return Ok(());
+            }
+        };
+        // Capacity is reserved only for bytes at hand, so that a quiet stream takes none from others.
+        stream.reserve_capacity(1);
+        let is_open = poll_fn(|cx| poll_window(stream, cx)).await;
+        let is_last = body.is_end_stream();
+        if !is_open || stream.send_data(data, is_last).is_err() || is_last {
+            return Ok(());
+        }
+    }
+}
+
+/// Waits until the peer accepts more bytes. Returns false if the stream has ended.
+fn poll_window(stream: &mut SendStream<Bytes>, cx: &mut Context<'_>) -> Poll<bool> {
+    while stream.capacity() == 0 {
+        if !matches!(ready!(stream.poll_capacity(cx)), Some(Ok(_))) {
+            return Poll::Ready(false);
+        }
+    }
+    Poll::Ready(true)
+}

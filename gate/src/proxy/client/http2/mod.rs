@@ -1,0 +1,154 @@
+//! A client's connection with HTTP/2.
+
+mod reply;
+
+use std::{cell::Cell, pin::pin, rc::Rc};
+
+use bytes::Bytes;
+use h2::{
+    RecvStream,
+    server::{Builder, SendResponse},
+};
+use http::Request;
+use tokio::{task::spawn_local, time::timeout};
+
+use self::reply::Reply;
+use super::{address::Peer, stream::Transport};
+use crate::proxy::{
+    body::{
+        Inbound,
+        intake::{DATA_FRAME_BUDGET, Intake, Paced},
+        send::MAX_UNSENT_BYTES,
+    },
+    cause::Cause,
+    exchange::{
+        head::MAX_READ_HEAD_BYTES,
+        request::{self, DISCARD_TIMEOUT},
+        state::Client,
+    },
+    watch::{Phase, Watch},
+    worker::Worker,
+};
+
+/// Maximum number of open streams. Further ones are refused.
+const MAX_STREAMS: u32 = 100;
+/// The bytes that one upload can move in a round trip. [`Intake`] bounds the memory of all clients.
+const STREAM_WINDOW_BYTES: u32 = 12 << 20;
+/// The same for all streams, so that a few whose services pause do not stop the others.
+const CONNECTION_WINDOW_BYTES: u32 = 5 * STREAM_WINDOW_BYTES;
+/// Maximum lead of streams that were reset before their answer, over answered ones. Above it the
+/// connection ends with GOAWAY.
+const MAX_RESET_STREAMS: u32 = 2 * MAX_STREAMS;
+
+type Connection = h2::server::Connection<Paced<Box<dyn Transport>>, Bytes>;
+
+pub(super) async fn serve(
+    worker: Rc<Worker>,
+    peer: Peer,
+    watch: Rc<Watch>,
+    transport: Box<dyn Transport>,
+) {
+    let intake = Rc::new(Intake::within(worker.backlog.clone()));
+    let streams = Rc::new(Streams {
+        client: Rc::new(Client { worker, peer }),
+        connection: watch.clone(),
+        intake: intake.clone(),
+        open: Cell::new(0),
+        resets: Cell::new(0),
+        is_leaving: Cell::new(false),
+    });
+    streams.count(0);
+    let handshake = Builder::new()
+        .max_concurrent_streams(MAX_STREAMS)
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .data_frame_budget(DATA_FRAME_BUDGET)
+        .max_send_buffer_size(MAX_UNSENT_BYTES)
+        .max_header_list_size(MAX_READ_HEAD_BYTES as u32)
+        .max_pending_accept_reset_streams(MAX_STREAMS as usize)
+        .max_local_error_reset_streams(Some(MAX_RESET_STREAMS as usize))
+        .handshake(Paced { transport, intake });
+    let Some(Ok(mut connection)) = watch.guard(pin!(handshake)).await else {
+        return;
+    };
+    let ended = watch.guard(pin!(streams.accept(&mut connection))).await;
+    if ended.is_some() || watch.is_evicted() {
+        return;
+    }
+    connection.graceful_shutdown();
+    streams.is_leaving.set(true);
+    streams.count(0);
+    let rest = pin!(streams.accept(&mut connection));
+    if streams.resets.get() > MAX_RESET_STREAMS {
+        let _ = timeout(DISCARD_TIMEOUT, rest).await;
+        watch.set_cause(Cause::ProtocolError);
+    } else {
+        watch.guard(rest).await;
+    }
+}
+
+/// The streams of one connection.
+struct Streams {
+    client: Rc<Client>,
+    connection: Rc<Watch>,
+    intake: Rc<Intake>,
+    open: Cell<u32>,
+    resets: Cell<u32>,
+    is_leaving: Cell<bool>,
+}
+
+impl Streams {
+    /// Runs the connection until it ends.
+    async fn accept(self: &Rc<Self>, connection: &mut Connection) {
+        let accepting = pin!(async {
+            while let Some((request, respond)) = connection.accept().await.transpose()? {
+                self.begin(request, respond);
+            }
+            Ok::<_, h2::Error>(())
+        });
+        let ended = self.intake.in_turns(accepting).await;
+        if ended.is_err_and(|error| error.is_library()) {
+            self.connection.set_cause(Cause::ProtocolError);
+        }
+    }
+
+    /// Runs a stream in a task, which ends when the stream's watch expires.
+    fn begin(self: &Rc<Self>, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
+        let (head, body) = request.into_parts();
+        let body = Inbound::http2(body, &head.headers, &self.intake);
+        let request = Request::from_parts(head, body);
+        let mut reply = Reply::new(&request, respond);
+        let watches = &self.client.worker.watches;
+        let watch = watches.add(Phase::Deciding, Some(self.connection.clone()));
+        let response = request::handle(self.client.clone(), watch.clone(), request);
+        self.count(1);
+        let streams = self.clone();
+        spawn_local(async move {
+            let worker = &streams.client.worker;
+            let sent = watch.guard(pin!(reply.send(response, worker))).await;
+            streams.end(reply.has_head());
+            if let Some(cause) = watch.cause() {
+                reply.cut_off(cause, sent.and_then(|sent| sent.err()?.reset));
+            }
+        });
+    }
+
+    /// Changes the number of open streams, and with it the phase of the connection.
+    fn count(&self, change: i32) {
+        self.open.update(|open| open.saturating_add_signed(change));
+        self.connection.enter(Phase::Multiplexing {
+            has_streams: self.open.get() > 0,
+            is_leaving: self.is_leaving.get(),
+        });
+    }
+
+    fn end(&self, is_answered: bool) {
+        self.count(-1);
+        let change = if is_answered { -1 } else { 1 };
+        self.resets
+            .update(|lead| lead.saturating_add_signed(change));
+        if self.resets.get() > MAX_RESET_STREAMS {
+            self.connection.expire();
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The time for which a request waits for the head of its response.
+
+use std::{
+    pin::Pin,
+    time::{Duration, Instant},
+};
+
+use http::HeaderMap;
+use tokio::time::timeout_at;
+use weir_model::requests::Route;
+
+use crate::{admission::client_timeout, proxy::upstream::upload::UploadReport};
+
+/// The time limit that has passed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Expired {
+    /// The route's `timeout`. Only this one counts against the service.
+    Route,
+    /// The client's own, or that of a stream which may have had nothing to send.
+    Other,
+}
+
+pub(super) struct Timeouts {
+    begun: Instant,
+    /// The route's `timeout`. It begins anew whenever the upload moves.
+    route: Duration,
+    /// A longer time that replaces it.
+    extended: Option<Duration>,
+    /// The client's limit for the whole request.
+    client: Option<Duration>,
+}
+
+impl Timeouts {
+    pub(super) fn new(begun: Instant, route: &Route, headers: &HeaderMap) -> Self {
+        Self {
+            begun,
+            route: route.timeout,
+            extended: None,
+            client: client_timeout(headers),
+        }
+    }
+
+    /// Lets a gRPC call wait up to `bound`, since its head may come only with its first message.
+    pub(super) fn extend(&mut self, route: &Route, keeps_quiet_streams: bool, bound: Duration) {
+        let is_allowed = match self.client {
+            Some(own) => own > self.route && (keeps_quiet_streams || !route.states_timeout),
+            None => keeps_quiet_streams && !route.states_timeout,
+        };
+        self.extended = (is_allowed && bound > self.route).then_some(bound);
+    }
+
+    pub(super) const fn is_extended(&self) -> bool {
+        self.extended.is_some()
+    }
+
+    /// Returns the deadline of a request that has neither an upload nor an extension.
+    pub(super) fn plain_deadline(&self) -> Instant {
+        self.begun + self.client.map_or(self.route, |own| own.min(self.route))
+    }
+
+    /// Runs `call` until a time limit has passed.
+    pub(super) async fn run<F: Future>(
+        &self,
+        mut call: Pin<&mut F>,
+        upload: Option<&UploadReport>,
+    ) -> Result<F::Output, Expired> {
+        let (mut deadline, _) = self.deadline(None);
+        loop {
+            if let Ok(output) = timeout_at(deadline.into(), call.as_mut()).await {
+                return Ok(output);
+            }
+            match self.deadline(upload.and_then(UploadReport::awaits_service_since)) {
+                (later, _) if later > deadline => deadline = later,
+                (_, expired) => return Err(expired),
+            }
+        }
+    }
+
+    fn deadline(&self, waits_since: Option<Instant>) -> (Instant, Expired) {
+        let since = waits_since.unwrap_or(self.begun);
+        let own = match self.extended {
+            Some(extended) => (since + extended, Expired::Other),
+            None => (since + self.route, Expired::Route),
+        };
+        match self
+            .client
+            .and_then(|client| self.begun.checked_add(client))
+        {
+            Some(earlier) if earlier < own.0 => (earlier, Expired::Other),
+            _ => own,
+        }
+    }
+}
