@@ -10,7 +10,7 @@ use http::{Request, Response, StatusCode, Version, request::Parts};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 
-use super::{answer::Content, forward::Protocol, headers, refusal::Refusal};
+use super::{answer::Content, forward::Protocol, headers, hints::Hints, refusal::Refusal};
 use crate::proxy::{
     body::Inbound,
     grpc,
@@ -221,6 +221,9 @@ impl Call<'_> {
         } else {
             (take(&mut self.head.uri), take(&mut self.head.headers))
         };
+        if let Some(hints) = self.head.extensions.get::<Hints>() {
+            request.extensions_mut().insert(hints.clone());
+        }
         if is_http2 {
             self.upload.keep_copy();
         }

@@ -9,6 +9,7 @@ pub(super) mod explain;
 mod forward;
 pub(super) mod head;
 mod headers;
+pub(super) mod hints;
 mod outcome;
 pub(super) mod refusal;
 pub(super) mod request;

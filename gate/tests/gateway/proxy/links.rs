@@ -115,3 +115,45 @@ async fn an_unused_connection_ends_at_the_shorter_of_idle_and_the_announced_time
         });
     }
 }
+
+#[tokio::test]
+async fn a_client_of_http2_gets_a_few_early_hints_before_the_response() {
+    let page = [
+        (":method", "GET"),
+        (":scheme", "http"),
+        (":path", "/"),
+        (":authority", "a"),
+        ("accept", "text/html"),
+    ];
+    for scheme in ["http", "h2c"] {
+        let service = Scripted::new().await;
+        let gate = logging_gate(2, &service.endpoints(scheme), "")
+            .start()
+            .await;
+        let mut client = Frames::send(gate.http, &[frame(HEADERS, WHOLE, 1, &fields(&page))]).await;
+        let (mut link, hint, response) = if scheme == "http" {
+            let hint =
+                "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\nConnection: keep-alive\r\n\r\n";
+            (
+                service.http1().await.0,
+                hint.into(),
+                "HTTP/1.1 200 OK\r\n\r\n".into(),
+            )
+        } else {
+            let mut link = service.http2(&[]).await;
+            link.message().await;
+            let hint = fields(&[(":status", "103"), ("link", "</a.css>")]);
+            (
+                link.0,
+                frame(HEADERS, END_HEADERS, 1, &hint),
+                ok(END_STREAM, 1, &[]),
+            )
+        };
+        for _ in 0..4 {
+            link.write(&hint).await;
+            assert_eq!(client.event().await, "answer", "{scheme}");
+        }
+        link.write([hint, response].concat()).await;
+        assert_eq!(client.event().await, "200", "{scheme}");
+    }
+}

@@ -116,8 +116,8 @@ impl Streams {
     fn begin(self: &Rc<Self>, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
         let (head, body) = request.into_parts();
         let body = Inbound::http2(body, &head.headers, &self.intake);
-        let request = Request::from_parts(head, body);
-        let mut reply = Reply::new(&request, respond);
+        let mut request = Request::from_parts(head, body);
+        let mut reply = Reply::new(&mut request, respond);
         let watches = &self.client.worker.watches;
         let watch = watches.add(Phase::Deciding, Some(self.connection.clone()));
         let response = request::handle(self.client.clone(), watch.clone(), request);

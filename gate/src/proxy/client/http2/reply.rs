@@ -1,6 +1,9 @@
 //! The sending side of a client's stream.
 
-use std::{future::poll_fn, task::Poll};
+use std::{
+    future::poll_fn,
+    task::{Context, Poll},
+};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -10,11 +13,16 @@ use http::{
     header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TE, TRANSFER_ENCODING},
 };
 use http_body::Body as _;
+use tokio::sync::mpsc::Receiver;
 
 use crate::proxy::{
     body::{Inbound, Incomplete, send::send_body},
     cause::Cause,
-    exchange::{answer::Answer, head},
+    exchange::{
+        answer::Answer,
+        head,
+        hints::{Hints, MAX_HINTS},
+    },
     grpc,
     upstream::upload::expects_continue,
     worker::Worker,
@@ -22,6 +30,8 @@ use crate::proxy::{
 
 pub(super) struct Reply {
     respond: SendResponse<Bytes>,
+    hints: Option<Receiver<Response<()>>>,
+    sent_hints: usize,
     /// The stream, after the head of the response.
     stream: Option<SendStream<Bytes>>,
     /// True if the client takes the result from a status of gRPC. Any other client would take a
@@ -30,7 +40,7 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    pub(super) fn new(request: &Request<Inbound>, mut respond: SendResponse<Bytes>) -> Self {
+    pub(super) fn new(request: &mut Request<Inbound>, mut respond: SendResponse<Bytes>) -> Self {
         // A refusal ends only this stream, so the client need not wait for the decision.
         if !request.body().is_end_stream() && expects_continue(request.headers()) {
             let mut consent = Response::new(());
@@ -39,6 +49,8 @@ impl Reply {
         }
         Self {
             respond,
+            hints: Hints::subscribe(request),
+            sent_hints: 0,
             stream: None,
             ends_with_status: head::is_grpc(request.headers()),
         }
@@ -55,13 +67,18 @@ impl Reply {
         worker: &Worker,
     ) -> Result<(), Incomplete> {
         // The response comes first, so that a request counts in the limits even if it is reset at once.
-        let response = poll_fn(|cx| match response.poll_unpin(cx) {
-            Poll::Ready(response) => Poll::Ready(Some(response)),
-            Poll::Pending => self.respond.poll_reset(cx).map(|_| None),
+        let response = poll_fn(|cx| {
+            let response = response.poll_unpin(cx);
+            self.send_hints(cx);
+            match response {
+                Poll::Ready(response) => Poll::Ready(Some(response)),
+                Poll::Pending => self.respond.poll_reset(cx).map(|_| None),
+            }
         });
         let Some((mut head, mut body)) = response.await.map(Response::into_parts) else {
             return Ok(());
         };
+        self.hints = None;
         let headers = &mut head.headers;
         for name in [CONNECTION, TE, TRANSFER_ENCODING] {
             headers.remove(name);
@@ -80,6 +97,16 @@ impl Reply {
         match &mut self.stream {
             Some(stream) if !is_empty => send_body(&mut body, stream).await,
             _ => Ok(()),
+        }
+    }
+
+    fn send_hints(&mut self, cx: &mut Context<'_>) {
+        while let Some(hints) = &mut self.hints
+            && self.sent_hints < MAX_HINTS
+            && let Poll::Ready(Some(hint)) = hints.poll_recv(cx)
+        {
+            self.sent_hints += 1;
+            let _ = self.respond.send_informational(hint);
         }
     }
 

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::{Failure, MAX_HEAD_BYTES, NoLink, Sent, logged};
 use crate::proxy::{
     body::Inbound,
+    exchange::hints::Hints,
     task::Task,
     upstream::{dial::open, service::Target, upload::Upload},
 };
@@ -45,7 +46,15 @@ impl Http1 {
         connected.await
     }
 
-    pub(crate) fn send(&mut self, request: Request<Upload>) -> impl Future<Output = Sent> + use<> {
+    pub(crate) fn send(
+        &mut self,
+        mut request: Request<Upload>,
+    ) -> impl Future<Output = Sent> + use<> {
+        if let Some(hints) = request.extensions_mut().remove::<Hints>() {
+            hyper::ext::on_informational(&mut request, move |early| {
+                hints.offer(early.status(), early.headers())
+            });
+        }
         self.sender
             .try_send_request(request)
             .map(|sent| match sent {

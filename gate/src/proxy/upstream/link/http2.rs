@@ -35,6 +35,7 @@ use crate::proxy::{
         intake::{DATA_FRAME_BUDGET, Intake, Paced},
         send::{MAX_UNSENT_BYTES, send_body},
     },
+    exchange::hints::Hints,
     task::Task,
     upstream::{
         dial::{ConnectError, Transport, open},
@@ -149,7 +150,8 @@ impl Http2 {
         scheme: Scheme,
         uploading: &mut Option<Task>,
     ) -> impl Future<Output = Sent> + use<> {
-        let (head, mut body) = request.into_parts();
+        let (mut head, mut body) = request.into_parts();
+        let hints = head.extensions.remove::<Hints>();
         let head = translate(head, scheme, body.size_hint().exact());
         let is_empty = body.is_end_stream();
         let started = self.sender.clone().send_request(head, is_empty);
@@ -165,7 +167,15 @@ impl Http2 {
         });
         let intake = self.intake.clone();
         async move {
-            let (head, body) = response?.await?.into_parts();
+            let mut response = response?;
+            while let Some(hints) = &hints
+                && let Some(early) = poll_fn(|cx| response.poll_informational(cx))
+                    .await
+                    .transpose()?
+            {
+                hints.offer(early.status(), early.headers());
+            }
+            let (head, body) = response.await?.into_parts();
             let body = Inbound::http2(body, &head.headers, &intake);
             Ok(Response::from_parts(head, body))
         }
