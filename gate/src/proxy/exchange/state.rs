@@ -190,16 +190,15 @@ impl Exchange {
             Ok(pass) => pass.identity(),
             Err(refusal) => refusal.identity.as_deref(),
         };
-        if let Some(Identity {
-            auth,
-            customer,
-            plan,
-            ..
-        }) = identity
-        {
+        if let Some(Identity { auth, customer, .. }) = identity {
             self.log("auth", &**auth);
             self.log("customer", &**customer);
-            plan.iter().for_each(|plan| self.log("plan", &**plan));
+        }
+        if let Some(plan) = decision
+            .as_ref()
+            .map_or_else(admission::Refusal::plan, Pass::plan)
+        {
+            self.log("plan", plan);
         }
         self.pass = decision?;
         Ok(())

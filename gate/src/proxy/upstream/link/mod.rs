@@ -53,6 +53,7 @@ impl NoLink {
             Some(DialError::Unreachable(all)) if all.iter().all(|(_, error)| is_local(error)) => {
                 Self::Exhausted
             }
+            None if error.downcast_ref().is_some_and(is_local) => Self::Exhausted,
             _ => Self::Unreachable,
         }
     }
