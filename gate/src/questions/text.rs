@@ -4,7 +4,7 @@ use http::StatusCode;
 
 use crate::{
     admission::{LimitPreview, Preview},
-    proxy::Explanation,
+    proxy::{EndpointSnapshot, Explanation},
 };
 
 /// Maximum number of endpoints that are listed. The JSON has all.
@@ -42,13 +42,12 @@ pub(super) fn page(explanation: &Explanation) -> String {
             .map(|throttle| ("throttle", throttle.summary.clone())),
     );
     rows.extend(explanation.service.clone().map(|name| ("service", name)));
-    rows.extend(endpoints.iter().take(MAX_ENDPOINTS).map(|endpoint| {
-        let (url, standing) = (&endpoint.url, endpoint.standing);
-        (
-            "endpoint",
-            format!("{url}: {standing}, {} in flight", endpoint.in_flight),
-        )
-    }));
+    rows.extend(
+        endpoints
+            .iter()
+            .take(MAX_ENDPOINTS)
+            .map(|one| ("endpoint", endpoint(one))),
+    );
     if let more @ 1.. = endpoints.len().saturating_sub(MAX_ENDPOINTS) {
         rows.push(("", format!("and {more} more")));
     }
@@ -58,6 +57,20 @@ pub(super) fn page(explanation: &Explanation) -> String {
         .map(|(step, text)| format!("{step:<10}{text}"))
         .collect();
     lines.join("\n")
+}
+
+fn endpoint(endpoint: &EndpointSnapshot) -> String {
+    let EndpointSnapshot {
+        url,
+        name,
+        weight,
+        standing,
+        in_flight,
+    } = endpoint;
+    let mut text = format!("{url}: {standing}, {in_flight} in flight");
+    text.extend((*weight != 1).then(|| format!(", weight {weight}")));
+    text.extend(name.as_ref().map(|name| format!(", an address of {name}")));
+    text
 }
 
 fn client(
