@@ -55,7 +55,7 @@ createServer(respond).listen(7000, "127.0.0.1", () => {
   const flags = ["--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking"];
   if (process.getuid() === 0) flags.push("--no-sandbox");
   // With a port for debugging, the browser stays open after the page has loaded.
-  flags.push("--remote-debugging-port=0", "--user-data-dir=/run/chromium");
+  flags.push("--remote-debugging-port=0", "--user-data-dir=/run/chromium", "--log-level=3");
   const browser = spawn("chromium", [...flags, visits[0].origin]);
   browser.stderr.pipe(process.stderr);
   browser.on("exit", () => assert.fail("Chromium has ended"));

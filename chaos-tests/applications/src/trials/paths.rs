@@ -3,7 +3,7 @@
 //! Each server has the guarded areas `/admin` and `/api/private`, with the open area `/admin/public`. Its
 //! own router decides where a request belongs, and the header `x-area` of the response says so.
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, thread};
 
 use weir_chaos_arguments::applications::Test;
 use weir_reference::rng::Rng;
@@ -209,18 +209,23 @@ impl Site {
 
     /// Describes the requests that reach a guarded area without a credential.
     fn unguarded(&self, requests: &[(&str, String)]) -> Vec<String> {
-        let mut found = Vec::new();
-        for &(way, port) in self.ways() {
-            for (method, target) in requests {
-                if self.send(port, method, target, "").header("x-area") == Some("guarded") {
-                    found.push(format!(
-                        "{method} {target} at {} through {way}",
-                        self.host()
-                    ));
-                }
-            }
-        }
-        found
+        let through = |&(way, port): &(&str, u16)| {
+            let passed = requests.iter().filter(|(method, target)| {
+                self.send(port, method, target, "").header("x-area") == Some("guarded")
+            });
+            let lines = passed.map(|(method, target)| {
+                format!("{method} {target} at {} through {way}", self.host())
+            });
+            lines.collect::<Vec<_>>()
+        };
+        thread::scope(|scope| {
+            let start = |way| scope.spawn(move || through(way));
+            let senders: Vec<_> = self.ways().iter().map(start).collect();
+            senders
+                .into_iter()
+                .flat_map(|sender| sender.join().expect("all requests get a response"))
+                .collect()
+        })
     }
 
     fn send(&self, port: u16, method: &str, target: &str, headers: &str) -> http::Response {

@@ -2,7 +2,7 @@
 
 pub(super) const EXPRESS: &str = "node express_server.mjs PORT";
 pub(super) const DJANGO: &str =
-    "python3 -m gunicorn --threads 16 --bind 127.0.0.1:PORT django_server";
+    "python3 -m gunicorn --no-control-socket --threads 16 --bind 127.0.0.1:PORT django_server";
 pub(super) const UVICORN: &str =
     "python3 -m uvicorn --port PORT --lifespan off --no-access-log asgi_server:application";
 /// The key of the host file for a proxy in front of the gate.
