@@ -134,6 +134,24 @@ fn name_of(segment: &str) -> Cow<'_, [u8]> {
     Cow::Owned(name)
 }
 
+/// Returns the part before each segment that a server may not match with any route: an empty one, or one
+/// with parameters or with a needless escape. Only the first `depth` names are examined.
+pub(super) fn literal_prefixes(path: &str, depth: usize) -> impl Iterator<Item = &str> {
+    let is_needless = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()+,=:@".contains(&byte);
+    let mut names_left = depth;
+    let segments = path.match_indices('/').zip(path.split('/').skip(1));
+    let examined = segments.take_while(move |(_, segment)| {
+        let is_examined = names_left > 0;
+        names_left = names_left.saturating_sub(usize::from(!segment.is_empty()));
+        is_examined
+    });
+    examined.filter_map(move |((start, _), segment)| {
+        let mut escaped = segment.as_bytes().windows(3).filter_map(unescape);
+        let is_odd = segment.is_empty() || segment.contains(';') || escaped.any(is_needless);
+        Some(&path[..start]).filter(|before| is_odd && !before.ends_with('/'))
+    })
+}
+
 /// Returns a segment in the one form that all its spellings in upper and lower case have.
 pub(super) fn fold_case(name: &[u8]) -> Cow<'_, [u8]> {
     if name

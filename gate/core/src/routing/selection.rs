@@ -16,8 +16,8 @@ pub enum Match {
         /// The routes that serve other methods there.
         routes: Vec<usize>,
     },
-    /// A server that ignores letter case would read the path as that of a route with more protection.
-    AmbiguousCase,
+    /// Some servers read the path as that of a route with more protection.
+    Ambiguous,
     /// No route has this host and path.
     NotFound,
 }
@@ -67,7 +67,7 @@ pub(super) fn select<'t>(
             .iter()
             .any(|prefix| protects_more(requests, prefix, method, taken));
         return if is_ambiguous {
-            Match::AmbiguousCase
+            Match::Ambiguous
         } else {
             Match::Route(index)
         };

@@ -3,10 +3,10 @@
 use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, string::String, vec, vec::Vec};
 use core::iter::from_fn;
 
-use weir_model::requests::Requests;
+use weir_model::requests::{Requests, Route};
 
 use super::{
-    path::{PathError, fold_case, names, normalize_path},
+    path::{PathError, fold_case, literal_prefixes, names, normalize_path},
     selection::{Match, select},
     slashes::SlashedPath,
 };
@@ -71,7 +71,20 @@ impl Table {
         method: &str,
         path: &'p str,
     ) -> Result<(Match, Cow<'p, str>), PathError> {
-        let find = |path: &str| select(requests, self.prefixes(host, path), method, path);
+        let find = |path: &str| match select(requests, self.prefixes(host, path), method, path) {
+            Match::Route(index)
+                if self.is_guarded_literally(
+                    requests,
+                    host,
+                    method,
+                    path,
+                    &requests.routes[index],
+                ) =>
+            {
+                Match::Ambiguous
+            }
+            found => found,
+        };
         let normal = normalize_path(path);
         if matches!(normal, Ok(Cow::Borrowed(_)))
             || !requests.version.defaults().passes_slashes
@@ -85,6 +98,32 @@ impl Table {
             return Err(PathError::SlashesChangeRoute);
         }
         Ok((found, Cow::Owned(path.kept)))
+    }
+
+    /// Returns true if a server that compares segments literally reads `path` as a shorter one than that of
+    /// `taken`, with a guard that `taken` lacks. For Express, `/admin/public;x` is not in `/admin/public`.
+    #[must_use]
+    pub fn is_guarded_literally(
+        &self,
+        requests: &Requests,
+        host: &str,
+        method: &str,
+        path: &str,
+        taken: &Route,
+    ) -> bool {
+        let rest = path.strip_prefix(taken.path.trim_end_matches('/'));
+        if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+            return false;
+        }
+        let is_stricter = |index: usize| !requests.routes[index].admits_all_clients_of(taken);
+        literal_prefixes(path, names(&taken.path).count()).any(|prefix| {
+            match select(requests, self.prefixes(host, prefix), method, prefix) {
+                Match::Route(index) => is_stricter(index),
+                Match::MethodNotAllowed { routes } => routes.into_iter().any(is_stricter),
+                Match::Ambiguous => true,
+                Match::NotFound => false,
+            }
+        })
     }
 
     /// Returns true if a route names this host.

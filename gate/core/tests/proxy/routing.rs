@@ -47,7 +47,7 @@ fn expect(requests: &Requests, rows: &[(&str, usize)]) {
         {
             Ok(Match::Route(index)) => index,
             Ok(Match::MethodNotAllowed { .. }) => 405,
-            Ok(Match::NotFound | Match::AmbiguousCase) => 404,
+            Ok(Match::NotFound | Match::Ambiguous) => 404,
             Err(_) => 400,
         };
         assert_eq!(found, expected, "{request}");

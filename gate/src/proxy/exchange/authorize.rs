@@ -49,7 +49,7 @@ pub(super) async fn decide(
     let policy = exchange.policy()?;
 
     let admitted = decision::admit(exchange, &policy, &host, head, Forwarder::Other).await?;
-    if let Some(detail) = ambiguity(&policy, exchange.route(), &target, &head.headers) {
+    if let Some(detail) = ambiguity(&policy, exchange.route(), &host, &target, head) {
         exchange.pass.refund();
         // nginx would turn 400 into 500.
         return Err(Refusal::new(StatusCode::FORBIDDEN, "malformed").because(detail));
@@ -74,14 +74,21 @@ pub(super) async fn decide(
 fn ambiguity(
     policy: &Policy,
     route: Option<&Route>,
+    host: &str,
     target: &str,
-    headers: &HeaderMap,
+    head: &Parts,
 ) -> Option<&'static str> {
-    if is_misleading(target) {
+    let path = target.split('?').next().unwrap_or_default();
+    let is_guarded = |route| {
+        policy
+            .table
+            .is_guarded_literally(&policy.requests, host, head.method.as_str(), path, route)
+    };
+    if is_misleading(target) || route.is_some_and(is_guarded) {
         return Some("the path is not in its normal form");
     }
     let set = route.map_or(&[][..], |route| &route.request_headers.set);
-    let mut meant = headers.keys().filter_map(headers::with_dashes);
+    let mut meant = head.headers.keys().filter_map(headers::with_dashes);
     meant
         .any(|name| {
             rewrite::is_protected(policy, &name)

@@ -46,6 +46,9 @@ pub(crate) struct Explanation {
     pub(crate) admission: Preview,
     pub(crate) service: Option<String>,
     pub(crate) endpoints: Vec<EndpointSnapshot>,
+    /// The endpoint to which `sticky` ties the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sticky_endpoint: Option<String>,
     pub(crate) throttle: Option<throttle::Explanation>,
     /// `admitted` or `refused`.
     pub(crate) verdict: &'static str,
@@ -96,6 +99,15 @@ impl Explanation {
             let customer = slot::customer(admission.identity.as_ref(), client);
             throttles.explain(&service.name, route.priority, customer)
         });
+        let sticky_endpoint = service.and_then(|service| {
+            let affinity = service.affinity(client, admission.identity.as_ref(), &headers)?;
+            Some(
+                service
+                    .choose(Some(affinity), None, Instant::now())?
+                    .url
+                    .clone(),
+            )
+        });
         let is_throttled = throttle
             .as_ref()
             .is_some_and(|throttle| throttle.reason.is_some());
@@ -113,6 +125,7 @@ impl Explanation {
             service: service.map(|service| service.name.clone()),
             endpoints: service
                 .map_or_else(Vec::new, |service| ServiceSnapshot::new(service).endpoints),
+            sticky_endpoint,
             throttle,
             verdict: if refusal.is_some() {
                 "refused"

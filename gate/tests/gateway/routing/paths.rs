@@ -83,3 +83,24 @@ async fn probes_need_no_host_and_reach_no_route_that_has_one() {
         assert_eq!(reply.unwrap().status, status, "{head}");
     }
 }
+
+#[tokio::test]
+async fn an_open_route_below_a_guard_needs_a_spelling_that_all_servers_match() {
+    let open = route("public", "").replace("/public", "/admin/public");
+    let (_backend, gate) = site(1, &open).await;
+    for (target, forwarded, permitted) in [
+        ("/admin/public?a;b", 200, 200),
+        ("/admin/public/a;v=1//%61", 200, 200),
+        ("/admin/public;v=1/users", 404, 404),
+        ("/admin;a/public;b", 404, 404),
+        ("/admin/%70ublic", 200, 403),
+        ("/admin///public", 200, 403),
+    ] {
+        assert_eq!(gate.get(target, &[]).await.status, forwarded, "{target}");
+        assert_eq!(
+            subrequest(&gate, "GET", target, &[]).await.status,
+            permitted,
+            "{target}"
+        );
+    }
+}

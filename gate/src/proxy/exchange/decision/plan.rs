@@ -59,11 +59,10 @@ pub(crate) fn plan<'a>(
     let index = match found {
         Match::Route(index) => *reported.insert(index),
         Match::NotFound => return Err(Refusal::not_found()),
-        Match::AmbiguousCase => {
+        Match::Ambiguous => {
             let refusal = Refusal::new(StatusCode::NOT_FOUND, "ambiguous_path");
-            return Err(
-                refusal.because("the path differs from that of a route only in letter case")
-            );
+            return Err(refusal
+                .because("some servers read this spelling of the path as that of another route"));
         }
         Match::MethodNotAllowed { routes: others } => {
             *reported = others.first().copied();
