@@ -32,13 +32,13 @@ async fn ambiguous_requests_get_400_and_end_their_connection() {
         post("X-Null: a\0b", ""),
         post("Host: a", ""),
         "GET / HTTP/1.1\r\n\r\n".into(),
-        "GET / HTTP/1.0\r\n\r\n".into(),
+        "GET http://a:81/ HTTP/1.1\r\nHost: a\r\n\r\n".into(),
         "GET / HTTP/1.1\r\nHost:\r\n\r\n".into(),
         "GET / HTTP/1.1\r\nHost: a@b\r\n\r\n".into(),
         "GET / HTTP/1.1\r\nHost: a:b/c\r\n\r\n".into(),
         "GET http://a/ HTTP/1.1\r\n\r\n".into(),
         "GET http://b/ HTTP/1.1\r\nHost: a\r\n\r\n".into(),
-        "OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n".into(),
+        "GET * HTTP/1.1\r\nHost: a\r\n\r\n".into(),
     ] {
         let mut raw = Raw::send(gate.http, request.clone() + NEXT).await;
         assert_eq!(

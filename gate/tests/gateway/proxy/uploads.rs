@@ -106,3 +106,11 @@ async fn ten_megabytes_in_http2_need_no_update_of_the_window() {
     link.0.write(ok(END_STREAM, 1, &[])).await;
     assert_eq!(client.event().await, "200");
 }
+
+#[tokio::test]
+async fn a_refused_upload_in_http2_is_reset_without_an_error_after_its_response() {
+    let (_backend, gate) = echo_gate("methods = ['GET']").await;
+    let mut client = Frames::send(gate.http, &[head(END_HEADERS, 1, &[])]).await;
+    assert!(client.message().await.1.starts_with(br#"{"status":405"#));
+    assert_eq!(client.event().await, "reset 0");
+}

@@ -39,6 +39,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 5 * STREAM_WINDOW_BYTES;
 /// Maximum lead of streams that were reset before their answer, over answered ones. Above it the
 /// connection ends with GOAWAY.
 const MAX_RESET_STREAMS: u32 = 2 * MAX_STREAMS;
+/// Maximum number of refused uploads whose reset is delayed. Further ones are reset at once.
+const MAX_LINGERING_STREAMS: u32 = 8;
 
 type Connection = h2::server::Connection<Paced<Box<dyn Transport>>, Bytes>;
 
@@ -55,6 +57,7 @@ pub(super) async fn serve(
         intake: intake.clone(),
         open: Cell::new(0),
         resets: Cell::new(0),
+        lingering: Cell::new(0),
         is_leaving: Cell::new(false),
     });
     streams.count(0);
@@ -94,6 +97,7 @@ struct Streams {
     intake: Rc<Intake>,
     open: Cell<u32>,
     resets: Cell<u32>,
+    lingering: Cell<u32>,
     is_leaving: Cell<bool>,
 }
 
@@ -129,8 +133,20 @@ impl Streams {
             streams.end(reply.has_head());
             if let Some(cause) = watch.cause() {
                 reply.cut_off(cause, sent.and_then(|sent| sent.err()?.reset));
+            } else if reply.may_interrupt_upload {
+                drop(watch);
+                Box::pin(streams.linger(reply)).await;
             }
         });
+    }
+
+    /// Delays the reset that stops an upload. curl 7 discards a response that arrives together with it.
+    async fn linger(&self, mut reply: Reply) {
+        if self.lingering.get() < MAX_LINGERING_STREAMS {
+            self.lingering.update(|count| count + 1);
+            let _ = timeout(DISCARD_TIMEOUT, reply.until_reset()).await;
+            self.lingering.update(|count| count - 1);
+        }
     }
 
     /// Changes the number of open streams, and with it the phase of the connection.

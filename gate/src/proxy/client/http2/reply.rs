@@ -10,7 +10,7 @@ use futures::FutureExt as _;
 use h2::{Reason, SendStream, server::SendResponse};
 use http::{
     HeaderValue, Request, Response, StatusCode,
-    header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TE, TRANSFER_ENCODING},
+    header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TE},
 };
 use http_body::Body as _;
 use tokio::sync::mpsc::Receiver;
@@ -37,12 +37,15 @@ pub(super) struct Reply {
     /// True if the client takes the result from a status of gRPC. Any other client would take a
     /// response with trailers for complete.
     ends_with_status: bool,
+    /// True if the request has a body, and no successful response.
+    pub(super) may_interrupt_upload: bool,
 }
 
 impl Reply {
     pub(super) fn new(request: &mut Request<Inbound>, mut respond: SendResponse<Bytes>) -> Self {
+        let has_body = !request.body().is_end_stream();
         // A refusal ends only this stream, so the client need not wait for the decision.
-        if !request.body().is_end_stream() && expects_continue(request.headers()) {
+        if has_body && expects_continue(request.headers()) {
             let mut consent = Response::new(());
             *consent.status_mut() = StatusCode::CONTINUE;
             let _ = respond.send_informational(consent);
@@ -52,6 +55,7 @@ impl Reply {
             hints: Hints::subscribe(request),
             sent_hints: 0,
             stream: None,
+            may_interrupt_upload: has_body,
             ends_with_status: head::is_grpc(request.headers()),
         }
     }
@@ -79,8 +83,9 @@ impl Reply {
             return Ok(());
         };
         self.hints = None;
+        self.may_interrupt_upload &= !head.status.is_success();
         let headers = &mut head.headers;
-        for name in [CONNECTION, TE, TRANSFER_ENCODING] {
+        for name in [CONNECTION, TE] {
             headers.remove(name);
         }
         headers.entry(DATE).or_insert_with(|| worker.date());
@@ -107,6 +112,13 @@ impl Reply {
         {
             self.sent_hints += 1;
             let _ = self.respond.send_informational(hint);
+        }
+    }
+
+    /// Waits until the client resets a stream that has its response.
+    pub(super) async fn until_reset(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            let _ = poll_fn(|cx| stream.poll_reset(cx)).await;
         }
     }
 
