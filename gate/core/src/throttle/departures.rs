@@ -10,12 +10,25 @@ use super::request::Ended;
 
 /// A prompt response to another customer excuses departures for this time.
 const LONG_EXCUSE: Duration = Duration::from_secs(10);
-/// A prompt response to the same customer does so for this time, if it overtook an abandoned request.
+/// Any prompt response does so for this time, if it overtook an abandoned request.
 const SHORT_EXCUSE: Duration = Duration::from_secs(1);
 /// The patience is a moving average of about this number of departures.
 const PATIENCE_SAMPLES: u32 = 4;
 /// The patience is forgotten after this time in which few clients have left.
 const PATIENCE_MEMORY: Duration = Duration::from_secs(30);
+/// A service has no queue while its recent latency is below this multiple of the usual one.
+const UNLOADED: f32 = 1.05;
+/// Without a queue, a request is slow by its nature if it takes this multiple of the usual latency.
+const SLOWER: f32 = 1.3;
+/// With a queue, it must take this multiple of the request that overtook it.
+const FAR_SLOWER: u32 = 3;
+
+/// Mean latencies of the service. They are zero until it has responded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Latencies {
+    pub(super) usual: Duration,
+    pub(super) recent: Duration,
+}
 
 /// The last prompt response.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +38,8 @@ struct Prompt {
     ended: Duration,
     /// The customer of the last slow response since then, which may be the start of an overload.
     delayed: Option<u64>,
+    /// True once two customers have left after it.
+    is_refuted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +68,7 @@ impl Departures {
             begun: now.saturating_sub(ended.latency),
             ended: now,
             delayed: None,
+            is_refuted: false,
         });
     }
 
@@ -63,8 +79,13 @@ impl Departures {
     }
 
     /// Records a departure after more than the usual latency. Returns true if it is a sign of overload.
-    pub(super) fn note_departure(&mut self, ended: &Ended, now: Duration) -> bool {
-        if self.is_excused(ended, now) {
+    pub(super) fn note_departure(
+        &mut self,
+        ended: &Ended,
+        latencies: Latencies,
+        now: Duration,
+    ) -> bool {
+        if self.is_excused(ended, latencies, now) {
             return false;
         }
         let former = self.mean_wait.unwrap_or(ended.total());
@@ -83,24 +104,43 @@ impl Departures {
         self.count = 0;
     }
 
-    fn is_excused(&mut self, ended: &Ended, now: Duration) -> bool {
-        let last = self.last.replace((ended.customer, now));
-        let Some(((customer, left), prompt)) = last.zip(self.prompt) else {
-            return false;
-        };
-        if customer != ended.customer {
-            // A response proves nothing once two customers have left after it.
-            self.prompt.take_if(|prompt| prompt.ended < left);
-            return false;
-        }
-        if prompt.customer != customer {
-            return prompt.delayed != Some(customer) && now < prompt.ended + LONG_EXCUSE;
-        }
-        // While clients leave from an overload, requests of similar length overtake each other by chance.
-        let is_clear = self.patience.is_none() || 3 * (prompt.ended - prompt.begun) < ended.latency;
-        if is_clear && prompt.begun + ended.latency > now {
+    fn is_excused(&mut self, ended: &Ended, latencies: Latencies, now: Duration) -> bool {
+        if self
+            .prompt
+            .is_some_and(|prompt| prompt.has_overtaken(ended, latencies, now))
+        {
             self.overtaken_until = now + SHORT_EXCUSE;
         }
-        now < self.overtaken_until
+        let is_overtaken = now < self.overtaken_until;
+        let Some((customer, left)) = self.last.replace((ended.customer, now)) else {
+            return false;
+        };
+        if customer == ended.customer {
+            return is_overtaken
+                || self
+                    .prompt
+                    .is_some_and(|prompt| prompt.excuses(customer, now));
+        }
+        if let Some(prompt) = &mut self.prompt {
+            prompt.is_refuted |= prompt.ended < left;
+        }
+        // Responses from a cache overtake a queue too, so they do not excuse the long waits of many.
+        is_overtaken && ended.total() < 2 * latencies.usual
+    }
+}
+
+impl Prompt {
+    /// Returns true if it shows that only this customer gets no responses.
+    fn excuses(&self, customer: u64, now: Duration) -> bool {
+        let is_other = self.customer != customer && self.delayed != Some(customer);
+        is_other && !self.is_refuted && now < self.ended + LONG_EXCUSE
+    }
+
+    /// Returns true if it has overtaken an abandoned request, by more than chance does in a short queue.
+    fn has_overtaken(&self, ended: &Ended, latencies: Latencies, now: Duration) -> bool {
+        let has_no_queue = latencies.recent < latencies.usual.mul_f32(UNLOADED);
+        let is_clear = ended.latency > FAR_SLOWER * (self.ended - self.begun)
+            || (has_no_queue && ended.latency > latencies.usual.mul_f32(SLOWER));
+        is_clear && self.begun + ended.latency > now
     }
 }

@@ -8,7 +8,7 @@ use core::time::Duration;
 use super::{
     base::{Base, FAILURE_SLACK},
     ceiling::Ceiling,
-    departures::Departures,
+    departures::{Departures, Latencies},
     request::{Ended, Outcome},
     window::{Measurement, Window},
 };
@@ -168,7 +168,11 @@ impl AdaptiveLimit {
                 false
             }
             Outcome::Abandoned => {
-                self.is_overdue(ended) && self.departures.note_departure(ended, now)
+                let latencies = Latencies {
+                    usual: self.usual_latency().unwrap_or_default(),
+                    recent: self.recent_latency,
+                };
+                self.is_overdue(ended) && self.departures.note_departure(ended, latencies, now)
             }
             Outcome::Overloaded => true,
             Outcome::Failed => false,

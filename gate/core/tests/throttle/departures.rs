@@ -102,3 +102,15 @@ fn patient_clients_pass_after_an_overload_of_impatient_ones() {
         check("afterwards", records.during(30.0..60.0).success(), 1.0..);
     }
 }
+
+#[test]
+fn many_clients_that_leave_a_slow_route_early_do_not_close_the_others() {
+    let impatient = Load {
+        work: Some(5.0),
+        ..Load::rate(50.0, 5.0..30.0).leaving_after(0.5)
+    };
+    let loads = [Load::rate(20.0, 0.0..30.0), impatient].map(|load| load.customers(50));
+    let scenario = Scenario::new(loads).workers(usize::MAX);
+    let records = scenario.reply(around(0.3, 0.05)).patient().run(4);
+    check("beside a slow route", records.of_load(0).success(), 0.99..);
+}
