@@ -87,6 +87,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_parameter_is_found_only_by_its_whole_name() {
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut pairs = vec![
+                "version=1=é",
+                "versions=2",
+                "dubbo.version=3",
+                "a=version=4",
+                "version",
+                "",
+            ];
+            random.shuffle(&mut pairs);
+            pairs.truncate(random.usize(..=6));
+            let url = format!("tri://a:1/version=5?{}", pairs.join("&"));
+            let name = String::from_iter(url.bytes().map(|byte| format!("%{byte:02x}")));
+            let expected = pairs.contains(&"version=1=é").then_some("1=é");
+            assert_eq!(
+                parameter(&percent_decoded(&name).unwrap(), "version"),
+                expected,
+                "seed {seed}"
+            );
+        }
+    }
+
+    #[test]
     fn providers_match_the_table() {
         let cases = [
             (

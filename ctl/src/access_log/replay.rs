@@ -104,6 +104,11 @@ impl<'r> Replay<'r> {
             return Ok(());
         }
         let requests = self.requests;
+        // A head that the gate could not read has reached no limit.
+        if entry.method.is_empty() {
+            self.outcome.without_route += 1;
+            return Ok(());
+        }
         if entry.is_preflight {
             let is_exempt = requests.version.defaults().exempts_preflights;
             if !is_exempt && !self.step(&entry, None, true) {

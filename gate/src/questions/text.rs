@@ -51,6 +51,12 @@ pub(super) fn page(explanation: &Explanation) -> String {
     if let more @ 1.. = endpoints.len().saturating_sub(MAX_ENDPOINTS) {
         rows.push(("", format!("and {more} more")));
     }
+    rows.extend(
+        explanation
+            .sticky_endpoint
+            .clone()
+            .map(|url| ("sticky", url)),
+    );
     rows.push(("verdict", verdict(explanation)));
     let lines: Vec<_> = rows
         .iter()

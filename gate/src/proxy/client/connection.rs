@@ -26,7 +26,7 @@ pub(crate) async fn serve(
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let watch = worker.watches.add(Phase::Idle, None);
-    let stream = ClientStream::new(TcpStream::from_std(socket)?, watch.clone());
+    let stream = ClientStream::new(TcpStream::from_std(socket)?, watch.clone(), is_tls);
     // Each stage is boxed, so that a connection has only the memory of its present one.
     let opened = watch
         .guard(Box::pin(open(&worker, &watch, stream, from, is_tls)).as_mut())
@@ -35,8 +35,7 @@ pub(crate) async fn serve(
     if is_http2 {
         Box::pin(http2::serve(worker, peer, watch, transport)).await;
     } else {
-        let mut served = Box::pin(http1::serve(worker, peer, watch.clone(), transport));
-        watch.guard(served.as_mut()).await;
+        Box::pin(http1::serve(worker, peer, watch, transport)).await;
     }
     Ok(())
 }

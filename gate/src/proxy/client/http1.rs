@@ -5,6 +5,7 @@ use std::{
     convert::Infallible,
     future::{pending, poll_fn},
     io,
+    pin::pin,
     rc::Rc,
 };
 
@@ -17,12 +18,13 @@ use tokio::{
     time::timeout,
 };
 
-use super::{address::Peer, stream::Transport};
+use super::{address::Peer, stream::Transport, unasked::Filtered};
 use crate::proxy::exchange::{
     answer::Tunnel,
     head::MAX_READ_HEAD_BYTES,
     request::{self, DISCARD_TIMEOUT, MAX_DISCARDED_BYTES},
     state::Client,
+    unparsed,
 };
 use crate::proxy::watch::{Phase, Watch};
 use crate::proxy::worker::Worker;
@@ -32,12 +34,36 @@ pub(super) async fn serve(
     peer: Peer,
     watch: Rc<Watch>,
     transport: Box<dyn Transport>,
-) -> io::Result<()> {
+) {
     let client = Rc::new(Client { worker, peer });
+    let ended = watch
+        .guard(pin!(serve_requests(&client, &watch, transport)))
+        .await;
+    if ended.is_none() && watch.phase() == Phase::Head {
+        unparsed::report_unfinished(client, watch);
+    }
+}
+
+async fn serve_requests(
+    client: &Rc<Client>,
+    watch: &Rc<Watch>,
+    transport: Box<dyn Transport>,
+) -> io::Result<()> {
+    let owes_response = Cell::new(false);
+    let transport = Filtered {
+        transport,
+        watch,
+        owes_response: &owes_response,
+        withheld: None,
+    };
     let tunnel = Cell::new(None);
     let service = service_fn(|request| {
+        owes_response.set(true);
         let tunnel = &tunnel;
+        let owes_response = &owes_response;
         request::handle(client.clone(), watch.clone(), request).map(move |mut response| {
+            // With pipelining, the previous response may have ended after this request arrived.
+            owes_response.set(true);
             tunnel.set(response.body_mut().take_tunnel());
             Ok::<_, Infallible>(response)
         })
@@ -48,14 +74,23 @@ pub(super) async fn serve(
         // One buffer for head and body costs less than a list of them.
         .writev(false)
         .serve_connection(TokioIo::new(transport), service);
-    // hyper has answered a malformed head itself when it returns that error.
-    let _ = poll_fn(|cx| connection.poll_without_shutdown(cx)).await;
+    let ended = poll_fn(|cx| connection.poll_without_shutdown(cx)).await;
     let parts = connection.into_parts();
-    let (transport, early) = (parts.io.into_inner(), parts.read_buf);
+    let Filtered {
+        mut transport,
+        withheld,
+        ..
+    } = parts.io.into_inner();
+    if let Some(error) = ended.err().filter(hyper::Error::is_parse) {
+        let response = unparsed::refuse(client.clone(), watch.clone(), withheld, &error);
+        if withheld.is_some() {
+            transport.write_all(&response).await?;
+        }
+    }
     match tunnel.take() {
         Some(tunnel) => {
             watch.enter(Phase::Tunnel);
-            relay(transport, early, tunnel).await
+            relay(transport, parts.read_buf, tunnel).await
         }
         None => timeout(DISCARD_TIMEOUT, close(transport)).await?,
     }

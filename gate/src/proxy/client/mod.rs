@@ -2,7 +2,9 @@
 
 pub(super) mod address;
 pub(super) mod connection;
+mod half_close;
 mod http1;
 mod http2;
 pub(crate) mod proxy_protocol;
 mod stream;
+mod unasked;

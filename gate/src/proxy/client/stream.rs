@@ -13,6 +13,7 @@ use tokio::{
     net::TcpStream,
 };
 
+use super::half_close::HalfClosed;
 use crate::proxy::watch::{Phase, Watch};
 
 /// The size of a read while the protocol is unknown.
@@ -28,14 +29,23 @@ pub(super) struct ClientStream {
     /// Bytes that the next reads return first.
     unread: Bytes,
     watch: Rc<Watch>,
+    is_tls: bool,
+    /// True while a part of a response waits for the socket.
+    is_blocked: bool,
+    has_ended: bool,
+    half_closed: Option<Box<HalfClosed>>,
 }
 
 impl ClientStream {
-    pub(super) fn new(socket: TcpStream, watch: Rc<Watch>) -> Self {
+    pub(super) fn new(socket: TcpStream, watch: Rc<Watch>, is_tls: bool) -> Self {
         Self {
             socket,
             unread: Bytes::new(),
             watch,
+            is_tls,
+            is_blocked: false,
+            has_ended: false,
+            half_closed: None,
         }
     }
 
@@ -69,7 +79,22 @@ impl ClientStream {
         Ok(())
     }
 
-    fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    /// Holds the end of the client's bytes back while the client may still read a response.
+    #[cold]
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let phase = self.watch.phase();
+        if !self.has_ended && self.half_closed.is_none() && !self.is_tls && !self.is_blocked {
+            self.half_closed = HalfClosed::probe(&self.socket, phase);
+        }
+        if let Some(half_closed) = self.half_closed.as_mut().filter(|_| !self.has_ended) {
+            ready!(half_closed.poll_end(&self.socket, phase, cx));
+        }
+        self.has_ended = true;
+        Poll::Ready(())
+    }
+
+    fn note(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        self.is_blocked = written.is_pending();
         if written.is_ready() {
             self.watch.note_progress();
         }
@@ -94,7 +119,11 @@ impl AsyncRead for ClientStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
+            let room = buffer.remaining();
             ready!(Pin::new(&mut self.socket).poll_read(cx, buffer))?;
+            if buffer.remaining() == room {
+                return self.poll_end(cx).map(Ok);
+            }
         } else {
             let length = self.unread.len().min(buffer.remaining());
             buffer.put_slice(&self.unread.split_to(length));
@@ -115,6 +144,13 @@ impl AsyncWrite for ClientStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.check_intact()?;
+        if self
+            .half_closed
+            .as_mut()
+            .is_some_and(|half_closed| half_closed.take_is_ahead())
+        {
+            return Poll::Ready(Ok(1));
+        }
         let written = Pin::new(&mut self.socket).poll_write(cx, bytes);
         self.note(written)
     }

@@ -16,3 +16,4 @@ pub(super) mod request;
 mod slot;
 pub(super) mod state;
 mod timeouts;
+pub(super) mod unparsed;

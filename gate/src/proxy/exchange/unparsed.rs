@@ -1,0 +1,63 @@
+//! Requests in HTTP/1 whose head is unreadable or never ends. They are counted and logged like all others.
+
+use std::rc::Rc;
+
+use http::{
+    Request, StatusCode,
+    header::{CONTENT_LENGTH, DATE},
+};
+
+use super::{
+    refusal::Refusal,
+    state::{Client, Exchange},
+};
+use crate::proxy::watch::Watch;
+
+/// Reports a head that the parser has refused with `status`, and returns the bytes of the response.
+pub(crate) fn refuse(
+    client: Rc<Client>,
+    watch: Rc<Watch>,
+    status: Option<StatusCode>,
+    error: &hyper::Error,
+) -> Vec<u8> {
+    let refusal = match (status, error.to_string()) {
+        (Some(status @ StatusCode::URI_TOO_LONG), _) => Refusal::new(status, "uri_too_long"),
+        _ if error.is_parse_too_large() => Refusal::new(
+            StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            "headers_too_large",
+        ),
+        (_, cause) if cause.contains("URI") => Refusal::malformed(format!(
+            "{cause}; percent-encode quotation marks, angle brackets and control characters"
+        )),
+        (_, cause) => Refusal::malformed(cause),
+    };
+    let verdict = refusal.verdict();
+    let (mut head, body) = refusal.closing().into_response(false).into_parts();
+    head.headers.insert(CONTENT_LENGTH, body.len().into());
+    head.headers.insert(DATE, client.worker.date());
+
+    let mut exchange = begin(client, watch);
+    exchange.answer(head.status, verdict, &mut head.headers);
+    exchange.bytes = body.len() as u64;
+
+    let mut bytes = format!("HTTP/1.1 {}\r\n", head.status).into_bytes();
+    for (name, value) in &head.headers {
+        bytes.extend([name.as_ref(), &b": "[..], value.as_bytes(), b"\r\n"].concat());
+    }
+    [&bytes[..], b"\r\n", &body].concat()
+}
+
+/// Reports a head whose connection the gate has ended, with the cause that `watch` has.
+pub(crate) fn report_unfinished(client: Rc<Client>, watch: Rc<Watch>) {
+    drop(begin(client, watch));
+}
+
+fn begin(client: Rc<Client>, watch: Rc<Watch>) -> Exchange {
+    let (head, ()) = Request::new(()).into_parts();
+    let mut exchange = Exchange::begin(client, watch, &head, None);
+    // Readers of the log rely on these fields.
+    for field in ["method", "host", "path"] {
+        exchange.log(field, "");
+    }
+    exchange
+}
