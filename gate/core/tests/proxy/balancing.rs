@@ -72,7 +72,12 @@ fn shares(all: &[Endpoint], except: Option<&Health>, now: Duration) -> Vec<u64> 
 
 /// Returns the number of the endpoint for each of many sticky clients.
 fn homes(all: &[Endpoint]) -> Vec<usize> {
-    let home = |client| among(all).by_client(mix(client)).unwrap().number;
+    let home = |client| {
+        among(all)
+            .by_client(mix(client))
+            .expect("an endpoint")
+            .number
+    };
     (0..100_000).map(home).collect()
 }
 
