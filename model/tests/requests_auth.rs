@@ -130,3 +130,30 @@ proptest! {
         prop_assert_eq!(auth == "users", found.is_some());
     }
 }
+
+#[test]
+fn texts_from_the_consoles_of_issuers_get_advice() {
+    for (lines, advice) in [
+        (
+            "jwt.issuer = 'https://a.test/{tenantId}'",
+            "only placeholder",
+        ),
+        (
+            "jwt.issuer = 'https://a.test/.well-known/openid-configuration'",
+            "write \"https://a.test\"",
+        ),
+        (
+            "jwt.issuer = 'https://a.test/{tenantid}'\njwt.tenants = 'common'",
+            "`tenants = \"any\"`",
+        ),
+        ("plan = '$.a.b'", "write \"a.b\""),
+    ] {
+        let problems = read(2, lines).problems;
+        assert!(
+            problems
+                .iter()
+                .any(|problem| problem.to_string().contains(advice)),
+            "{problems:?}"
+        );
+    }
+}

@@ -153,6 +153,20 @@ fn contradictory_guards_are_refused() {
 }
 
 #[test]
+fn mistaken_origins_are_refused() {
+    for (origin, advice) in [
+        ("htps://a.test", "did you mean \"https\""),
+        ("null", "every site"),
+    ] {
+        assert_one_error(
+            &with_route(&format!("cors.origins = '{origin}'")),
+            Scope::Fleet,
+            advice,
+        );
+    }
+}
+
+#[test]
 fn older_hosts_get_nothing_that_they_would_refuse() {
     let level = |text: &str| check(text, Scope::Fleet).need.map(|need| need.level);
     assert_eq!(level(&with_route("cors.origins = 'https://a.test'")), None);

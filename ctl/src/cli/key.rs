@@ -58,7 +58,7 @@ pub(crate) struct AddKey {
     /// Store the key on standard input, which the customer has already, instead of a new one.
     #[arg(long)]
     pub(crate) from_stdin: bool,
-    /// The time after which the key gets 401, such as 90day.
+    /// The time after which the key gets 401, in s, min, h or day, such as 90day.
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     pub(crate) expires: Option<Duration>,
 }

@@ -19,7 +19,10 @@ pub(super) fn page(explanation: &Explanation) -> String {
         ..
     } = explanation;
     let route = explanation.route.as_deref().unwrap_or("none");
-    let mut rows = vec![("route", format!("{route}, in version {policy_version}"))];
+    let mut rows = vec![(
+        "route",
+        format!("{route}, in version {policy_version} of the policy"),
+    )];
     rows.extend(admission.ban.map(|ban| {
         let (prefix, seconds) = (ban.prefix, ban.left_ms().div_ceil(1_000));
         ("ban", format!("{prefix} is banned for another {seconds} s"))
@@ -57,6 +60,7 @@ pub(super) fn page(explanation: &Explanation) -> String {
             .clone()
             .map(|url| ("sticky", url)),
     );
+    rows.extend(explanation.detail.clone().map(|detail| ("cause", detail)));
     rows.push(("verdict", verdict(explanation)));
     let lines: Vec<_> = rows
         .iter()

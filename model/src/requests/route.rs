@@ -148,6 +148,14 @@ pub struct RequestHeaders {
     pub remove: Vec<String>,
 }
 
+impl RequestHeaders {
+    /// Returns the names of the headers whose values from the client do not reach the service.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let set = self.set.iter().map(|(name, _)| name);
+        set.chain(&self.remove).map(String::as_str)
+    }
+}
+
 /// A part of a header's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HeaderPart {

@@ -97,7 +97,15 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
             ..Shown::of(&record)
         });
     }
-    let added = format!("added key {} for {}", record.id(), owner(&record));
+    let end = record
+        .expires_at_seconds
+        .map(|end| format!(" (end: {})", expiry(end)));
+    let added = format!(
+        "added key {} for {}{}",
+        record.id(),
+        owner(&record),
+        end.unwrap_or_default()
+    );
     match key {
         Some(key) => {
             println!("{key}");

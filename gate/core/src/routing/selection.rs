@@ -118,5 +118,17 @@ fn is_avoided(meant: &Route, taken: &Route, requests: &Requests) -> bool {
             && (!limit.per.contains(&Per::Customer)
                 || meant.auth.iter().all(|one| taken.auth.contains(one)))
     };
-    !meant.admits_all_clients_of(taken) || !meant.limits.iter().all(counts_alike)
+    let is_removed = |name: &str| {
+        let reserved = meant.reserved_headers(requests.version);
+        taken
+            .request_headers
+            .names()
+            .chain(reserved)
+            .any(|removed| removed == name)
+    };
+    let max_body = |route: &Route| route.max_body_bytes.unwrap_or(u64::MAX);
+    !meant.admits_all_clients_of(taken)
+        || !meant.limits.iter().all(counts_alike)
+        || !meant.request_headers.names().all(is_removed)
+        || max_body(taken) > max_body(meant)
 }

@@ -18,7 +18,8 @@ use super::{
 
 /// The shortest time between two fetches for tokens with an unknown key.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(30);
-/// The pause after a fetch that failed or found no key. It doubles up to [`MAX_RETRY_PAUSE`].
+/// The pause after a fetch that failed or found no key. It doubles up to [`MAX_RETRY_PAUSE`], and is never
+/// longer than the regular one.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Maximum number of requests that wait for a fetch. Others are decided with the present keys.
@@ -86,13 +87,20 @@ async fn keep_fresh(
 ) {
     let mut retry_pause = FIRST_RETRY_PAUSE;
     let mut next_for_unknown_key = Instant::now();
+    let mut reported = None;
     let mut cause: Option<Miss> = None;
     loop {
-        let pause = if refresh(&source, &keys).await {
+        let problem = refresh(&source, &keys).await.err();
+        if let Some(error) = problem.as_ref().filter(|_| problem != reported) {
+            let kept = Option::as_ref(&keys.load()).map_or(0, KeySet::len);
+            warn!(%source, %error, kept, "cannot fetch the keys of an issuer");
+        }
+        reported = problem;
+        let pause = if reported.is_none() {
             retry_pause = FIRST_RETRY_PAUSE;
             source.refresh_period()
         } else {
-            let pause = retry_pause;
+            let pause = retry_pause.min(source.refresh_period());
             retry_pause = MAX_RETRY_PAUSE.min(pause * 2);
             pause
         };
@@ -109,23 +117,16 @@ async fn keep_fresh(
     }
 }
 
-/// Replaces the keys with those of the source, even if it has none left. Returns true if it has some.
-async fn refresh(source: &KeySource, keys: &ArcSwap<Fetched>) -> bool {
-    let fetched = match source.fetch().await {
-        Ok(fetched) => fetched,
-        Err(error) => {
-            let kept = Option::as_ref(&keys.load()).map_or(0, KeySet::len);
-            warn!(%source, %error, kept, "cannot fetch the keys of an issuer");
-            return false;
-        }
-    };
+/// Replaces the keys with those of the source. An empty set replaces them too, and is then an error.
+async fn refresh(source: &KeySource, keys: &ArcSwap<Fetched>) -> Result<(), String> {
+    let fetched = source.fetch().await.map_err(|error| error.to_string())?;
     let count = fetched.len();
     keys.store(Arc::new(Some(fetched)));
-    match count {
-        0 => {
-            warn!(%source, "the issuer has no key for RS, PS, ES256, ES384 or EdDSA; its tokens get 401")
-        }
-        keys => debug!(%source, keys, "fetched the keys of an issuer"),
+    if count == 0 {
+        return Err(
+            "the issuer has no key for RS, PS, ES256, ES384 or EdDSA; its tokens get 401".into(),
+        );
     }
-    count > 0
+    debug!(%source, keys = count, "fetched the keys of an issuer");
+    Ok(())
 }

@@ -56,6 +56,9 @@ pub(crate) struct Explanation {
     pub(crate) status: Option<u16>,
     pub(crate) reason: Option<&'static str>,
     pub(crate) limit: Option<String>,
+    /// The cause in words, where the reason does not tell it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) detail: Option<String>,
 }
 
 impl Explanation {
@@ -134,6 +137,7 @@ impl Explanation {
             },
             status: refusal.as_ref().map(|refusal| refusal.status.as_u16()),
             reason: refusal.as_ref().map(|refusal| refusal.reason),
+            detail: refusal.as_ref().and_then(|refusal| refusal.detail.clone()),
             limit: refusal.and_then(|refusal| Some(refusal.limit?.to_string())),
         }
     }

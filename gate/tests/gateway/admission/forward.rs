@@ -87,6 +87,7 @@ impl Site {
         let [plain, valid] =
             ["other", "orders"].map(|scope| self.issuer.bearer(json!({ "scope": scope })));
         assert_eq!(send("/orders", &plain).await.status, 403);
+        assert_eq!(send("/Orders", "").await.status, 404);
         assert!(self.backend.received().is_empty());
         for path in ["/orders", "/orders/7?page=2", "/open"] {
             assert_eq!(send(path, &valid).await.status, 200, "{path}");

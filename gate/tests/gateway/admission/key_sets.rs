@@ -68,7 +68,7 @@ async fn a_file_is_followed_unless_it_is_damaged() {
     modulus.insert(0, 0);
     let public = changed(key.public(), json!({ "n": STANDARD.encode(modulus) }));
     let file = tempfile::NamedTempFile::new().unwrap();
-    let write = |document: Value| std::fs::write(&file, document.to_string()).unwrap();
+    let write = |document: Value| std::fs::write(&file, format!("\u{feff}{document}\r\n")).unwrap();
     write(json!({ "keys": [public] }));
     let gate = prepare(&backend, [jwks(file.path().display())])
         .start()

@@ -7,6 +7,9 @@ use crate::gateway::support::Raw;
 async fn requests_and_subrequests_take_the_same_route_in_each_version() {
     let more = [
         route("docs", ""),
+        route("small", "max_body = '1 kB'"),
+        route("guest", "request_headers.set.x-role = 'guest'"),
+        route("plain", "request_headers.remove = 'x-debug'"),
         route("shop", "case = 'any'\nstrip_prefix = '/shop'"),
         route("staff", "case = 'any'\nauth = 'staff'"),
         route("upload", "methods = 'PUT'\nauth = 'staff'"),
@@ -21,6 +24,9 @@ async fn requests_and_subrequests_take_the_same_route_in_each_version() {
         ("GET /adm%C4%B1n", ["404", "404"]),
         ("POST /LOGIN", ["404", "404"]),
         ("GET /Upload", ["404", "404"]),
+        ("GET /Small", ["404", "404"]),
+        ("GET /Guest", ["/Guest", "404"]),
+        ("GET /Plain", ["404", "404"]),
         ("GET /Docs", ["/Docs", "/Docs"]),
         ("GET /SHOP/Cart", ["/Cart", "/Cart"]),
         ("GET /Staff", ["401", "401"]),

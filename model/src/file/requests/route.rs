@@ -52,7 +52,9 @@ struct Access {
 impl Access {
     fn read(value: &Value<'_>, auths: &Names<'_>) -> Option<Self> {
         let elements = value.each(MAX_LIST, |name| {
-            if name.string()? != Route::ANONYMOUS || auths.contains(Route::ANONYMOUS) {
+            if !name.string()?.eq_ignore_ascii_case(Route::ANONYMOUS)
+                || auths.contains(Route::ANONYMOUS)
+            {
                 return auths.find(name).map(Some);
             }
             name.needs(APPLICATIONS_LEVEL, "`anonymous` in `auth`");

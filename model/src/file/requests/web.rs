@@ -138,6 +138,10 @@ pub(super) fn origin(text: &str) -> Result<String, Diagnostic> {
             .suggest("list the origins, or write `origins = \"*\"` for all"));
     }
     let text = bounded(text)?;
+    if text == "null" {
+        return Err(Diagnostic::new("every site can send the origin \"null\"")
+            .suggest("write `origins = \"*\"` if all are meant"));
+    }
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let (server, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     let (host, port) = authority(server)?;
@@ -151,6 +155,9 @@ pub(super) fn origin(text: &str) -> Result<String, Diagnostic> {
             .suggest(format!("write \"{scheme}://{server}\"")));
     }
     let scheme = scheme.to_ascii_lowercase();
+    if let Some(meant) = closest(&scheme, ["http", "https"]).filter(|meant| *meant != scheme) {
+        return Err(is_not(&scheme, "a scheme").suggest(format!("did you mean \"{meant}\"?")));
+    }
     let origin = format!("{scheme}://{}", bracketed(host));
     Ok(match (scheme.as_str(), port) {
         (_, None) | ("http", Some(80)) | ("https", Some(443)) => origin,

@@ -50,12 +50,7 @@ pub(crate) fn is_protected(policy: &Policy, name: &HeaderName) -> bool {
 
 /// Returns true if a route sets or removes a header, in any spelling with `-` and `_`.
 fn is_changed_by(route: &Route, name: &HeaderName) -> bool {
-    let changes = &route.request_headers;
-    let mut changed = changes
-        .set
-        .iter()
-        .map(|(name, _)| name)
-        .chain(&changes.remove);
+    let mut changed = route.request_headers.names();
     changed.any(|own| headers::is_alike(own, name.as_str()))
 }
 

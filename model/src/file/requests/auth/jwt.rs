@@ -36,6 +36,12 @@ pub(super) fn read(
         .required("issuer", "\"https://id.example.net\"")
         .and_then(|value| {
             let issuers = texts(&value)?;
+            for advice in issuers.iter().filter_map(|issuer| mistaken_issuer(issuer)) {
+                value.warning(
+                    Diagnostic::new("tokens are unlikely to have this text in `iss`")
+                        .suggest(advice),
+                );
+            }
             check_placeholder(&value, &issuers, tenants.as_ref(), version);
             if jwks.is_none() {
                 check_discovery(&value, &issuers, allows_plain_http);
@@ -64,9 +70,9 @@ pub(super) fn read(
         ca_file: ca_file.and_then(|value| value.parsed(absolute_path)),
         customer_claim: customer
             .as_ref()
-            .and_then(text)
+            .and_then(claim)
             .unwrap_or_else(|| "sub".to_string()),
-        plan_claim: plan.as_ref().and_then(text),
+        plan_claim: plan.as_ref().and_then(claim),
         scope_claims: scope_claims.unwrap_or_else(|| ["scope", "scp"].map(String::from).into()),
         issuers: issuers?,
         audiences: audiences??,
@@ -75,6 +81,26 @@ pub(super) fn read(
 
 fn text(value: &Value<'_>) -> Option<String> {
     value.parsed(web::bounded).map(ToString::to_string)
+}
+
+fn claim(value: &Value<'_>) -> Option<String> {
+    let claim = text(value)?;
+    if let Some(path) = claim.strip_prefix("$.") {
+        value.warning(
+            Diagnostic::new("a claim is a name or a path with dots, and no JSONPath")
+                .suggest(format!("write \"{path}\"")),
+        );
+    }
+    Some(claim)
+}
+
+/// Returns advice for a text that people take for an issuer.
+fn mistaken_issuer(issuer: &str) -> Option<String> {
+    if let Some((meant, _)) = issuer.split_once("/.well-known/") {
+        return Some(format!("write \"{meant}\""));
+    }
+    let has_braces = issuer.replace(Tenants::PLACEHOLDER, "").contains('{');
+    has_braces.then(|| "the only placeholder is {tenantid}".to_string())
 }
 
 /// Reads one text or a list.
@@ -91,7 +117,9 @@ fn read_tenants(value: &Value<'_>) -> Option<Tenants> {
     if value.is_string() && value.string() == Some("any") {
         return Some(Tenants::Any);
     }
-    let id = |text: &str| match Tenants::is_id(text) && text != "any" {
+    let id = |text: &str| match Tenants::is_id(text)
+        && !["any", "common", "organizations", "consumers"].contains(&text)
+    {
         true => Ok(text.to_string()),
         false => Err(web::is_not(text, "the ID of a tenant").suggest(ADVICE)),
     };

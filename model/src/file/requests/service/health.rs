@@ -34,7 +34,7 @@ pub(super) fn read(
         (None, Some(value)) => grpc(&value, listed),
         _ => {
             table.error(
-                Diagnostic::new("\"health\" has one of \"path\" and \"grpc\"")
+                Diagnostic::new("\"health\" needs exactly one of \"path\" and \"grpc\"")
                     .suggest("write { path = \"/healthz\" } or { grpc = \"\" }"),
             );
             None
