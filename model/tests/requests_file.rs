@@ -316,6 +316,7 @@ fn files_from_other_editors_have_the_same_meaning() {
 #[test]
 fn the_kind_of_a_file_follows_from_its_tables() {
     assert!(is_requests_file(EDGE));
+    assert!(is_requests_file("[[services]]") && !is_requests_file("[services]"));
     assert!(is_requests_file("[[routes]]\nname = \"unfinished"));
     assert!(!is_requests_file(include_str!("fixtures/fleet.toml")));
     assert!(!is_requests_file("# [[route]]\n[[limit]]\nname = \"auth\""));

@@ -15,14 +15,18 @@ use crate::{
     requests::{Requests, Version},
 };
 
-/// Keys that only a requests file has, with the plurals that people write by mistake.
-const OWN_KEYS: [&str; 5] = ["route", "routes", "service", "services", "auth"];
+/// Keys that only a requests file has, with a plural that people write by mistake. The host file of a gate has
+/// `[services]`, so only `[[services]]` is such a mistake.
+const OWN_KEYS: [&str; 4] = ["route", "routes", "service", "auth"];
 
 /// Returns true if a text is a requests file, valid or not, rather than a limits file.
 #[must_use]
 pub fn is_requests_file(text: &str) -> bool {
     // Most files need not be parsed.
-    if text.lines().any(|line| line.starts_with("[[route]]")) {
+    if text
+        .lines()
+        .any(|line| line.starts_with("[[route]]") || line.starts_with("[[services]]"))
+    {
         return true;
     }
     OWN_KEYS.iter().any(|key| text.contains(key)) && {
