@@ -80,7 +80,7 @@ impl Rule {
             cost_path: limit
                 .cost
                 .as_ref()
-                .map(|cost| cost.response_json.as_slice().into()),
+                .map(|cost| cost.source.0.as_slice().into()),
             limit: limit.clone(),
             condition: scope.condition,
             key_name: scope.counters.as_ref().unwrap_or(&limit.name).clone(),

@@ -7,7 +7,7 @@ use core::{
     time::Duration,
 };
 
-use super::route::Route;
+use super::{cost::AnswerCost, route::Route};
 use crate::time::month_of;
 
 const DAY_S: u64 = 86_400;
@@ -211,13 +211,4 @@ impl fmt::Display for Window {
             count => write!(f, "{count}{name}"),
         }
     }
-}
-
-/// A cost that is known only from the answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AnswerCost {
-    /// The keys that lead to the number in the answer's JSON: `["usage", "total_tokens"]`.
-    pub response_json: Vec<String>,
-    /// The amount that is taken before the request, and settled after it.
-    pub reserve: Option<NonZeroU32>,
 }

@@ -5,6 +5,7 @@
 
 mod auth;
 mod change;
+mod cost;
 mod document;
 mod key;
 mod limit;
@@ -14,9 +15,10 @@ mod version;
 
 pub use auth::*;
 pub use change::{EntryChange, changes};
+pub use cost::*;
 pub use document::Requests;
 pub use key::*;
-pub use limit::{Allowance, AnswerCost, Per, RequestLimit, Window};
-pub use route::{Cors, HeaderPart, Priority, RequestHeaders, Route};
+pub use limit::{Allowance, Per, RequestLimit, Window};
+pub use route::*;
 pub use service::*;
 pub use version::{Defaults, Version};

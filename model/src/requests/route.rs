@@ -4,6 +4,7 @@ use alloc::{string::String, vec::Vec};
 use core::time::Duration;
 
 use super::version::Version;
+use crate::prefix::Prefix;
 
 /// A route.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,8 +15,10 @@ pub struct Route {
     /// means every host.
     pub hosts: Vec<String>,
     /// The prefix: `/`, or segments without a final slash. It is ASCII without `;`, `.` and `..`.
-    /// Only characters that need it are percent-encoded, with digits in upper case.
+    /// Only characters that need it are percent-encoded, with digits in upper case. A segment `{name}` is a variable.
     pub path: String,
+    /// True if no longer path matches, apart from a final slash.
+    pub is_exact: bool,
     /// True for `case = "any"`: the path matches without regard to letter case.
     pub ignores_case: bool,
     /// The methods, in upper case and sorted, with `HEAD` if there is `GET`. Empty means all.
@@ -28,6 +31,10 @@ pub struct Route {
     pub admits_anonymous: bool,
     /// The scopes that a client needs.
     pub scopes: Vec<String>,
+    /// The networks of the clients that may use it. Empty means all.
+    pub from: Vec<Prefix>,
+    /// The headers that tell the client the state of its limits.
+    pub limit_headers: LimitHeaders,
     /// The positions of all limits that apply, in ascending order.
     pub limits: Vec<usize>,
     /// The number of requests that one request counts as; at least 1.
@@ -44,6 +51,8 @@ pub struct Route {
     pub priority: Priority,
     /// The leading segments of `path` that the service does not get. Never `/`.
     pub strip_prefix: Option<String>,
+    /// The segments that are put in front of the path, after `strip_prefix`. Never `/`.
+    pub add_prefix: Option<String>,
     /// The changes to the request's headers.
     pub request_headers: RequestHeaders,
     /// The rules for browsers on other origins.
@@ -57,6 +66,18 @@ impl Route {
     pub const UNROUTED_TIMEOUT: Duration = Duration::from_secs(15);
     /// The largest body on a route that states none.
     pub const DEFAULT_MAX_BODY_BYTES: u64 = 1_000_000;
+
+    /// Returns the position of the segment `{name}` in the path, counted from 0.
+    #[must_use]
+    pub fn variable_position(&self, name: &str) -> Option<usize> {
+        let mut segments = self.path.split('/').skip(1);
+        segments.position(|segment| {
+            segment
+                .strip_prefix('{')
+                .and_then(|rest| rest.strip_suffix('}'))
+                == Some(name)
+        })
+    }
 
     /// Returns true if a request without a credential is refused.
     #[must_use]
@@ -109,6 +130,24 @@ fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
 
 fn is_same_set<T: PartialEq>(one: &[T], other: &[T]) -> bool {
     is_subset(one, other) && is_subset(other, one)
+}
+
+/// The value of `limit_headers`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LimitHeaders {
+    /// True for `RateLimit` and `RateLimit-Policy`.
+    pub has_standard: bool,
+    /// True for `X-RateLimit-Limit`, `-Remaining` and `-Reset`.
+    pub has_x_ratelimit: bool,
+}
+
+impl Default for LimitHeaders {
+    fn default() -> Self {
+        Self {
+            has_standard: true,
+            has_x_ratelimit: false,
+        }
+    }
 }
 
 /// The priority of a route. The smallest is refused first.

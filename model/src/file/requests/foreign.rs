@@ -94,11 +94,3 @@ pub(super) fn in_header(text: &str) -> Option<Diagnostic> {
         ))
     })
 }
-
-/// Finds an expression in the path of a cost.
-pub(super) fn in_json_path(text: &str) -> Option<Diagnostic> {
-    text.contains(['+', '|', '(']).then(|| {
-        Diagnostic::new("\"response_json\" is one list of keys, and no expression")
-            .suggest("write it like \"usage.total_tokens\"")
-    })
-}

@@ -6,6 +6,9 @@ pub const LEVEL: u32 = 2;
 /// The lowest level with `version = 2`, and with the keys of routes, credentials and services that came with it.
 pub(super) const APPLICATIONS_LEVEL: u32 = 7;
 
+/// The lowest level with conditions of limits, costs of language models, and the keys of routes that came with them.
+pub(super) const CONDITIONS_LEVEL: u32 = 8;
+
 /// Maximum number of routes.
 pub(super) const MAX_ROUTES: usize = 10_000;
 /// Maximum number of routes that differ only in their methods.
@@ -18,7 +21,7 @@ pub(super) const MAX_AUTHS: usize = 64;
 pub(super) const MAX_LIMITS: usize = 5_000;
 /// Maximum number of limits that apply to one route. Each may cost a message for each request.
 pub(super) const MAX_LIMITS_PER_ROUTE: usize = 16;
-/// Maximum number of fixed endpoints of a service, of prefixes in `within`, and of plans of a limit.
+/// Maximum number of fixed endpoints of a service, of prefixes in `within` or `from`, and of plans of a limit.
 pub(super) const MAX_LONG_LIST: usize = 256;
 /// Maximum length of all other lists. Every route has a copy of the lists in `[defaults]`.
 pub(super) const MAX_LIST: usize = 32;

@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     amount::{self, Counted, Rate},
-    foreign,
+    cost,
     language::{MAX_LIST, MAX_LONG_LIST, MAX_ROUTES, Scope},
     names::{Entry, Names},
     surprises::REQUESTS_OF_A_PAGE,
@@ -241,23 +241,12 @@ impl<'d> Keys<'d> {
         let Some(cost) = &self.cost else {
             return Some(None);
         };
-        if cost.is_number() {
-            let error = Diagnostic::new("the cost in a limit is a number from the answer");
-            cost.error(error.suggest("write a fixed cost in [[route]]"));
-            return None;
-        }
-        let mut table = cost.table()?;
-        let path = table.required("response_json", "\"usage.total_tokens\"");
-        table.misplaced(&[("reserve", "[[limit]]")]);
-        table.finish();
+        let source = cost::read(cost, self.version);
         let reserve = self.reserve.as_ref();
         let reserve =
             reserve.map(|value| self.positive(value, "a reserve is taken for each request"));
-        let path = path?;
-        let response_json = path.parsed(json_path)?;
-        foreign::report(&path, self.version, foreign::in_json_path);
         Some(Some(AnswerCost {
-            response_json,
+            source: source?,
             reserve: reserve.map_or(Some(None), |reserve| reserve.map(Some))?,
         }))
     }
@@ -410,18 +399,4 @@ fn scale_burst(allowance: &mut Allowance, base_burst: u32, base: Allowance) {
             / product(base_tokens, seconds.get());
         *burst = u32::try_from(scaled).unwrap_or(u32::MAX).max(1);
     }
-}
-
-/// Parses `usage.total_tokens`, also after the `$.` or `.` of other tools.
-fn json_path(text: &str) -> Result<Vec<String>, Diagnostic> {
-    let path = web::bounded(text)?;
-    let path = path
-        .strip_prefix("$.")
-        .or(path.strip_prefix('.'))
-        .unwrap_or(path);
-    let is_key = |key: &str| !key.is_empty() && !key.contains(['[', ']', '*', '/', '"', '\\']);
-    if path.split('.').all(is_key) {
-        return Ok(path.split('.').map(ToString::to_string).collect());
-    }
-    Err(web::is_not(text, "a list of keys").suggest("write it like \"usage.total_tokens\""))
 }

@@ -7,11 +7,13 @@
 pub(super) mod amount;
 mod auth;
 mod consistency;
+mod cost;
 mod foreign;
 mod headers;
 mod language;
 mod limit;
 mod names;
+mod overlaps;
 mod root;
 mod route;
 mod service;

@@ -7,6 +7,7 @@ use super::{
     language::{APPLICATIONS_LEVEL, MAX_AUTHS, MAX_LIMITS, MAX_ROUTES, MAX_SERVICES, Scope},
     limit,
     names::Names,
+    overlaps,
     route::RouteReader,
     service, surprises,
 };
@@ -82,8 +83,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let limits = limits.into_iter();
     let limits = limits.map(|entry| limit::read(entry, &route_names, scope, version));
     let limits: Vec<_> = limits.collect();
-    consistency::check_matches(&routes);
-    consistency::check_spellings(&routes);
+    overlaps::check(&routes);
     consistency::attach_limits(&mut routes, &limits)?;
 
     let routes = routes
