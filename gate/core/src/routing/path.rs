@@ -172,6 +172,18 @@ pub(super) fn has_encoded_slash(path: &str) -> bool {
     path.contains("%2F") || path.contains("%2f")
 }
 
+pub(super) fn decode_slashes(path: &str) -> Cow<'_, str> {
+    if has_encoded_slash(path) {
+        Cow::Owned(path.replace("%2F", "/").replace("%2f", "/"))
+    } else {
+        Cow::Borrowed(path)
+    }
+}
+
+pub(super) fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
+}
+
 pub(super) fn has_dot_segment(path: &str) -> bool {
     names(path).any(|name| matches!(&*name, b"." | b".."))
 }
@@ -185,7 +197,7 @@ pub(super) fn decode_unreserved(mut rest: &str) -> Result<String, PathError> {
         let byte = unescape(&rest.as_bytes()[start..]).ok_or(PathError::Escape)?;
         if matches!(byte, b'\\' | 0) {
             return Err(PathError::HiddenSeparator);
-        } else if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        } else if is_unreserved(byte) {
             decoded.push_str(&rest[..start]);
             decoded.push(byte.into());
         } else {
