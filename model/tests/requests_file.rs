@@ -92,8 +92,8 @@ fn the_example_has_all_defaults_filled_in() {
         (20, Duration::from_secs(120))
     );
     assert_eq!(
-        (assistant.service, &assistant.limits),
-        (1, &vec![0, 1, 2, 3])
+        (assistant.service(), &assistant.limits),
+        (Some(1), &vec![0, 1, 2, 3])
     );
     let customer = ("x-customer".to_owned(), vec![HeaderPart::Customer]);
     assert_eq!(assistant.request_headers.set, [customer]);

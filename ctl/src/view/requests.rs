@@ -59,7 +59,7 @@ impl Summary {
             hosts: route.hosts.clone(),
             path: route.path.clone(),
             methods: route.methods.clone(),
-            service: requests.services[route.service].name.clone(),
+            service: requests.handler_label(route),
             auth: route
                 .auth
                 .iter()

@@ -42,6 +42,7 @@ pub(super) fn fill(
             HeaderPart::Customer => identity.map(|identity| &*identity.customer),
             HeaderPart::Auth => identity.map(|identity| &*identity.auth),
             HeaderPart::Plan => plan,
+            HeaderPart::Secret(_) => return None,
         };
         push_escaped(&mut value, name.unwrap_or_default());
     }

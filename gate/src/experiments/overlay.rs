@@ -12,7 +12,7 @@ use tracing::warn;
 use weir_model::{
     experiment::{MAX_LIVE, Unit},
     file::experiment::edited_requests,
-    requests::{Per, RequestLimit, Requests, Route, Service},
+    requests::{Handler, Per, RequestLimit, Requests, Route, Service},
 };
 
 use super::{
@@ -128,14 +128,21 @@ impl Overlay {
             for (arm, document) in arms.iter().enumerate() {
                 let Some(index) = index else { break };
                 let (old, new) = (&in_force.routes[index], &document.routes[index]);
-                let service = &document.services[new.service];
-                if new.timeout == old.timeout && *service == in_force.services[old.service] {
+                let Some((before, after)) = old.service().zip(new.service()) else {
+                    continue;
+                };
+                let service = &document.services[after];
+                if new.timeout == old.timeout && *service == in_force.services[before] {
                     continue;
                 }
                 exposed.insert(Some(index));
                 entrance.routes[arm] = live.arms_differ().then(|| {
                     Arc::new(Route {
-                        service: self.place_service(in_force, service, &label(live, arm)),
+                        handler: Handler::Service(self.place_service(
+                            in_force,
+                            service,
+                            &label(live, arm),
+                        )),
                         timeout: new.timeout,
                         ..old.clone()
                     })

@@ -1,8 +1,18 @@
 //! The content of a requests file.
 
-use alloc::vec::Vec;
+use alloc::{
+    collections::BTreeSet,
+    string::{String, ToString},
+    vec::Vec,
+};
 
-use super::{auth::Auth, limit::RequestLimit, route::Route, service::Service, version::Version};
+use super::{
+    auth::Auth,
+    limit::RequestLimit,
+    route::{Handler, Route},
+    service::Service,
+    version::Version,
+};
 
 /// A checked requests file. Each list has the order of the file, and unique names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,4 +27,21 @@ pub struct Requests {
     pub auths: Vec<Auth>,
     /// The `[[limit]]` entries.
     pub limits: Vec<RequestLimit>,
+}
+
+impl Requests {
+    /// Returns the name of a route's service, or a short description of its fixed response.
+    #[must_use]
+    pub fn handler_label(&self, route: &Route) -> String {
+        match &route.handler {
+            Handler::Service(position) => self.services[*position].name.clone(),
+            Handler::Respond(response) => response.to_string(),
+        }
+    }
+
+    /// Returns the names of the secrets that a gate needs.
+    #[must_use]
+    pub fn secrets(&self) -> BTreeSet<&str> {
+        self.routes.iter().flat_map(Route::secrets).collect()
+    }
 }

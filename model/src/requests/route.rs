@@ -1,7 +1,7 @@
 //! Routes: the requests that they match, and their treatment.
 
-use alloc::{string::String, vec::Vec};
-use core::time::Duration;
+use alloc::{boxed::Box, string::String, vec::Vec};
+use core::{fmt, time::Duration};
 
 use super::version::Version;
 use crate::prefix::Prefix;
@@ -11,8 +11,8 @@ use crate::prefix::Prefix;
 pub struct Route {
     /// The name.
     pub name: String,
-    /// The hosts, in lower case, without port and final dot; IPv6 addresses have brackets. Empty
-    /// means every host.
+    /// The hosts, in lower case, without port and final dot; IPv6 addresses have brackets. `*.` stands
+    /// for one or more labels. Empty means every host.
     pub hosts: Vec<String>,
     /// The prefix: `/`, or segments without a final slash. It is ASCII without `;`, `.` and `..`.
     /// Only characters that need it are percent-encoded, with digits in upper case. A segment `{name}` is a variable.
@@ -23,15 +23,15 @@ pub struct Route {
     pub ignores_case: bool,
     /// The methods, in upper case and sorted, with `HEAD` if there is `GET`. Empty means all.
     pub methods: Vec<String>,
-    /// The position of its service.
-    pub service: usize,
+    /// The source of its responses.
+    pub handler: Handler,
     /// The positions of its ways to authenticate, in the order of trial. Empty admits everyone.
     pub auth: Vec<usize>,
     /// True if `auth` ends with `anonymous`: a request without any credential is admitted too.
     pub admits_anonymous: bool,
     /// The scopes that a client needs.
     pub scopes: Vec<String>,
-    /// The networks of the clients that may use it. Empty means all.
+    /// The networks of the clients that may use it, sorted and disjoint. Empty means all.
     pub from: Vec<Prefix>,
     /// The headers that tell the client the state of its limits.
     pub limit_headers: LimitHeaders,
@@ -54,7 +54,11 @@ pub struct Route {
     /// The segments that are put in front of the path, after `strip_prefix`. Never `/`.
     pub add_prefix: Option<String>,
     /// The changes to the request's headers.
-    pub request_headers: RequestHeaders,
+    pub request_headers: HeaderChanges,
+    /// The changes to the headers of every response, also of the gate's own. They contain no secret.
+    pub response_headers: HeaderChanges,
+    /// The protocols beside WebSocket to which a connection may switch, in lower case.
+    pub upgrades: Vec<String>,
     /// The rules for browsers on other origins.
     pub cors: Option<Cors>,
 }
@@ -66,6 +70,13 @@ impl Route {
     pub const UNROUTED_TIMEOUT: Duration = Duration::from_secs(15);
     /// The largest body on a route that states none.
     pub const DEFAULT_MAX_BODY_BYTES: u64 = 1_000_000;
+
+    /// Returns the segments of the path, with `None` for a variable.
+    #[inline]
+    pub fn segments(&self) -> impl Iterator<Item = Option<&str>> + Clone {
+        let segments = self.path[1..].split_terminator('/');
+        segments.map(|segment| (!segment.starts_with('{')).then_some(segment))
+    }
 
     /// Returns the position of the segment `{name}` in the path, counted from 0.
     #[must_use]
@@ -79,6 +90,25 @@ impl Route {
         })
     }
 
+    /// Returns the position of its service, unless the gate responds itself.
+    #[must_use]
+    pub const fn service(&self) -> Option<usize> {
+        match self.handler {
+            Handler::Service(position) => Some(position),
+            Handler::Respond(_) => None,
+        }
+    }
+
+    /// Returns the names of the secrets that its service gets.
+    pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        let sent = self
+            .service()
+            .map_or(&[][..], |_| &self.request_headers.set);
+        sent.iter()
+            .flat_map(|(_, parts)| parts)
+            .filter_map(HeaderPart::secret)
+    }
+
     /// Returns true if a request without a credential is refused.
     #[must_use]
     pub const fn needs_credential(&self) -> bool {
@@ -88,22 +118,50 @@ impl Route {
     /// Returns true if every client that may use `other` may use this route too.
     #[must_use]
     pub fn admits_all_clients_of(&self, other: &Self) -> bool {
+        self.admits_credentials_of(other) && self.admits_networks_of(other)
+    }
+
+    /// Returns true if this route refuses a client that `other` serves.
+    #[must_use]
+    pub fn is_stricter_than(&self, other: &Self) -> bool {
+        !other.is_closed() && (self.is_closed() || !self.admits_all_clients_of(other))
+    }
+
+    /// Returns true if every request gets an error, as on a route that blocks a part of a site.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        matches!(&self.handler, Handler::Respond(response) if response.status >= 400)
+    }
+
+    fn admits_networks_of(&self, other: &Self) -> bool {
+        let is_admitted = |network: &Prefix| {
+            let before = &self.from[..self.from.partition_point(|own| own <= network)];
+            before.last().is_some_and(|own| own.contains(*network))
+        };
+        self.from.is_empty()
+            || self.from == other.from
+            || !other.from.is_empty() && other.from.iter().all(is_admitted)
+    }
+
+    fn admits_credentials_of(&self, other: &Self) -> bool {
         !self.needs_credential()
             || other.needs_credential()
                 && is_subset(&other.auth, &self.auth)
                 && is_subset(&self.scopes, &other.scopes)
     }
 
-    /// Returns true if both routes have the same `auth` and `scopes`, in any order.
+    /// Returns true if both routes have the same `auth`, `scopes` and `from`, in any order.
     #[must_use]
     pub fn has_same_guard(&self, other: &Self) -> bool {
         self.admits_anonymous == other.admits_anonymous
             && is_same_set(&self.auth, &other.auth)
             && is_same_set(&self.scopes, &other.scopes)
+            && self.from == other.from
     }
 
     /// Returns the headers that this route sets, and that clients may therefore send on no route.
     pub fn reserved_headers(&self, version: Version) -> impl Iterator<Item = &str> {
+        let is_guarded = !self.auth.is_empty() || !self.from.is_empty();
         let is_reserved = move |(name, parts): &&(String, Vec<HeaderPart>)| {
             // Services need these two, and do not attribute them to the gate.
             if name == "host" || name == "authorization" {
@@ -114,7 +172,7 @@ impl Route {
                 || parts
                     .iter()
                     .any(|part| !matches!(part, HeaderPart::Text(_)))
-                || !self.auth.is_empty() && !is_about_content
+                || is_guarded && !is_about_content
         };
         self.request_headers
             .set
@@ -130,6 +188,40 @@ fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
 
 fn is_same_set<T: PartialEq>(one: &[T], other: &[T]) -> bool {
     is_subset(one, other) && is_subset(other, one)
+}
+
+/// The source of a route's responses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Handler {
+    /// The service at this position.
+    Service(usize),
+    /// The gate itself.
+    Respond(Box<FixedResponse>),
+}
+
+/// The value of `respond`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FixedResponse {
+    /// The status, from 200 to 599.
+    pub status: u16,
+    /// The target of a redirect, in printable ASCII. It may end with [`Self::URI`], but only after a host.
+    pub location: Option<String>,
+    /// The type of the body, if the file states a body.
+    pub content_type: Option<String>,
+    /// The body.
+    pub body: String,
+}
+
+impl FixedResponse {
+    /// The placeholder for the path and the query of the request.
+    pub const URI: &str = "{uri}";
+}
+
+/// Formats the text that views show in place of a service's name.
+impl fmt::Display for FixedResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "(responds {})", self.status)
+    }
 }
 
 /// The value of `limit_headers`.
@@ -177,18 +269,18 @@ impl Priority {
     }
 }
 
-/// Changes to the headers of a request. Names are valid, in lower case, and neither hop-by-hop
+/// Changes to the headers of a request or a response. Names are valid, in lower case, and neither hop-by-hop
 /// headers nor `content-length`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RequestHeaders {
+pub struct HeaderChanges {
     /// The headers to set, with the parts of each value.
     pub set: Vec<(String, Vec<HeaderPart>)>,
     /// The headers to remove.
     pub remove: Vec<String>,
 }
 
-impl RequestHeaders {
-    /// Returns the names of the headers whose values from the client do not reach the service.
+impl HeaderChanges {
+    /// Returns the names of the headers whose original values are not passed on.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let set = self.set.iter().map(|(name, _)| name);
         set.chain(&self.remove).map(String::as_str)
@@ -206,6 +298,32 @@ pub enum HeaderPart {
     Auth,
     /// `{plan}`: the customer's plan.
     Plan,
+    /// `{secret:NAME}`: the content of a file on the gate's host. The name has no slash and no leading dot.
+    Secret(String),
+}
+
+impl HeaderPart {
+    /// Returns the name of the secret, if the part is one.
+    #[must_use]
+    pub fn secret(&self) -> Option<&str> {
+        match self {
+            Self::Secret(name) => Some(name),
+            _ => None,
+        }
+    }
+}
+
+/// Formats the part as a file has it.
+impl fmt::Display for HeaderPart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => f.write_str(text),
+            Self::Customer => f.write_str("{customer}"),
+            Self::Auth => f.write_str("{auth}"),
+            Self::Plan => f.write_str("{plan}"),
+            Self::Secret(name) => write!(f, "{{secret:{name}}}"),
+        }
+    }
 }
 
 /// The rules of cross-origin resource sharing. A preflight may ask for any method of the route.

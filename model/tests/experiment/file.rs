@@ -9,7 +9,7 @@ use weir_model::{
         experiment::{Documents, Standing, check, edited_requests, is_experiment_file, with_arms},
         requests,
     },
-    requests::changes,
+    requests::{Handler, changes},
 };
 
 use super::fleet::{LIMITS, LOGIN, REQUESTS, documents, login, start};
@@ -35,10 +35,10 @@ fn an_arm_changes_only_what_it_names() {
     assert_eq!(changes(&in_force, &of_arm).len(), 1);
     let route = &mut of_arm.routes[0];
     assert_eq!(
-        (route.service, route.timeout),
-        (1, Duration::from_millis(800))
+        (route.service(), route.timeout),
+        (Some(1), Duration::from_millis(800))
     );
-    (route.service, route.timeout) = (0, Duration::from_secs(5));
+    (route.handler, route.timeout) = (Handler::Service(0), Duration::from_secs(5));
     assert_eq!(of_arm, in_force);
 
     let limits = documents()

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use weir_gate_core::routing::{Match, PathError, Table, normalize_path, strip_prefix};
-use weir_model::requests::{Requests, Route, Version};
+use weir_model::requests::{Handler, Requests, Route, Version};
 
 /// Builds a document from rows of hosts, path and methods.
 fn table(rows: &[(&str, &str, &str)]) -> Requests {
@@ -12,7 +12,9 @@ fn table(rows: &[(&str, &str, &str)]) -> Requests {
         hosts: words(hosts),
         path: path.into(),
         methods: words(methods),
-        service: 0,
+        handler: Handler::Service(0),
+        response_headers: Default::default(),
+        upgrades: Vec::new(),
         auth: Vec::new(),
         scopes: Vec::new(),
         limits: Vec::new(),

@@ -10,7 +10,7 @@ use http::{
     },
     request::Parts,
 };
-use weir_model::requests::Cors;
+use weir_model::requests::{Cors, Route};
 
 use super::refusal::Refusal;
 
@@ -52,7 +52,8 @@ pub(super) fn preflight(cors: &Cors, asked: &HeaderMap) -> Result<HeaderMap, Ref
 }
 
 /// Replaces the service's permissions in an answer with those of the route.
-pub(super) fn permit(cors: &Cors, origin: Option<&HeaderValue>, headers: &mut HeaderMap) {
+pub(super) fn permit(route: &Route, origin: Option<&HeaderValue>, headers: &mut HeaderMap) {
+    let Some(cors) = &route.cors else { return };
     headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
     headers.remove(ACCESS_CONTROL_ALLOW_CREDENTIALS);
     headers.append(VARY, HeaderValue::from_static("Origin"));

@@ -97,7 +97,7 @@ impl Explanation {
         }
         let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
         let route = enrolment.route().map(|route| &**route).or(route);
-        let service = route.map(|route| &*policy.services[route.service]);
+        let service = route.and_then(|route| Some(&*policy.services[route.service()?]));
         let throttle = route.zip(service).and_then(|(route, service)| {
             let customer = slot::customer(admission.identity.as_ref(), client);
             throttles.explain(&service.name, route.priority, customer)

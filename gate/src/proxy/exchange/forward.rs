@@ -71,14 +71,15 @@ pub(super) async fn forward(
     body: &mut Option<Inbound>,
     protocol: Protocol,
 ) -> Result<Response<Content>, Refusal> {
+    let position = route.service().ok_or_else(Refusal::not_found)?;
     let mut timeouts = Timeouts::new(exchange.begun, route, &head.headers);
-    let permit = match &policy.throttles[route.service] {
+    let permit = match &policy.throttles[position] {
         Some(throttle) => {
             Some(pass_throttle(exchange, throttle, route, timeouts.plain_deadline()).await?)
         }
         None => None,
     };
-    let service = &policy.services[route.service];
+    let service = &policy.services[position];
     let affinity = service.affinity(exchange.address, exchange.pass.identity(), &head.headers);
     let Some(target) = service.choose(affinity, None, exchange.begun) else {
         return Err(no_endpoint(exchange, permit));

@@ -207,8 +207,8 @@ impl Exchange {
     /// Adds the gate's headers to the head of the answer, and counts the request.
     pub(super) fn answer(&mut self, status: StatusCode, verdict: Verdict, headers: &mut HeaderMap) {
         self.pass.begin_answer(status, headers);
-        if let Some(cors) = self.route().and_then(|route| route.cors.as_ref()) {
-            cors::permit(cors, self.origin.as_ref(), headers);
+        if let Some(route) = self.route() {
+            cors::permit(route, self.origin.as_ref(), headers);
         }
         let id = std::mem::replace(&mut self.id, HeaderValue::from_static(""));
         if let Some(own) = headers.insert(&X_REQUEST_ID, id)

@@ -45,7 +45,7 @@ pub struct RouteSnapshot {
     pub path: String,
     /// Its methods; none means all.
     pub methods: Vec<String>,
-    /// The name of its service.
+    /// The name of its service, or a description of its fixed response.
     pub service: String,
     /// The requests that got the answer that they asked for.
     pub admitted: u64,
@@ -96,7 +96,7 @@ impl Snapshot {
         let routes = policy.into_iter().flat_map(|policy| {
             let routes = policy.requests.routes.iter().zip(&policy.figures);
             routes.map(|(route, figures)| {
-                RouteSnapshot::new(route, &policy.services[route.service], figures)
+                RouteSnapshot::new(route, policy.requests.handler_label(route), figures)
             })
         });
         let services = policy.into_iter().flat_map(|policy| &policy.services);
@@ -115,13 +115,13 @@ impl Snapshot {
 }
 
 impl RouteSnapshot {
-    fn new(route: &Route, service: &Service, figures: &RouteFigures) -> Self {
+    fn new(route: &Route, service: String, figures: &RouteFigures) -> Self {
         Self {
             name: route.name.clone(),
             hosts: route.hosts.clone(),
             path: route.path.clone(),
             methods: route.methods.clone(),
-            service: service.name.clone(),
+            service,
             ..Self::counts(figures)
         }
     }

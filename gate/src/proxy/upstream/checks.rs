@@ -83,10 +83,15 @@ fn hosts_by_service<'a>(
 ) -> BTreeMap<usize, BTreeSet<String>> {
     let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
     for route in routes {
-        hosts
-            .entry(route.service)
-            .or_default()
-            .extend(sent_hosts(route).iter().cloned());
+        let Some(service) = route.service() else {
+            continue;
+        };
+        hosts.entry(service).or_default().extend(
+            sent_hosts(route)
+                .iter()
+                .filter(|host| !host.starts_with('*'))
+                .cloned(),
+        );
     }
     hosts
 }

@@ -1,4 +1,4 @@
-//! The keys `request_headers` and `cors`.
+//! The keys `request_headers`, `response_headers`, `limit_headers` and `cors`.
 
 use core::time::Duration;
 use std::{
@@ -9,12 +9,12 @@ use std::{
 
 use super::{
     amount, foreign,
-    language::{APPLICATIONS_LEVEL, MAX_LIST},
+    language::{APPLICATIONS_LEVEL, CONDITIONS_LEVEL, MAX_LIST},
     web,
 };
 use crate::{
     file::{Diagnostic, Value},
-    requests::{Cors, HeaderPart, RequestHeaders, Version},
+    requests::{Cors, HeaderChanges, HeaderPart, LimitHeaders, Version},
 };
 
 /// Headers that describe a connection or the length of a message.
@@ -41,15 +41,69 @@ const REPLACED: [&str; 7] = [
 const DEFAULT_MAX_AGE: Duration = Duration::from_secs(600);
 /// No browser keeps a preflight longer.
 const LONGEST_MAX_AGE: Duration = Duration::from_secs(86_400);
+/// Maximum length of the name of a secret.
+const MAX_SECRET_NAME_BYTES: usize = 128;
 
-pub(super) fn request_headers(value: &Value<'_>, version: Version) -> Option<RequestHeaders> {
+pub(super) fn request_headers(value: &Value<'_>, version: Version) -> Option<HeaderChanges> {
+    let changes = changes(value, version)?;
+    for name in with_secrets(&changes) {
+        value.needs(CONDITIONS_LEVEL, "`{secret:NAME}`");
+        if matches!(name, "host" | "x-request-id") {
+            value.error(
+                Diagnostic::new(format!(
+                    "\"{name}\" cannot have a secret, since services repeat it in their responses"
+                ))
+                .suggest("use a header like \"authorization\""),
+            );
+        }
+    }
+    Some(changes)
+}
+
+pub(super) fn response_headers(value: &Value<'_>) -> Option<HeaderChanges> {
+    value.needs(CONDITIONS_LEVEL, "`response_headers`");
+    // The key is newer than version 2, so no file relies on the lenient reading of version 1.
+    let changes = changes(value, Version::Two)?;
+    for name in with_secrets(&changes) {
+        value.error(
+            Diagnostic::new(format!("every client would get the secret in \"{name}\""))
+                .suggest("a secret can only stand in `request_headers`"),
+        );
+    }
+    if changes.remove.iter().any(|name| name == "date") {
+        value.warning(Diagnostic::new(
+            "a response without \"date\" gets that of the gate",
+        ));
+    }
+    Some(changes)
+}
+
+/// Returns the names of the headers whose values contain a secret.
+fn with_secrets(changes: &HeaderChanges) -> impl Iterator<Item = &str> {
+    let set = changes.set.iter();
+    set.filter(|(_, parts)| parts.iter().any(|part| part.secret().is_some()))
+        .map(|(name, _)| name.as_str())
+}
+
+pub(super) fn limit_headers(value: &Value<'_>) -> Option<LimitHeaders> {
+    value.needs(CONDITIONS_LEVEL, "`limit_headers`");
+    let known = ["standard", "x-ratelimit"].map(|name| (name, name));
+    let names = value.each(MAX_LIST, |name| name.one_of(&known))?;
+    let [has_standard, has_x_ratelimit] = known.map(|(name, _)| names.contains(&name));
+    Some(LimitHeaders {
+        has_standard,
+        has_x_ratelimit,
+    })
+}
+
+fn changes(value: &Value<'_>, version: Version) -> Option<HeaderChanges> {
     let mut table = value.table()?;
     let set = table.optional_as("set", |value| headers_to_set(&value, version));
     let remove = table.optional_as("remove", |value| {
         value.each(MAX_LIST, |name| name.parsed(changeable))
     });
     table.finish();
-    Some(RequestHeaders {
+    Some(HeaderChanges {
         set: set?.unwrap_or_default(),
         remove: remove?.unwrap_or_default(),
     })
@@ -71,6 +125,7 @@ fn headers_to_set(value: &Value<'_>, version: Version) -> Option<Vec<(String, Ve
                 template(text)?
             };
             foreign::report(&value, version, foreign::in_header);
+            foreign::report(&value, version, |_| misspelt_secret(&parts));
             Ok((name, parts))
         });
         set.extend(header);
@@ -108,18 +163,8 @@ fn template(text: &str) -> Result<Vec<HeaderPart>, Diagnostic> {
         let Some((word, _)) = text[open + 1..].split_once('}') else {
             break;
         };
-        let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"_. ".contains(&byte);
-        let part = match word.trim().to_ascii_lowercase().as_str() {
-            "customer" => HeaderPart::Customer,
-            "auth" => HeaderPart::Auth,
-            "plan" => HeaderPart::Plan,
-            _ if word.is_empty() || !word.bytes().all(is_letter) => continue,
-            _ => {
-                return Err(
-                    Diagnostic::new(format!("unknown placeholder \"{{{word}}}\""))
-                        .suggest("known are {customer}, {auth} and {plan}"),
-                );
-            }
+        let Some(part) = placeholder(word)? else {
+            continue;
         };
         parts.extend([HeaderPart::Text(text[start..open].to_string()), part]);
         start = open + word.len() + 2;
@@ -127,6 +172,49 @@ fn template(text: &str) -> Result<Vec<HeaderPart>, Diagnostic> {
     parts.push(HeaderPart::Text(text[start..].to_string()));
     parts.retain(|part| !matches!(part, HeaderPart::Text(text) if text.is_empty()));
     Ok(parts)
+}
+
+/// Parses the text between braces; `None` if it is ordinary text.
+fn placeholder(word: &str) -> Result<Option<HeaderPart>, Diagnostic> {
+    if let Some(name) = word.strip_prefix("secret:") {
+        return Ok(is_secret_name(name).then(|| HeaderPart::Secret(name.to_string())));
+    }
+    let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"_. ".contains(&byte);
+    match word.trim().to_ascii_lowercase().as_str() {
+        "customer" => Ok(Some(HeaderPart::Customer)),
+        "auth" => Ok(Some(HeaderPart::Auth)),
+        "plan" => Ok(Some(HeaderPart::Plan)),
+        _ if word.is_empty() || !word.bytes().all(is_letter) => Ok(None),
+        _ => Err(
+            Diagnostic::new(format!("unknown placeholder \"{{{word}}}\""))
+                .suggest("known are {customer}, {auth}, {plan} and {secret:NAME}"),
+        ),
+    }
+}
+
+/// Returns true for the name of a visible file, which cannot lead out of its directory.
+fn is_secret_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=MAX_SECRET_NAME_BYTES).contains(&name.len())
+        && !name.starts_with('.')
+        && name.bytes().all(is_allowed)
+}
+
+/// Finds text that was meant as a secret. It is not quoted, since it may be the secret itself.
+fn misspelt_secret(parts: &[HeaderPart]) -> Option<Diagnostic> {
+    let is_misspelt = |part: &HeaderPart| {
+        let HeaderPart::Text(text) = part else {
+            return false;
+        };
+        let text = text.replace(' ', "").to_ascii_lowercase();
+        text.contains("{secret:") || text.contains("{secrets:")
+    };
+    parts.iter().any(is_misspelt).then(|| {
+        Diagnostic::new("this value names no secret, so it would be sent as it is written").suggest(format!(
+            "write {{secret:NAME}}, where NAME is a file in the host's directory `secrets`: at most \
+             {MAX_SECRET_NAME_BYTES} letters, digits, \"-\", \"_\" and \".\", without a leading dot"
+        ))
+    })
 }
 
 /// Reads `cors`. `false` is the way to have none in spite of `[defaults]`.
@@ -140,7 +228,9 @@ pub(super) fn cors(value: &Value<'_>) -> Option<Option<Cors>> {
         let value = value.not_empty("list origins, or write \"*\" for all")?;
         all_or_each(value, |text| {
             let origin = web::origin(text)?;
-            if web::url(text).is_err() {
+            if origin.contains('*') {
+                value.needs(CONDITIONS_LEVEL, "`*.` in an origin");
+            } else if web::url(text).is_err() {
                 value.needs(APPLICATIONS_LEVEL, "an origin with a scheme of its own");
             }
             Ok(origin)

@@ -9,21 +9,23 @@ use alloc::{
 use super::{Settings, text, time};
 use crate::{
     change::list,
-    requests::{Cors, HeaderPart, RequestHeaders, Requests, Route},
+    requests::{
+        Cors, FixedResponse, Handler, HeaderChanges, HeaderPart, LimitHeaders, Requests, Route,
+    },
 };
 
-pub(super) fn route(route: &Route, requests: &Requests) -> Settings<19> {
+pub(super) fn route(route: &Route, requests: &Requests) -> Settings<30> {
     let Route {
         name: _,
         hosts,
         path,
-        is_exact: _,
-        from: _,
-        limit_headers: _,
-        add_prefix: _,
+        is_exact,
+        from,
+        limit_headers,
+        add_prefix,
         ignores_case,
         methods,
-        service,
+        handler,
         auth,
         admits_anonymous,
         scopes,
@@ -36,7 +38,9 @@ pub(super) fn route(route: &Route, requests: &Requests) -> Settings<19> {
         max_grpc_body_bytes,
         priority,
         strip_prefix,
-        request_headers: RequestHeaders { set, remove },
+        request_headers,
+        response_headers,
+        upgrades,
         cors,
     } = route;
     let auth = auth.iter().map(|at| requests.auths[*at].name.as_str());
@@ -50,15 +54,23 @@ pub(super) fn route(route: &Route, requests: &Requests) -> Settings<19> {
     } else {
         time(Some(*timeout))
     };
-    let set: Vec<String> = set.iter().map(header).collect();
+    let [service, status, location, content_type, body] = handler_values(handler, requests);
+    let [request_set, request_remove] = header_values(request_headers);
+    let [response_set, response_remove] = header_values(response_headers);
     let [origins, headers, expose_headers, credentials, max_age] =
         cors.as_ref().map(cors_values).unwrap_or_default();
     [
         ("host", list(hosts)),
         ("path", path.clone()),
+        ("exact", text(is_exact.then_some(true))),
         ("case", text(ignores_case.then_some("any"))),
         ("methods", list(methods)),
-        ("service", requests.services[*service].name.clone()),
+        ("service", service),
+        ("respond.status", status),
+        ("respond.location", location),
+        ("respond.content_type", content_type),
+        ("respond.body", body),
+        ("from", list(from)),
         ("auth", list(&auth)),
         ("scopes", list(scopes)),
         ("cost", cost.to_string()),
@@ -69,8 +81,16 @@ pub(super) fn route(route: &Route, requests: &Requests) -> Settings<19> {
         ),
         ("priority", priority.name().to_string()),
         ("strip_prefix", text(strip_prefix.as_ref())),
-        ("request_headers.set", list(&set)),
-        ("request_headers.remove", list(remove)),
+        ("add_prefix", text(add_prefix.as_ref())),
+        ("request_headers.set", request_set),
+        ("request_headers.remove", request_remove),
+        ("response_headers.set", response_set),
+        ("response_headers.remove", response_remove),
+        (
+            "limit_headers",
+            limit_header_names(*limit_headers).to_string(),
+        ),
+        ("upgrades", list(upgrades)),
         ("cors.origins", origins),
         ("cors.headers", headers),
         ("cors.expose_headers", expose_headers),
@@ -97,12 +117,48 @@ fn cors_values(cors: &Cors) -> [String; 5] {
     ]
 }
 
-fn header((name, parts): &(String, Vec<HeaderPart>)) -> String {
-    let parts = parts.iter().map(|part| match part {
-        HeaderPart::Text(text) => text.as_str(),
-        HeaderPart::Customer => "{customer}",
-        HeaderPart::Auth => "{auth}",
-        HeaderPart::Plan => "{plan}",
+fn handler_values(handler: &Handler, requests: &Requests) -> [String; 5] {
+    let values = match handler {
+        Handler::Service(position) => {
+            let name = requests.services[*position].name.clone();
+            [Some(name), None, None, None, None]
+        }
+        Handler::Respond(response) => {
+            let FixedResponse {
+                status,
+                location,
+                content_type,
+                body,
+            } = &**response;
+            [
+                None,
+                Some(status.to_string()),
+                location.clone(),
+                content_type.clone(),
+                Some(body.escape_debug().to_string()),
+            ]
+        }
+    };
+    values.map(Option::unwrap_or_default)
+}
+
+fn header_values(HeaderChanges { set, remove }: &HeaderChanges) -> [String; 2] {
+    let set = set.iter().map(|(name, parts)| {
+        let value: String = parts.iter().map(HeaderPart::to_string).collect();
+        format!("{name} = {value}")
     });
-    format!("{name} = {}", parts.collect::<String>())
+    [list(&Vec::from_iter(set)), list(remove)]
+}
+
+const fn limit_header_names(headers: LimitHeaders) -> &'static str {
+    let LimitHeaders {
+        has_standard,
+        has_x_ratelimit,
+    } = headers;
+    match (has_standard, has_x_ratelimit) {
+        (true, true) => "standard, x-ratelimit",
+        (true, false) => "standard",
+        (false, true) => "x-ratelimit",
+        (false, false) => "none",
+    }
 }

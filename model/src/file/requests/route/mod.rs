@@ -1,139 +1,38 @@
-//! The keys of one `[[route]]`, and their `[defaults]`.
+//! The keys of one `[[route]]`.
 
-use core::time::Duration;
+mod inherited;
+mod respond;
+
+use core::{cell::RefCell, net::IpAddr};
 use std::{
+    boxed::Box,
+    collections::BTreeSet,
     format,
     string::{String, ToString},
     vec::Vec,
 };
 
+use self::inherited::{Access, Inherited};
 use super::{
-    amount, foreign, headers,
-    language::{APPLICATIONS_LEVEL, MAX_LIST},
+    foreign,
+    language::{CONDITIONS_LEVEL, MAX_LIST},
     names::{Entry, Names},
     web,
 };
 use crate::{
-    file::{Diagnostic, Table, Value},
-    requests::{ApiKey, Cors, Priority, RequestHeaders, Route, Version},
+    file::{Diagnostic, Table, Value, network},
+    prefix::Prefix,
+    requests::{Handler, Route, Version},
 };
 
-const SHORTEST_TIMEOUT: Duration = Duration::from_millis(1);
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(86_400);
+/// Maximum number of secrets in a file. Every gate reads each of them once a second.
+const MAX_SECRETS: usize = 256;
 
 /// A route, still without its limits, and the values at which problems with other entries are reported.
 pub(super) struct RouteText<'d> {
     pub(super) route: Route,
     pub(super) path: Value<'d>,
     pub(super) cost: Option<Value<'d>>,
-}
-
-/// The keys that both a route and `[defaults]` may have; `None` if absent.
-#[derive(Clone)]
-struct Inherited {
-    hosts: Option<Vec<String>>,
-    ignores_case: Option<bool>,
-    auth: Option<Access>,
-    scopes: Option<Vec<String>>,
-    timeout: Option<Duration>,
-    max_body_bytes: Option<Option<u64>>,
-    priority: Option<Priority>,
-    request_headers: Option<RequestHeaders>,
-    cors: Option<Option<Cors>>,
-}
-
-/// The value of `auth`.
-#[derive(Clone, Default)]
-struct Access {
-    entries: Vec<usize>,
-    admits_anonymous: bool,
-}
-
-impl Access {
-    fn read(value: &Value<'_>, auths: &Names<'_>) -> Option<Self> {
-        let elements = value.each(MAX_LIST, |name| {
-            if !name.string()?.eq_ignore_ascii_case(Route::ANONYMOUS)
-                || auths.contains(Route::ANONYMOUS)
-            {
-                return auths.find(name).map(Some);
-            }
-            name.needs(APPLICATIONS_LEVEL, "`anonymous` in `auth`");
-            Some(None)
-        })?;
-        if elements.iter().rev().skip(1).any(Option::is_none) {
-            value.error(Diagnostic::new(
-                "\"anonymous\" must be the last element of \"auth\"",
-            ));
-        }
-        Some(Self {
-            admits_anonymous: elements.contains(&None),
-            entries: elements.into_iter().flatten().collect(),
-        })
-    }
-
-    const fn is_open(&self) -> bool {
-        self.entries.is_empty() || self.admits_anonymous
-    }
-}
-
-impl Inherited {
-    fn read(table: &mut Table<'_>, auths: &Names<'_>, version: Version) -> Option<Self> {
-        let hosts = table.optional_as("host", |value| {
-            let value = value.not_empty("remove \"host\" to serve every host")?;
-            value.each(MAX_LIST, |host| host.parsed(web::host))
-        });
-        let auth = table.optional_as("auth", |value| Access::read(&value, auths));
-        let ignores_case = table.optional_as("case", |value| {
-            value.needs(APPLICATIONS_LEVEL, "`case`");
-            value.one_of(&[("exact", false), ("any", true)])
-        });
-        let scopes = table.optional_as("scopes", |value| {
-            value.each(ApiKey::MAX_SCOPES, |value| value.parsed(scope))
-        });
-        let timeout = table.optional_as("timeout", |value| {
-            amount::duration(&value, SHORTEST_TIMEOUT..=LONGEST_TIMEOUT)
-        });
-        let max_body_bytes = table.optional_as("max_body", |value| value.amount(amount::bytes));
-        let priority = table.optional_as("priority", |value| {
-            value.one_of(&Priority::ALL.map(|priority| (priority.name(), priority)))
-        });
-        let request_headers = table.optional_as("request_headers", |value| {
-            headers::request_headers(&value, version)
-        });
-        let cors = table.optional_as("cors", |value| headers::cors(&value));
-        table.not_supported_yet(&["response_headers", "add_prefix"]);
-        Some(Self {
-            hosts: hosts?,
-            ignores_case: ignores_case?,
-            auth: auth?,
-            scopes: scopes?,
-            timeout: timeout?,
-            max_body_bytes: max_body_bytes?,
-            priority: priority?,
-            request_headers: request_headers?,
-            cors: cors?,
-        })
-    }
-
-    fn or(self, defaults: &Self) -> Self {
-        let defaults = defaults.clone();
-        // A route for everyone does not inherit scopes, which nobody could have there.
-        let is_open = self
-            .auth
-            .as_ref()
-            .is_some_and(|access| access.entries.is_empty());
-        Self {
-            hosts: self.hosts.or(defaults.hosts),
-            ignores_case: self.ignores_case.or(defaults.ignores_case),
-            auth: self.auth.or(defaults.auth),
-            scopes: self.scopes.or(defaults.scopes.filter(|_| !is_open)),
-            timeout: self.timeout.or(defaults.timeout),
-            max_body_bytes: self.max_body_bytes.or(defaults.max_body_bytes),
-            priority: self.priority.or(defaults.priority),
-            request_headers: self.request_headers.or(defaults.request_headers),
-            cors: self.cors.or(defaults.cors),
-        }
-    }
 }
 
 /// Reads routes with the defaults and names of their file.
@@ -143,6 +42,8 @@ pub(super) struct RouteReader<'r> {
     services: &'r Names<'r>,
     auths: &'r Names<'r>,
     version: Version,
+    /// The secrets of the routes so far.
+    secrets: RefCell<BTreeSet<String>>,
 }
 
 impl<'r> RouteReader<'r> {
@@ -153,25 +54,26 @@ impl<'r> RouteReader<'r> {
         version: Version,
     ) -> Self {
         let defaults = Inherited::read(&mut table, auths, version);
+        table.misplaced(&["path", "exact", "respond", "add_prefix"].map(|key| (key, "[[route]]")));
         table.finish();
         Self {
             defaults,
             services,
             auths,
             version,
+            secrets: RefCell::default(),
         }
     }
 
     pub(super) fn read<'d>(&self, Entry { name, mut table }: Entry<'d>) -> Option<RouteText<'d>> {
         let path_value = table.required("path", "\"/\"");
-        let path = path_value.as_ref().and_then(|value| {
-            let path = value.parsed(web::path)?;
-            foreign::report(value, self.version, foreign::in_path);
-            Some(path)
+        let path = path_value.as_ref().and_then(|value| self.path(value));
+        let is_exact = table.optional_as("exact", |value| {
+            value.needs(CONDITIONS_LEVEL, "`exact`");
+            value.boolean()
         });
         let methods = table.optional_as("methods", |value| methods(&value));
-        let service = table.required("service", "\"my-service\"");
-        let service = service.and_then(|value| self.services.find(&value));
+        let handler = self.handler(&mut table);
         let cost_value = table.optional("cost");
         let cost = cost_value.as_ref().map_or(Some(1), |value| {
             u32::try_from(value.integer(1..=u32::MAX.into())?).ok()
@@ -179,6 +81,7 @@ impl<'r> RouteReader<'r> {
         let strip_prefix = table.optional_as("strip_prefix", |value| {
             value.parsed(|text| strip_prefix(text, path.as_deref()))
         });
+        let add_prefix = table.optional_as("add_prefix", |value| self.add_prefix(&value));
         let own = Inherited::read(&mut table, self.auths, self.version);
         let inherited = own.zip(self.defaults.as_ref());
         let inherited = inherited.map(|(own, defaults)| own.or(defaults));
@@ -201,13 +104,13 @@ impl<'r> RouteReader<'r> {
             name: name?,
             hosts: inherited.hosts.unwrap_or_default(),
             path: path?,
-            is_exact: false,
-            from: Vec::new(),
-            limit_headers: Default::default(),
-            add_prefix: None,
+            is_exact: is_exact?.unwrap_or(false),
+            from: inherited.from.unwrap_or_default(),
+            limit_headers: inherited.limit_headers.unwrap_or_default(),
+            add_prefix: add_prefix?.filter(|prefix| prefix != "/"),
             ignores_case: inherited.ignores_case.unwrap_or(false),
             methods: methods?.unwrap_or_default(),
-            service: service?,
+            handler: handler?,
             auth: access.entries,
             admits_anonymous: access.admits_anonymous,
             scopes: inherited.scopes.unwrap_or_default(),
@@ -220,13 +123,70 @@ impl<'r> RouteReader<'r> {
             priority: inherited.priority.unwrap_or_default(),
             strip_prefix: strip_prefix?.filter(|prefix| prefix != "/"),
             request_headers: inherited.request_headers.unwrap_or_default(),
+            response_headers: inherited.response_headers.unwrap_or_default(),
+            upgrades: inherited.upgrades.unwrap_or_default(),
             cors: inherited.cors.flatten(),
         };
+        self.count_secrets(&route, path_value.as_ref()?);
         Some(RouteText {
             route,
             path: path_value?,
             cost: cost_value,
         })
+    }
+
+    fn path(&self, value: &Value<'_>) -> Option<String> {
+        let path = value.parsed(web::path)?;
+        foreign::report(value, self.version, foreign::in_path);
+        if path.contains('{') {
+            value.needs(CONDITIONS_LEVEL, "a variable in `path`");
+        }
+        Some(path)
+    }
+
+    fn add_prefix(&self, value: &Value<'_>) -> Option<String> {
+        value.needs(CONDITIONS_LEVEL, "`add_prefix`");
+        let prefix = self.path(value)?;
+        if prefix.contains('{') {
+            value.error(
+                Diagnostic::new("`add_prefix` has no variables")
+                    .suggest("write fixed segments, like \"/api/v2\""),
+            );
+        }
+        Some(prefix)
+    }
+
+    /// Reads `service` or `respond`.
+    fn handler(&self, table: &mut Table<'_>) -> Option<Handler> {
+        let Some(respond) = table.optional("respond") else {
+            let service = table.required("service", "\"my-service\"")?;
+            return self.services.find(&service).map(Handler::Service);
+        };
+        if let Some(service) = table.optional("service") {
+            service.key_error(
+                Diagnostic::new("a route has either `service` or `respond`")
+                    .suggest("remove one of them"),
+            );
+        }
+        for key in ["request_headers", "upgrades"] {
+            if let Some(value) = table.optional(key) {
+                let message =
+                    format!("`{key}` is for a service, and a route with `respond` has none");
+                value.warning(Diagnostic::new(message).suggest("remove it"));
+            }
+        }
+        Some(Handler::Respond(Box::new(respond::read(&respond)?)))
+    }
+
+    fn count_secrets(&self, route: &Route, place: &Value<'_>) {
+        let mut known = self.secrets.borrow_mut();
+        for name in route.secrets() {
+            if known.insert(name.to_string()) && known.len() == MAX_SECRETS + 1 {
+                place.error(Diagnostic::new(format!(
+                    "with this route, the file names more than {MAX_SECRETS} secrets"
+                )));
+            }
+        }
     }
 
     /// Checks that no route is open by accident, or closed to all.
@@ -260,15 +220,6 @@ impl<'r> RouteReader<'r> {
     }
 }
 
-fn scope(text: &str) -> Result<String, Diagnostic> {
-    let scope = text.trim();
-    if ApiKey::is_scope(scope) {
-        return Ok(scope.to_string());
-    }
-    Err(web::is_not(text, "a scope")
-        .suggest("write a list of words, like [\"orders\", \"export\"]"))
-}
-
 fn methods(value: &Value<'_>) -> Option<Vec<String>> {
     let value = value.not_empty("remove \"methods\" to allow all")?;
     let mut methods = value.each(MAX_LIST, |method| method.parsed(web::method))?;
@@ -291,4 +242,17 @@ fn strip_prefix(text: &str, path: Option<&str>) -> Result<String, Diagnostic> {
         }
         _ => Ok(prefix),
     }
+}
+
+/// Parses a network of clients.
+pub(super) fn client_prefix(text: &str) -> Result<Prefix, Diagnostic> {
+    let prefix = network::prefix(text)?;
+    if let IpAddr::V6(address) = prefix.address()
+        && let Some(meant) = address.to_ipv4_mapped()
+    {
+        let length = prefix.length().saturating_sub(96);
+        return Err(Diagnostic::new("no client has an IPv4-mapped address")
+            .suggest(format!("write \"{meant}/{length}\"")));
+    }
+    Ok(prefix)
 }
