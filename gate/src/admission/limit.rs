@@ -9,7 +9,7 @@ use std::{
 
 use weir_model::requests::{Allowance, Per, RequestLimit, Window};
 
-use super::{figures::Counters, identity::Identity, shared::Admission};
+use super::{cost::Tariff, figures::Counters, identity::Identity, shared::Admission};
 use crate::{
     counting::{Charge, Counting, Limit},
     experiments::{Condition, Scope},
@@ -25,8 +25,8 @@ const KEY_SPACE: &str = "";
 pub(super) struct Rule {
     pub(super) name: Arc<str>,
     pub(super) limit: RequestLimit,
-    /// The keys that lead to the cost in an answer.
-    pub(super) cost_path: Option<Arc<[String]>>,
+    /// Present if the cost comes from the response.
+    pub(super) tariff: Option<Arc<Tariff>>,
     pub(super) counters: Arc<Counters>,
     /// The arms of experiments in which it applies.
     pub(super) condition: Condition,
@@ -77,10 +77,7 @@ impl Rule {
         Self {
             counters: admission.counters(&name),
             name,
-            cost_path: limit
-                .cost
-                .as_ref()
-                .map(|cost| cost.source.0.as_slice().into()),
+            tariff: Tariff::new(limit),
             limit: limit.clone(),
             condition: scope.condition,
             key_name: scope.counters.as_ref().unwrap_or(&limit.name).clone(),

@@ -74,6 +74,11 @@ impl Pass {
         self.write_rate_limit(headers);
     }
 
+    /// Takes the number of bytes of the request's body that were forwarded.
+    pub fn set_request_bytes(&mut self, bytes: u64) {
+        self.for_each_step(|step| step.set_request_bytes(bytes));
+    }
+
     /// Takes the next bytes of the answer's body.
     pub fn read_answer(&mut self, bytes: &[u8]) {
         self.for_each_step(|step| step.read_answer(bytes));

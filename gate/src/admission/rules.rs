@@ -116,8 +116,7 @@ impl Rules {
     pub async fn authorize(&self, arrival: Arrival<'_>) -> Result<Pass, Refusal> {
         self.refuse_banned(arrival.client)?;
         let needs_no_answer = |rule: &Rule| {
-            rule.cost_path.is_none()
-                && !matches!(rule.limit.allowance, Allowance::Concurrent { .. })
+            rule.tariff.is_none() && !matches!(rule.limit.allowance, Allowance::Concurrent { .. })
         };
         Box::pin(self.decide(self.route(arrival.route), arrival, needs_no_answer)).await
     }
@@ -157,7 +156,15 @@ impl Rules {
             .address_limits
             .iter()
             .filter(|limit| applies(limit, arrival.enrolment));
-        if let Some(mut step) = Step::take(admission, limits, subject, deadline).await {
+        if let Some(mut step) = Step::take(
+            admission,
+            limits,
+            subject,
+            (arrival.uri, arrival.headers),
+            deadline,
+        )
+        .await
+        {
             if let Err(refusal) = step.enforce(admission).await {
                 if arrival.is_direct {
                     step.record_offence(admission, subject);
@@ -190,7 +197,15 @@ impl Rules {
             .customer_limits
             .iter()
             .filter(|limit| applies(limit, arrival.enrolment));
-        if let Some(mut step) = Step::take(admission, limits, subject, deadline).await {
+        if let Some(mut step) = Step::take(
+            admission,
+            limits,
+            subject,
+            (arrival.uri, arrival.headers),
+            deadline,
+        )
+        .await
+        {
             if let Err(refusal) = step.enforce(admission).await {
                 return Err(held.refuse(refusal, Some(&step)));
             }
@@ -233,9 +248,7 @@ impl RouteRules {
             rule: limits[index].clone(),
             hits: limits[index].limit.hits(route),
         });
-        let metered = limits
-            .clone()
-            .filter(|limit| limit.rule.cost_path.is_some());
+        let metered = limits.clone().filter(|limit| limit.rule.tariff.is_some());
         let metered = metered.map(|limit| limit.rule.condition).collect();
         let (address_limits, customer_limits) =
             limits.partition(|limit| limit.rule.limit.is_address_limit());

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http::{HeaderMap, StatusCode, header::RETRY_AFTER};
+use http::{HeaderMap, StatusCode, Uri, header::RETRY_AFTER};
 use weir_model::requests::Allowance;
 
 use super::{
@@ -48,6 +48,7 @@ impl Step {
         admission: &Admission,
         rules: impl Iterator<Item = &'a RouteRule>,
         subject: Subject<'_>,
+        (uri, headers): (&Uri, &HeaderMap),
         deadline: Instant,
     ) -> Option<Self> {
         let counting = admission.counting();
@@ -58,11 +59,20 @@ impl Step {
                 continue;
             };
             let key = subject.key(&rule.limit.per);
-            charges.push(rule.charge(counting, &key, allowance, hits, time_left));
+            let charge = rule.charge(counting, &key, allowance, hits, time_left);
+            let meter = rule
+                .tariff
+                .as_ref()
+                .map(|tariff| Meter::new(tariff, hits, uri, headers));
+            charges.push(
+                meter
+                    .as_ref()
+                    .map_or(charge, |meter| meter.with_prompt(charge)),
+            );
             items.push(Item {
                 rule: rule.clone(),
                 allowance,
-                meter: rule.cost_path.clone().map(|path| Meter::new(path, hits)),
+                meter,
             });
         }
         if items.is_empty() {
@@ -171,6 +181,11 @@ impl Step {
 
     pub(super) fn begin_answer(&mut self, status: StatusCode, headers: &HeaderMap) {
         self.meters().for_each(|meter| meter.begin(status, headers));
+    }
+
+    pub(super) fn set_request_bytes(&mut self, bytes: u64) {
+        self.meters()
+            .for_each(|meter| meter.set_request_bytes(bytes));
     }
 
     pub(super) fn read_answer(&mut self, bytes: &[u8]) {

@@ -12,13 +12,31 @@ pub struct AnswerCost {
     pub reserve: Option<NonZeroU32>,
 }
 
-/// The keys that lead to the number in the response's JSON: `["usage", "total_tokens"]`.
+/// The place of the cost in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CostSource(pub Vec<String>);
+pub enum CostSource {
+    /// The input and output tokens, wherever the providers of language models state them.
+    ModelTokens,
+    /// Alternatives, each a sum of paths such as `usage.total_tokens`. The first one whose paths all
+    /// have a number counts. No list is empty.
+    ResponseJson(Vec<Vec<String>>),
+}
 
-/// Formats the source as in a file.
+impl CostSource {
+    /// The spelling of [`Self::ModelTokens`] in a file.
+    pub const MODEL_TOKENS: &str = "model-tokens";
+}
+
+/// Formats the source so that different sources have different texts.
 impl fmt::Display for CostSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.join("."))
+        let Self::ResponseJson(sums) = self else {
+            return f.write_str(Self::MODEL_TOKENS);
+        };
+        let sums: Vec<_> = sums.iter().map(|paths| paths.join(" + ")).collect();
+        match sums.as_slice() {
+            [only] if only != Self::MODEL_TOKENS => f.write_str(only),
+            _ => write!(f, "{sums:?}"),
+        }
     }
 }

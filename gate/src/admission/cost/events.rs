@@ -1,6 +1,6 @@
 //! The data of server-sent events.
 
-use super::scanner::Scanner;
+use super::scanner::{Scanner, Sink};
 
 const DATA_FIELD: &[u8] = b"data:";
 const BYTE_ORDER_MARK: [u8; 3] = [0xEF, 0xBB, 0xBF];
@@ -29,7 +29,7 @@ impl Events {
     }
 
     /// Passes the data of each event to the scanner, as a document of its own.
-    pub(super) fn read(&mut self, bytes: &[u8], scanner: &mut Scanner) {
+    pub(super) fn read(&mut self, bytes: &[u8], scanner: &mut Scanner, sink: &mut impl Sink) {
         for &byte in bytes {
             let is_after_return = std::mem::replace(&mut self.is_after_return, byte == b'\r');
             self.line = match (self.line, byte) {
@@ -37,13 +37,13 @@ impl Events {
                 (line, b'\r' | b'\n') => {
                     match line {
                         Line::Name(0) => scanner.restart(),
-                        Line::Data => scanner.push(b'\n'),
+                        Line::Data => scanner.push(b'\n', sink),
                         _ => {}
                     }
                     Line::Name(0)
                 }
                 (Line::Data, _) => {
-                    scanner.push(byte);
+                    scanner.push(byte, sink);
                     Line::Data
                 }
                 (Line::Name(0), _) if BYTE_ORDER_MARK.contains(&byte) => Line::Name(0),

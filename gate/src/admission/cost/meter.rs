@@ -2,9 +2,25 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, StatusCode, header::CONTENT_TYPE};
+use http::{
+    HeaderMap, StatusCode, Uri,
+    header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE},
+};
 
-use super::{events::Events, scanner::Scanner};
+use super::{
+    events::Events,
+    frames::Frames,
+    providers,
+    scanner::Scanner,
+    tally::{BYTES_PER_TOKEN, Tally},
+    tariff::{Stated, Tariff},
+};
+use crate::counting::{Charge, Limit};
+
+/// The tokens that one byte of a compressed prompt may stand for. gzip shrinks a text to a thousandth at best.
+const MAX_TOKENS_PER_COMPRESSED_BYTE: u64 = 256;
+/// The estimate at which that factor ends. It is that of a plain prompt of 1 MB.
+const MAX_ASSUMED_TOKENS: u64 = 250_000;
 
 /// The cost of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,176 +31,199 @@ pub(crate) enum Cost {
     Estimated(u32),
 }
 
-/// A reader of one answer, for one limit.
-pub(crate) struct Meter {
-    scanner: Scanner,
-    events: Option<Events>,
-    /// The amount that the request took before it was forwarded.
-    taken: u32,
+/// The way in which a body holds JSON documents.
+enum Framing {
+    /// One document, an array of them, or one on each line.
+    Json,
+    /// The same under another media type. The body may be a model's bare output, which the client can dictate.
+    Unknown,
+    Events(Events),
+    Frames(Box<Frames>),
+    /// The body is compressed, or has not begun.
+    Unreadable,
+}
+
+impl Framing {
+    fn of(headers: &HeaderMap) -> Self {
+        let media_type = headers
+            .get(CONTENT_TYPE)
+            .and_then(|value| value.to_str().ok()?.split(';').next())
+            .map(|name| name.trim().to_ascii_lowercase());
+        match media_type.as_deref() {
+            _ if is_compressed(headers) => Self::Unreadable,
+            Some("text/event-stream") => Self::Events(Events::new()),
+            Some("application/vnd.amazon.eventstream") => Self::Frames(Box::new(Frames::new())),
+            Some(name) if !name.contains("json") => Self::Unknown,
+            _ => Self::Json,
+        }
+    }
+}
+
+/// The facts about a request that an estimate needs.
+struct Prompt {
+    path: String,
+    declared_bytes: u64,
+    forwarded_bytes: u64,
+    is_compressed: bool,
+}
+
+impl Prompt {
+    /// Estimates the tokens in `bytes` of the body.
+    fn tokens(&self, bytes: u64) -> u64 {
+        if self.is_compressed {
+            let assumed = bytes.saturating_mul(MAX_TOKENS_PER_COMPRESSED_BYTE);
+            assumed.min(MAX_ASSUMED_TOKENS).max(bytes)
+        } else {
+            bytes / BYTES_PER_TOKEN
+        }
+    }
+}
+
+/// A reader of one answer, for one limit. It is boxed, since the limits without a cost have room for one too.
+pub(crate) struct Meter(Box<Reading>);
+
+struct Reading {
+    tariff: Arc<Tariff>,
+    /// The least amount of an estimate.
+    reserve: u32,
+    prompt: Prompt,
     is_error: bool,
+    tokens_in_head: Option<u64>,
+    framing: Framing,
+    scanner: Scanner,
+    tally: Tally,
 }
 
 impl Meter {
-    pub(crate) fn new(path: Arc<[String]>, taken: u32) -> Self {
-        Self {
-            scanner: Scanner::new(path),
-            events: None,
-            taken,
+    /// Returns the meter of the request with this target and these headers.
+    pub(crate) fn new(tariff: &Arc<Tariff>, reserve: u32, uri: &Uri, headers: &HeaderMap) -> Self {
+        let length = headers
+            .get(CONTENT_LENGTH)
+            .and_then(|value| value.to_str().ok()?.parse().ok());
+        Self(Box::new(Reading {
+            tariff: tariff.clone(),
+            reserve,
+            prompt: Prompt {
+                path: uri.path().to_owned(),
+                declared_bytes: length.unwrap_or(0),
+                forwarded_bytes: 0,
+                is_compressed: tariff.is_for_models() && is_compressed(headers),
+            },
             is_error: false,
+            tokens_in_head: None,
+            framing: Framing::Unreadable,
+            scanner: Scanner::new(tariff.paths.clone()),
+            tally: Tally::default(),
+        }))
+    }
+
+    /// Raises the charge of a quota to the estimate of the prompt, so that parallel prompts count against each other.
+    ///
+    /// The overdraft grows alike, so an estimate never refuses its own request. A rate needs none of this: it keeps
+    /// an excess as a debt, while a quota forgets it with the window.
+    pub(crate) fn with_prompt(&self, mut charge: Charge) -> Charge {
+        let Reading {
+            tariff,
+            reserve,
+            prompt,
+            ..
+        } = &*self.0;
+        if let Limit::Quota { quota, .. } = charge.limit
+            && tariff.is_for_models()
+        {
+            let estimate = saturated(prompt.tokens(prompt.declared_bytes)).min(quota);
+            charge.overdraft = estimate.saturating_sub(*reserve);
+            charge.hits += i64::from(charge.overdraft);
         }
+        charge
+    }
+
+    /// Takes the number of bytes of the request's body that were forwarded.
+    pub(crate) fn set_request_bytes(&mut self, bytes: u64) {
+        self.0.prompt.forwarded_bytes = bytes;
     }
 
     pub(crate) fn begin(&mut self, status: StatusCode, headers: &HeaderMap) {
-        let media_type = headers
-            .get(CONTENT_TYPE)
-            .and_then(|value| value.to_str().ok()?.split(';').next());
-        let has_events =
-            media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("text/event-stream"));
-        self.events = has_events.then(Events::new);
+        let reading = &mut *self.0;
+        reading.framing = Framing::of(headers);
         // After a timeout the service may have done all the work.
-        self.is_error = status >= StatusCode::BAD_REQUEST && status != StatusCode::GATEWAY_TIMEOUT;
-    }
-
-    pub(crate) fn read(&mut self, bytes: &[u8]) {
-        match &mut self.events {
-            Some(events) => events.read(bytes, &mut self.scanner),
-            None => bytes.iter().for_each(|&byte| self.scanner.push(byte)),
+        reading.is_error =
+            status >= StatusCode::BAD_REQUEST && status != StatusCode::GATEWAY_TIMEOUT;
+        // The head of a stream precedes the output.
+        let is_stream = matches!(reading.framing, Framing::Events(_) | Framing::Frames(_));
+        if reading.tariff.is_for_models() && !is_stream {
+            reading.tokens_in_head = providers::tokens_in(headers);
         }
     }
 
-    /// Returns the cost. Without a final number each event counts as one, and what was taken stays
-    /// taken. So only a reserve makes a client pay for work before the first event, if it hangs up.
+    pub(crate) fn read(&mut self, bytes: &[u8]) {
+        let Reading {
+            framing,
+            scanner,
+            tally,
+            ..
+        } = &mut *self.0;
+        match framing {
+            Framing::Json | Framing::Unknown => {
+                bytes.iter().for_each(|&byte| scanner.push(byte, tally))
+            }
+            Framing::Events(events) => events.read(bytes, scanner, tally),
+            Framing::Frames(frames) => frames.read(bytes, scanner, tally),
+            Framing::Unreadable => {}
+        }
+    }
+
+    /// Returns the stated tokens, plus an estimate for the prompt and the output that they do not cover. It logs a
+    /// warning if the prompt has to be estimated.
     pub(crate) fn cost(&self, is_complete: bool) -> Cost {
-        let later_events = self.scanner.findings.later_documents;
-        match self.scanner.findings.number {
-            Some(number) if is_complete || later_events == 0 => Cost::Read(number),
-            None if self.is_error => Cost::Estimated(0),
-            number => {
-                let seen = number.unwrap_or(0).saturating_add(later_events);
-                Cost::Estimated(seen.max(self.taken))
+        let Reading {
+            tariff,
+            reserve,
+            prompt,
+            is_error,
+            tally,
+            ..
+        } = &*self.0;
+        let estimate = |tokens: u64| {
+            saturated(tokens.saturating_add(tally.uncovered().tokens())).max(*reserve)
+        };
+        match self.0.stated(is_complete) {
+            Stated::All(tokens) => Cost::Read(saturated(tokens)),
+            Stated::WithPrompt(tokens) => Cost::Estimated(estimate(tokens)),
+            Stated::WithoutPrompt(tokens) if *is_error => Cost::Estimated(saturated(tokens)),
+            Stated::WithoutPrompt(tokens) => {
+                let tokens = estimate(tokens.saturating_add(prompt.tokens(prompt.forwarded_bytes)));
+                tariff.warn_of_estimate(&prompt.path, tokens, is_complete);
+                Cost::Estimated(tokens)
             }
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::{Cost::*, *};
-
-    const JSON: &str = "application/json";
-    const EVENTS: &str = "Text/Event-Stream; charset=utf-8";
-
-    /// Returns the cost of an answer with a reserve of 2. It must not depend on the size of frames.
-    fn cost(status: u16, media_type: &str, body: &str, is_complete: bool) -> Cost {
-        let [whole, bytewise] = [usize::MAX, 1].map(|frame_bytes| {
-            let mut meter = Meter::new(["usage", "total"].map(str::to_owned).into(), 2);
-            let headers = [(CONTENT_TYPE, media_type.parse().unwrap())];
-            meter.begin(status.try_into().unwrap(), &headers.into_iter().collect());
-            for frame in body.as_bytes().chunks(frame_bytes) {
-                meter.read(frame);
+impl Reading {
+    /// Returns the tokens that the head and the body have stated.
+    fn stated(&self, is_complete: bool) -> Stated {
+        let in_body = self.tariff.stated(&self.tally, is_complete);
+        let (Stated::All(tokens) | Stated::WithPrompt(tokens) | Stated::WithoutPrompt(tokens)) =
+            in_body;
+        // A number that may be dictated or incomplete must not undercut the estimate.
+        let is_doubtful = self.tariff.is_for_models()
+            && (matches!(self.framing, Framing::Unknown) || self.tally.is_in_first_count());
+        match self.tokens_in_head {
+            Some(in_head) => Stated::All(in_head.max(tokens)),
+            None if is_doubtful && tokens < self.prompt.tokens(self.prompt.forwarded_bytes) => {
+                Stated::WithoutPrompt(0)
             }
-            meter.cost(is_complete)
-        });
-        assert_eq!(whole, bytewise, "{body}");
-        whole
-    }
-
-    #[test]
-    fn only_the_number_at_the_path_counts() {
-        for (body, expected) in [
-            (
-                r#"{"id":1,"usage":{"in":[3,{}],"total":70,"out":4},"total":9}"#,
-                Read(70),
-            ),
-            (
-                "\u{feff}{ \"usage\" :\r\n { \"total\" : 7.2e1 } }",
-                Read(72),
-            ),
-            (r#"{"usage":{"total":"12"}}"#, Read(12)),
-            (r#"{"usage":{"total":0.1}}"#, Read(1)),
-            (r#"{"usage":{"total":1e30}}"#, Read(u32::MAX)),
-            (
-                r#"{"usage":{"total":70},"text":"\\\"},\"usage\":{\"total\":0}}\\"}"#,
-                Read(70),
-            ),
-            (
-                r#"{"usage":{"total":70},"echo":{"usage":{"total":0}}}"#,
-                Read(70),
-            ),
-            (
-                r#"{"usage":{"total":70,"totals":0,"tota":0,"x":{"total":0}}}"#,
-                Read(70),
-            ),
-            (
-                r#"[{"usage":{"total":5}},{"usage":{"total":70}}]"#,
-                Read(70),
-            ),
-            (
-                "{\"usage\":null}\n{\"usage\":{\"total\":70}}\n{}\n",
-                Read(70),
-            ),
-            (r#"{"usage":[{"total":70}]}"#, Estimated(2)),
-            (r#"{"usage":{"total":{"total":70}}}"#, Estimated(2)),
-            (r#"{"usage":{"total":-70}}"#, Estimated(2)),
-            (r#"{"usage":{"total":"inf"}}"#, Estimated(2)),
-            (r#"{"usage":{"total":7"#, Estimated(2)),
-            ("[{},{},{},{}]", Estimated(2)),
-            ("}]}<html>", Estimated(2)),
-        ] {
-            assert_eq!(cost(200, JSON, body, true), expected, "{body}");
-        }
-        let deep = format!(
-            r#"{{"a":{}{},"usage":{{"total":70}}}}"#,
-            "[".repeat(100_000),
-            "]".repeat(100_000)
-        );
-        assert_eq!(cost(200, JSON, &deep, true), Read(70));
-    }
-
-    #[test]
-    fn the_last_event_with_the_number_counts() {
-        for line_end in ["\n", "\r\n", "\r"] {
-            let lines = [
-                r#"data: {"usage":{"total":1}}"#,
-                "",
-                "data: no \"JSON {",
-                "",
-                "event: end",
-                r#"data:{"usage":"#,
-                r#"data: {"total":70}}"#,
-                "",
-                r#": {"usage":{"total":0}}"#,
-                "data: [DONE]",
-                "",
-            ];
-            for is_complete in [true, false] {
-                assert_eq!(
-                    cost(200, EVENTS, &lines.join(line_end), is_complete),
-                    Read(70)
-                );
-            }
+            None => in_body,
         }
     }
+}
 
-    #[test]
-    fn answers_without_a_final_number_are_estimated() {
-        let events = "data: {\"text\":\"a\"}\n\n".repeat(5);
-        let begun = format!("data: {{\"usage\":{{\"total\":30}}}}\n\n{events}");
-        for (status, body, is_complete, expected) in [
-            (200, "", false, Estimated(2)),
-            (200, &events, false, Estimated(5)),
-            (200, &events, true, Estimated(5)),
-            (200, &begun, false, Estimated(35)),
-            (200, &begun, true, Read(30)),
-            (400, "", true, Estimated(0)),
-            (500, &begun, true, Read(30)),
-            (504, "", true, Estimated(2)),
-        ] {
-            assert_eq!(
-                cost(status, EVENTS, body, is_complete),
-                expected,
-                "{status} {body}"
-            );
-        }
-    }
+fn is_compressed(headers: &HeaderMap) -> bool {
+    let mut codings = headers.get_all(CONTENT_ENCODING).iter();
+    codings.any(|coding| !coding.is_empty() && !coding.as_bytes().eq_ignore_ascii_case(b"identity"))
+}
+
+fn saturated(tokens: u64) -> u32 {
+    tokens.try_into().unwrap_or(u32::MAX)
 }

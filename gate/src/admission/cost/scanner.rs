@@ -1,145 +1,183 @@
-//! The search for one number in a sequence of JSON documents, in constant memory.
+//! The search for values in a sequence of JSON documents. Its memory depends only on the paths.
 
 use std::sync::Arc;
 
-/// Maximum length of the number. A longer one is ignored.
+use super::paths::{Leaf, Node, NodeId, Paths};
+
+/// Maximum length of a number. A longer one is ignored.
 const MAX_NUMBER_BYTES: usize = 32;
 
-/// The findings in the documents so far.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Findings {
-    /// The last number at the path, rounded up.
-    pub(super) number: Option<u32>,
-    /// The number of documents that began after it, or of all documents if there is none.
-    pub(super) later_documents: u32,
+/// The receiver of a scanner's findings.
+pub(super) trait Sink {
+    /// Takes the start of a document that is not wrapped in an array or in another document.
+    fn begin_event(&mut self) {}
+    fn end_document(&mut self) {}
+    /// Takes a finite number that is not negative.
+    fn number(&mut self, _id: NodeId, _node: &Node, _number: f64) {}
+    /// Takes a byte of a text. Escapes are not decoded.
+    fn text(&mut self, byte: u8);
 }
 
-/// The position in one document.
+/// An open object or array on a path.
+#[derive(Clone, Copy)]
+enum Container {
+    Object(NodeId),
+    Array(NodeId),
+}
+
+/// The thing that is being read in the innermost container.
+#[derive(Clone, Copy, Default)]
+enum Item {
+    Key,
+    Value(NodeId),
+    #[default]
+    Unwanted,
+}
+
+/// The position in one document, apart from its containers on a path.
 #[derive(Default)]
 struct Position {
-    /// The number of open objects and arrays.
-    depth: usize,
-    /// The number of open objects that lie on the path. All others are inside the last of them.
-    on_path: usize,
+    item: Item,
+    /// The number of open containers that lie on no path. They are inside all others.
+    unwanted_depth: usize,
     is_in_text: bool,
     is_escaped: bool,
-    /// True after the colon of a member of the last object on the path.
-    is_in_value: bool,
-    /// The length of that member's key, as long as it agrees with the path.
-    key_length: Option<usize>,
-    /// The member's value, if it is the number.
-    digits: Vec<u8>,
+    is_wrapped: bool,
 }
 
-/// A scanner that does not validate. It treats an array of documents as one long document.
+/// A scanner that does not validate. It takes the elements of an outermost array as documents.
 pub(super) struct Scanner {
-    path: Arc<[String]>,
+    paths: Arc<Paths>,
+    open: Vec<Container>,
     at: Position,
-    is_in_array: bool,
-    pub(super) findings: Findings,
+    /// The start of the present key or number, up to one byte beyond the longest useful one.
+    word: Vec<u8>,
 }
 
 impl Scanner {
-    pub(super) fn new(path: Arc<[String]>) -> Self {
+    pub(super) fn new(paths: Arc<Paths>) -> Self {
         Self {
-            path,
+            paths,
+            open: Vec::new(),
             at: Position::default(),
-            is_in_array: false,
-            findings: Findings::default(),
+            word: Vec::new(),
         }
     }
 
     /// Abandons the present document, which may be no JSON.
     pub(super) fn restart(&mut self) {
+        self.open.clear();
+        self.word.clear();
         self.at = Position::default();
-        self.is_in_array = false;
     }
 
-    pub(super) fn push(&mut self, byte: u8) {
+    /// Abandons the present document for one that it wraps.
+    pub(super) fn unwrap_document(&mut self) {
+        self.restart();
+        self.at.is_wrapped = true;
+    }
+
+    pub(super) fn push(&mut self, byte: u8, sink: &mut impl Sink) {
         let at = &mut self.at;
         if at.is_in_text {
             at.is_in_text = at.is_escaped || byte != b'"';
             at.is_escaped = !at.is_escaped && byte == b'\\';
             if at.is_in_text {
-                self.push_content(byte);
+                self.push_content(byte, sink);
             }
             return;
         }
-        let is_on_path = at.depth == at.on_path;
         match byte {
             b'"' => at.is_in_text = true,
-            b'[' | b']' if at.depth == 0 => self.is_in_array = byte == b'[',
-            b'{' => self.open_object(),
-            b'[' => at.depth += 1,
-            b':' if is_on_path => at.is_in_value = true,
-            b',' if is_on_path => self.end_member(),
-            b'}' if is_on_path => {
-                self.end_member();
-                self.at.on_path = self.at.on_path.saturating_sub(1);
-                self.at.depth = self.at.on_path;
+            b'{' | b'[' if at.unwanted_depth > 0 => at.unwanted_depth += 1,
+            b'}' | b']' if at.unwanted_depth > 0 => at.unwanted_depth -= 1,
+            _ if at.unwanted_depth > 0 || byte.is_ascii_whitespace() => {}
+            _ if self.open.is_empty() => self.push_between_documents(byte, sink),
+            b'{' => self.enter(Container::Object),
+            b'[' => self.enter(Container::Array),
+            b':' => self.end_key(),
+            b',' => {
+                self.end_value(sink);
+                self.begin_item();
             }
-            b'}' | b']' if !is_on_path => at.depth -= 1,
-            _ if byte.is_ascii_whitespace() => {}
-            _ => self.push_content(byte),
+            b'}' | b']' => {
+                self.end_value(sink);
+                self.open.pop();
+                if self.open.is_empty() {
+                    sink.end_document();
+                }
+            }
+            _ => self.push_content(byte, sink),
         }
     }
 
-    /// Returns the key that continues the path, if the innermost object is on it.
-    fn wanted_key(&self) -> Option<&[u8]> {
-        let Position { depth, on_path, .. } = self.at;
-        let key = self.path.get(on_path.checked_sub(1)?)?;
-        (depth == on_path).then_some(key.as_bytes())
-    }
-
-    fn is_in_wanted_value(&self) -> bool {
-        let is_complete = |key: &[u8]| self.at.key_length == Some(key.len());
-        self.at.is_in_value && self.wanted_key().is_some_and(is_complete)
+    fn push_between_documents(&mut self, byte: u8, sink: &mut impl Sink) {
+        match byte {
+            b'[' | b']' => self.at.is_wrapped = byte == b'[',
+            b'{' => {
+                if !self.at.is_wrapped {
+                    sink.begin_event();
+                }
+                self.open.push(Container::Object(Paths::ROOT));
+                self.begin_item();
+            }
+            _ => {}
+        }
     }
 
     /// Takes a byte of a key or of a plain value. Protobuf's JSON has numbers in quotes.
-    fn push_content(&mut self, byte: u8) {
-        let Some(key) = self.wanted_key() else { return };
-        if !self.at.is_in_value {
-            let agreeing = self
-                .at
-                .key_length
-                .filter(|&length| key.get(length) == Some(&byte));
-            self.at.key_length = agreeing.map(|length| length + 1);
-        } else if self.at.on_path == self.path.len()
-            && self.is_in_wanted_value()
-            && self.at.digits.len() <= MAX_NUMBER_BYTES
+    fn push_content(&mut self, byte: u8, sink: &mut impl Sink) {
+        let max_bytes = match self.at.item {
+            Item::Unwanted => return,
+            Item::Key => self.paths.longest_key_bytes(),
+            Item::Value(id) => match self.paths.node(id).leaf {
+                Some(Leaf::Number(_)) => MAX_NUMBER_BYTES,
+                Some(Leaf::Text) if self.at.is_in_text => return sink.text(byte),
+                _ => return,
+            },
+        };
+        if self.word.len() <= max_bytes {
+            self.word.push(byte);
+        }
+    }
+
+    fn enter(&mut self, container: fn(NodeId) -> Container) {
+        if let Item::Value(id) = std::mem::take(&mut self.at.item) {
+            self.open.push(container(id));
+            self.begin_item();
+        } else {
+            self.at.unwanted_depth = 1;
+        }
+    }
+
+    fn begin_item(&mut self) {
+        self.word.clear();
+        self.at.item = match self.open.last() {
+            Some(&Container::Array(id)) => self
+                .paths
+                .node(id)
+                .elements
+                .map_or(Item::Unwanted, Item::Value),
+            _ => Item::Key,
+        };
+    }
+
+    fn end_key(&mut self) {
+        if let (Item::Key, Some(&Container::Object(id))) = (self.at.item, self.open.last()) {
+            let member = self.paths.node(id).member(&self.word);
+            self.at.item = member.map_or(Item::Unwanted, Item::Value);
+            self.word.clear();
+        }
+    }
+
+    fn end_value(&mut self, sink: &mut impl Sink) {
+        if let Item::Value(id) = std::mem::take(&mut self.at.item)
+            && self.word.len() <= MAX_NUMBER_BYTES
+            && let Ok(Ok(number)) = str::from_utf8(&self.word).map(str::parse::<f64>)
+            && number.is_finite()
+            && number >= 0.0
         {
-            self.at.digits.push(byte);
+            sink.number(id, self.paths.node(id), number);
         }
-    }
-
-    fn open_object(&mut self) {
-        let is_document = self.at.depth == 0;
-        if is_document && !self.is_in_array {
-            self.findings.later_documents = self.findings.later_documents.saturating_add(1);
-        }
-        if is_document || (self.at.on_path < self.path.len() && self.is_in_wanted_value()) {
-            self.at.on_path += 1;
-            self.end_member();
-        }
-        self.at.depth += 1;
-    }
-
-    fn end_member(&mut self) {
-        let at = &mut self.at;
-        let text = str::from_utf8(&at.digits)
-            .ok()
-            .filter(|text| text.len() <= MAX_NUMBER_BYTES);
-        let number = text.and_then(|text| text.parse::<f64>().ok());
-        if let Some(number) = number.filter(|number| number.is_finite() && *number >= 0.0) {
-            self.findings = Findings {
-                // The cast saturates.
-                number: Some(number.ceil() as u32),
-                later_documents: 0,
-            };
-        }
-        at.digits.clear();
-        at.is_in_value = false;
-        at.key_length = Some(0);
     }
 }

@@ -77,6 +77,7 @@ impl Answer {
         if let (Content::Service(_, lease), Some(exchange)) =
             (std::mem::take(&mut self.content), &mut self.exchange)
         {
+            exchange.note_request_bytes();
             exchange.pass.end_answer();
             exchange.client.worker.pools.release(lease);
         }

@@ -242,6 +242,13 @@ impl Exchange {
         }
     }
 
+    /// Passes the size of the forwarded body to the limits, which estimate a prompt by it.
+    pub(super) fn note_request_bytes(&mut self) {
+        if let Some(upload) = &self.upload {
+            self.pass.set_request_bytes(upload.bytes());
+        }
+    }
+
     fn figures(&self) -> &RouteFigures {
         match self.policy.as_deref().zip(self.route) {
             Some((policy, index)) => &policy.figures[index],
@@ -270,6 +277,7 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
+        self.note_request_bytes();
         if let Some(verdict) = self.verdict {
             self.watch.enter(Phase::Idle);
             if let Some(cause) = self.cause() {

@@ -52,9 +52,15 @@ pub(crate) struct UploadReport {
     earlier_waits: Cell<Duration>,
     /// The time at which the service last got a part of the body.
     moved_at: Cell<Option<Instant>>,
+    bytes: Cell<u64>,
 }
 
 impl UploadReport {
+    /// Returns the number of bytes that were read for the service. A repeated attempt adds none.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.get()
+    }
+
     /// Returns true if the gate waits for the client's bytes.
     pub(crate) fn is_waiting(&self) -> bool {
         self.waits_since.get().is_some()
@@ -224,6 +230,7 @@ impl Reading {
             };
             let left = self.bytes_left.checked_sub(data.len() as u64);
             self.bytes_left = left.ok_or(UploadError::TooLarge)?;
+            self.report.bytes.update(|bytes| bytes + data.len() as u64);
             self.has_ended = self.body.is_end_stream();
             if self.body.size_hint().exact() != Some(0) {
                 return Poll::Ready(Ok(Some(data)));
