@@ -123,10 +123,12 @@ fn limit(declared: &RequestLimit, counted: &LimitFigures) -> Limit {
     };
     Limit {
         promise: promise.to_owned(),
-        per: declared.per.iter().map(|per| per.name().into()).collect(),
+        per: declared.per.iter().map(ToString::to_string).collect(),
         allows: declared.describe(declared.allowance),
         admitted: Count::of(counted.admitted + counted.delayed),
         refused: Count::of(counted.refused),
+        is_shadow: declared.is_shadow,
+        would_refuse: Count::of(counted.would_refuse),
         undecided: Count::of(counted.too_many_keys + counted.unavailable),
         too_many_keys: Count::of(counted.too_many_keys),
     }

@@ -5,6 +5,7 @@ pub mod admission;
 pub mod config;
 pub mod counting;
 pub mod experiments;
+mod fields;
 mod figures;
 pub mod node;
 mod node_socket;

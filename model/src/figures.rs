@@ -77,6 +77,10 @@ pub struct Limit {
     pub undecided: Count,
     /// The part of `undecided` for which the owner had no room.
     pub too_many_keys: Count,
+    /// True in shadow mode.
+    pub is_shadow: bool,
+    /// The requests that it would have refused, but for shadow mode.
+    pub would_refuse: Count,
 }
 
 /// A route.
@@ -139,6 +143,7 @@ impl Figures {
         merge(&mut self.limits, other.limits, |sum, limit| {
             sum.admitted.add(limit.admitted);
             sum.refused.add(limit.refused);
+            sum.would_refuse.add(limit.would_refuse);
             sum.undecided.add(limit.undecided);
             sum.too_many_keys.add(limit.too_many_keys);
         });
@@ -163,6 +168,10 @@ impl Figures {
             let before = before.limits.get(name);
             set(&mut limit.admitted, before.map(|limit| limit.admitted));
             set(&mut limit.refused, before.map(|limit| limit.refused));
+            set(
+                &mut limit.would_refuse,
+                before.map(|limit| limit.would_refuse),
+            );
             set(&mut limit.undecided, before.map(|limit| limit.undecided));
             set(
                 &mut limit.too_many_keys,

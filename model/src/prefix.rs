@@ -84,6 +84,12 @@ impl Prefix {
             && Self::containing(other.address, self.length) == Some(self)
     }
 
+    /// Returns true if the prefix contains a client's address. An IPv4-mapped address counts as IPv4.
+    #[must_use]
+    pub fn contains_address(self, address: IpAddr) -> bool {
+        Self::containing(address.to_canonical(), self.length) == Some(self)
+    }
+
     /// Returns true if the two prefixes have an address in common.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {

@@ -141,15 +141,23 @@ impl Gates {
         ];
         let mut table = Table::new(&columns, output_has_colour());
         for (name, limit) in &self.figures.limits {
+            let (promise, refused) = match limit.is_shadow {
+                true => ("shadow", limit.would_refuse),
+                false => (&*limit.promise, limit.refused),
+            };
+            let refusals = |amount| match limit.is_shadow {
+                true => format!("({})", short(amount)),
+                false => short(amount),
+            };
             let texts = [
                 name.clone(),
-                limit.promise.clone(),
+                promise.to_owned(),
                 limit.per.join(","),
                 limit.allows.clone(),
                 short(limit.admitted.rate),
-                short(limit.refused.rate),
+                refusals(refused.rate),
                 short(limit.admitted.total as f64),
-                short(limit.refused.total as f64),
+                refusals(refused.total as f64),
             ];
             let tone = if limit.undecided.rate > 0.0 {
                 Tone::Bad

@@ -43,7 +43,7 @@ struct AuthRow {
 #[derive(Serialize)]
 struct LimitRow {
     name: String,
-    per: Vec<&'static str>,
+    per: Vec<String>,
     /// `rate`, `quota` or `concurrent`.
     kind: &'static str,
     allows: String,
@@ -112,7 +112,7 @@ impl LimitRow {
         let is_rate = matches!(limit.allowance, Allowance::Rate { .. });
         Self {
             name: limit.name.clone(),
-            per: limit.per.iter().map(|per| per.name()).collect(),
+            per: limit.per.iter().map(ToString::to_string).collect(),
             kind: limit.allowance.key(),
             allows: limit.describe(limit.allowance),
             burst: is_rate.then(|| limit.allowance.capacity()),

@@ -13,6 +13,7 @@ pub mod balancing;
 mod bucket;
 mod counter;
 mod counts;
+pub mod crowding;
 mod deciding;
 pub mod descriptors;
 mod engine;

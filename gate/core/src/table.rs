@@ -7,6 +7,7 @@ use weir_model::partition::{PARTITIONS, Partition};
 
 use crate::{
     counter::{Counter, Excess},
+    crowding::Room,
     key::{GROUPS, Key},
     limit::{Charge, Outcome, Verdict},
     time::{TICK, Time},
@@ -74,6 +75,16 @@ impl Table {
 
     pub(crate) const fn len(&self) -> usize {
         self.total
+    }
+
+    /// Returns the room for further keys in the group of this one.
+    pub(crate) fn room(&self, key: Key) -> Room {
+        let in_group = self.max_keys.saturating_sub(self.groups[key.group()]);
+        let in_all = self.max_keys.saturating_mul(2).saturating_sub(self.total);
+        Room {
+            free: in_group.min(in_all),
+            bound: self.max_keys,
+        }
     }
 
     pub(crate) fn has_counters(&self, partition: Partition) -> bool {
@@ -225,7 +236,7 @@ impl Table {
     }
 
     fn has_room(&self, key: Key) -> bool {
-        self.groups[key.group()] < self.max_keys && !self.is_full()
+        self.room(key).free > 0
     }
 
     fn insert(&mut self, key: Key, counter: Counter, now: Time) {

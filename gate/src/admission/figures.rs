@@ -16,6 +16,8 @@ pub(super) enum Event {
     Refused,
     TooManyKeys,
     Unavailable,
+    WouldRefuse,
+    Shared,
     CostRead,
     CostEstimated,
 }
@@ -38,6 +40,8 @@ impl Counters {
             refused: count(Event::Refused),
             too_many_keys: count(Event::TooManyKeys),
             unavailable: count(Event::Unavailable),
+            would_refuse: count(Event::WouldRefuse),
+            shared: count(Event::Shared),
             cost_read: count(Event::CostRead),
             cost_estimated: count(Event::CostEstimated),
         }
@@ -59,6 +63,10 @@ pub struct LimitFigures {
     pub too_many_keys: u64,
     /// Requests for which a strict limit had no owner or no disk.
     pub unavailable: u64,
+    /// Requests that passed only because of shadow mode.
+    pub would_refuse: u64,
+    /// Requests that counted in the counter of their network, for lack of room.
+    pub shared: u64,
     /// The sum of the costs that answers stated.
     pub cost_read: u64,
     /// The sum of the costs of answers that stated none, or were cut off.
@@ -75,9 +83,19 @@ pub(super) fn write_metrics(page: &mut Exposition, limits: &[LimitFigures], wait
             ("refused", figures.refused),
             ("too_many_keys", figures.too_many_keys),
             ("unavailable", figures.unavailable),
+            ("would_refuse", figures.would_refuse),
         ] {
             decisions.sample(&[("limit", &figures.limit), ("verdict", verdict)], count);
         }
+    }
+    let name = "weir_request_limit_shared_total";
+    let mut shared = page.family(
+        name,
+        Kind::Counter,
+        "Requests that counted in the counter of their network, for lack of room.",
+    );
+    for figures in limits {
+        shared.sample(&[("limit", &figures.limit)], figures.shared);
     }
     let name = "weir_answer_cost_total";
     let mut answer_costs = page.family(name, Kind::Counter, "Costs of answers.");

@@ -1,22 +1,24 @@
-//! A limit of the policy: its keys, and the charge of a request.
+//! A limit of the policy: the charge of a request, and its refusal.
 
-use std::{
-    fmt::Write as _,
-    net::{IpAddr, Ipv6Addr},
-    sync::Arc,
-    time::Duration,
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use http::{StatusCode, header::RETRY_AFTER};
+use weir_model::requests::{Allowance, PrefixLengths, RequestLimit, Window};
+
+use super::{
+    cost::Tariff,
+    crowd::Crowd,
+    figures::Counters,
+    refusal::{Refusal, RefusalContent},
+    shared::Admission,
+    standing::whole_seconds,
+    subject::Subject,
 };
-
-use weir_model::requests::{Allowance, Per, RequestLimit, Window};
-
-use super::{cost::Tariff, figures::Counters, identity::Identity, shared::Admission};
 use crate::{
-    counting::{Charge, Counting, Limit},
+    counting::{Charge, Counting, Key, Limit},
     experiments::{Condition, Scope},
 };
 
-/// The bits of an IPv6 address that stand for one client.
-const IPV6_CLIENT_MASK: u128 = u128::MAX << 64;
 /// The first value in the keys of these limits. No domain of the rate limit service is empty, so the
 /// two share no counter.
 const KEY_SPACE: &str = "";
@@ -28,6 +30,7 @@ pub(super) struct Rule {
     /// Present if the cost comes from the response.
     pub(super) tariff: Option<Arc<Tariff>>,
     pub(super) counters: Arc<Counters>,
+    pub(super) crowd: Arc<Crowd>,
     /// The arms of experiments in which it applies.
     pub(super) condition: Condition,
     /// The name in the keys of its counters.
@@ -41,41 +44,12 @@ pub(super) struct RouteRule {
     pub(super) hits: u32,
 }
 
-/// The values of a request that select its counters.
-#[derive(Clone, Copy)]
-pub(super) struct Subject<'a> {
-    pub(super) address: IpAddr,
-    pub(super) identity: Option<&'a Identity>,
-    pub(super) plan: Option<&'a str>,
-    pub(super) route: &'a str,
-}
-
-impl Subject<'_> {
-    /// Returns the values of `per`, joined by commas. Only a customer's name can contain a comma, so
-    /// different values give different texts.
-    pub(super) fn key(self, per: &[Per]) -> String {
-        let mut key = String::new();
-        for part in per {
-            if !key.is_empty() {
-                key.push(',');
-            }
-            match (part, self.identity) {
-                (Per::Route, _) => key.push_str(self.route),
-                (Per::Customer, Some(identity)) => {
-                    key.extend([&identity.auth, "/", &identity.customer])
-                }
-                (Per::Customer | Per::Address, _) => push_address(&mut key, self.address),
-            }
-        }
-        key
-    }
-}
-
 impl Rule {
     pub(super) fn new(admission: &Admission, limit: &RequestLimit, scope: &Scope) -> Self {
         let name = limit.name.as_str().into();
         Self {
             counters: admission.counters(&name),
+            crowd: admission.crowd(&name),
             name,
             tariff: Tariff::new(limit),
             limit: limit.clone(),
@@ -85,8 +59,66 @@ impl Rule {
     }
 
     /// Returns the numbers for a request; `None` if its plan is unlimited.
-    pub(super) fn allowance(&self, subject: Subject<'_>) -> Option<Allowance> {
+    pub(super) fn allowance(&self, subject: &Subject<'_>) -> Option<Allowance> {
         self.limit.allowance_for(subject.plan)
+    }
+
+    /// Returns true if the limit can count only requests whose response passes this gate.
+    pub(super) const fn needs_response(&self) -> bool {
+        self.tariff.is_some() || matches!(self.limit.allowance, Allowance::Concurrent { .. })
+    }
+
+    /// Returns the counter that a network shares. These counters have a bound of keys of their own.
+    pub(super) fn shared_counter(&self, counting: &Counting, key: &str) -> Key {
+        counting.key(
+            &format!("{}/shared", self.name),
+            [KEY_SPACE, &self.key_name, key],
+        )
+    }
+
+    /// Returns the refusal with a reason of this limit.
+    pub(super) fn refusal(
+        &self,
+        status: StatusCode,
+        reason: &'static str,
+        retry_after: Duration,
+    ) -> Refusal {
+        let seconds = whole_seconds(retry_after).max(1);
+        let mut refusal = Refusal::new(status, reason).with(RETRY_AFTER, seconds);
+        refusal.limit = Some(self.name.clone());
+        if status == StatusCode::TOO_MANY_REQUESTS {
+            let template = &self.limit.refusal;
+            refusal.status = template
+                .status
+                .and_then(|own| own.try_into().ok())
+                .unwrap_or(status);
+            refusal.content = template.fill(&self.name, seconds).and_then(|body| {
+                Some(Box::new(RefusalContent::Body(
+                    template.content_type.parse().ok()?,
+                    body,
+                )))
+            });
+        }
+        refusal
+    }
+
+    /// Refuses a request that has different values for a part of the key.
+    pub(super) fn check_values(&self, subject: &Subject<'_>) -> Result<(), Refusal> {
+        let Some(part) = self
+            .limit
+            .per
+            .iter()
+            .find(|part| subject.head.repeats(part))
+        else {
+            return Ok(());
+        };
+        Err(Refusal {
+            limit: Some(self.name.clone()),
+            content: Some(Box::new(RefusalContent::Detail(format!(
+                "the request has different values for {part}"
+            )))),
+            ..Refusal::new(StatusCode::BAD_REQUEST, "repeated_value")
+        })
     }
 
     /// Returns a charge that may be held for `wait`, but not beyond `time_left`.
@@ -109,20 +141,9 @@ impl Rule {
     }
 }
 
-/// Appends the part of a key that stands for an address.
-pub(super) fn push_address(key: &mut String, address: IpAddr) {
-    let _ = match client_network(address) {
-        IpAddr::V4(address) => write!(key, "{address}"),
-        IpAddr::V6(network) => write!(key, "{network}/64"),
-    };
-}
-
 /// Returns an IPv4 address, or the first address of an IPv6 client's network.
 pub(crate) fn client_network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & IPV6_CLIENT_MASK).into(),
-        address => address,
-    }
+    PrefixLengths::CLIENT.network(address).address()
 }
 
 /// Returns the number of whole tokens that return to a bucket in this time.

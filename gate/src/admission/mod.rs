@@ -7,12 +7,14 @@ mod api_keys;
 mod authentication;
 mod bans;
 mod cost;
+mod crowd;
 mod deadline;
 mod denial;
 mod entry;
 mod figures;
 mod identity;
 mod in_use;
+mod item;
 mod jwt;
 mod limit;
 mod offenders;
@@ -25,12 +27,14 @@ mod rules;
 mod shared;
 mod standing;
 mod step;
+mod subject;
 
 pub(crate) use self::{
     bans::Ban,
     limit::client_network,
     preview::{LimitPreview, Preview},
     reset::ResetError,
+    subject::Head,
 };
 pub use self::{
     deadline::client_timeout,
@@ -38,7 +42,7 @@ pub use self::{
     identity::Identity,
     offenders::Offender,
     pass::Pass,
-    refusal::Refusal,
+    refusal::{Refusal, RefusalContent},
     rules::{Arrival, Rules},
     shared::Admission,
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, StatusCode};
-use weir_model::requests::HeaderPart;
+use weir_model::requests::{HeaderPart, LimitHeaders};
 
 use super::{
     identity::{Identity, fill, plan},
@@ -26,6 +26,9 @@ pub(super) struct Held {
     pub(super) identity: Option<Arc<Identity>>,
     pub(super) is_anonymous: bool,
     pub(super) templates: Option<HeaderTemplates>,
+    /// True if another proxy forwards the request, so that the gate does not learn the status of its response.
+    pub(super) is_subrequest: bool,
+    pub(super) limit_headers: LimitHeaders,
     pub(super) address_step: Option<Step>,
     pub(super) customer_step: Option<Step>,
 }
@@ -60,18 +63,34 @@ impl Pass {
         }
     }
 
-    /// Adds `RateLimit` and `RateLimit-Policy`.
-    pub fn write_rate_limit(&self, headers: &mut HeaderMap) {
-        let Some(held) = &self.0 else { return };
-        for (name, value) in standing::headers(held.steps().flat_map(Step::standings)) {
-            headers.append(name, value);
-        }
+    /// Returns the names of the limits in shadow mode that would have refused the request.
+    #[must_use]
+    pub fn shadow_limits(&self) -> Vec<Arc<str>> {
+        let steps = self.0.iter().flat_map(|held| held.steps());
+        steps.flat_map(Step::shadow_limits).cloned().collect()
     }
 
-    /// Takes the head of the answer, and adds the headers of [`Pass::write_rate_limit`] to it.
+    /// Takes the head of the answer, and adds the route's `limit_headers` to it.
     pub fn begin_answer(&mut self, status: StatusCode, headers: &mut HeaderMap) {
-        self.for_each_step(|step| step.begin_answer(status, headers));
-        self.write_rate_limit(headers);
+        let Some(held) = &mut self.0 else { return };
+        if held.is_subrequest && status.is_success() {
+            held.steps_mut()
+                .for_each(|step| step.refund_uncounted(None));
+        }
+        held.steps_mut()
+            .for_each(|step| step.begin_answer(status, headers));
+        let standings = || held.steps().flat_map(Step::standings);
+        if held.limit_headers.has_standard {
+            for (name, value) in standing::standard_headers(standings()) {
+                headers.append(name, value);
+            }
+        }
+        if held.limit_headers.has_x_ratelimit {
+            // These are no lists, so they replace those of the service.
+            for (name, value) in standing::x_ratelimit_headers(standings()) {
+                headers.insert(name, value);
+            }
+        }
     }
 
     /// Takes the number of bytes of the request's body that were forwarded.
@@ -105,8 +124,20 @@ impl Pass {
 impl Held {
     /// Completes a refusal with the client and the state of the limits, those of `refusing` included.
     pub(super) fn refuse(&mut self, mut refusal: Refusal, refusing: Option<&Step>) -> Refusal {
-        let standings = self.steps().chain(refusing).flat_map(Step::standings);
-        refusal.headers.extend(standing::headers(standings));
+        self.steps_mut()
+            .for_each(|step| step.refund_uncounted(Some(refusal.status)));
+        let steps = || self.steps().chain(refusing);
+        if self.limit_headers.has_standard {
+            refusal.headers.extend(standing::standard_headers(
+                steps().flat_map(Step::standings),
+            ));
+        }
+        if self.limit_headers.has_x_ratelimit {
+            refusal.headers.extend(standing::x_ratelimit_headers(
+                steps().flat_map(Step::standings),
+            ));
+        }
+        refusal.shadow_limits = steps().flat_map(Step::shadow_limits).cloned().collect();
         refusal.identity = refusal.identity.or(self.identity.take());
         refusal.is_anonymous = self.is_anonymous;
         self.refund();

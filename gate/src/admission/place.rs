@@ -3,12 +3,10 @@
 use std::borrow::Cow;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use http::{
-    HeaderMap, HeaderName, HeaderValue, Uri,
-    header::{AUTHORIZATION, COOKIE},
-};
-use percent_encoding::percent_decode_str;
+use http::{HeaderMap, HeaderName, HeaderValue, Uri, header::AUTHORIZATION};
 use weir_model::requests;
+
+use crate::fields::{cookies, parameter, parameters};
 
 /// A named part of a request. A client may send it several times.
 #[derive(PartialEq, Eq)]
@@ -81,20 +79,15 @@ impl Field {
         uri: &'a Uri,
         mut is_wanted: impl FnMut(&[u8]) -> bool,
     ) -> Option<&'a [u8]> {
-        let lines =
-            |name: &HeaderName| headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
         let is_wanted = |value: &&[u8]| is_wanted(value);
         match self {
-            Self::Header(name) => lines(name).find(is_wanted),
-            Self::Query(name) => uri
-                .query()?
-                .split('&')
-                .filter_map(|pair| parameter(name, pair))
+            Self::Header(name) => headers
+                .get_all(name)
+                .into_iter()
+                .map(HeaderValue::as_bytes)
                 .find(is_wanted),
-            Self::Cookie(name) => lines(&COOKIE)
-                .flat_map(|line| line.split(|&byte| byte == b';'))
-                .filter_map(|pair| cookie(name, pair))
-                .find(is_wanted),
+            Self::Query(name) => parameters(uri, name).find(is_wanted),
+            Self::Cookie(name) => cookies(headers, name).find(is_wanted),
         }
     }
 
@@ -137,24 +130,10 @@ fn after_scheme<'a>(scheme: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
         .then(|| rest.trim_ascii())
 }
 
-/// Returns the value of a pair in a query, if it has this name in any encoding.
-fn parameter<'a>(name: &str, pair: &'a str) -> Option<&'a [u8]> {
-    let (found, value) = pair.split_once('=').unwrap_or((pair, ""));
-    percent_decode_str(found)
-        .eq(name.bytes())
-        .then_some(value.as_bytes())
-}
-
-/// Returns the value of a cookie without its quotation marks, if it has this name.
-fn cookie<'a>(name: &str, pair: &'a [u8]) -> Option<&'a [u8]> {
-    let rest = pair.trim_ascii().strip_prefix(name.as_bytes())?;
-    match rest.trim_ascii().strip_prefix(b"=")?.trim_ascii() {
-        [b'"', value @ .., b'"'] | value => Some(value),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use http::header::COOKIE;
+
     use super::*;
 
     /// Returns a random series of `own` and `others`, and those of its elements that are `others`.

@@ -2,17 +2,17 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use http::{HeaderMap, Uri};
 use serde::Serialize;
-use weir_model::requests::Per;
+use weir_model::requests::{Allowance, Per};
 
 use super::{
     bans::Ban,
     identity::{Identity, plan},
-    limit::{RouteRule, Subject},
+    limit::{RouteRule, Rule},
     refusal::Refusal,
     rules::{RouteRules, Rules},
-    step::refusal_of,
+    step::{STRICT_PATIENCE, refusal_of},
+    subject::{Head, Subject},
 };
 use crate::{
     counting::Verdict,
@@ -49,9 +49,18 @@ pub(crate) struct LimitPreview {
     pub(crate) promise: &'static str,
     /// The amount that the request takes before it is forwarded.
     pub(crate) cost: u32,
-    /// `admits`, `holds`, `refuses`, `unavailable`, `unlimited` or `needs_customer`.
+    #[serde(rename = "shadow", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_shadow: bool,
+    /// The statuses of `count`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) counted_statuses: Vec<String>,
+    /// The condition that leaves the request out, such as `except.from`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) left_out_by: Option<&'static str>,
+    /// `admits`, `holds`, `refuses`, `would_refuse`, `unavailable`, `unlimited`, `needs_customer`, `left_out` or
+    /// `repeated_value`.
     pub(crate) verdict: &'static str,
-    /// Absent for the last three verdicts.
+    /// Present for the first four verdicts.
     #[serde(flatten)]
     pub(crate) counter: Option<CounterPreview>,
 }
@@ -61,6 +70,9 @@ pub(crate) struct LimitPreview {
 pub(crate) struct CounterPreview {
     /// The key, as `weir limits reset` takes it.
     pub(crate) key: String,
+    /// True if it is the counter of the client's network, for lack of room.
+    #[serde(rename = "shared", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_shared: bool,
     pub(crate) capacity: u32,
     pub(crate) remaining: u64,
     /// The time until the counter is restored.
@@ -74,8 +86,7 @@ impl Rules {
         &self,
         route: Option<usize>,
         address: IpAddr,
-        uri: &Uri,
-        headers: &HeaderMap,
+        head: Head<'_>,
         assumed: Option<Identity>,
         mut enrolment: Option<&mut Enrolment>,
     ) -> Preview {
@@ -83,29 +94,33 @@ impl Rules {
         let access = &route.access;
         let checked = match assumed {
             Some(identity) => access.assume(identity),
-            None => access.check(&self.admission, headers, uri).await,
+            None => access.check(&self.admission, head.headers, head.uri).await,
         };
         let denied = checked.as_ref().err().map(|denial| access.refusal(denial));
         let identity = match &denied {
             Some(refusal) => refusal.identity.clone(),
             None => checked.clone().ok().flatten(),
         };
+        let outsider = route.check_address(address).err();
+        let denial = match outsider {
+            Some(_) => Some(format!("{address} is not in the route's `from`")),
+            None => checked.as_ref().err().map(ToString::to_string),
+        };
+        let denied = outsider.or(denied);
         let is_anonymous = access.admits_anonymous && matches!(checked, Ok(None));
         let subject = Subject {
-            address,
             identity: identity.as_deref(),
             plan: plan(identity.as_deref(), is_anonymous),
-            route: &route.name,
+            ..self.subject(route, address, head)
         };
         if let Some(enrolment) = &mut enrolment {
-            route.enrol(enrolment, Moment::Arrived, subject, headers);
+            route.enrol(enrolment, Moment::Arrived, &subject);
             if denied.is_none() {
-                route.enrol(enrolment, Moment::Authenticated, subject, headers);
+                route.enrol(enrolment, Moment::Authenticated, &subject);
             }
         }
         let outside = Enrolment::default();
         let enrolment = enrolment.as_deref().unwrap_or(&outside);
-        let time_left = route.time_allowed(headers);
         let ban = self.admission.bans().find(address);
         let mut refusal = ban.map(|_| Ban::REFUSAL);
         let mut limits = Vec::new();
@@ -117,7 +132,7 @@ impl Rules {
                 .iter()
                 .filter(|limit| enrolment.meets(limit.rule.condition))
             {
-                let (preview, refused) = self.preview_limit(route, limit, subject, time_left).await;
+                let (preview, refused) = LimitPreview::new(route, limit, &subject).await;
                 limits.push(preview);
                 refusal = refusal.or(refused);
             }
@@ -131,72 +146,120 @@ impl Rules {
                 .map(|entry| entry.name.clone())
                 .collect(),
             is_anonymous,
-            denial: checked.err().map(|denial| denial.to_string()),
+            denial,
             identity: identity.as_deref().cloned(),
             limits,
             refusal,
         }
     }
+}
 
-    async fn preview_limit(
-        &self,
+impl LimitPreview {
+    /// Returns the state of a limit, and the refusal with which it would answer.
+    async fn new(
         route: &RouteRules,
-        &RouteRule { ref rule, hits }: &RouteRule,
-        subject: Subject<'_>,
-        time_left: Duration,
-    ) -> (LimitPreview, Option<Refusal>) {
-        let preview = |verdict, counter| LimitPreview {
+        route_rule: &RouteRule,
+        subject: &Subject<'_>,
+    ) -> (Self, Option<Refusal>) {
+        let rule = &route_rule.rule;
+        let limit = &rule.limit;
+        let allowance = rule.allowance(subject);
+        let mut preview = Self {
             name: rule.name.to_string(),
-            allowance: rule.allowance(subject).map_or_else(
-                || "unlimited".to_owned(),
-                |numbers| rule.limit.describe(numbers),
-            ),
-            promise: if rule.limit.is_strict {
-                "strict"
-            } else {
-                "elastic"
-            },
-            cost: hits,
-            verdict,
-            counter,
-        };
-        let refusal = |verdict| {
-            refusal_of(verdict).map(|(_, status, reason)| Refusal {
-                limit: Some(rule.name.clone()),
-                ..Refusal::new(status, reason)
-            })
+            allowance: allowance
+                .map_or_else(|| "unlimited".to_owned(), |numbers| limit.describe(numbers)),
+            promise: if limit.is_strict { "strict" } else { "elastic" },
+            cost: route_rule.hits,
+            is_shadow: limit.is_shadow,
+            counted_statuses: limit
+                .counted_statuses
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            left_out_by: limit.exemption(subject),
+            verdict: "unlimited",
+            counter: None,
         };
         // An anonymous client has a plan, and counts by its address.
         let is_unknown = subject.identity.is_none()
             && subject.plan.is_none()
             && !route.access.entries.is_empty();
-        if is_unknown && rule.limit.per.contains(&Per::Customer) {
-            return (preview("needs_customer", None), None);
+        let mut refusal = None;
+        if preview.left_out_by.is_some() {
+            preview.verdict = "left_out";
+        } else if is_unknown && limit.per.contains(&Per::Customer) {
+            preview.verdict = "needs_customer";
+        } else if let Some(allowance) = allowance {
+            if let Err(repeated) = rule.check_values(subject) {
+                preview.verdict = "repeated_value";
+                refusal = Some(repeated);
+            } else {
+                let verdict = preview
+                    .read_counter(
+                        rule,
+                        allowance,
+                        subject,
+                        route.time_allowed(subject.head.headers),
+                    )
+                    .await;
+                refusal = refusal_of(verdict)
+                    .map(|(_, status, reason)| rule.refusal(status, reason, Duration::ZERO));
+            }
         }
-        let Some(allowance) = rule.allowance(subject) else {
-            return (preview("unlimited", None), None);
-        };
-        let (counting, key) = (self.admission.counting(), subject.key(&rule.limit.per));
-        let charge = rule.charge(counting, &key, allowance, 0, time_left);
-        let outcome = counting.read(&[charge]).await[0];
+        (preview, refusal.filter(|_| !limit.is_shadow))
+    }
+
+    /// Fills in the counter and the verdict.
+    async fn read_counter(
+        &mut self,
+        rule: &Rule,
+        allowance: Allowance,
+        subject: &Subject<'_>,
+        time_left: Duration,
+    ) -> Verdict {
+        self.verdict = "unavailable";
+        let mut key = rule.limit.key(subject);
+        let mut charge = rule.charge(subject.counting, &key, allowance, 0, time_left);
+        let network = rule
+            .crowd
+            .displacing_network(&rule.limit, subject, charge, STRICT_PATIENCE)
+            .await;
+        if let Some(network) = network {
+            if rule.limit.is_strict {
+                return Verdict::TooManyKeys;
+            }
+            key = rule.limit.shared_key(subject, network);
+            charge.key = rule.shared_counter(subject.counting, &key);
+        }
+        let outcome = subject.counting.read(&[charge]).await[0];
         if matches!(outcome.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {
-            return (preview("unavailable", None), refusal(outcome.verdict));
+            return outcome.verdict;
         }
         let capacity = allowance.capacity();
-        let counter = Some(CounterPreview {
+        self.counter = Some(CounterPreview {
             key,
+            is_shared: network.is_some(),
             capacity,
             remaining: u64::from(capacity).saturating_sub(outcome.before),
             reset_ms: outcome.reset.as_millis(),
         });
-        match outcome
+        let missing = outcome
             .before
-            .saturating_add(hits.into())
-            .saturating_sub(capacity.into())
-        {
-            0 => (preview("admits", counter), None),
-            missing if missing <= charge.overdraft.into() => (preview("holds", counter), None),
-            _ => (preview("refuses", counter), refusal(Verdict::Over)),
+            .saturating_add(self.cost.into())
+            .saturating_sub(capacity.into());
+        if missing > charge.overdraft.into() {
+            self.verdict = if self.is_shadow {
+                "would_refuse"
+            } else {
+                "refuses"
+            };
+            return Verdict::Over;
         }
+        self.verdict = if missing == 0 || self.is_shadow {
+            "admits"
+        } else {
+            "holds"
+        };
+        Verdict::Within
     }
 }

@@ -9,7 +9,7 @@ use super::identity::{Identity, plan};
 /// A refused request. The proxy writes the answer.
 #[derive(Clone, Debug)]
 pub struct Refusal {
-    /// 401, 403, 429 or 503.
+    /// A status from 400 to 499, or 503.
     pub status: StatusCode,
     /// The label in metrics and logs.
     pub reason: &'static str,
@@ -19,8 +19,21 @@ pub struct Refusal {
     pub identity: Option<Arc<Identity>>,
     /// True if the client was accepted without a credential.
     pub is_anonymous: bool,
-    /// Headers for the answer: `WWW-Authenticate`, `Retry-After`, `RateLimit`, `RateLimit-Policy`.
+    /// Headers for the answer: `WWW-Authenticate`, `Retry-After`, and those of `limit_headers`.
     pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// The content, if status and limit do not tell all.
+    pub content: Option<Box<RefusalContent>>,
+    /// The limits in shadow mode that would have refused too.
+    pub shadow_limits: Vec<Arc<str>>,
+}
+
+/// The content of a refusal.
+#[derive(Clone, Debug)]
+pub enum RefusalContent {
+    /// The cause in words, for the gate's usual body.
+    Detail(String),
+    /// A whole body with its media type.
+    Body(HeaderValue, String),
 }
 
 impl Refusal {
@@ -32,6 +45,8 @@ impl Refusal {
             identity: None,
             is_anonymous: false,
             headers: Vec::new(),
+            content: None,
+            shadow_limits: Vec::new(),
         }
     }
 

@@ -2,12 +2,10 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use weir_model::requests::{Allowance, Per};
+use weir_gate_core::{Charge, crowding, routing};
+use weir_model::requests::{Allowance, Per, RequestLimit};
 
-use super::{
-    limit::{Rule, push_address},
-    rules::Rules,
-};
+use super::{limit::Rule, rules::Rules, subject::hashed};
 
 /// The reason why a counter was not reset.
 #[derive(Debug, thiserror::Error)]
@@ -57,9 +55,14 @@ impl Rules {
             let plans = rule.limit.plans.values().flatten();
             for &allowance in plans.chain([&rule.limit.allowance]) {
                 let charge = rule.charge(counting, &key, allowance, 0, Duration::ZERO);
-                if !matches!(allowance, Allowance::Concurrent { .. })
-                    && !counting.reset(charge).await
-                {
+                let shared = Charge {
+                    key: rule.shared_counter(counting, &key),
+                    ..charge
+                };
+                let is_reset = matches!(allowance, Allowance::Concurrent { .. })
+                    || counting.reset(charge).await
+                        && (!rule.crowd.is_watched() || counting.reset(shared).await);
+                if !is_reset {
                     return Err(ResetError::Unconfirmed);
                 }
             }
@@ -67,7 +70,7 @@ impl Rules {
         Ok(key)
     }
 
-    /// Returns a key as [`Subject::key`](super::limit::Subject::key) writes it, if some request can have it.
+    /// Returns a key as [`RequestLimit::key`] writes it, if some request can have it.
     fn parse_key(&self, rule: &Rule, text: &str) -> Option<String> {
         let per = &rule.limit.per;
         if per.is_empty() {
@@ -76,42 +79,67 @@ impl Rules {
         let mut pieces = text.split(',');
         // Further commas belong to the customer's name.
         let surplus = pieces.clone().count().checked_sub(per.len())?;
-        let values = per.iter().map(|&part| {
-            let count = if part == Per::Customer {
+        let values = per.iter().map(|part| {
+            let count = if *part == Per::Customer {
                 1 + surplus
             } else {
                 1
             };
             let value: Vec<_> = pieces.by_ref().take(count).collect();
-            self.parse_value(part, &value.join(","))
+            self.parse_value(rule, part, &value.join(","))
         });
         let values: Vec<_> = values.collect::<Option<_>>()?;
         pieces.next().is_none().then(|| values.join(","))
     }
 
-    fn parse_value(&self, part: Per, text: &str) -> Option<String> {
+    /// Parses a part of a key as `weir explain` shows it, or the value that a client sends.
+    fn parse_value(&self, rule: &Rule, part: &Per, text: &str) -> Option<String> {
         let trimmed = text.trim();
         let is_auth = |(auth, name): (&str, &str)| {
             !name.is_empty() && self.entries.iter().any(|entry| entry.name == auth)
         };
+        let network = parse_network(trimmed, rule);
         match part {
-            Per::Route => self
-                .routes
-                .iter()
-                .find(|route| route.name == trimmed)
-                .map(|route| route.name.clone()),
+            Per::Route => {
+                let mut routes = self.routes.iter().flat_map(|route| &route.declared);
+                routes
+                    .any(|route| route.name == trimmed)
+                    .then(|| trimmed.to_owned())
+            }
             Per::Customer if text.trim_start().split_once('/').is_some_and(is_auth) => {
                 Some(text.trim_start().to_owned())
             }
-            Per::Customer | Per::Address => {
-                let address = trimmed.strip_suffix("/64").unwrap_or(trimmed);
-                let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
-                let mut value = String::new();
-                push_address(&mut value, address);
-                Some(value)
+            Per::Customer | Per::Address => network,
+            _ if network.is_some() => network,
+            _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
+            Per::Host => part.encode(routing::host_name(trimmed).as_bytes()),
+            Per::Path(_) => part.encode(&routing::variable(&format!("/{trimmed}"), 0)?),
+            Per::Query(_) => hashed(
+                self.admission.counting(),
+                part,
+                trimmed.replace('+', " ").as_bytes(),
+            ),
+            Per::Header(_) | Per::Cookie(_) => {
+                hashed(self.admission.counting(), part, trimmed.as_bytes())
             }
         }
     }
+}
+
+/// Parses an address, the network by which a limit counts it, or a wider one that may share a counter.
+fn parse_network(text: &str, rule: &Rule) -> Option<String> {
+    let (address, length) = text.split_once('/').unwrap_or((text, ""));
+    let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+    let mut networks = crowding::networks(address, rule.limit.prefix, true);
+    if !rule.crowd.is_watched() {
+        networks.truncate(1);
+    }
+    let network = networks
+        .into_iter()
+        .find(|network| length.is_empty() || length.parse() == Ok(network.length()))?;
+    let mut value = String::new();
+    RequestLimit::push_network(&mut value, network);
+    Some(value)
 }
 
 fn key_error(rule: &Rule, key: &str) -> ResetError {
@@ -120,6 +148,8 @@ fn key_error(rule: &Rule, key: &str) -> ResetError {
         Per::Address => "ADDRESS",
         Per::Customer => "AUTH/CUSTOMER",
         Per::Route => "ROUTE",
+        Per::Host => "HOST",
+        Per::Path(_) | Per::Header(_) | Per::Cookie(_) | Per::Query(_) => "VALUE",
     });
     match forms.collect::<Vec<_>>().join(",") {
         form if form.is_empty() => ResetError::NoKeys(name),

@@ -1,13 +1,14 @@
 //! The rules of one policy, and the path of a request through them.
 
 use std::{
+    collections::BTreeMap,
     net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use http::{HeaderMap, HeaderValue, Uri, header::ACCEPT_ENCODING};
-use weir_model::requests::{Allowance, Route};
+use http::{HeaderMap, HeaderValue, StatusCode, header::ACCEPT_ENCODING, request::Parts};
+use weir_model::requests::Route;
 
 use super::{
     authentication::Access,
@@ -15,11 +16,12 @@ use super::{
     deadline::client_timeout,
     entry::Entry,
     identity::plan,
-    limit::{RouteRule, Rule, Subject},
+    limit::{RouteRule, Rule},
     pass::{HeaderTemplates, Held, Pass},
     refusal::Refusal,
     shared::Admission,
     step::Step,
+    subject::{Head, Subject},
 };
 use crate::experiments::{Condition, Enrolment, Entrance, Moment, Overlay};
 
@@ -31,10 +33,10 @@ pub struct Arrival<'a> {
     pub client: IpAddr,
     /// True if the client is the peer of the connection, and no trusted proxy.
     pub is_direct: bool,
-    /// Its target. Credentials are removed from the query.
-    pub uri: &'a mut Uri,
-    /// Its headers. API keys are removed, and `Accept-Encoding` is replaced if the answer has to be read.
-    pub headers: &'a mut HeaderMap,
+    /// The host that it names.
+    pub host: &'a str,
+    /// Its head. Credentials are removed, and `Accept-Encoding` is replaced if the answer has to be read.
+    pub head: &'a mut Parts,
     /// Gets its arms, which it keeps even if the decision is not awaited.
     pub enrolment: &'a mut Enrolment,
 }
@@ -50,11 +52,10 @@ pub struct Rules {
 
 /// The rules of one route, or of requests without one.
 pub(super) struct RouteRules {
-    pub(super) name: String,
+    pub(super) declared: Option<Box<Route>>,
     pub(super) access: Access,
     pub(super) address_limits: Vec<RouteRule>,
     pub(super) customer_limits: Vec<RouteRule>,
-    timeout: Duration,
     templates: Option<HeaderTemplates>,
     entrances: Vec<Entrance>,
     /// The conditions of its limits with a cost from the answer.
@@ -100,25 +101,43 @@ impl Rules {
         self.refuse_banned(arrival.client)?;
         let route = self.route(arrival.route);
         if route.is_open {
-            self.remove_credentials(route, arrival.headers, arrival.uri);
+            self.remove_credentials(route, arrival.head);
             return Ok(Pass::default());
         }
         // Boxed, so that the future of an open route stays small.
-        Box::pin(self.decide(route, arrival, |_| true)).await
+        Box::pin(self.decide(route, arrival, false)).await
     }
 
     /// Decides about a request that another proxy will forward. The gate sees no answer, so limits
-    /// with `concurrent` or a cost from the answer do not apply.
+    /// with `concurrent` or a cost from the answer do not apply, and `count` knows only the gate's own statuses.
     ///
     /// # Errors
     ///
     /// The [`Refusal`].
     pub async fn authorize(&self, arrival: Arrival<'_>) -> Result<Pass, Refusal> {
         self.refuse_banned(arrival.client)?;
-        let needs_no_answer = |rule: &Rule| {
-            rule.tariff.is_none() && !matches!(rule.limit.allowance, Allowance::Concurrent { .. })
-        };
-        Box::pin(self.decide(self.route(arrival.route), arrival, needs_no_answer)).await
+        Box::pin(self.decide(self.route(arrival.route), arrival, true)).await
+    }
+
+    /// Returns the hash of each header, cookie and parameter by which the limits of a route count.
+    pub(crate) fn hashed_values(
+        &self,
+        route: Option<usize>,
+        head: Head<'_>,
+    ) -> BTreeMap<String, Option<String>> {
+        let parts = self
+            .route(route)
+            .customer_limits
+            .iter()
+            .flat_map(|limit| &limit.rule.limit.per);
+        let mut values = BTreeMap::new();
+        for part in parts.filter(|part| part.is_hashed()) {
+            values.insert(
+                part.to_string(),
+                head.hashed_value(self.admission.counting(), part),
+            );
+        }
+        values
     }
 
     pub(crate) fn refuse_banned(&self, client: IpAddr) -> Result<(), Refusal> {
@@ -132,51 +151,70 @@ impl Rules {
         index.map_or(&self.unrouted, |index| &self.routes[index])
     }
 
+    /// Returns a request as it is before authentication.
+    pub(super) fn subject<'a>(
+        &'a self,
+        route: &'a RouteRules,
+        address: IpAddr,
+        head: Head<'a>,
+    ) -> Subject<'a> {
+        Subject {
+            counting: self.admission.counting(),
+            head,
+            route: route.declared.as_deref(),
+            address,
+            identity: None,
+            plan: None,
+        }
+    }
+
     async fn decide(
         &self,
         route: &RouteRules,
         arrival: Arrival<'_>,
-        applies: fn(&Rule) -> bool,
+        is_subrequest: bool,
     ) -> Result<Pass, Refusal> {
+        let Arrival {
+            client,
+            host,
+            head,
+            enrolment,
+            ..
+        } = arrival;
         let admission = &self.admission;
-        let deadline = Instant::now() + route.time_allowed(arrival.headers);
+        let deadline = Instant::now() + route.time_allowed(&head.headers);
         let applies = |limit: &RouteRule, enrolment: &Enrolment| {
-            enrolment.meets(limit.rule.condition) && applies(&limit.rule)
+            enrolment.meets(limit.rule.condition) && !(is_subrequest && limit.rule.needs_response())
         };
+        let mut subject = self.subject(route, client, Head::new(head, host));
         let mut held = Box::<Held>::default();
-        let mut subject = Subject {
-            address: arrival.client,
-            identity: None,
-            plan: None,
-            route: &route.name,
-        };
+        held.is_subrequest = is_subrequest;
+        held.limit_headers = subject
+            .route
+            .map(|route| route.limit_headers)
+            .unwrap_or_default();
 
-        route.enrol(arrival.enrolment, Moment::Arrived, subject, arrival.headers);
+        route.enrol(enrolment, Moment::Arrived, &subject);
         let limits = route
             .address_limits
             .iter()
-            .filter(|limit| applies(limit, arrival.enrolment));
-        if let Some(mut step) = Step::take(
-            admission,
-            limits,
-            subject,
-            (arrival.uri, arrival.headers),
-            deadline,
-        )
-        .await
-        {
+            .filter(|limit| applies(limit, enrolment));
+        if let Some(mut step) = Step::take(limits, &subject, deadline).await? {
             if let Err(refusal) = step.enforce(admission).await {
                 if arrival.is_direct {
-                    step.record_offence(admission, subject);
+                    step.record_offence(admission, &subject);
                 }
                 return Err(held.refuse(refusal, Some(&step)));
             }
             held.address_step = Some(step);
         }
 
+        route
+            .check_address(client)
+            .map_err(|refusal| held.refuse(refusal, None))?;
         match route
             .access
-            .check(admission, arrival.headers, arrival.uri)
+            .check(admission, &head.headers, &head.uri)
             .await
         {
             Ok(identity) => held.identity = identity,
@@ -187,35 +225,22 @@ impl Rules {
         subject.plan = plan(subject.identity, held.is_anonymous);
         route.access.count_missing_plan(subject.identity);
 
-        route.enrol(
-            arrival.enrolment,
-            Moment::Authenticated,
-            subject,
-            arrival.headers,
-        );
+        route.enrol(enrolment, Moment::Authenticated, &subject);
         let limits = route
             .customer_limits
             .iter()
-            .filter(|limit| applies(limit, arrival.enrolment));
-        if let Some(mut step) = Step::take(
-            admission,
-            limits,
-            subject,
-            (arrival.uri, arrival.headers),
-            deadline,
-        )
-        .await
-        {
+            .filter(|limit| applies(limit, enrolment));
+        let taken = Step::take(limits, &subject, deadline).await;
+        if let Some(mut step) = taken.map_err(|refusal| held.refuse(refusal, None))? {
             if let Err(refusal) = step.enforce(admission).await {
                 return Err(held.refuse(refusal, Some(&step)));
             }
             held.customer_step = Some(step);
         }
 
-        self.remove_credentials(route, arrival.headers, arrival.uri);
-        if route.reads_answer(arrival.enrolment) {
-            arrival
-                .headers
+        self.remove_credentials(route, head);
+        if route.reads_answer(enrolment) {
+            head.headers
                 .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         }
         held.templates.clone_from(&route.templates);
@@ -223,7 +248,7 @@ impl Rules {
     }
 
     /// Removes the credentials that no service gets, for all entries: a client may send its key to any route.
-    fn remove_credentials(&self, route: &RouteRules, headers: &mut HeaderMap, uri: &mut Uri) {
+    fn remove_credentials(&self, route: &RouteRules, head: &mut Parts) {
         for entry in &self.entries {
             let is_accepted = || {
                 route
@@ -232,7 +257,12 @@ impl Rules {
                     .iter()
                     .any(|own| Arc::ptr_eq(own, entry))
             };
-            entry.remove_credentials(&self.admission, is_accepted, headers, uri);
+            entry.remove_credentials(
+                &self.admission,
+                is_accepted,
+                &mut head.headers,
+                &mut head.uri,
+            );
         }
     }
 }
@@ -244,9 +274,15 @@ impl RouteRules {
         limits: &[Arc<Rule>],
         entrances: &[Entrance],
     ) -> Self {
-        let limits = route.limits.iter().map(|&index| RouteRule {
-            rule: limits[index].clone(),
-            hits: limits[index].limit.hits(route),
+        // A response of the gate's own costs no tokens.
+        let rules = route
+            .limits
+            .iter()
+            .map(|&index| &limits[index])
+            .filter(|rule| rule.tariff.is_none() || route.service().is_some());
+        let limits = enforced_first(rules).map(|rule| RouteRule {
+            rule: rule.clone(),
+            hits: rule.limit.hits(route),
         });
         let metered = limits.clone().filter(|limit| limit.rule.tariff.is_some());
         let metered = metered.map(|limit| limit.rule.condition).collect();
@@ -257,7 +293,7 @@ impl RouteRules {
             .iter()
             .filter_map(|(name, parts)| Some((name.parse().ok()?, parts.clone())));
         Self {
-            name: route.name.clone(),
+            declared: Some(Box::new(route.clone())),
             access: Access {
                 entries: route
                     .auth
@@ -269,13 +305,13 @@ impl RouteRules {
             },
             address_limits,
             customer_limits,
-            timeout: route.timeout,
             templates: (!set.is_empty()).then(|| templates.collect()),
             metered,
             entrances: entrances.to_vec(),
             is_open: route.auth.is_empty()
                 && !route.admits_anonymous
                 && route.limits.is_empty()
+                && route.from.is_empty()
                 && set.is_empty()
                 && entrances.is_empty(),
         }
@@ -287,14 +323,13 @@ impl RouteRules {
             .filter(|rule| rule.limit.counts_unknown_paths());
         Self {
             is_open: limits.clone().next().is_none() && entrances.is_empty(),
-            name: String::new(),
+            declared: None,
             access: Access::default(),
-            address_limits: limits
+            address_limits: enforced_first(limits)
                 .cloned()
                 .map(|rule| RouteRule { rule, hits: 1 })
                 .collect(),
             customer_limits: Vec::new(),
-            timeout: Route::UNROUTED_TIMEOUT,
             templates: None,
             metered: Vec::new(),
             entrances: entrances.to_vec(),
@@ -303,29 +338,44 @@ impl RouteRules {
 
     /// Assigns a request in the experiments whose unit is known from this moment on.
     #[inline]
-    pub(super) fn enrol(
-        &self,
-        enrolment: &mut Enrolment,
-        moment: Moment,
-        subject: Subject<'_>,
-        headers: &HeaderMap,
-    ) {
+    pub(super) fn enrol(&self, enrolment: &mut Enrolment, moment: Moment, subject: &Subject<'_>) {
         for entrance in &self.entrances {
             if entrance.moment() == moment
-                && let Some(unit) =
-                    entrance.assign(subject.address, headers, |per| subject.key(per))
+                && let Some(unit) = entrance.assign(subject, subject.head.headers)
             {
                 enrolment.enter(entrance, unit);
             }
         }
     }
 
+    /// Refuses a client outside the route's `from`.
+    pub(super) fn check_address(&self, client: IpAddr) -> Result<(), Refusal> {
+        let from = self.declared.as_ref().map_or(&[][..], |route| &route.from);
+        if from.is_empty() || from.iter().any(|network| network.contains_address(client)) {
+            return Ok(());
+        }
+        Err(Refusal::new(StatusCode::FORBIDDEN, "address_not_allowed"))
+    }
+
     /// Returns the time after which the route or the client gives up.
     pub(super) fn time_allowed(&self, headers: &HeaderMap) -> Duration {
-        client_timeout(headers).map_or(self.timeout, |time| time.min(self.timeout))
+        let timeout = self
+            .declared
+            .as_ref()
+            .map_or(Route::UNROUTED_TIMEOUT, |route| route.timeout);
+        client_timeout(headers).map_or(timeout, |time| time.min(timeout))
     }
 
     fn reads_answer(&self, enrolment: &Enrolment) -> bool {
         self.metered.iter().any(|&one| enrolment.meets(one))
     }
+}
+
+/// Returns limits in the order that a [`Step`] needs.
+fn enforced_first<'a>(
+    rules: impl Iterator<Item = &'a Arc<Rule>>,
+) -> impl Iterator<Item = &'a Arc<Rule>> + Clone {
+    let mut rules = Vec::from_iter(rules);
+    rules.sort_by_key(|rule| rule.limit.is_shadow);
+    rules.into_iter()
 }

@@ -12,6 +12,7 @@ use weir_model::{exposition::Exposition, requests::ApiKey};
 use super::{
     api_keys::ApiKeys,
     bans::Bans,
+    crowd::Crowd,
     figures::{self, Counters, LimitFigures},
     in_use::InUse,
     jwt::{Issuer, KeySource},
@@ -33,6 +34,7 @@ struct Shared {
     api_keys: ArcSwap<ApiKeys>,
     issuers: InUse<KeySource, Issuer>,
     counters: InUse<Arc<str>, Counters>,
+    crowds: InUse<Arc<str>, Crowd>,
     tokens_without_plan: InUse<String, AtomicU64>,
     offenders: Mutex<Offenders>,
     waiting_room: Semaphore,
@@ -53,6 +55,7 @@ impl Admission {
             api_keys: ArcSwap::default(),
             issuers: InUse::default(),
             counters: InUse::default(),
+            crowds: InUse::default(),
             tokens_without_plan: InUse::default(),
             offenders: Mutex::default(),
             waiting_room: Semaphore::new(MAX_WAITING),
@@ -107,6 +110,10 @@ impl Admission {
         self.0.counters.share(limit.clone(), Counters::default)
     }
 
+    pub(super) fn crowd(&self, limit: &Arc<str>) -> Arc<Crowd> {
+        self.0.crowds.share(limit.clone(), Crowd::new)
+    }
+
     pub(super) fn tokens_without_plan(&self, auth: &str) -> Arc<AtomicU64> {
         self.0
             .tokens_without_plan
@@ -117,6 +124,7 @@ impl Admission {
     pub(super) fn sweep(&self) {
         self.0.issuers.sweep();
         self.0.counters.sweep();
+        self.0.crowds.sweep();
         self.0.tokens_without_plan.sweep();
     }
 

@@ -1,12 +1,15 @@
-//! The headers `RateLimit` and `RateLimit-Policy`.
+//! The headers that tell a client the state of its limits.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{cmp::Reverse, fmt::Write as _, time::Duration};
 
 use http::{HeaderName, HeaderValue};
 use weir_model::requests::{Allowance, Window};
 
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+const X_RATELIMIT_LIMIT: HeaderName = HeaderName::from_static("x-ratelimit-limit");
+const X_RATELIMIT_REMAINING: HeaderName = HeaderName::from_static("x-ratelimit-remaining");
+const X_RATELIMIT_RESET: HeaderName = HeaderName::from_static("x-ratelimit-reset");
 
 /// The state of one counter after a decision.
 pub(super) struct Standing<'a> {
@@ -15,6 +18,7 @@ pub(super) struct Standing<'a> {
     pub(super) allowance: Allowance,
     /// True if the limit counts the tokens of responses instead of requests.
     pub(super) is_in_tokens: bool,
+    pub(super) refuses: bool,
     pub(super) count: u64,
     pub(super) reset: Duration,
 }
@@ -25,8 +29,24 @@ impl Standing<'_> {
     }
 }
 
-/// Returns both headers with an item for each counter, or none without counters.
-pub(super) fn headers<'a>(
+/// Returns the `X-RateLimit` headers, which have room for one counter: the one that refuses for longest, or else
+/// the one with the least left.
+pub(super) fn x_ratelimit_headers<'a>(
+    standings: impl Iterator<Item = Standing<'a>>,
+) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+    let tightest =
+        standings.min_by_key(|one| ((!one.refuses).then(|| one.remaining()), Reverse(one.reset)));
+    tightest.into_iter().flat_map(|one| {
+        [
+            (X_RATELIMIT_LIMIT, one.allowance.capacity().into()),
+            (X_RATELIMIT_REMAINING, one.remaining().into()),
+            (X_RATELIMIT_RESET, whole_seconds(one.reset).into()),
+        ]
+    })
+}
+
+/// Returns `RateLimit` and `RateLimit-Policy` with an item for each counter, or none without counters.
+pub(super) fn standard_headers<'a>(
     standings: impl Iterator<Item = Standing<'a>>,
 ) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
     let (mut states, mut policies) = (String::new(), String::new());
@@ -64,7 +84,7 @@ pub(super) fn whole_seconds(time: Duration) -> u64 {
 }
 
 /// Returns the time in which the whole capacity returns, if it is fixed.
-fn window_seconds(allowance: Allowance) -> Option<u64> {
+pub(super) fn window_seconds(allowance: Allowance) -> Option<u64> {
     match allowance {
         Allowance::Rate {
             seconds,

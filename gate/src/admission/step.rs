@@ -5,37 +5,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http::{HeaderMap, StatusCode, Uri, header::RETRY_AFTER};
-use weir_model::requests::Allowance;
+use http::{HeaderMap, StatusCode};
 
 use super::{
     cost::{Cost, Meter},
     figures::Event,
-    limit::{RouteRule, Rule, Subject, client_network},
+    item::Item,
+    limit::{RouteRule, client_network},
     offenders::Offender,
     refusal::Refusal,
     shared::Admission,
-    standing::{Standing, whole_seconds},
+    standing::Standing,
+    subject::Subject,
 };
 use crate::counting::{self, Outcome, Verdict};
 
 /// Maximum time to wait for the owners of elastic limits. Then this gate decides by its share.
 const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
 /// Maximum time to wait for the owner of a strict limit. Then the request gets 503.
-const STRICT_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const STRICT_PATIENCE: Duration = Duration::from_secs(1);
 /// The time that owners get in any case. A client cannot avoid them with a short timeout.
 const MIN_PATIENCE: Duration = Duration::from_millis(50);
 
-/// One limit of a step.
-struct Item {
-    rule: Arc<Rule>,
-    allowance: Allowance,
-    /// Present until the cost of the answer is settled.
-    meter: Option<Meter>,
-}
-
 /// The decision of some limits about a request. Dropping it releases the slots of `concurrent`.
 pub(super) struct Step {
+    /// The enforced limits, followed by those in shadow mode.
     items: Vec<Item>,
     counted: counting::Reservation,
     /// The highest cost that was charged for the answer.
@@ -43,59 +37,71 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// Charges all limits or none. Returns `None` if no limit applies.
+    /// Charges all limits or none. Returns `None` if no limit applies. Limits in shadow mode come last in `rules`.
     pub(super) async fn take<'a>(
-        admission: &Admission,
         rules: impl Iterator<Item = &'a RouteRule>,
-        subject: Subject<'_>,
-        (uri, headers): (&Uri, &HeaderMap),
+        subject: &Subject<'_>,
         deadline: Instant,
-    ) -> Option<Self> {
-        let counting = admission.counting();
+    ) -> Result<Option<Self>, Refusal> {
         let time_left = deadline.saturating_duration_since(Instant::now());
         let (mut items, mut charges) = (Vec::new(), Vec::new());
-        for &RouteRule { ref rule, hits } in rules {
-            let Some(allowance) = rule.allowance(subject) else {
-                continue;
-            };
-            let key = subject.key(&rule.limit.per);
-            let charge = rule.charge(counting, &key, allowance, hits, time_left);
-            let meter = rule
-                .tariff
-                .as_ref()
-                .map(|tariff| Meter::new(tariff, hits, uri, headers));
-            charges.push(
-                meter
-                    .as_ref()
-                    .map_or(charge, |meter| meter.with_prompt(charge)),
-            );
-            items.push(Item {
-                rule: rule.clone(),
-                allowance,
-                meter,
-            });
+        for rule in rules {
+            if let Some((item, charge)) = Item::new(rule, subject, time_left)? {
+                items.push(item);
+                charges.push(charge);
+            }
         }
         if items.is_empty() {
-            return None;
+            return Ok(None);
         }
-        let is_strict = charges.iter().any(|charge| charge.is_strict);
-        let longest = if is_strict {
-            STRICT_PATIENCE
-        } else {
-            ELASTIC_PATIENCE
-        };
-        let counted = counting
-            .admit(&charges, time_left.clamp(MIN_PATIENCE, longest))
-            .await;
-        Some(Self {
-            items,
-            counted,
-            cost: None,
-        })
+        let enforced = items.iter().take_while(|item| !item.is_shadow()).count();
+        let is_strict = charges[..enforced].iter().any(|charge| charge.is_strict);
+        let timeout = time_left.clamp(
+            MIN_PATIENCE,
+            if is_strict {
+                STRICT_PATIENCE
+            } else {
+                ELASTIC_PATIENCE
+            },
+        );
+        let mut is_first_attempt = true;
+        loop {
+            for (item, charge) in items.iter_mut().zip(&mut charges) {
+                if item.rule.crowd.is_watched() && !item.is_shared {
+                    Box::pin(item.share_if_displaced(charge, subject, timeout)).await?;
+                }
+            }
+            let counted = subject.counting.admit(&charges, enforced, timeout).await;
+            let mut can_share = false;
+            for ((item, charge), outcome) in items.iter().zip(&charges).zip(counted.outcomes()) {
+                item.rule
+                    .crowd
+                    .note(&item.rule.limit, subject, charge, outcome);
+                can_share |= outcome.verdict == Verdict::TooManyKeys
+                    && !item.is_shared
+                    && !item.is_shadow()
+                    && !charge.is_strict;
+            }
+            // An owner may have less room than this gate. Its refusal is known in the second attempt.
+            if !(can_share && std::mem::take(&mut is_first_attempt)) {
+                return Ok(Some(Self {
+                    items,
+                    counted,
+                    cost: None,
+                }));
+            }
+        }
     }
 
     /// Holds an admitted request for as long as its limits need, and counts the decision.
     pub(super) async fn enforce(&mut self, admission: &Admission) -> Result<(), Refusal> {
+        for (item, outcome) in self.items.iter_mut().zip(self.counted.outcomes()) {
+            if item.is_shadow() && outcome.verdict != Verdict::Within {
+                item.count(Event::WouldRefuse);
+                // An enforced limit would have seen no response.
+                item.meter = None;
+            }
+        }
         if let Some(refusal) = self.refusal() {
             return Err(refusal);
         }
@@ -103,20 +109,22 @@ impl Step {
         if !delay.is_zero() && !admission.hold(delay).await {
             self.counted.refund();
             let delaying = self
-                .decisions()
+                .enforced()
                 .filter(|(item, outcome)| item.delays(outcome));
-            let limit = delaying
+            let last = delaying
                 .inspect(|(item, _)| item.count(Event::Refused))
                 .last();
-            let limit = limit.map(|(item, _)| item);
-            return Err(refusal(
+            let item = last.map_or(&self.items[0], |(item, _)| item);
+            return Err(item.rule.refusal(
                 StatusCode::TOO_MANY_REQUESTS,
                 "too_many_waiting",
-                limit,
                 delay,
             ));
         }
-        for (item, outcome) in self.decisions() {
+        for (item, outcome) in self
+            .decisions()
+            .filter(|(_, outcome)| outcome.verdict == Verdict::Within)
+        {
             item.count(if item.delays(outcome) {
                 Event::Delayed
             } else {
@@ -126,21 +134,30 @@ impl Step {
         Ok(())
     }
 
+    /// Returns the names of the limits in shadow mode that would have refused the request.
+    pub(super) fn shadow_limits(&self) -> impl Iterator<Item = &Arc<str>> {
+        let over = self
+            .decisions()
+            .filter(|(item, outcome)| item.is_shadow() && outcome.verdict != Verdict::Within);
+        over.map(|(item, _)| &item.rule.name)
+    }
+
     /// Returns the refusal of the limit that keeps the request out for longest, and counts all.
     fn refusal(&self) -> Option<Refusal> {
-        let refusals = self.decisions().filter_map(|(item, outcome)| {
+        let refusals = self.enforced().filter_map(|(item, outcome)| {
             let (event, status, reason) = refusal_of(outcome.verdict)?;
             item.count(event);
             Some((item, status, reason, outcome.reset))
         });
         let weightiest =
             refusals.max_by_key(|&(_, status, _, reset)| (status.is_client_error(), reset));
-        weightiest.map(|(item, status, reason, reset)| refusal(status, reason, Some(item), reset))
+        weightiest.map(|(item, status, reason, reset)| item.rule.refusal(status, reason, reset))
     }
 
     /// Records the refusals of limits with `drop_for`.
-    pub(super) fn record_offence(&self, admission: &Admission, subject: Subject<'_>) {
-        for (item, outcome) in self.decisions() {
+    pub(super) fn record_offence(&self, admission: &Admission, subject: &Subject<'_>) {
+        // The neighbours of a client may have used up a shared counter.
+        for (item, outcome) in self.enforced().filter(|(item, _)| !item.is_shared) {
             if let Some(drop_for) = item.rule.limit.drop_for
                 && matches!(outcome.verdict, Verdict::Over | Verdict::OverCached)
             {
@@ -156,11 +173,12 @@ impl Step {
 
     pub(super) fn standings(&self) -> impl Iterator<Item = Standing<'_>> {
         let is_admitted = self.counted.is_admitted();
-        self.decisions().map(move |(item, outcome)| Standing {
+        self.enforced().map(move |(item, outcome)| Standing {
             limit: &item.rule.name,
             allowance: item.allowance,
             is_in_tokens: item.rule.limit.cost.is_some(),
-            count: if is_admitted {
+            refuses: outcome.verdict != Verdict::Within,
+            count: if is_admitted && !item.is_refunded {
                 outcome.after
             } else {
                 outcome.before
@@ -179,7 +197,22 @@ impl Step {
         self.settle_with(|_| Cost::Estimated(0));
     }
 
+    /// Refunds the limits with `count` for which a status costs nothing. Without a status it refunds all of them.
+    pub(super) fn refund_uncounted(&mut self, status: Option<StatusCode>) {
+        for (index, item) in self.items.iter_mut().enumerate() {
+            let limit = &item.rule.limit;
+            if !limit.counted_statuses.is_empty()
+                && status.is_none_or(|status| !limit.counts_status(status.as_u16()))
+            {
+                item.meter = None;
+                item.is_refunded = true;
+                self.counted.settle(index, 0);
+            }
+        }
+    }
+
     pub(super) fn begin_answer(&mut self, status: StatusCode, headers: &HeaderMap) {
+        self.refund_uncounted(Some(status));
         self.meters().for_each(|meter| meter.begin(status, headers));
     }
 
@@ -214,19 +247,12 @@ impl Step {
         self.items.iter_mut().filter_map(|item| item.meter.as_mut())
     }
 
+    fn enforced(&self) -> impl Iterator<Item = (&Item, &Outcome)> {
+        self.decisions().filter(|(item, _)| !item.is_shadow())
+    }
+
     fn decisions(&self) -> impl Iterator<Item = (&Item, &Outcome)> {
         self.items.iter().zip(self.counted.outcomes())
-    }
-}
-
-impl Item {
-    fn count(&self, event: Event) {
-        self.rule.counters.add(event, 1);
-    }
-
-    /// Returns true if an admitted request has taken tokens that have not returned yet.
-    fn delays(&self, outcome: &Outcome) -> bool {
-        self.rule.limit.wait.is_some() && outcome.after > self.allowance.capacity().into()
     }
 }
 
@@ -248,17 +274,4 @@ pub(super) const fn refusal_of(verdict: Verdict) -> Option<(Event, StatusCode, &
             "limit_unavailable",
         ),
     })
-}
-
-fn refusal(
-    status: StatusCode,
-    reason: &'static str,
-    item: Option<&Item>,
-    retry_after: Duration,
-) -> Refusal {
-    let refusal = Refusal {
-        limit: item.map(|item| item.rule.name.clone()),
-        ..Refusal::new(status, reason)
-    };
-    refusal.with(RETRY_AFTER, whole_seconds(retry_after).max(1))
 }

@@ -19,12 +19,19 @@ pub struct Reservation {
     /// Each charge with the hits that are counted now.
     charges: Vec<Charge>,
     outcomes: Vec<Outcome>,
+    /// The number of leading charges that can refuse or delay the request.
+    enforced: usize,
 }
 
 impl Counting {
-    /// Asks the owners of all charges at once, for at most `patience`. If one refuses, the others get their hits
-    /// back.
-    pub async fn admit(&self, charges: &[Charge], patience: Duration) -> Reservation {
+    /// Asks the owners of all charges at once, for at most `patience`. If one of the first `enforced` refuses, all
+    /// get their hits back. The other charges only count.
+    pub async fn admit(
+        &self,
+        charges: &[Charge],
+        enforced: usize,
+        patience: Duration,
+    ) -> Reservation {
         // A key from the time before the first table has another seed.
         let outcomes = if self.is_ready() || !charges.iter().any(|charge| charge.is_strict) {
             self.charge_all(charges, patience).await
@@ -39,6 +46,7 @@ impl Counting {
             counting: self.clone(),
             charges: counted.collect(),
             outcomes,
+            enforced,
         };
         if !admission.is_admitted() {
             admission.refund();
@@ -75,10 +83,12 @@ impl Counting {
 }
 
 impl Reservation {
-    /// Returns true if all limits admit the request.
+    /// Returns true if all enforced limits admit the request.
     #[must_use]
     pub fn is_admitted(&self) -> bool {
-        (self.outcomes.iter()).all(|outcome| outcome.verdict == Verdict::Within)
+        self.outcomes[..self.enforced]
+            .iter()
+            .all(|outcome| outcome.verdict == Verdict::Within)
     }
 
     /// Returns an outcome for each charge, in the same order.
@@ -90,7 +100,7 @@ impl Reservation {
     /// Returns the time for which an admitted request has to wait, since it has overdrawn a bucket.
     #[must_use]
     pub fn delay(&self) -> Duration {
-        let pairs = self.charges.iter().zip(&self.outcomes);
+        let pairs = self.charges.iter().zip(&self.outcomes[..self.enforced]);
         let overdrawn = pairs.filter(|(charge, outcome)| {
             matches!(charge.limit, Limit::Bucket { .. }) && outcome.after > charge.limit.capacity()
         });

@@ -12,7 +12,7 @@ use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
 };
-use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict};
+use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict, crowding::Room};
 use weir_proto::gate::v1::Level;
 
 use super::{
@@ -65,6 +65,16 @@ impl Counting {
     /// Returns the key of a counter. Keys of one `limit_name` share a bound of keys.
     pub fn key<'a>(&self, limit_name: &str, values: impl IntoIterator<Item = &'a str>) -> Key {
         self.0.membership.seed.load().key(limit_name, values)
+    }
+
+    /// Returns a hash that may be shown in place of a value. It is the same on all servers.
+    pub(crate) fn fingerprint(&self, value: &[u8]) -> u64 {
+        self.0.membership.seed.load().fingerprint(value)
+    }
+
+    /// Returns this server's room for further keys of a charge's limit.
+    pub(crate) fn room(&self, charge: &Charge) -> Room {
+        self.hub().room(charge)
     }
 
     /// Counts the charges of one request, within [`Settings::timeout`]. Returns an outcome for each, in
@@ -171,7 +181,7 @@ impl Counting {
     }
 
     /// Asks all owners at once.
-    pub(super) async fn charge_all(&self, charges: &[Charge], patience: Duration) -> Vec<Outcome> {
+    pub(crate) async fn charge_all(&self, charges: &[Charge], patience: Duration) -> Vec<Outcome> {
         let hub = self.hub();
         let (mut outcomes, waiting) = hub.charge(charges);
         if waiting.is_empty() {

@@ -35,6 +35,16 @@ impl Seed {
         )) as u64
     }
 
+    /// Returns a hash that may be shown in place of a value.
+    pub(super) fn fingerprint(&self, value: &[u8]) -> u64 {
+        // No text contains this byte, so no fingerprint reveals a key.
+        let hash = blake3::Hasher::new_keyed(&self.0)
+            .update(&[0xfe])
+            .update(value)
+            .finalize();
+        number(hash.as_bytes()) as u64
+    }
+
     pub(super) fn key<'a>(
         &self,
         limit_name: &str,

@@ -13,6 +13,6 @@ mod overlay;
 
 pub(crate) use self::{
     arms::{Condition, Scope},
-    entrance::{Entrance, Moment, cookie},
+    entrance::{Entrance, Moment},
 };
 pub use self::{enrolment::Enrolment, live::Live, overlay::Overlay};

@@ -12,7 +12,7 @@ use tracing::warn;
 use weir_model::{
     experiment::{MAX_LIVE, Unit},
     file::experiment::edited_requests,
-    requests::{Handler, Per, RequestLimit, Requests, Route, Service},
+    requests::{Handler, RequestLimit, Requests, Route, Service},
 };
 
 use super::{
@@ -88,7 +88,7 @@ impl Overlay {
         let mut entrance = Entrance {
             live: live.clone(),
             position,
-            per: Vec::new(),
+            keyed_like: None,
             routes: Default::default(),
         };
         // A request takes part wherever any arm differs, by the same rule in all arms.
@@ -113,7 +113,7 @@ impl Overlay {
             for version in versions.iter().chain([&old]).flatten() {
                 exposed.extend(&version.routes);
                 if experiment.unit == Unit::Key {
-                    entrance.per.clone_from(&version.limit.per);
+                    entrance.keyed_like = Some(Arc::new(version.limit.clone()));
                 }
             }
             if live.arms_differ() {
@@ -166,7 +166,7 @@ impl Overlay {
         // start or the end. Otherwise the arms must not spend each other's tokens.
         let mixes_arms = new.is_some_and(|new| match live.record.experiment.unit {
             Unit::Key => false,
-            Unit::Source => !new.limit.per.contains(&Per::Address),
+            Unit::Source => !new.limit.has_one_client_per_key(),
             Unit::Header(_) | Unit::Cookie(_) => true,
         });
         if is_same(old, new) && !mixes_arms {

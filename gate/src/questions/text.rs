@@ -108,6 +108,7 @@ fn client(
     }
     parts.extend(denial.clone());
     match (identity, auths.is_empty()) {
+        (None, true) if denial.is_some() => {}
         (None, _) if *is_anonymous => {
             parts.push("no credential; plan anonymous, counted by its address".to_owned())
         }
@@ -132,6 +133,13 @@ fn limit(preview: &LimitPreview) -> String {
     let Some(counter) = &preview.counter else {
         return match *verdict {
             "needs_customer" => format!("{name} ({allowance}): depends on the customer"),
+            "left_out" => format!(
+                "{name} ({allowance}): does not apply, because of `{}`",
+                preview.left_out_by.unwrap_or_default()
+            ),
+            "repeated_value" => {
+                format!("{name} ({allowance}): the request has different values for its key")
+            }
             "unlimited" => format!("{name}: unlimited for this plan"),
             _ => format!("{name} ({allowance}): its counter is unavailable"),
         };
@@ -145,9 +153,21 @@ fn limit(preview: &LimitPreview) -> String {
         ms => format!(", restored in {} s", ms.div_ceil(1_000)),
     };
     let (remaining, capacity) = (counter.remaining, counter.capacity);
-    format!(
+    let verdict = verdict.replace('_', " ");
+    let mut text = format!(
         "{name} ({allowance}) {verdict}: costs {cost}, {remaining} of {capacity} left{key}{restored}"
-    )
+    );
+    let statuses = preview.counted_statuses.join(" or ");
+    text.extend(
+        (!statuses.is_empty()).then(|| format!("; refunded unless the status is {statuses}")),
+    );
+    text.extend(
+        counter
+            .is_shared
+            .then_some("; a shared counter, since the table of keys is nearly full"),
+    );
+    text.extend(preview.is_shadow.then_some("; in shadow mode"));
+    text
 }
 
 fn verdict(explanation: &Explanation) -> String {

@@ -18,7 +18,7 @@ pub use change::{EntryChange, changes};
 pub use cost::*;
 pub use document::Requests;
 pub use key::*;
-pub use limit::{Allowance, Per, RequestLimit, Window};
+pub use limit::*;
 pub use route::*;
 pub use service::*;
 pub use version::{Defaults, Version};

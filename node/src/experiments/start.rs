@@ -63,8 +63,8 @@ pub(super) async fn start(
     };
     for _ in 0..MAX_ATTEMPTS {
         let mut all = store.experiments().await.map_err(status)?;
-        let (start, limits) = (start.clone(), in_force.limits.clone());
-        let admitted = in_thread(move || Ok((admit(start, &mut all.records, &limits)?, all)));
+        let (start, documents) = (start.clone(), in_force.clone());
+        let admitted = in_thread(move || Ok((admit(start, &mut all.records, &documents)?, all)));
         let admitted: Result<_, String> = admitted.await;
         let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
         if let Some(need) = need.filter(|need| need.level > LEVEL) {
@@ -126,12 +126,13 @@ fn definition(
 fn admit(
     start: Start,
     records: &mut Vec<Record>,
-    limits: &str,
+    in_force: &InForce,
 ) -> Result<(Record, Option<file::Need>), String> {
     let position = start.admit(records)?;
-    let mut need = None;
+    let documents = Documents::new(&in_force.limits, &in_force.requests.text);
+    let mut need = documents.need_of_requests(&records[position].experiment.arms);
     if records[position].experiment.changes_packets() {
-        let stored = with_arms(limits, records)?;
+        let stored = with_arms(&in_force.limits, records)?;
         if let bytes @ RECORD_BYTES_MAX.. = stored.len() {
             let error = PolicyError::TooLarge { bytes };
             return Err(format!(
@@ -140,7 +141,10 @@ fn admit(
         }
         // Gates must take the same prefixes for one source as the packet path.
         let outcome = file::check(&stored);
-        need = outcome.need;
+        need = need
+            .into_iter()
+            .chain(outcome.need)
+            .max_by_key(|need| need.level);
         let policy = outcome.value.unwrap_or_default();
         let record = &mut records[position];
         if let Some(split) = policy.splits().iter().find(|split| split.id == record.id.0) {

@@ -118,7 +118,7 @@ impl<'r> Losses<'r> {
         let auths = &self.before.requests.auths;
         let accepts = |route: &&Route| route.auth.iter().any(|at| auths[*at].name == name);
         let routes = self.before.requests.routes.iter().filter(accepts);
-        let limits = self.lasting_limits(routes.filter(|_| has_other_customers), Per::Customer);
+        let limits = self.lasting_limits(routes.filter(|_| has_other_customers), &Per::Customer);
         parts.extend(join_names(limits.clone()).map(|limits| {
             format!("the customers of {name} start new counters in {limits} if they return under other names")
         }));
@@ -135,7 +135,7 @@ impl<'r> Losses<'r> {
             .routes
             .get(name)
             .filter(|_| !self.after.routes.contains_key(name))?;
-        let limits = self.lasting_limits([*route].into_iter(), Per::Route);
+        let limits = self.lasting_limits([*route].into_iter(), &Per::Route);
         let message = format!(
             "the counters of the route {name} in {} are dropped; under another name it starts new ones",
             join_names(limits.clone())?
@@ -148,7 +148,7 @@ impl<'r> Losses<'r> {
     }
 
     /// Returns the names of the limits of these routes that count by `per`, and that both documents have.
-    fn lasting_limits(&self, routes: impl Iterator<Item = &'r Route>, per: Per) -> Vec<String> {
+    fn lasting_limits(&self, routes: impl Iterator<Item = &'r Route>, per: &Per) -> Vec<String> {
         let positions: BTreeSet<usize> = routes
             .flat_map(|route| route.limits.iter().copied())
             .collect();
@@ -156,7 +156,7 @@ impl<'r> Losses<'r> {
             .into_iter()
             .map(|at| &self.before.requests.limits[at]);
         let lasting = limits.filter(|limit| {
-            limit.per.contains(&per) && self.after.limits.contains_key(&*limit.name)
+            limit.per.contains(per) && self.after.limits.contains_key(&*limit.name)
         });
         lasting.map(|limit| limit.name.clone()).collect()
     }
@@ -168,6 +168,7 @@ fn cause_of_new_counters(before: &RequestLimit, after: &RequestLimit) -> Option<
     let causes = [
         ("kind", before.allowance.key() != after.allowance.key()),
         ("`per`", before.per != after.per),
+        ("`prefix`", before.prefix != after.prefix),
         ("`promise`", before.is_strict != after.is_strict),
         (
             "period",
@@ -215,7 +216,7 @@ fn customer_naming(auth: &Auth) -> Option<(&str, bool)> {
 
 /// Describes the effect of new counters.
 fn fresh_start(limit: &RequestLimit) -> String {
-    let per: Vec<&str> = limit.per.iter().map(|per| per.name()).collect();
+    let per: Vec<_> = limit.per.iter().map(Per::to_string).collect();
     let subject = match per.is_empty() {
         true => "the fleet".to_owned(),
         false => format!("each {}", per.join(" and ")),

@@ -6,6 +6,7 @@ use weir_model::partition::GateId;
 use super::state::Engine;
 use crate::{
     counter::Excess,
+    crowding::Room,
     deciding,
     fleet::EngineState,
     limit::{Charge, Outcome, Receipt, Verdict},
@@ -112,6 +113,16 @@ impl Engine {
         }
         self.links.peers.get_mut(&member)?.insert(id, pending);
         outcome
+    }
+
+    /// Returns this server's room for further keys of a charge's limit. Keys are spread evenly, so other owners have
+    /// about as much.
+    #[must_use]
+    pub fn room(&self, charge: &Charge) -> Room {
+        match charge.is_strict {
+            true => self.counts.strict.room(charge.key),
+            false => self.counts.elastic.room(charge.key),
+        }
     }
 
     /// Renews the slot of an admitted charge until it is refunded. Other charges need nothing.

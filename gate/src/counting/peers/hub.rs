@@ -14,6 +14,7 @@ use tokio::{
 use tracing::warn;
 use weir_gate_core::{
     Charge, Decision, Engine, GateId, Message, Outcome, Output, Record, Statistics, Ticket, Time,
+    crowding::Room,
 };
 use weir_proto::gate::v1::{Frame, Level, Levels, frame::Kind};
 
@@ -129,6 +130,10 @@ impl Hub {
 
     pub(crate) fn statistics(&self) -> Statistics {
         self.with_engine(|engine, now| engine.statistics(now))
+    }
+
+    pub(crate) fn room(&self, charge: &Charge) -> Room {
+        self.lock().engine.room(charge)
     }
 
     /// Returns the number of writes that the engine has requested.

@@ -13,7 +13,7 @@ use super::{
     slot,
 };
 use crate::{
-    admission::{Identity, Preview},
+    admission::{Head, Identity, Preview},
     experiments::Enrolment,
     proxy::{
         policy::Policy,
@@ -75,6 +75,7 @@ impl Explanation {
         let index = found.as_ref().ok().and_then(Plan::route);
         let named = reported.filter(|_| found.is_ok());
         let DescribedRequest {
+            method,
             url,
             headers,
             client,
@@ -84,9 +85,13 @@ impl Explanation {
         } = trial;
         let mut enrolment = Enrolment::default();
         let arms = (!hides_arms).then_some(&mut enrolment);
-        let preview = policy
-            .rules
-            .preview(index, client, &url, &headers, assumed, arms);
+        let head = Head {
+            method: &method,
+            host: url.host().unwrap_or_default(),
+            uri: &url,
+            headers: &headers,
+        };
+        let preview = policy.rules.preview(index, client, head, assumed, arms);
         let mut admission = preview.await;
         if let Ok(Plan::Preflight(rules)) = found {
             found = cors::preflight(rules, &headers).and(found);

@@ -9,6 +9,8 @@ use http::{
 };
 use uuid::fmt::Hyphenated;
 
+pub(super) use crate::fields::is_alike;
+
 use super::head::{has_token, tokens};
 
 pub(super) static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -89,12 +91,6 @@ fn is_for_the_gate(name: &HeaderName) -> bool {
 pub(super) fn with_dashes(name: &HeaderName) -> Option<HeaderName> {
     let name = Some(name.as_str()).filter(|name| name.bytes().any(|byte| byte == b'_'))?;
     name.replace('_', "-").parse().ok()
-}
-
-/// Returns true if two names differ at most in `-` and `_`.
-pub(super) fn is_alike(one: &str, other: &str) -> bool {
-    let dash = |byte| if byte == b'_' { b'-' } else { byte };
-    one.len() == other.len() && one.bytes().map(dash).eq(other.bytes().map(dash))
 }
 
 fn forwarded(client: &HeaderValue) -> HeaderValue {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::{HeaderMap, StatusCode};
+use http::HeaderMap;
 use weir_experiment::Outcome;
 
 use crate::proxy::report::figures::Verdict;
@@ -10,11 +10,14 @@ use crate::proxy::report::figures::Verdict;
 /// Returns the outcome at the head of an answer. A client that has left before it counts as a reset.
 pub(super) fn of(status: u16, verdict: Verdict, headers: &HeaderMap, waited: Duration) -> Outcome {
     let is_refused = matches!(verdict, Verdict::Refused(_));
-    let is_error =
-        status >= 500 || matches!(verdict, Verdict::Failed(_)) || has_grpc_error(headers);
+    // A limit may refuse with a status of its own.
+    let is_throttled = matches!(verdict, Verdict::Refused("over_limit" | "too_many_waiting"));
+    let is_error = status >= 500 && !is_throttled
+        || matches!(verdict, Verdict::Failed(_))
+        || has_grpc_error(headers);
     Outcome {
         is_error,
-        is_throttled: is_refused && status == StatusCode::TOO_MANY_REQUESTS,
+        is_throttled,
         is_good: !is_refused && !is_error,
         // Refusals are fast, and would make a stricter arm look faster.
         latency: (!is_refused).then_some(waited),
@@ -47,6 +50,7 @@ mod tests {
             (200, Admitted, Some(14), "error latency"),
             (429, Refused("over_limit"), None, "throttled"),
             (429, Refused("over_limit"), Some(8), "throttled"),
+            (503, Refused("over_limit"), None, "throttled"),
             (401, Refused("no_credential"), None, ""),
             (503, Refused("no_endpoint"), None, "error"),
             (502, Failed("broken"), None, "error latency"),

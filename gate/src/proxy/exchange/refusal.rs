@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
 
 use crate::{
-    admission,
+    admission::{self, RefusalContent},
     proxy::{grpc, report::figures::Verdict, upstream::upload::UploadError},
 };
 
@@ -21,6 +21,8 @@ pub(crate) struct Refusal {
     pub(crate) detail: Option<String>,
     pub(super) limit: Option<Arc<str>>,
     headers: Vec<(HeaderName, HeaderValue)>,
+    /// A media type and a body in place of the usual ones.
+    body: Option<Box<(HeaderValue, String)>>,
 }
 
 #[derive(Serialize)]
@@ -41,6 +43,7 @@ impl Refusal {
             detail: None,
             limit: None,
             headers: Vec::new(),
+            body: None,
         }
     }
 
@@ -89,15 +92,25 @@ impl Refusal {
     }
 
     pub(super) fn into_response(self, is_grpc: bool) -> Response<Bytes> {
-        let title = self.status.canonical_reason().unwrap_or_default();
+        // The `refusal` of a limit does not apply to gRPC.
+        let status = match self.reason {
+            "over_limit" | "too_many_waiting" if is_grpc => StatusCode::TOO_MANY_REQUESTS,
+            _ => self.status,
+        };
+        let title = status.canonical_reason().unwrap_or_default();
         let mut response = Response::new(Bytes::new());
-        let content_type = if let Some(code) = grpc_code(self.status).filter(|_| is_grpc) {
+        let content_type = if let Some(code) = grpc_code(status).filter(|_| is_grpc) {
             let message = match &self.limit {
                 Some(limit) => format!("{title}: limit {limit}"),
                 None => title.to_owned(),
             };
             *response.headers_mut() = grpc::status(code, &message);
-            "application/grpc"
+            HeaderValue::from_static("application/grpc")
+        } else if let Some(body) = self.body {
+            let (content_type, text) = *body;
+            *response.body_mut() = text.into();
+            *response.status_mut() = status;
+            content_type
         } else {
             let problem = Problem {
                 status: self.status.as_u16(),
@@ -107,17 +120,17 @@ impl Refusal {
             };
             *response.body_mut() = serde_json::to_vec(&problem).unwrap_or_default().into();
             *response.status_mut() = self.status;
-            "application/problem+json"
+            HeaderValue::from_static("application/problem+json")
         };
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+        headers.insert(header::CONTENT_TYPE, content_type);
         headers.extend(self.headers);
         response
     }
 }
 
 /// Returns the status of gRPC. A malformed request has none.
-const fn grpc_code(status: StatusCode) -> Option<u16> {
+pub(super) const fn grpc_code(status: StatusCode) -> Option<u16> {
     Some(match status.as_u16() {
         401 => 16,
         403 => 7,
@@ -131,7 +144,16 @@ const fn grpc_code(status: StatusCode) -> Option<u16> {
 
 impl From<admission::Refusal> for Refusal {
     fn from(refusal: admission::Refusal) -> Self {
+        let (detail, body) = match refusal.content.map(|content| *content) {
+            Some(RefusalContent::Detail(detail)) => (Some(detail), None),
+            Some(RefusalContent::Body(content_type, text)) => {
+                (None, Some(Box::new((content_type, text))))
+            }
+            None => (None, None),
+        };
         Self {
+            detail,
+            body,
             limit: refusal.limit,
             headers: refusal.headers,
             ..Self::new(refusal.status, refusal.reason)

@@ -23,7 +23,7 @@ use super::{
     refusal::Refusal,
 };
 use crate::{
-    admission::{self, Arrival, Identity, Pass},
+    admission::{self, Arrival, Head, Identity, Pass},
     experiments::Enrolment,
     proxy::{
         cause::Cause,
@@ -134,6 +134,21 @@ impl Exchange {
         }
     }
 
+    /// Logs the hashes of the values by which the limits of a route count.
+    pub(super) fn log_values(
+        &mut self,
+        policy: &Policy,
+        route: Option<usize>,
+        host: &str,
+        head: &Parts,
+    ) {
+        let Some(line) = &mut self.line else { return };
+        let values = policy.rules.hashed_values(route, Head::new(head, host));
+        if !values.is_empty() {
+            line.add("values", values);
+        }
+    }
+
     pub(super) fn policy(&self) -> Result<Arc<Policy>, Refusal> {
         let missing = || Refusal::unavailable("no_policy", 1).because("the gate has no policy yet");
         self.policy.clone().ok_or_else(missing)
@@ -163,15 +178,15 @@ impl Exchange {
     pub(super) fn arrival<'a>(
         &'a mut self,
         route: Option<usize>,
-        uri: &'a mut Uri,
-        headers: &'a mut HeaderMap,
+        host: &'a str,
+        head: &'a mut Parts,
     ) -> Arrival<'a> {
         Arrival {
             route,
             client: self.address,
             is_direct: self.client.peer.is_direct,
-            uri,
-            headers,
+            host,
+            head,
             enrolment: &mut self.enrolment,
         }
     }
@@ -199,6 +214,17 @@ impl Exchange {
             .map_or_else(admission::Refusal::plan, Pass::plan)
         {
             self.log("plan", plan);
+        }
+        if let Some(line) = &mut self.line {
+            let names = decision
+                .as_ref()
+                .map_or_else(|refusal| refusal.shadow_limits.clone(), Pass::shadow_limits);
+            if !names.is_empty() {
+                line.add(
+                    "shadow_limits",
+                    Vec::from_iter(names.iter().map(|name| &**name)),
+                );
+            }
         }
         self.pass = decision?;
         Ok(())

@@ -19,6 +19,7 @@ pub(super) const DURATION_BOUNDS: [u64; 13] = [
 
 /// The reasons of [`Verdict::Refused`].
 pub(super) const REFUSALS: &[&str] = &[
+    "address_not_allowed",
     "ambiguous_path",
     "banned",
     "body_too_large",
@@ -35,6 +36,7 @@ pub(super) const REFUSALS: &[&str] = &[
     "no_route",
     "origin",
     "over_limit",
+    "repeated_value",
     "throttled",
     "too_many_keys",
     "too_many_preflights",

@@ -9,7 +9,7 @@ use weir_model::requests::Sticky;
 use super::target::Target;
 use crate::{
     admission::{Identity, client_network},
-    experiments::cookie,
+    fields::cookies,
 };
 
 /// Returns the hash of a client; `None` if its request lacks the header or the cookie.
@@ -22,7 +22,7 @@ pub(super) fn client_hash(
     let of_value = |value: &[u8]| (!value.is_empty()).then(|| hash(&[value]));
     match (sticky, identity) {
         (Sticky::Header(name), _) => of_value(headers.get(name)?.as_bytes()),
-        (Sticky::Cookie(name), _) => of_value(cookie(headers, name)?),
+        (Sticky::Cookie(name), _) => of_value(cookies(headers, name).next()?),
         (Sticky::Customer, Some(known)) => {
             Some(hash(&[known.auth.as_bytes(), known.customer.as_bytes()]))
         }

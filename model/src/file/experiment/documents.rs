@@ -9,7 +9,7 @@ use std::{
 use super::outline::Outline;
 use crate::{
     experiment::{Arm, Edit, Experiment, Phase, Record, Section},
-    file::{Problem, Scope, requests, splits},
+    file::{Need, Problem, Scope, requests, splits},
     policy::Split,
     requests::Requests,
 };
@@ -94,6 +94,16 @@ impl<'t> Documents<'t> {
     /// As [`Self::limits_with`].
     pub fn requests_with(&self, edits: &[Edit]) -> Result<Option<String>, String> {
         edited(&self.requests_outline, edits, false)
+    }
+
+    /// Returns the newest key that hosts must be able to read in the requests documents of these arms.
+    #[must_use]
+    pub fn need_of_requests(&self, arms: &[Arm]) -> Option<Need> {
+        let texts = arms
+            .iter()
+            .filter_map(|arm| self.requests_with(&arm.edits).ok()?);
+        let needs = texts.filter_map(|text| requests::check(&text, requests::Scope::Fleet).need);
+        needs.max_by_key(|need| need.level)
     }
 }
 

@@ -126,18 +126,19 @@ fn request_edits(text: &str, in_force: &Documents<'_>) -> Result<(Vec<Edit>, Uni
     if !parse(&edited).is_ok_and(|edited| changes(&edited, &after).is_empty()) {
         return Err(DEFAULTS_DIFFER.to_string());
     }
-    // A customer's requests come from many addresses, and must all meet the same limit.
+    // The requests of a customer, a network or a value come from many addresses, and must all meet the same limit.
+    let spanning = limits.iter().find(|one| !one.has_one_client_per_key());
     let unit = match splittable::common_key(&limits) {
-        Some(per) if per.contains(&Per::Customer) => Unit::Key,
+        Some(per) if spanning.is_some() || per.contains(&Per::Customer) => Unit::Key,
         _ => Unit::Source,
     };
-    let by_customer = limits.iter().find(|one| !one.per.contains(&Per::Address));
-    if let Some(limit) = by_customer.filter(|_| unit == Unit::Source) {
+    if let Some(limit) = spanning.filter(|_| unit == Unit::Source) {
         return Err(format!(
-            "\"{}\" counts by customer, and the changed limits differ in `per`, so each customer would \
-             get a new allowance in each arm; change limits with the same `per` at a time, or write an \
+            "\"{}\" counts by {}, and the changed limits differ in `per` or `prefix`, so each key would \
+             get a new allowance in each arm; change limits that agree in both at a time, or write an \
              experiment file",
-            limit.name
+            limit.name,
+            change::list(&limit.per)
         ));
     }
     Ok((edits, unit))

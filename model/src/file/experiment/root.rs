@@ -305,11 +305,12 @@ fn check_descriptors(experiment: &Experiment, has_overrides: bool, unit: &Value<
 fn check_unit(experiment: &mut Experiment, limits: &[RequestLimit], place: &Value<'_>) {
     let key = splittable::common_key(&limits.iter().collect::<Vec<_>>());
     let counts_customers = limits.iter().any(|one| one.per.contains(&Per::Customer));
+    let counts_clients = limits.iter().all(RequestLimit::has_one_client_per_key);
     let has_packets = experiment.changes_packets();
     // Otherwise each arm has counters of its own.
     let has_one_arm = |limit: &RequestLimit| match experiment.unit {
         Unit::Key => true,
-        Unit::Source => limit.per.contains(&Per::Address),
+        Unit::Source => limit.has_one_client_per_key(),
         Unit::Header(_) | Unit::Cookie(_) => false,
     };
     if let Some(limit) = limits.iter().find(|one| one.is_strict && !has_one_arm(one)) {
@@ -322,18 +323,25 @@ fn check_unit(experiment: &mut Experiment, limits: &[RequestLimit], place: &Valu
     }
     match experiment.unit {
         // The key of a packet limit is its source.
-        Unit::Key if has_packets && !counts_customers => experiment.unit = Unit::Source,
+        Unit::Key if has_packets && counts_clients && !counts_customers => {
+            experiment.unit = Unit::Source
+        }
         Unit::Key | Unit::Header(_) | Unit::Cookie(_) if has_packets => {
             let error = Diagnostic::new("an arm changes a packet limit, which sees only addresses");
             place.error(error.suggest("write unit = \"source\""));
         }
         Unit::Key if key.is_none() && !place.is_among_errors() => {
-            let error =
-                Diagnostic::new("\"key\" needs changed limits that all have the same `per`");
+            let error = Diagnostic::new(
+                "\"key\" needs changed limits that all have the same `per` and `prefix`",
+            );
             place.error(error.suggest("write \"source\", \"header:NAME\" or \"cookie:NAME\""));
         }
         Unit::Source if counts_customers => {
             let warning = "a customer with addresses in several arms gets the limit of each";
+            place.warning(Diagnostic::new(warning).suggest("write unit = \"key\""));
+        }
+        Unit::Source if !counts_clients && !place.is_among_errors() => {
+            let warning = "a key with addresses in several arms gets the limit of each";
             place.warning(Diagnostic::new(warning).suggest("write unit = \"key\""));
         }
         Unit::Header(_) | Unit::Cookie(_) if !limits.is_empty() => {

@@ -87,6 +87,9 @@ pub(super) fn check_request_change(
 
 /// Returns the key by which all these limits count; `None` if there is no limit, or they differ.
 pub(super) fn common_key<'r>(limits: &[&'r RequestLimit]) -> Option<&'r [Per]> {
-    let per = &limits.first()?.per;
-    limits.iter().all(|one| one.per == *per).then_some(per)
+    let RequestLimit { per, prefix, .. } = limits.first()?;
+    limits
+        .iter()
+        .all(|one| one.per == *per && one.prefix == *prefix)
+        .then_some(per)
 }

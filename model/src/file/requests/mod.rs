@@ -2,11 +2,10 @@
 //! reports all problems at once.
 //!
 //! `root` reads the names of all entries first, so that an error in one entry causes none in those
-//! that refer to it. Each kind of entry has a file of its own, and `consistency` compares entries.
+//! that refer to it. Each kind of entry has a file of its own, and `overlaps` compares routes.
 
 pub(super) mod amount;
 mod auth;
-mod consistency;
 mod cost;
 mod foreign;
 mod headers;

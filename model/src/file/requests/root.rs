@@ -3,7 +3,7 @@
 use std::vec::Vec;
 
 use super::{
-    auth, consistency,
+    auth,
     language::{APPLICATIONS_LEVEL, MAX_AUTHS, MAX_LIMITS, MAX_ROUTES, MAX_SERVICES, Scope},
     limit,
     names::Names,
@@ -84,7 +84,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let limits = limits.map(|entry| limit::read(entry, &route_names, scope, version));
     let limits: Vec<_> = limits.collect();
     overlaps::check(&routes);
-    consistency::attach_limits(&mut routes, &limits)?;
+    limit::attach(&mut routes, &limits)?;
 
     let routes = routes
         .into_iter()

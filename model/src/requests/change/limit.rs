@@ -9,15 +9,26 @@ use alloc::{
 use super::{Settings, text, time};
 use crate::{
     change::list,
-    requests::{Allowance, AnswerCost, RequestLimit},
+    requests::{Allowance, AnswerCost, RefusalTemplate, RequestLimit},
 };
 
-pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<12> {
+pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<20> {
     let RequestLimit {
         name: _,
         // `routes` is empty for a limit on all routes.
         is_for_all_routes: _,
         per,
+        prefix,
+        only,
+        except,
+        counted_statuses,
+        is_shadow,
+        refusal:
+            RefusalTemplate {
+                status,
+                content_type,
+                body,
+            },
         allowance,
         plans,
         cost,
@@ -32,7 +43,7 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<12> {
         Some(allowance) => format!("{plan} = {}", limit.describe(*allowance)),
         None => format!("{plan} = unlimited"),
     };
-    let per: Vec<&str> = per.iter().map(|per| per.name()).collect();
+    let mode = if *is_shadow { "shadow" } else { "enforce" };
     let (cost, reserve) = match cost {
         Some(AnswerCost { source, reserve }) => (source.to_string(), *reserve),
         None => (String::new(), None),
@@ -40,7 +51,18 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<12> {
     let promise = if *is_strict { "strict" } else { "elastic" };
     [
         ("routes", list(routes)),
-        ("per", list(&per)),
+        ("only", only.to_string()),
+        ("except", except.to_string()),
+        ("per", list(per)),
+        ("prefix", format!("v4 = {}, v6 = {}", prefix.v4, prefix.v6)),
+        ("count.status", list(counted_statuses)),
+        ("mode", mode.to_string()),
+        ("refusal.status", text(*status)),
+        ("refusal.content_type", content_type.clone()),
+        (
+            "refusal.body",
+            text(body.as_ref().map(|body| format!("{body:?}"))),
+        ),
         ("rate", numbers("rate")),
         ("burst", text(burst.map(amount))),
         ("quota", numbers("quota")),

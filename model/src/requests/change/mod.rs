@@ -18,7 +18,7 @@ use core::time::Duration;
 
 use self::{auth::auth, limit::limit, route::route, service::service};
 use super::document::Requests;
-use crate::change::{Change, differences, list};
+use crate::change::{Change, differences};
 
 /// A change to one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -64,6 +64,9 @@ fn limits(figures: &Figures) -> Markup {
             td.quiet { @if limit.per.is_empty() { "all together" } @else { (limit.per.join(", ")) } }
             td {
                 (limit.allows)
+                @if limit.is_shadow {
+                    " " span.quiet { "in shadow mode, would refuse " (short(limit.would_refuse.rate)) "/s" }
+                }
                 @if limit.undecided.rate > 0.0 {
                     " " span.bad { (short(limit.undecided.rate)) "/s cannot be counted" }
                 }

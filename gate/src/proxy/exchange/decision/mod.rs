@@ -119,7 +119,8 @@ pub(super) async fn admit(
         preflights::count(exchange.address, exchange.begun)?;
     } else {
         let route = plan.as_ref().ok().and_then(Plan::route);
-        apply_rules(exchange, policy, route, head, forwarder).await?;
+        exchange.log_values(policy, route, host, head);
+        apply_rules(exchange, policy, route, host, head, forwarder).await?;
     }
     let options = match plan? {
         Plan::Forward(index, path) => {
@@ -139,12 +140,13 @@ async fn apply_rules(
     exchange: &mut Exchange,
     policy: &Policy,
     route: Option<usize>,
+    host: &str,
     head: &mut Parts,
     forwarder: Forwarder,
 ) -> Result<(), Refusal> {
     let (begun, found) = (exchange.begun, exchange.route);
     let decision = 'decided: {
-        let arrival = exchange.arrival(route, &mut head.uri, &mut head.headers);
+        let arrival = exchange.arrival(route, host, head);
         let mut deciding = pin!(match forwarder {
             Forwarder::Gate => policy.rules.admit(arrival).left_future(),
             Forwarder::Other => policy.rules.authorize(arrival).right_future(),

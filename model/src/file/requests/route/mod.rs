@@ -220,7 +220,7 @@ impl<'r> RouteReader<'r> {
     }
 }
 
-fn methods(value: &Value<'_>) -> Option<Vec<String>> {
+pub(super) fn methods(value: &Value<'_>) -> Option<Vec<String>> {
     let value = value.not_empty("remove \"methods\" to allow all")?;
     let mut methods = value.each(MAX_LIST, |method| method.parsed(web::method))?;
     if methods.iter().any(|method| method == "GET") {

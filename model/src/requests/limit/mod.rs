@@ -1,5 +1,10 @@
 //! Limits on requests.
 
+mod conditions;
+mod facts;
+mod per;
+mod responses;
+
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::{
     fmt,
@@ -7,6 +12,12 @@ use core::{
     time::Duration,
 };
 
+pub use self::{
+    conditions::Conditions,
+    facts::RequestFacts,
+    per::{Per, PrefixLengths},
+    responses::{RefusalTemplate, Statuses},
+};
 use super::{cost::AnswerCost, route::Route};
 use crate::time::month_of;
 
@@ -24,6 +35,18 @@ pub struct RequestLimit {
     pub is_for_all_routes: bool,
     /// The parts of a counter's key, in the order of the file. Empty means one counter for all.
     pub per: Vec<Per>,
+    /// The lengths by which addresses count.
+    pub prefix: PrefixLengths,
+    /// The conditions that must all hold for a request.
+    pub only: Conditions,
+    /// The conditions of which one is enough to leave a request out.
+    pub except: Conditions,
+    /// The statuses after which a request stays charged. Empty means all.
+    pub counted_statuses: Vec<Statuses>,
+    /// True for `mode = "shadow"`: the limit counts, and refuses nothing.
+    pub is_shadow: bool,
+    /// The response to a request over the limit.
+    pub refusal: RefusalTemplate,
     /// The numbers for clients whose plan is not in `plans`.
     pub allowance: Allowance,
     /// The numbers of each plan, of the same variant as `allowance`. `None` means unlimited.
@@ -42,13 +65,26 @@ impl RequestLimit {
     /// Returns true if the limit applies before authentication. Such a limit has no plans.
     #[must_use]
     pub fn is_address_limit(&self) -> bool {
-        self.per == [Per::Address]
+        matches!(self.per[..], [Per::Address])
     }
 
     /// Returns true if the limit also applies to requests without a route.
     #[must_use]
     pub fn counts_unknown_paths(&self) -> bool {
-        self.is_address_limit() && self.is_for_all_routes && self.cost.is_none()
+        self.is_address_limit()
+            && self.is_for_all_routes
+            && self.only.routes.is_empty()
+            && self.cost.is_none()
+    }
+
+    /// Returns true if a request stays charged after a response with this status.
+    #[must_use]
+    pub fn counts_status(&self, status: u16) -> bool {
+        self.counted_statuses.is_empty()
+            || self
+                .counted_statuses
+                .iter()
+                .any(|statuses| statuses.contains(status))
     }
 
     /// Returns the numbers for a client with this plan; `None` if it is unlimited.
@@ -110,32 +146,6 @@ impl RequestLimit {
             (Some(cost), _) => cost.reserve.map_or(1, NonZeroU32::get),
             (None, Allowance::Concurrent { .. }) => 1,
             (None, _) => route.cost,
-        }
-    }
-}
-
-/// A part of a counter's key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Per {
-    /// The client's address; for IPv6 its /64.
-    Address,
-    /// The customer, or the address of a client that is none.
-    Customer,
-    /// The route.
-    Route,
-}
-
-impl Per {
-    /// All parts.
-    pub const ALL: [Self; 3] = [Self::Address, Self::Customer, Self::Route];
-
-    /// Returns the name in files.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Address => "address",
-            Self::Customer => "customer",
-            Self::Route => "route",
         }
     }
 }

@@ -1,5 +1,11 @@
 //! The keys of one `[[limit]]`.
 
+mod conditions;
+mod per;
+mod reach;
+mod responses;
+mod routes;
+
 use core::{num::NonZeroU32, time::Duration};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,17 +14,18 @@ use std::{
     vec::Vec,
 };
 
+pub(super) use self::routes::attach;
 use super::{
     amount::{self, Counted, Rate},
     cost,
-    language::{MAX_LIST, MAX_LONG_LIST, MAX_ROUTES, Scope},
+    language::{CONDITIONS_LEVEL, MAX_LONG_LIST, Scope},
     names::{Entry, Names},
     surprises::REQUESTS_OF_A_PAGE,
     web,
 };
 use crate::{
     file::{Diagnostic, Severity, Table, Value, quantity},
-    requests::{Allowance, AnswerCost, ApiKey, Per, RequestLimit, Version},
+    requests::{Allowance, AnswerCost, ApiKey, Per, PrefixLengths, RequestLimit, Version},
 };
 
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
@@ -30,9 +37,9 @@ const KEPT_EXCESS_PERCENT: u64 = 10;
 /// A limit, its routes, and the values at which problems with them are reported.
 pub(super) struct LimitText<'d> {
     pub(super) limit: RequestLimit,
-    /// The positions of its routes; `None` for all.
-    pub(super) routes: Option<BTreeSet<usize>>,
-    pub(super) wait: Option<Value<'d>>,
+    /// The names in `routes`; `None` for all routes.
+    routes: Option<BTreeSet<String>>,
+    keys: Keys<'d>,
 }
 
 pub(super) fn read<'d>(
@@ -43,36 +50,48 @@ pub(super) fn read<'d>(
 ) -> Option<LimitText<'d>> {
     let routes = table.optional_as("routes", |value| {
         let value = value.not_empty("remove \"routes\" to count all routes together")?;
-        let names = value.list(MAX_ROUTES)?;
-        Some(
-            names
-                .iter()
-                .filter_map(|name| route_names.find(name))
-                .collect(),
-        )
-    });
-    let per = table.optional_as("per", |value| {
-        value.each(MAX_LIST, |part| {
-            part.one_of(&Per::ALL.map(|per| (per.name(), per)))
-        })
+        conditions::routes(value, route_names)
     });
     let keys = Keys::take(&mut table, version);
     let numbers = keys.numbers(&table);
     let is_strict = keys.is_strict(scope);
     let cost = keys.cost();
-    let duration = |value: &Option<Value<'_>>, least| match value {
-        Some(value) => amount::duration(value, least..=LONGEST_TIME).map(Some),
-        None => Some(None),
-    };
-    let wait = duration(&keys.wait, SHORTEST_WAIT);
-    let drop_for = duration(&keys.drop_for, SHORTEST_DROP);
-    table.not_supported_yet(&["except", "only", "count"]);
+    let per = if_present(&keys.per, |value| per::parts(value, version));
+    let prefix = if_present(&keys.prefix, per::prefix);
+    let only = if_present(&keys.only, |value| {
+        conditions::read(value, route_names, version)
+    });
+    let except = if_present(&keys.except, |value| {
+        conditions::read(value, route_names, version)
+    });
+    let statuses = if_present(&keys.count, responses::statuses);
+    let refusal = if_present(&keys.refusal, responses::refusal);
+    let is_shadow = if_present(&keys.mode, |value| {
+        value.one_of(&[("enforce", false), ("shadow", true)])
+    });
+    let wait = if_present(&keys.wait, |value| {
+        amount::duration(value, SHORTEST_WAIT..=LONGEST_TIME)
+    });
+    let drop_for = if_present(&keys.drop_for, |value| {
+        amount::duration(value, SHORTEST_DROP..=LONGEST_TIME)
+    });
+    table.misplaced(&["from", "methods", "headers"].map(|key| (key, "`only` or `except`")));
+    table.misplaced(&[
+        ("status", "`count` or `refusal`"),
+        ("limit_headers", "[[route]]"),
+    ]);
     table.finish();
     let (routes, (allowance, plans)) = (routes?, numbers?);
     let limit = RequestLimit {
         name: name?,
         is_for_all_routes: routes.is_none(),
         per: per?.unwrap_or_default(),
+        prefix: prefix?.unwrap_or(PrefixLengths::CLIENT),
+        only: only?.unwrap_or_default(),
+        except: except?.unwrap_or_default(),
+        counted_statuses: statuses?.unwrap_or_default(),
+        is_shadow: is_shadow?.unwrap_or(false),
+        refusal: refusal?.unwrap_or_default(),
         allowance,
         plans,
         cost: cost?,
@@ -80,13 +99,23 @@ pub(super) fn read<'d>(
         wait: wait?,
         drop_for: drop_for?,
     };
-    keys.check_combination(&limit, scope);
-    let wait = keys.wait;
+    keys.check_combination(&limit);
+    keys.check_consequences(&limit, scope);
     Some(LimitText {
         limit,
         routes,
-        wait,
+        keys,
     })
+}
+
+/// Reads an optional value. The outer `None` stands for an error.
+fn if_present<'d, T>(
+    value: &Option<Value<'d>>,
+    read: impl FnOnce(&Value<'d>) -> Option<T>,
+) -> Option<Option<T>> {
+    value
+        .as_ref()
+        .map_or(Some(None), |value| read(value).map(Some))
 }
 
 /// The values of a limit that depend on each other.
@@ -94,6 +123,13 @@ struct Keys<'d> {
     version: Version,
     /// `rate`, `quota` and `concurrent`, as far as they are present.
     kinds: Vec<Value<'d>>,
+    per: Option<Value<'d>>,
+    prefix: Option<Value<'d>>,
+    only: Option<Value<'d>>,
+    except: Option<Value<'d>>,
+    count: Option<Value<'d>>,
+    mode: Option<Value<'d>>,
+    refusal: Option<Value<'d>>,
     burst: Option<Value<'d>>,
     plans: Option<Value<'d>>,
     cost: Option<Value<'d>>,
@@ -109,8 +145,20 @@ type Plans = BTreeMap<String, Option<Allowance>>;
 impl<'d> Keys<'d> {
     fn take(table: &mut Table<'d>, version: Version) -> Self {
         let kinds = ["rate", "quota", "concurrent"].map(|key| table.optional(key));
+        let mut newer = |key| {
+            table
+                .optional(key)
+                .inspect(|value| value.needs(CONDITIONS_LEVEL, &format!("`{key}`")))
+        };
         Self {
             version,
+            prefix: newer("prefix"),
+            only: newer("only"),
+            except: newer("except"),
+            count: newer("count"),
+            mode: newer("mode"),
+            refusal: newer("refusal"),
+            per: table.optional("per"),
             kinds: kinds.into_iter().flatten().collect(),
             burst: table.optional("burst"),
             plans: table.optional("plans"),
@@ -277,8 +325,8 @@ impl<'d> Keys<'d> {
         Some(is_strict)
     }
 
-    /// Reports keys that have no meaning in this limit, and consequences that are easily missed.
-    fn check_combination(&self, limit: &RequestLimit, scope: Scope) {
+    /// Reports keys that have no meaning in this limit.
+    fn check_combination(&self, limit: &RequestLimit) {
         let is_rate = matches!(limit.allowance, Allowance::Rate { .. });
         let is_concurrent = matches!(limit.allowance, Allowance::Concurrent { .. });
         let is_address = limit.is_address_limit();
@@ -297,6 +345,21 @@ impl<'d> Keys<'d> {
                 &self.drop_for,
                 is_address,
                 "only limits per address can drop packets",
+            ),
+            (
+                &self.drop_for,
+                limit.prefix == PrefixLengths::CLIENT,
+                "packets are dropped for single clients, so \"drop_for\" needs a limit without \"prefix\"",
+            ),
+            (
+                &self.prefix,
+                limit.per.iter().any(|part| *part != Per::Route),
+                "\"prefix\" needs a limit that counts addresses, as with `per = [\"address\"]`",
+            ),
+            (
+                &self.count,
+                !is_concurrent,
+                "\"concurrent\" counts requests in flight, which have no status yet",
             ),
             (
                 &self.plans,
@@ -323,10 +386,15 @@ impl<'d> Keys<'d> {
                 value.key_error(Diagnostic::new(message));
             }
         }
+    }
+
+    /// Reports consequences that are easily missed.
+    fn check_consequences(&self, limit: &RequestLimit, scope: Scope) {
+        let is_concurrent = matches!(limit.allowance, Allowance::Concurrent { .. });
         if let Some(value) = self
             .drop_for
             .as_ref()
-            .filter(|_| is_address && scope != Scope::Fleet)
+            .filter(|_| limit.is_address_limit() && scope != Scope::Fleet)
         {
             value.warning(Diagnostic::new(
                 "without a fleet no packets are dropped; offenders get 429",
@@ -344,7 +412,7 @@ impl<'d> Keys<'d> {
                     },
                     Diagnostic::new(format!(
                         "the cost is known only at the end, so answers in flight can exceed the {}",
-                        if is_rate { "rate" } else { "quota" }
+                        limit.allowance.key()
                     ))
                     .suggest("`reserve = \"4k tokens\"` takes that much before each request"),
                 ),
@@ -362,7 +430,7 @@ fn check_reserve(limit: &RequestLimit, reserve: u32, value: &Value<'_>) {
 
 /// Describes why a limit never admits `hits`: an error, or a warning if it affects only a plan. A limit
 /// of 0 refuses on purpose.
-pub(super) fn shortfall(limit: &RequestLimit, hits: u32) -> Option<(Severity, String)> {
+fn shortfall(limit: &RequestLimit, hits: u32) -> Option<(Severity, String)> {
     let describe = |allowance: &Allowance| {
         let (name, most) = (&limit.name, allowance.capacity());
         (1..hits)

@@ -1,0 +1,142 @@
+//! The protection of a limit's table of keys from clients that fill it.
+
+use std::{
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use weir_gate_core::crowding::{self, Census};
+use weir_model::{
+    prefix::Prefix,
+    requests::{Allowance, Per, RequestLimit},
+};
+
+use super::{standing::window_seconds, subject::Subject};
+use crate::counting::{Charge, Limit, Outcome, Verdict};
+
+/// The time for which the table of an elastic limit counts as full after an owner has refused a key. That owner may
+/// have less room than this gate.
+const FULL_PERIOD: Duration = Duration::from_secs(1);
+
+/// The clients that create the keys of one limit. It outlasts policies.
+pub(super) struct Crowd {
+    /// False while there is plenty of room. `state` is not used then.
+    is_watched: AtomicBool,
+    epoch: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    census: Census,
+    full_until: Duration,
+}
+
+impl Crowd {
+    pub(super) fn new() -> Self {
+        Self {
+            is_watched: AtomicBool::new(false),
+            epoch: Instant::now(),
+            state: Mutex::default(),
+        }
+    }
+
+    pub(super) fn is_watched(&self) -> bool {
+        self.is_watched.load(Relaxed)
+    }
+
+    /// Returns the client's network if it gets no further keys, and the key of `own` would be a new one.
+    pub(super) async fn displacing_network(
+        &self,
+        limit: &RequestLimit,
+        subject: &Subject<'_>,
+        own: Charge,
+        timeout: Duration,
+    ) -> Option<Prefix> {
+        let network = self.heavy_network(limit, subject, &own)?;
+        let outcome = subject
+            .counting
+            .charge_all(&[own.with_hits(0)], timeout)
+            .await[0];
+        (outcome.before == 0 || outcome.verdict == Verdict::TooManyKeys).then_some(network)
+    }
+
+    /// Takes note of the outcome of a charge, if it has created a key or found no room for one.
+    #[inline]
+    pub(super) fn note(
+        &self,
+        limit: &RequestLimit,
+        subject: &Subject<'_>,
+        charge: &Charge,
+        outcome: &Outcome,
+    ) {
+        let is_news = match outcome.verdict {
+            Verdict::Within => {
+                outcome.before == 0
+                    && (self.is_watched() || subject.counting.room(charge).is_half_used())
+            }
+            verdict => verdict == Verdict::TooManyKeys,
+        };
+        if is_news && !matches!(charge.limit, Limit::Slots { .. }) {
+            self.record(limit, subject, outcome);
+        }
+    }
+
+    #[cold]
+    fn record(&self, limit: &RequestLimit, subject: &Subject<'_>, outcome: &Outcome) {
+        // A client can keep the key of a bucket for as long as the whole bucket takes to refill.
+        let lifetime = match limit.allowance {
+            rate @ Allowance::Rate { .. } => {
+                window_seconds(rate).map_or(outcome.reset, Duration::from_secs)
+            }
+            _ => outcome.reset,
+        };
+        let now = self.epoch.elapsed();
+        let mut state = self.lock();
+        self.is_watched.store(true, Relaxed);
+        state
+            .census
+            .record(&networks(limit, subject), lifetime, now);
+        if outcome.verdict == Verdict::TooManyKeys && !limit.is_strict {
+            state.full_until = now + FULL_PERIOD;
+        }
+    }
+
+    fn heavy_network(
+        &self,
+        limit: &RequestLimit,
+        subject: &Subject<'_>,
+        own: &Charge,
+    ) -> Option<Prefix> {
+        let mut room = subject.counting.room(own);
+        let now = self.epoch.elapsed();
+        let mut state = self.lock();
+        if now < state.full_until {
+            room.free = 0;
+        } else if !room.is_half_used() {
+            self.is_watched.store(false, Relaxed);
+            *state = State::default();
+        }
+        state
+            .census
+            .heavy_network(&networks(limit, subject), room, now)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the networks that answer for a request's key; none if the client cannot make up other keys.
+fn networks(limit: &RequestLimit, subject: &Subject<'_>) -> Vec<Prefix> {
+    let has_chosen_values = limit.per.iter().any(Per::is_chosen_by_client);
+    let has_address = limit.per.contains(&Per::Address)
+        || subject.identity.is_none() && limit.per.contains(&Per::Customer);
+    if !has_chosen_values && !has_address {
+        return Vec::new();
+    }
+    crowding::networks(subject.address, limit.prefix, has_chosen_values)
+}

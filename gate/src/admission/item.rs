@@ -1,0 +1,121 @@
+//! One limit for one request: its charge, and the state until the response has ended.
+
+use std::{sync::Arc, time::Duration};
+
+use http::StatusCode;
+use weir_model::requests::Allowance;
+
+use super::{
+    cost::Meter,
+    figures::Event,
+    limit::{RouteRule, Rule},
+    refusal::Refusal,
+    subject::Subject,
+};
+use crate::counting::{Charge, Outcome};
+
+/// The `Retry-After` for a client whose network gets no further keys of a strict limit.
+const DISPLACED_RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// One limit of a step.
+pub(super) struct Item {
+    pub(super) rule: Arc<Rule>,
+    pub(super) allowance: Allowance,
+    /// Present until the cost of the answer is settled.
+    pub(super) meter: Option<Meter>,
+    /// True if the request counts in the counter of its network.
+    pub(super) is_shared: bool,
+    /// True if the status of the response costs nothing.
+    pub(super) is_refunded: bool,
+}
+
+impl Item {
+    /// Returns a limit's charge for a request; `None` if the limit does not count it.
+    pub(super) fn new(
+        &RouteRule { ref rule, hits }: &RouteRule,
+        subject: &Subject<'_>,
+        time_left: Duration,
+    ) -> Result<Option<(Self, Charge)>, Refusal> {
+        let limit = &rule.limit;
+        let Some(allowance) = rule
+            .allowance(subject)
+            .filter(|_| limit.applies_to(subject))
+        else {
+            return Ok(None);
+        };
+        if !limit.is_shadow {
+            rule.check_values(subject)?;
+        } else if limit.is_strict && !subject.counting.is_ready() {
+            // A strict charge would make the whole step unavailable.
+            return Ok(None);
+        }
+        let charge = rule.charge(
+            subject.counting,
+            &limit.key(subject),
+            allowance,
+            hits,
+            time_left,
+        );
+        let meter = rule
+            .tariff
+            .as_ref()
+            .map(|tariff| Meter::new(tariff, hits, subject.head.uri, subject.head.headers));
+        let charge = meter
+            .as_ref()
+            .map_or(charge, |meter| meter.with_prompt(charge));
+        let item = Self {
+            rule: rule.clone(),
+            allowance,
+            meter,
+            is_shared: false,
+            is_refunded: false,
+        };
+        Ok(Some((item, charge)))
+    }
+
+    /// Moves a charge to the counter of the client's network, if that network gets no further keys. A strict limit
+    /// refuses instead, since the client could spend its allowance again once it has a counter of its own.
+    pub(super) async fn share_if_displaced(
+        &mut self,
+        charge: &mut Charge,
+        subject: &Subject<'_>,
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        let Rule { limit, crowd, .. } = &*self.rule;
+        let Some(network) = crowd
+            .displacing_network(limit, subject, *charge, timeout)
+            .await
+        else {
+            return Ok(());
+        };
+        if limit.is_strict && !limit.is_shadow {
+            self.count(Event::TooManyKeys);
+            return Err(self.rule.refusal(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "too_many_keys",
+                DISPLACED_RETRY_AFTER,
+            ));
+        }
+        charge.key = self
+            .rule
+            .shared_counter(subject.counting, &limit.shared_key(subject, network));
+        self.is_shared = true;
+        self.count(Event::Shared);
+        Ok(())
+    }
+
+    pub(super) fn is_shadow(&self) -> bool {
+        self.rule.limit.is_shadow
+    }
+
+    pub(super) fn count(&self, event: Event) {
+        self.rule.counters.add(event, 1);
+    }
+
+    /// Returns true if an admitted request has taken tokens that have not returned yet.
+    pub(super) fn delays(&self, outcome: &Outcome) -> bool {
+        self.rule.limit.wait.is_some()
+            && !self.is_shadow()
+            && outcome.after > self.allowance.capacity().into()
+    }
+}

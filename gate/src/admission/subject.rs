@@ -1,0 +1,177 @@
+//! The parts of a request that select its limits and their counters.
+
+use std::{borrow::Cow, net::IpAddr};
+
+use http::{HeaderMap, Uri, request::Parts};
+use percent_encoding::percent_decode;
+use weir_gate_core::routing;
+use weir_model::requests::{Per, RequestFacts, Route};
+
+use super::identity::Identity;
+use crate::{
+    counting::Counting,
+    fields::{cookies, is_alike, parameters},
+};
+
+/// Maximum length of a value that is hashed. The address counts in place of a longer one.
+const MAX_VALUE_BYTES: usize = 8_192;
+
+/// The head of a request, with its target as the client sent it.
+#[derive(Clone, Copy)]
+pub(crate) struct Head<'a> {
+    pub(crate) method: &'a str,
+    pub(crate) host: &'a str,
+    pub(crate) uri: &'a Uri,
+    pub(crate) headers: &'a HeaderMap,
+}
+
+/// A request has a header, a cookie or a parameter several times, with different values.
+#[derive(Debug, PartialEq, Eq)]
+struct Repeated;
+
+impl<'a> Head<'a> {
+    pub(crate) fn new(parts: &'a Parts, host: &'a str) -> Self {
+        Self {
+            method: parts.method.as_str(),
+            host,
+            uri: &parts.uri,
+            headers: &parts.headers,
+        }
+    }
+
+    /// Returns true if the gate and the service could take different values for a part of `per`.
+    pub(super) fn repeats(self, part: &Per) -> bool {
+        part.is_hashed() && self.value(part).is_err()
+    }
+
+    /// Returns the hash of a header, a cookie or a parameter, as keys and logs show it.
+    pub(super) fn hashed_value(self, counting: &Counting, part: &Per) -> Option<String> {
+        hashed(counting, part, &self.value(part).ok()??)
+    }
+
+    /// Returns the value in the form that a service reads, so that another encoding gets no other counter.
+    fn value(self, part: &Per) -> Result<Option<Cow<'a, [u8]>>, Repeated> {
+        match part {
+            Per::Header(name) => sole(self.lines(name).map(|line| line.trim_ascii().into())),
+            Per::Cookie(name) => {
+                sole(cookies(self.headers, name).map(|value| percent_decode(value).into()))
+            }
+            Per::Query(name) => sole(parameters(self.uri, name).map(|value| {
+                let blank_for_plus = |byte| if byte == b'+' { b' ' } else { byte };
+                percent_decode(value).map(blank_for_plus).collect()
+            })),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the lines of a header. CGI and its heirs read `_` as `-`, so both spellings count.
+    fn lines(self, name: &str) -> impl Iterator<Item = &'a [u8]> {
+        let lines = self
+            .headers
+            .iter()
+            .filter(move |(sent, _)| is_alike(sent.as_str(), name));
+        lines.map(|(_, value)| value.as_bytes())
+    }
+}
+
+fn sole<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, Repeated> {
+    match values.next() {
+        Some(first) if values.any(|other| other != first) => Err(Repeated),
+        first => Ok(first),
+    }
+}
+
+/// Returns the text that stands for a value in keys; `None` if the value is empty or too long.
+pub(super) fn hashed(counting: &Counting, part: &Per, value: &[u8]) -> Option<String> {
+    (1..=MAX_VALUE_BYTES)
+        .contains(&value.len())
+        .then(|| format!("{}{:016x}", part.label(), counting.fingerprint(value)))
+}
+
+/// A request, with all that is known about its client so far.
+pub(super) struct Subject<'a> {
+    pub(super) counting: &'a Counting,
+    pub(super) head: Head<'a>,
+    pub(super) route: Option<&'a Route>,
+    pub(super) address: IpAddr,
+    pub(super) identity: Option<&'a Identity>,
+    pub(super) plan: Option<&'a str>,
+}
+
+impl RequestFacts for Subject<'_> {
+    fn address(&self) -> IpAddr {
+        self.address
+    }
+
+    fn customer(&self) -> Option<(&str, &str)> {
+        self.identity
+            .map(|identity| (&*identity.auth, &*identity.customer))
+    }
+
+    fn route(&self) -> &str {
+        self.route.map_or("", |route| &route.name)
+    }
+
+    fn method(&self) -> &str {
+        self.head.method
+    }
+
+    fn host(&self) -> Cow<'_, str> {
+        routing::host_name(self.head.host)
+    }
+
+    fn variable(&self, name: &str) -> Option<Vec<u8>> {
+        routing::variable(self.head.uri.path(), self.route?.variable_position(name)?)
+    }
+
+    fn hashed_value(&self, part: &Per) -> Option<String> {
+        self.head.hashed_value(self.counting, part)
+    }
+
+    fn header_contains(&self, name: &str, texts: &[String]) -> bool {
+        // A proxy in front may vouch for a header, and know only its exact name.
+        self.head.headers.get_all(name).iter().any(|line| {
+            let line = String::from_utf8_lossy(line.as_bytes()).to_lowercase();
+            texts.iter().any(|text| line.contains(text))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_encoding_of_a_value_reads_the_same_and_another_value_is_a_repetition() {
+        for seed in 0..1_000 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let value: Vec<_> = (0..random.usize(1..8))
+                .filter_map(|_| random.choice(*b"aZ7 %&;=,\"\n\xff"))
+                .collect();
+            let mut spell = || -> String {
+                let spell_byte = |&byte: &u8| match random.bool() && byte.is_ascii_alphanumeric() {
+                    true => char::from(byte).to_string(),
+                    false => format!("%{byte:02x}"),
+                };
+                value.iter().map(spell_byte).collect()
+            };
+            for (suffix, expected) in [("", Ok(Some(Cow::from(&value)))), ("x", Err(Repeated))] {
+                let uri = format!(
+                    "/?id={}&ids=1&%69d={}{suffix}",
+                    spell().replace("%20", "+"),
+                    spell()
+                );
+                let cookie = format!("id={}; sid=1; id=\"{}{suffix}\"", spell(), spell());
+                let request = http::Request::get(uri).header("cookie", cookie).body(());
+                let (parts, ()) = request.unwrap().into_parts();
+                for part in [Per::Query, Per::Cookie] {
+                    assert_eq!(
+                        Head::new(&parts, "").value(&part("id".into())),
+                        expected,
+                        "seed {seed}"
+                    );
+                }
+            }
+        }
+    }
+}

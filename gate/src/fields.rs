@@ -1,0 +1,58 @@
+//! The named parts of a request: headers, cookies, and the parameters of its query.
+
+use http::{HeaderMap, Uri, header::COOKIE};
+use percent_encoding::percent_decode_str;
+
+/// Returns the values of all cookies with a name, without quotation marks around them.
+pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a [u8]> {
+    let lines = headers.get_all(COOKIE).into_iter();
+    let pairs = lines.flat_map(|line| line.as_bytes().split(|&byte| byte == b';'));
+    pairs.filter_map(move |pair| {
+        let rest = pair.trim_ascii().strip_prefix(name.as_bytes())?;
+        match rest.trim_ascii().strip_prefix(b"=")?.trim_ascii() {
+            [b'"', value @ .., b'"'] | value => Some(value),
+        }
+    })
+}
+
+/// Returns the values of all parameters with a name. They are not decoded.
+pub(crate) fn parameters<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a [u8]> {
+    let pairs = uri.query().into_iter().flat_map(|query| query.split('&'));
+    pairs.filter_map(move |pair| parameter(name, pair))
+}
+
+/// Returns the value of a pair in a query, if it has this name in any encoding.
+pub(crate) fn parameter<'a>(name: &str, pair: &'a str) -> Option<&'a [u8]> {
+    let (found, value) = pair.split_once('=').unwrap_or((pair, ""));
+    percent_decode_str(found)
+        .eq(name.bytes())
+        .then_some(value.as_bytes())
+}
+
+/// Returns true if the names of two headers differ at most in `-` and `_`.
+pub(crate) fn is_alike(one: &str, other: &str) -> bool {
+    let dash = |byte| if byte == b'_' { b'-' } else { byte };
+    one.len() == other.len() && one.bytes().map(dash).eq(other.bytes().map(dash))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cookie_is_found_by_its_whole_name() {
+        for (lines, expected) in [
+            (&["id=a"][..], Some("a")),
+            (&["x=1; id=a=b; id=c"], Some("a=b")),
+            (&["x=1", "y=2;id = \"a\" "], Some("a")),
+            (&["id=\""], Some("\"")),
+            (&["ids=a; sid=b; ID=c; x=id=d; id"], None),
+            (&[], None),
+        ] {
+            let headers = lines.iter().map(|line| (COOKIE, line.parse().unwrap()));
+            let headers = HeaderMap::from_iter(headers);
+            let expected = expected.map(str::as_bytes);
+            assert_eq!(cookies(&headers, "id").next(), expected, "{lines:?}");
+        }
+    }
+}

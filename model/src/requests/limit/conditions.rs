@@ -1,0 +1,93 @@
+//! The keys `only` and `except`.
+
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
+use core::fmt;
+
+use super::{RequestLimit, facts::RequestFacts};
+use crate::{change::list, prefix::Prefix};
+
+/// Conditions on a request. An empty list is no condition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Conditions {
+    /// The networks of clients.
+    pub from: Vec<Prefix>,
+    /// The names of routes. [`Route::limits`](crate::requests::Route::limits) reflects them already.
+    pub routes: BTreeSet<String>,
+    /// The methods, in upper case, with `HEAD` if there is `GET`.
+    pub methods: Vec<String>,
+    /// One condition for each header: its name, and the texts of which it contains one. All are in lower case.
+    pub headers: Vec<(String, Vec<String>)>,
+}
+
+impl Conditions {
+    /// Returns true if the conditions do not tell the requests of one route apart.
+    #[must_use]
+    pub const fn are_static(&self) -> bool {
+        self.from.is_empty() && self.methods.is_empty() && self.headers.is_empty()
+    }
+
+    fn has_client(&self, request: &impl RequestFacts) -> bool {
+        self.from
+            .iter()
+            .any(|network| network.contains_address(request.address()))
+    }
+}
+
+impl RequestLimit {
+    /// Returns true unless `only` or `except` leaves out this request on one of the limit's routes.
+    #[inline]
+    pub fn applies_to(&self, request: &impl RequestFacts) -> bool {
+        self.only.are_static() && self.except.are_static() || self.exemption(request).is_none()
+    }
+
+    /// Returns the key that leaves a request out, such as `except.from`.
+    pub fn exemption(&self, request: &impl RequestFacts) -> Option<&'static str> {
+        let Self { only, except, .. } = self;
+        let holds = |(name, texts): &(String, Vec<String>)| request.header_contains(name, texts);
+        // Some servers read `post` as `POST`, so another spelling avoids no limit.
+        let is_spelling = |method: &String| method.eq_ignore_ascii_case(request.method());
+        if !only.from.is_empty() && !only.has_client(request) {
+            Some("only.from")
+        } else if except.has_client(request) {
+            Some("except.from")
+        } else if !only.methods.is_empty() && !only.methods.iter().any(is_spelling) {
+            Some("only.methods")
+        } else if except
+            .methods
+            .iter()
+            .any(|method| method == request.method())
+        {
+            Some("except.methods")
+        } else if !only.headers.iter().all(holds) {
+            Some("only.headers")
+        } else {
+            except.headers.iter().any(holds).then_some("except.headers")
+        }
+    }
+}
+
+/// Formats the conditions for people: `from 192.0.2.0/24; user-agent contains "bot"`.
+impl fmt::Display for Conditions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            from,
+            routes,
+            methods,
+            headers,
+        } = self;
+        let lists = [
+            ("from", list(from)),
+            ("routes", list(&Vec::from_iter(routes))),
+            ("methods", list(methods)),
+        ];
+        let present = lists.into_iter().filter(|(_, values)| !values.is_empty());
+        let mut parts: Vec<_> = present
+            .map(|(key, values)| format!("{key} {values}"))
+            .collect();
+        for (name, texts) in headers {
+            let texts: Vec<_> = texts.iter().map(|text| format!("{text:?}")).collect();
+            parts.push(format!("{name} contains {}", texts.join(" or ")));
+        }
+        f.write_str(&parts.join("; "))
+    }
+}

@@ -1,0 +1,26 @@
+//! The view that limits have of a request.
+
+use alloc::{borrow::Cow, string::String, vec::Vec};
+use core::net::IpAddr;
+
+use super::per::Per;
+
+/// A request that has arrived at a gate, or that an access log describes.
+pub trait RequestFacts {
+    /// Returns the client's address, after trusted proxies.
+    fn address(&self) -> IpAddr;
+    /// Returns the name of the `[[auth]]` entry and of the customer.
+    fn customer(&self) -> Option<(&str, &str)>;
+    /// Returns the name of the route.
+    fn route(&self) -> &str;
+    /// Returns the method.
+    fn method(&self) -> &str;
+    /// Returns the host in lower case, without its port.
+    fn host(&self) -> Cow<'_, str>;
+    /// Returns the decoded value of the segment `{name}`.
+    fn variable(&self, name: &str) -> Option<Vec<u8>>;
+    /// Returns the hash of a part for which [`Per::is_hashed`] holds, as keys and logs show it.
+    fn hashed_value(&self, part: &Per) -> Option<String>;
+    /// Returns true if a line of the header contains one of the texts, which are in lower case, in any case.
+    fn header_contains(&self, name: &str, texts: &[String]) -> bool;
+}
