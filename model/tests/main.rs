@@ -17,6 +17,7 @@ mod lists;
 mod one_host;
 mod requests_auth;
 mod requests_file;
+mod requests_limits;
 mod requests_services;
 mod requests_versions;
 mod splits;

@@ -112,3 +112,18 @@ fn version_2_reaches_no_member_that_cannot_read_it() {
     with_file(&node, "apply -", &newer).fails_with(refusal);
     weir(&node, "rollback --document requests").fails_with(refusal);
 }
+
+#[test]
+fn conditions_reach_no_member_that_cannot_read_them_through_a_rollout() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [node] = Node::fleet(&zookeeper.connect_string());
+    let older = document(service(), "first")
+        + "\n[[limit]]\nname = 'new'\nper = 'address'\nrate = '50 requests/s'\n";
+    with_file(&node, "apply -", &older).text();
+    let _old = old_daemon(&zookeeper, 7);
+    let newer = older + "except.from = '192.0.2.0/24'";
+    for command in ["apply -", "apply - --to 10%"] {
+        with_file(&node, command, &newer)
+            .fails_with("edge-old (version 0.0.9) cannot read `except`");
+    }
+}

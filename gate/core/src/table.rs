@@ -77,12 +77,13 @@ impl Table {
         self.total
     }
 
-    /// Returns the room for further keys in the group of this one.
+    /// Returns the room for further keys in the group of this one. The room of the whole table counts half, since its
+    /// bound is twice as high.
     pub(crate) fn room(&self, key: Key) -> Room {
         let in_group = self.max_keys.saturating_sub(self.groups[key.group()]);
         let in_all = self.max_keys.saturating_mul(2).saturating_sub(self.total);
         Room {
-            free: in_group.min(in_all),
+            free: in_group.min(in_all.div_ceil(2)),
             bound: self.max_keys,
         }
     }

@@ -126,3 +126,15 @@ fn changes_for_all_users_are_refused() {
         assert!(refused.contains(expected), "{new}: {refused}");
     }
 }
+
+#[test]
+fn a_key_with_many_addresses_stays_in_one_arm() {
+    for (lines, unit) in [
+        ("per = 'address'", Unit::Source),
+        ("per = 'address'\nprefix.v4 = 24", Unit::Key),
+        ("per = 'cookie:id'", Unit::Key),
+    ] {
+        let text = format!("{REQUESTS}\n[[limit]]\nname = 'new'\nrate = '50 requests/s'\n{lines}");
+        assert_eq!(to(1000, &text).unwrap().unit, unit, "{lines}");
+    }
+}

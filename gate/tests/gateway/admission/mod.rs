@@ -1,13 +1,19 @@
 //! Authentication, limits of requests, and the operator's questions about them.
 
 mod api_keys;
+mod conditions;
 mod costs;
 mod forward;
+mod full_table;
 mod issuer;
 mod jwt;
 mod key_sets;
 mod limits;
+mod per;
 mod places;
 mod recipes;
+mod responses;
 mod several;
+mod shadow;
+mod site;
 mod streams;

@@ -21,8 +21,8 @@ use crate::gateway::support::{
 
 const DAY_SECONDS: u64 = 86_400;
 /// The routes. Each has the path of its name.
-const ROUTES: [&str; 9] = [
-    "layered", "keyed", "shared", "paid", "moved", "warm", "added", "same", "plain",
+const ROUTES: [&str; 10] = [
+    "layered", "keyed", "shared", "paid", "moved", "warm", "added", "same", "plain", "tried",
 ];
 const LIMITS: &str = r#"
 [[auth]]
@@ -49,6 +49,13 @@ routes = ["layered"]
 per = ["address"]
 quota = "2 requests/day"
 [[limit]]
+name = "tried"
+routes = ["tried"]
+per = ["address"]
+prefix = { v4 = 24 }
+quota = "2 requests/day"
+mode = "shadow"
+[[limit]]
 name = "warm"
 routes = ["warm"]
 per = ["address"]
@@ -73,6 +80,7 @@ async fn arms_get_their_limits_and_routes_and_are_counted() {
         arms_that_share_a_key_count_apart(&lab).await;
         a_customer_has_one_arm_from_all_addresses(&lab).await;
         an_arm_has_its_service_and_timeout(&lab).await;
+        an_arm_enforces_a_shadow_limit_for_whole_networks(&lab).await;
         a_warm_up_treats_all_alike(&lab).await;
         a_layer_divides_one_limit_also_for_another_proxy(&lab).await;
         a_rollout_adds_and_removes_limits(&lab).await;
@@ -114,6 +122,29 @@ async fn a_key_keeps_its_counter_through_start_and_end(lab: &Lab) {
     assert_eq!([admitted(&now).await, admitted(&new).await], [0, 0]);
     lab.fleet.weir(0, &["limits", "reset", "keyed", &new]);
     assert_eq!(admitted(&new).await, 2);
+}
+
+async fn an_arm_enforces_a_shadow_limit_for_whole_networks(lab: &Lab) {
+    let change = "limit.tried = { mode = 'enforce', except.headers.x-kind = ['monitor'] }";
+    lab.experiment("tried", "key", "", change).await;
+    let [now, new] = units("tried", |number| format!("10.0.{number}.0/24"));
+    for (network, host, kind, expected) in [
+        (&now, "1", "", MOST_REQUESTS),
+        (&new, "1", "", 2),
+        (&new, "2", "", 0),
+        (&new, "2", "monitor", MOST_REQUESTS),
+    ] {
+        let headers = [
+            ("x-forwarded-for", &*network.replace("0/24", host)),
+            ("x-kind", kind),
+        ];
+        assert_eq!(
+            lab.admitted("/tried", &headers).await,
+            expected,
+            "{headers:?}"
+        );
+    }
+    lab.change(&["experiment", "stop", "tried"]).await;
 }
 
 async fn arms_that_share_a_key_count_apart(lab: &Lab) {

@@ -6,6 +6,7 @@ mod cut_off;
 mod figures;
 mod files;
 mod hosts;
+mod logins;
 mod owners;
 mod readiness;
 mod rollout;
