@@ -92,6 +92,11 @@ const TEXTS: &[&str] = &[
     "delta.partial_json",
     "delta.reasoningContent.text",
     "delta.toolUse.input",
+    // Nova, Titan, Llama and Mistral in Bedrock's InvokeModel.
+    "contentBlockDelta.delta.text",
+    "outputText",
+    "generation",
+    "outputs.[].text",
     // Gemini.
     "candidates.[].content.parts.[].text",
     // Ollama.
