@@ -16,6 +16,7 @@ mod limits_file_sources;
 mod lists;
 mod one_host;
 mod requests_auth;
+mod requests_costs;
 mod requests_file;
 mod requests_limits;
 mod requests_services;

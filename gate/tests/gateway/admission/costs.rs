@@ -1,11 +1,17 @@
 //! Costs that are taken from answers.
 
-use http_body_util::BodyExt as _;
+use futures::future::join_all;
+use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 
 use super::streams::{Streams, open};
-use crate::gateway::support::{Backend, Gate, answer, in_one_window, request};
+use crate::gateway::support::{
+    Backend, Body, Client, Gate, Raw, answer, in_one_window, request, until,
+};
 
 const DAY: u64 = 86_400;
+const ESTIMATED: &str = r#"weir_answer_cost_total{source="estimated"}"#;
+const MODEL_TOKENS: &str =
+    "[[limit]]\nname = 'tokens'\nquota = '9k tokens/day'\ncost = 'model-tokens'\n";
 
 fn tokens(reserve: &str) -> String {
     format!(
@@ -113,10 +119,84 @@ async fn a_client_that_hangs_up_pays_for_each_event_and_at_least_the_reserve() {
                 answer.frame().await.unwrap().unwrap();
             }
             drop(answer);
-            gate.metric_reaches(r#"weir_answer_cost_total{source="estimated"}"#, total)
-                .await;
+            gate.metric_reaches(ESTIMATED, total).await;
         }
         assert_eq!(remaining(open(&gate).await.headers()), 1_000 - 60 - 10);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_response_without_a_number_costs_the_prompt_in_every_framing_and_warns() {
+    let backend = Backend::with(async |_| answer(200, "")).await;
+    let gate = Gate::new(&backend.requests(&tokens(""))).start().await;
+    let mut total = 0.0;
+    for mut client in [
+        Client::http1(gate.http).await,
+        Client::http2(gate.http).await,
+    ] {
+        let prompt = || request("POST", "/chat?key=secret", &[], &"word".repeat(200));
+        let without_length = prompt().map(|body| Body::new(StreamBody::new(BodyStream::new(body))));
+        for prompt in [prompt(), without_length] {
+            assert_eq!(client.send(prompt).await.status, 200);
+            total += 200.0;
+            assert_eq!(gate.metric(ESTIMATED).await, total);
+        }
+    }
+    gate.logs("a response stated no cost").await;
+    let log = gate.log();
+    assert!(log.contains("/chat") && !log.contains("secret"), "{log}");
+}
+
+#[tokio::test]
+async fn a_client_that_leaves_before_the_head_pays_for_the_bytes_that_it_sent() {
+    let backend = Backend::with(|_| std::future::pending()).await;
+    let gate = Gate::new(&backend.requests(MODEL_TOKENS)).start().await;
+    let prompt = "word".repeat(500);
+    let head = |length| format!("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: {length}\r\n\r\n");
+    let client = Raw::send(gate.http, head(2_000) + &prompt).await;
+    until("the prompt has arrived", async || {
+        backend.received().len() == 1
+    })
+    .await;
+    drop(client);
+    gate.metric_reaches(ESTIMATED, 500.0).await;
+
+    let mut client = Client::http2(gate.http).await;
+    tokio::select! {
+        reply = client.send(request("POST", "/", &[], &prompt)) => panic!("{reply:?}"),
+        () = until("the prompt has arrived", async || backend.received().len() == 2) => {}
+    }
+    gate.metric_reaches(ESTIMATED, 1_000.0).await;
+    assert_eq!(gate.metric(ESTIMATED).await, 1_000.0);
+}
+
+/// Sends twelve prompts at once, each larger than the quota. One must pass, and then cost only its true tokens.
+async fn race_for_the_quota(gates: &[Gate], streams: &Streams) {
+    let prompts = gates.iter().cycle().take(12).map(async |gate| {
+        let prompt = request("POST", "/", &[], &"word".repeat(10_000));
+        Client::http1(gate.http).await.open(prompt).await.unwrap()
+    });
+    let mut responses = join_all(prompts).await;
+    responses.retain(|response| response.status() == 200);
+    assert_eq!(responses.len(), 1);
+    streams.send(r#"{"usage":{"input_tokens":60,"output_tokens":10}}"#);
+    streams.end();
+    responses.remove(0).collect().await.unwrap();
+    until("the rest of the estimate is refunded", async || {
+        remaining(open(&gates[0]).await.headers()) == 9_000 - 70 - 1
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn parallel_prompts_count_against_each_other() {
+    in_one_window(DAY, async || {
+        let streams = Streams::start().await;
+        let requests = streams.backend.requests(MODEL_TOKENS);
+        race_for_the_quota(&[Gate::new(&requests).start().await], &streams).await;
+        let gates = Gate::several::<3>(&requests);
+        race_for_the_quota(&Gate::start_all(gates).await, &streams).await;
     })
     .await;
 }
