@@ -34,6 +34,8 @@ pub struct Test {
 pub enum Trial {
     /// Spellings of guarded paths at Express, Django and nginx
     Paths,
+    /// The SDKs of OpenAI, Anthropic, Gemini, Ollama and Bedrock, with a budget of tokens
+    Models,
     /// grpcio with all four kinds of call
     Grpc,
     /// Express with uploads, event streams and files

@@ -44,6 +44,7 @@ pub(crate) fn run(trial: Trial, test: &Test) {
         Trial::Chromium => chromium(),
         Trial::Haproxy => haproxy(),
         Trial::Oidc => oidc(),
+        Trial::Models => models(),
     }
 }
 
@@ -161,4 +162,15 @@ fn oidc() {
     let _provider = serve(PROVIDER, ISSUER);
     assert_eq!(status(&token("read")), 200, "a token of the new key");
     assert_eq!(status(&first), 401, "a token of the withdrawn key");
+}
+
+fn models() {
+    let _server = serve("python3 model_server.py PORT", SERVICE);
+    // A quota would begin anew if the trial ran at midnight.
+    let budget = "[[limit]]
+                  name = 'tokens'
+                  rate = '90k tokens/day'
+                  cost = 'model-tokens'";
+    let _gate = gate(&requests(ONE_ENDPOINT, budget), &[]);
+    print!("{}", client("python3 model_client.py PORT", GATE));
 }
