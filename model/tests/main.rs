@@ -19,6 +19,7 @@ mod requests_auth;
 mod requests_costs;
 mod requests_file;
 mod requests_limits;
+mod requests_matching;
 mod requests_services;
 mod requests_versions;
 mod splits;

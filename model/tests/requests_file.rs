@@ -144,8 +144,6 @@ fn each_mistake_has_one_message() {
     let rate = |lines: &str| with_limit(&format!("rate = \"20 requests/s\"\n{lines}"));
     for (text, expected) in [
         (edge("service  = \"orders\"", "service = \"ordres\""), "32:11: error: no service \"ordres\"; did you mean \"orders\"?"),
-        (with_route("path = \"/v1/orders/*\""), "a path is a prefix and has no patterns; write \"/v1/orders\""),
-        (with_route("path = \"/v1/orders/{id}/items\""), "no patterns; write \"/v1/orders\""),
         (with_route("path = \"v1\""), "a path begins with a slash; write \"/v1\""),
         (with_route("path = \"/v1?a=1\""), "a path has no query"),
         (with_route("path = \"/v1/%2e%2e/admin\""), "is not a path that a request can have"),
@@ -157,7 +155,6 @@ fn each_mistake_has_one_message() {
         (with_route("timeout = 15"), "write \"15s\" or \"15ms\""),
         (with_route("timeout = \"0s\""), "expected 1ms to"),
         (with_route("priority = \"high\""), "expected \"critical\", \"normal\" or \"low\""),
-        (with_route("host = \"*.example.net\""), "a host has no patterns"),
         (with_route("host = \"https://Example.net:8443/\""), "write \"example.net\""),
         (with_route("methods = [\"GTE\"]"), "did you mean \"GET\"?"),
         (with_route("methods = \"GET, POST\""), "is not a method"),

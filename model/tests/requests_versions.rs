@@ -105,15 +105,15 @@ fn version_1_warns_where_its_defaults_hurt() {
 #[test]
 fn the_syntax_of_other_products_is_a_warning_and_then_an_error() {
     for (line, advice) in [
-        ("path = '/users/(.+)/export'", "write \"/users\""),
+        (
+            "path = '/users/(.+)/export'",
+            "write \"/users/{name}/export\"",
+        ),
         ("path = '/users/$id'", "or \"%24id\""),
         ("path = '/health$'", "write \"/health\""),
         ("path = '/api(/|$)'", "write \"/api\""),
         ("request_headers.set.a = '$remote_addr'", "X-Forwarded-For"),
-        (
-            "request_headers.set.a = 'Bearer $KEY'",
-            "write the value itself",
-        ),
+        ("request_headers.set.a = 'Bearer $KEY'", "{secret:NAME}"),
         ("request_headers.set.a = '${customer}'", "write {customer}"),
     ] {
         let text = with_route(line);

@@ -4,6 +4,9 @@ use alloc::{borrow::Cow, string::String, vec::Vec};
 
 use thiserror::Error;
 
+/// A stand-in for a segment that only a variable can match. No route has a backslash.
+pub(super) const NAMELESS: &str = "\\";
+
 /// The reason why servers could disagree about the meaning of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum PathError {
@@ -34,6 +37,11 @@ pub enum PathError {
     /// One reading of the path would avoid the route of another.
     #[error("the route depends on how a server reads %2F or // in the path")]
     SlashesChangeRoute,
+    /// Servers disagree about the position of a segment that matters to the route.
+    #[error(
+        "the path has %2F in a prefix that is stripped, or before a segment by which a limit counts"
+    )]
+    SlashesMoveSegments,
 }
 
 /// Resolves `.` and `..`, merges slashes, and decodes letters, digits and `-._~`. Other escapes stay
@@ -87,22 +95,6 @@ pub fn is_misleading(target: &str) -> bool {
     has_dot_segment(path) || target.contains('#') || path.starts_with("//")
 }
 
-/// Returns a normal path without the segments of `prefix`, with which it begins.
-///
-/// # Errors
-///
-/// [`PathError::LeadingSlashes`], if the rest begins like `//host`.
-pub fn strip_prefix<'a>(path: &'a str, prefix: &str) -> Result<&'a str, PathError> {
-    let mut rest = path;
-    for _ in names(prefix) {
-        let Some(end) = rest.get(1..).and_then(|segments| segments.find('/')) else {
-            return Ok("/");
-        };
-        rest = &rest[end + 1..];
-    }
-    check_start(rest).map(|()| rest)
-}
-
 pub(super) fn check_start(path: &str) -> Result<(), PathError> {
     match path.as_bytes() {
         [b'/', b'/', ..] | [b'/', b'%', b'2', b'F' | b'f', ..] => Err(PathError::LeadingSlashes),
@@ -117,7 +109,7 @@ pub(super) fn names(path: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
 }
 
 /// Returns a segment without escapes and `;parameters`.
-fn name_of(segment: &str) -> Cow<'_, [u8]> {
+pub(super) fn name_of(segment: &str) -> Cow<'_, [u8]> {
     let mut rest = segment.as_bytes();
     if !rest.iter().any(|byte| matches!(byte, b'%' | b';')) {
         return Cow::Borrowed(rest);
@@ -134,22 +126,21 @@ fn name_of(segment: &str) -> Cow<'_, [u8]> {
     Cow::Owned(name)
 }
 
-/// Returns the part before each segment that a server may not match with any route: an empty one, or one
-/// with parameters or with a needless escape. Only the first `depth` names are examined.
-pub(super) fn literal_prefixes(path: &str, depth: usize) -> impl Iterator<Item = &str> {
-    let is_needless = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()+,=:@".contains(&byte);
-    let mut names_left = depth;
-    let segments = path.match_indices('/').zip(path.split('/').skip(1));
-    let examined = segments.take_while(move |(_, segment)| {
-        let is_examined = names_left > 0;
-        names_left = names_left.saturating_sub(usize::from(!segment.is_empty()));
-        is_examined
-    });
-    examined.filter_map(move |((start, _), segment)| {
-        let mut escaped = segment.as_bytes().windows(3).filter_map(unescape);
-        let is_odd = segment.is_empty() || segment.contains(';') || escaped.any(is_needless);
-        Some(&path[..start]).filter(|before| is_odd && !before.ends_with('/'))
-    })
+/// Returns the path for a server whose variables match an empty segment too.
+pub(super) fn fill_empty_segments(path: &str) -> String {
+    let segments = path.split_terminator('/').skip(1);
+    segments
+        .flat_map(|segment| {
+            [
+                "/",
+                if segment.is_empty() {
+                    NAMELESS
+                } else {
+                    segment
+                },
+            ]
+        })
+        .collect()
 }
 
 /// Returns a segment in the one form that all its spellings in upper and lower case have.
@@ -209,7 +200,7 @@ pub(super) fn decode_unreserved(mut rest: &str) -> Result<String, PathError> {
 }
 
 /// Returns the byte of the escape with which `text` begins.
-fn unescape(text: &[u8]) -> Option<u8> {
+pub(super) fn unescape(text: &[u8]) -> Option<u8> {
     let [b'%', high, low, ..] = *text else {
         return None;
     };

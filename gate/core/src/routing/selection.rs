@@ -4,7 +4,10 @@ use alloc::vec::Vec;
 
 use weir_model::requests::{Per, Requests, Route};
 
-use super::path::names;
+use super::{
+    path::{name_of, names},
+    variables::counted_positions,
+};
 
 /// The result of a look-up. Numbers are positions in [`Requests::routes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,19 +25,19 @@ pub enum Match {
     NotFound,
 }
 
-/// Selects the route. `prefixes` has the routes of each prefix of `path` in any letter case, the best first.
+/// Selects the route. `groups` has the routes that match `path` in any letter case, the best first.
 pub(super) fn select<'t>(
     requests: &Requests,
-    prefixes: impl Iterator<Item = &'t [usize]>,
+    groups: impl Iterator<Item = &'t [usize]>,
     method: &str,
     path: &str,
 ) -> Match {
     let routes = &requests.routes;
-    // These have a better prefix than the route that is taken.
+    // These have a better rank than the route that is taken.
     let mut with_other_case = Vec::new();
     let mut with_other_methods: Vec<usize> = Vec::new();
-    for prefix in prefixes {
-        let matching = prefix
+    for group in groups {
+        let matching = group
             .iter()
             .copied()
             .filter(|&index| has_spelling(&routes[index], path));
@@ -43,7 +46,7 @@ pub(super) fn select<'t>(
             .find(|&index| takes(&routes[index], method))
         else {
             if matching.clone().next().is_none() {
-                with_other_case.push(prefix);
+                with_other_case.push(group);
                 continue;
             }
             with_other_methods.extend(matching);
@@ -65,7 +68,7 @@ pub(super) fn select<'t>(
         }
         let is_ambiguous = with_other_case
             .iter()
-            .any(|prefix| protects_more(requests, prefix, method, taken));
+            .any(|group| protects_more(requests, group, method, taken));
         return if is_ambiguous {
             Match::Ambiguous
         } else {
@@ -81,22 +84,33 @@ pub(super) fn select<'t>(
 }
 
 /// Returns true if `path`, which matches the route apart from letter case, has a case that the route accepts.
-fn has_spelling(route: &Route, path: &str) -> bool {
+pub(super) fn has_spelling(route: &Route, path: &str) -> bool {
+    let has_capitals = |text: &str| {
+        text.bytes()
+            .fold(false, |found, byte| found | may_be_capital(byte))
+    };
     path.starts_with(&route.path)
-        || names(&route.path)
-            .zip(names(path))
-            .all(|(own, sent)| own == sent || route.ignores_case && own.eq_ignore_ascii_case(&sent))
+        || !has_capitals(path) && !has_capitals(&route.path)
+        || route.segments().zip(names(path)).all(|(own, sent)| {
+            own.map(name_of).is_none_or(|own| {
+                own == sent || route.ignores_case && own.eq_ignore_ascii_case(&sent)
+            })
+        })
+}
+
+const fn may_be_capital(byte: u8) -> bool {
+    byte.is_ascii_uppercase() || byte == b'%' || !byte.is_ascii()
 }
 
 /// Returns true if no other route may take the method. Django reads `post` as `POST`, so case is ignored.
-fn takes(route: &Route, method: &str) -> bool {
+pub(super) fn takes(route: &Route, method: &str) -> bool {
     let mut methods = route.methods.iter();
     route.methods.is_empty() || methods.any(|listed| listed.eq_ignore_ascii_case(method))
 }
 
-/// Returns true if the routes of `prefix` would refuse or count a request that `taken` does not.
-fn protects_more(requests: &Requests, prefix: &[usize], method: &str, taken: &Route) -> bool {
-    let mut routes = prefix.iter().map(|&index| &requests.routes[index]);
+/// Returns true if the routes of `group` would refuse or count a request that `taken` does not.
+fn protects_more(requests: &Requests, group: &[usize], method: &str, taken: &Route) -> bool {
+    let mut routes = group.iter().map(|&index| &requests.routes[index]);
     let mut for_method = routes
         .clone()
         .filter(|route| takes(route, method))
@@ -112,11 +126,13 @@ fn protects_more(requests: &Requests, prefix: &[usize], method: &str, taken: &Ro
 fn is_avoided(meant: &Route, taken: &Route, requests: &Requests) -> bool {
     let counts_alike = |position: &usize| {
         let limit = &requests.limits[*position];
-        taken.limits.contains(position)
-            && limit.hits(taken) >= limit.hits(meant)
-            && !limit.per.contains(&Per::Route)
-            && (!limit.per.contains(&Per::Customer)
-                || meant.auth.iter().all(|one| taken.auth.contains(one)))
+        limit.is_shadow
+            || taken.limits.contains(position)
+                && counted_positions(limit, meant).eq(counted_positions(limit, taken))
+                && limit.hits(taken) >= limit.hits(meant)
+                && !limit.per.contains(&Per::Route)
+                && (!limit.per.contains(&Per::Customer)
+                    || meant.auth.iter().all(|one| taken.auth.contains(one)))
     };
     let is_removed = |name: &str| {
         let reserved = meant.reserved_headers(requests.version);
@@ -127,7 +143,7 @@ fn is_avoided(meant: &Route, taken: &Route, requests: &Requests) -> bool {
             .any(|removed| removed == name)
     };
     let max_body = |route: &Route| route.max_body_bytes.unwrap_or(u64::MAX);
-    !meant.admits_all_clients_of(taken)
+    meant.is_stricter_than(taken)
         || !meant.limits.iter().all(counts_alike)
         || !meant.request_headers.names().all(is_removed)
         || max_body(taken) > max_body(meant)

@@ -1,17 +1,25 @@
 //! Paths with `%2F` or `//`, which a service gets unchanged, and which servers read in different ways.
 
-use alloc::string::String;
+use alloc::{string::String, vec::Vec};
+use core::iter::once;
 
-use super::path::{
-    PathError, check_start, decode_unreserved, has_dot_segment, has_encoded_slash, normalize_path,
+use weir_model::requests::{Requests, Route};
+
+use super::{
+    path::{
+        PathError, check_start, decode_slashes, decode_unreserved, fill_empty_segments,
+        has_dot_segment, has_encoded_slash, normalize_path,
+    },
+    tree::Reading,
+    variables::counted_positions,
 };
 
 /// A path that is normal apart from its slashes.
 pub(super) struct SlashedPath {
     /// The path for the service.
     pub(super) kept: String,
-    /// The same with `/` for `%2F`.
-    decoded: String,
+    /// The same with `/` for `%2F`: in all places, and outside `;parameters`, which Java servers remove first.
+    decoded: Vec<String>,
 }
 
 impl SlashedPath {
@@ -25,27 +33,57 @@ impl SlashedPath {
         }
         check_start(path)?;
         let kept = decode_unreserved(path)?;
-        let decoded = kept.replace("%2F", "/").replace("%2f", "/");
-        if has_dot_segment(&decoded) {
+        let everywhere = decode_slashes(&kept).into_owned();
+        if has_dot_segment(&everywhere) {
             return Err(PathError::DotsWithSlashes);
         }
-        normalize_path(&decoded)?;
+        normalize_path(&everywhere)?;
+        let mut decoded = Vec::new();
+        if everywhere != kept {
+            decoded.push(everywhere);
+            if kept.contains(';') {
+                let bare = kept
+                    .split('/')
+                    .filter_map(|segment| segment.split(';').next());
+                decoded.push(decode_slashes(&Vec::from_iter(bare).join("/")).into_owned());
+            }
+        }
         Ok(Self { kept, decoded })
     }
 
-    /// Returns the paths by which a server may route: with `%2F` as a slash or not, and `//` as one slash or two.
-    pub(super) fn readings(&self) -> [&str; 4] {
-        let Self { kept, decoded } = self;
-        [
-            kept,
-            decoded,
-            before_empty_segment(kept),
-            before_empty_segment(decoded),
-        ]
+    /// Returns the path with `%2F` as a slash and not.
+    pub(super) fn forms(&self) -> impl Iterator<Item = &str> {
+        once(&self.kept).chain(&self.decoded).map(String::as_str)
     }
-}
 
-/// Returns the part that routes can match if `//` is not merged, since no route has an empty segment.
-fn before_empty_segment(path: &str) -> &str {
-    path.split_once("//").map_or(path, |(before, _)| before)
+    /// Returns true if a condition holds in each form for all readings of an empty segment: it is skipped,
+    /// matches nothing, or matches a variable.
+    pub(super) fn all_readings(&self, holds: impl Fn(Reading<'_>) -> bool) -> bool {
+        self.forms().all(|form| {
+            holds(Reading::whole(form))
+                && form.split_once("//").is_none_or(|(path, _)| {
+                    holds(Reading { path, is_cut: true })
+                        && holds(Reading::whole(&fill_empty_segments(form)))
+                })
+        })
+    }
+
+    /// Refuses `%2F` before a variable by which a limit counts, since the client could choose its counter.
+    pub(super) fn check_counted_variables(
+        &self,
+        requests: &Requests,
+        route: &Route,
+    ) -> Result<(), PathError> {
+        let limits = route.limits.iter().map(|&at| &requests.limits[at]);
+        let enforced = limits.filter(|limit| !limit.is_shadow);
+        let last = enforced
+            .flat_map(|limit| counted_positions(limit, route))
+            .flatten()
+            .max();
+        let mut before = self.kept.split('/').skip(1).take(last.unwrap_or(0));
+        if before.any(has_encoded_slash) {
+            return Err(PathError::SlashesMoveSegments);
+        }
+        Ok(())
+    }
 }

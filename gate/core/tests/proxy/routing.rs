@@ -1,16 +1,18 @@
 //! Paths and the table of routes.
 
 use proptest::prelude::*;
-use weir_gate_core::routing::{Match, PathError, Table, normalize_path, strip_prefix};
+use weir_gate_core::routing::{
+    Match, PathError, Table, fill_variables, matches_origin, normalize_path, service_path, variable,
+};
 use weir_model::requests::{Handler, Requests, Route, Version};
 
-/// Builds a document from rows of hosts, path and methods.
-fn table(rows: &[(&str, &str, &str)]) -> Requests {
+/// Builds a document from rows of hosts, path and methods. A path that begins with `=` is exact.
+pub(super) fn table(rows: &[(&str, &str, &str)]) -> Requests {
     let words = |text: &str| text.split_whitespace().map(String::from).collect();
     let route = |&(hosts, path, methods): &(&str, &str, &str)| Route {
         name: String::new(),
         hosts: words(hosts),
-        path: path.into(),
+        path: path.trim_start_matches('=').into(),
         methods: words(methods),
         handler: Handler::Service(0),
         response_headers: Default::default(),
@@ -22,7 +24,7 @@ fn table(rows: &[(&str, &str, &str)]) -> Requests {
         timeout: Route::UNROUTED_TIMEOUT,
         states_timeout: false,
         ignores_case: false,
-        is_exact: false,
+        is_exact: path.starts_with('='),
         from: Vec::new(),
         limit_headers: Default::default(),
         add_prefix: None,
@@ -186,15 +188,129 @@ fn hosts_match_without_case_port_and_final_dot() {
     expect(&table, &rows);
 }
 
+fn replace_prefix(path: &str, stripped: &str, added: &str) -> Result<String, PathError> {
+    let route = &mut table(&[("", "/", "")]).routes[0];
+    [route.strip_prefix, route.add_prefix] =
+        [stripped, added].map(|prefix| (!prefix.is_empty()).then(|| prefix.into()));
+    service_path(route, path).map(|path| path.expect("another path"))
+}
+
 #[test]
-fn prefixes_are_stripped_by_segment() {
-    for (path, expected) in [
-        ("/v1/a", "/"),
-        ("/v1/a/", "/"),
-        ("/v1/a/b/c/", "/b/c/"),
-        ("/v1;x/a;z/b", "/b"),
+#[rustfmt::skip]
+fn prefixes_are_stripped_by_segment_and_added() {
+    for (path, stripped, added, expected) in [
+        ("/v1/a", "/v1/a", "", Ok("/")),
+        ("/v1/a/", "/v1/a", "", Ok("/")),
+        ("/v1/a/b/c/", "/v1/a", "", Ok("/b/c/")),
+        ("/v1;x/a;z/b", "/v1/a", "", Ok("/b")),
+        ("/v1/acme/b%2Fc", "/v1/{x}", "/api", Ok("/api/b%2Fc")),
+        ("/v1", "/v1", "/api", Ok("/api")),
+        ("/v1/", "/v1", "/api", Ok("/api/")),
+        ("/", "", "/api", Ok("/api/")),
+        ("/v1//b", "/v1", "", Err(PathError::LeadingSlashes)),
+        ("/v1/a%2Fb/admin%2Fc", "/v1/{x}", "", Err(PathError::SlashesMoveSegments)),
+        ("/v1;a%2Fb/admin%2Fc", "/v1", "", Err(PathError::SlashesMoveSegments)),
     ] {
-        assert_eq!(strip_prefix(path, "/v1/a"), Ok(expected), "{path}");
+        assert_eq!(replace_prefix(path, stripped, added), expected.map(Into::into), "{path}");
+    }
+}
+
+#[test]
+fn rank_is_length_then_first_literal_then_host_then_exactness() {
+    let table = table(&[
+        ("", "/u", ""),
+        ("", "/u/{id}", ""),
+        ("", "/u/me", ""),
+        ("", "=/u/{name}/export", ""),
+        ("", "/{kind}/me/export", ""),
+        ("", "=/u", ""),
+        ("*.test", "/u", ""),
+        ("*.b.test", "/u", ""),
+        ("a.b.test", "/u", ""),
+        ("a.b.test", "/u/{id}", ""),
+        ("", "/u/%7Bid%7D", ""),
+    ]);
+    let rows = [
+        ("GET h/u/", 5),
+        ("GET h/u/Ada/x", 1),
+        ("GET h/u/me", 2),
+        ("GET h/u/Me", 1),
+        ("GET h/u/me/export/", 3),
+        ("GET h/u/me/export/x", 4),
+        ("GET h/u/7/export/x", 1),
+        ("GET h/u/{id}", 10),
+        ("GET test/u", 5),
+        ("GET .test/u", 5),
+        ("GET atest/u", 5),
+        ("GET b.test/u", 6),
+        ("GET X.a.B.test.:81/u", 7),
+        ("GET a.b.test/u", 8),
+        ("GET a.b.test/u/7", 9),
+        ("GET a.b.test/u/me", 2),
+    ];
+    expect(&table, &rows);
+}
+
+#[test]
+fn odd_spellings_pass_unless_they_may_mean_a_guarded_route() {
+    let mut requests = table(&[
+        ("", "/", ""),
+        ("", "/u/{id}", ""),
+        ("", "/u/me", ""),
+        ("", "=/u/{id}/photo", ""),
+        ("", "/{lang}/keys", ""),
+    ]);
+    requests.version = Version::Two;
+    requests.routes[1].auth = vec![0];
+    requests.routes[4].auth = vec![0];
+    let rows = [
+        ("GET h/u/Ada%40b;v=1/photo/", 3),
+        ("GET h/u/me/a;1/b%3A//c%2Fd", 2),
+        ("GET h/u/me;x", 404),
+        ("GET h/u/;x", 404),
+        ("GET h/u/7/photo/;x", 404),
+        ("GET h/u/7/photo//", 400),
+        ("GET h/u//photo", 400),
+        ("GET h/u/a%2Fb/photo", 400),
+        ("GET h/en/Keys", 404),
+        ("GET h/en;a%2Fb/keys%2Fc", 400),
+    ];
+    expect(&requests, &rows);
+}
+
+#[test]
+fn all_spellings_of_a_value_are_one_variable() {
+    for path in [
+        "/u/a@ä",
+        "/u/%41%40%c3%84/",
+        "//u/./x/../a@ä;v=1",
+        "/u/a@ä%2Fx",
+    ] {
+        assert_eq!(variable(path, 1), Some("a@ä".into()), "{path}");
+    }
+    assert_eq!(variable("/u/", 1), None);
+    assert_eq!(fill_variables("/u/{id}", "/U/A\"%0d;x/b"), "/u/A%22%0D");
+}
+
+#[test]
+fn a_wildcard_in_an_origin_stands_only_for_labels() {
+    for (origin, expected) in [
+        ("https://a.shop.test", true),
+        ("https://a.b-1.shop.test", true),
+        ("https://shop.test", false),
+        ("https://.shop.test", false),
+        ("https://ashop.test", false),
+        ("http://a.shop.test", false),
+        ("https://a.shop.test:444", false),
+        ("https://a.shop.test.other.test", false),
+        ("https://other.test/.shop.test", false),
+        ("https://*.shop.test", false),
+    ] {
+        assert_eq!(
+            matches_origin("https://*.shop.test", origin.as_bytes()),
+            expected,
+            "{origin}"
+        );
     }
 }
 
@@ -299,7 +415,7 @@ proptest! {
             prop_assert_eq!(normalize_path(&normal), Ok(normal.clone()));
             prop_assert!(!normal.contains("//"));
             prop_assert!(normal.split('/').all(|segment| segment != ".." && segment != "."));
-            prop_assert!(strip_prefix(&normal, "/e").is_ok_and(|rest| rest.starts_with('/')));
+            prop_assert!(replace_prefix(&normal, "/e", "").is_ok_and(|rest| rest.starts_with('/')));
         }
     }
 }

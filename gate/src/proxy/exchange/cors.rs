@@ -10,12 +10,16 @@ use http::{
     },
     request::Parts,
 };
+use weir_gate_core::routing::matches_origin;
 use weir_model::requests::{Cors, Route};
 
 use super::refusal::Refusal;
 
 /// The gate's own headers, which scripts may always read.
 const EXPOSED: &str = "ratelimit, ratelimit-policy, retry-after, www-authenticate, x-request-id";
+/// The same with `limit_headers = "x-ratelimit"`.
+const EXPOSED_WITH_X_RATELIMIT: &str = "ratelimit, ratelimit-policy, retry-after, www-authenticate, \
+    x-request-id, x-ratelimit-limit, x-ratelimit-remaining, x-ratelimit-reset";
 
 /// Returns the method that a preflight asks for, if the request is one.
 pub(super) fn asked_method(head: &Parts) -> Option<&str> {
@@ -67,10 +71,12 @@ pub(super) fn permit(route: &Route, origin: Option<&HeaderValue>, headers: &mut 
             HeaderValue::from_static("true"),
         );
     }
-    headers.append(
-        ACCESS_CONTROL_EXPOSE_HEADERS,
-        HeaderValue::from_static(EXPOSED),
-    );
+    let own = if route.limit_headers.has_x_ratelimit {
+        EXPOSED_WITH_X_RATELIMIT
+    } else {
+        EXPOSED
+    };
+    headers.append(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(own));
     append_list(headers, ACCESS_CONTROL_EXPOSE_HEADERS, &cors.expose_headers);
 }
 
@@ -82,7 +88,7 @@ fn allowed(cors: &Cors, origin: Option<&HeaderValue>) -> Option<HeaderValue> {
     }
     cors.origins
         .iter()
-        .any(|known| origin == known)
+        .any(|known| matches_origin(known, origin.as_bytes()))
         .then(|| origin.clone())
 }
 

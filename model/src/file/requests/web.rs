@@ -7,7 +7,7 @@ use std::{
     vec::Vec,
 };
 
-use super::language::MAX_TEXT_BYTES;
+use super::{foreign, language::MAX_TEXT_BYTES};
 use crate::{
     file::{Diagnostic, suggest::closest},
     requests::{Endpoint, Scheme},
@@ -43,22 +43,55 @@ pub(crate) fn bounded(text: &str) -> Result<&str, Diagnostic> {
 /// Parses the host of a route.
 pub(super) fn host(text: &str) -> Result<String, Diagnostic> {
     let text = bounded(text)?;
-    if text.contains('*') {
-        return Err(Diagnostic::new("a host has no patterns")
-            .suggest("list the hosts, or remove \"host\" to serve all"));
+    if text == "*" {
+        return Err(is_not(text, "a host").suggest("remove \"host\" to serve all"));
     }
     if let Ok(address) = text.parse::<Ipv6Addr>() {
         return Ok(format!("[{address}]"));
     }
     let after_scheme = text.split_once("://").map_or(text, |(_, rest)| rest);
     let bare = after_scheme.split('/').next().unwrap_or_default();
-    let (host, port) = authority(bare)?;
+    let (host, port) = wildcard_authority(bare, "")?;
     let host = bracketed(host);
     if port.is_some() || bare != text {
         let diagnostic = Diagnostic::new("a host has no scheme, port or path");
         return Err(diagnostic.suggest(format!("write \"{host}\"")));
     }
     Ok(host)
+}
+
+/// Parses an authority whose host may begin with `*.`. The advice puts `scheme` in front of each host.
+fn wildcard_authority(text: &str, scheme: &str) -> Result<(String, Option<u16>), Diagnostic> {
+    if let Some(domain) = text
+        .strip_prefix('.')
+        .filter(|domain| authority(domain).is_ok())
+    {
+        return Err(is_not(text, "a host").suggest(format!(
+            "write [\"{scheme}{domain}\", \"{scheme}*.{domain}\"]"
+        )));
+    }
+    let domain = text.strip_prefix("*.");
+    if domain
+        .unwrap_or(text)
+        .contains(['*', '~', '^', '{', '(', '\\'])
+    {
+        return Err(
+            Diagnostic::new("the only pattern in a host is \"*.\" at its beginning").suggest(
+                format!("write it like \"{scheme}*.example.net\", or write a list"),
+            ),
+        );
+    }
+    let Some(domain) = domain else {
+        return authority(text);
+    };
+    let (domain, port) = authority(domain)?;
+    if domain.contains(':') || domain.split('.').all(|label| label.parse::<u8>().is_ok()) {
+        return Err(Diagnostic::new(
+            "\"*.\" stands for labels of a name, and not for parts of an address",
+        )
+        .suggest("list the addresses"));
+    }
+    Ok((format!("*.{domain}"), port))
 }
 
 fn bracketed(host: String) -> String {
@@ -133,10 +166,6 @@ const fn default_port(scheme: Scheme) -> u16 {
 
 /// Parses an origin, and returns it as browsers send it.
 pub(super) fn origin(text: &str) -> Result<String, Diagnostic> {
-    if text.contains('*') {
-        return Err(Diagnostic::new("an origin has no patterns")
-            .suggest("list the origins, or write `origins = \"*\"` for all"));
-    }
     let text = bounded(text)?;
     if text == "null" {
         return Err(Diagnostic::new("every site can send the origin \"null\"")
@@ -144,7 +173,7 @@ pub(super) fn origin(text: &str) -> Result<String, Diagnostic> {
     }
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let (server, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-    let (host, port) = authority(server)?;
+    let (host, port) = wildcard_authority(server, &text[..text.len() - rest.len()])?;
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
     if !scheme.starts_with(char::is_alphabetic) || !scheme.bytes().all(is_allowed) {
         return Err(is_not(text, "an origin, which begins with a scheme")
@@ -169,12 +198,16 @@ pub(super) fn origin(text: &str) -> Result<String, Diagnostic> {
 pub(super) fn path(text: &str) -> Result<String, Diagnostic> {
     let text = bounded(text)?;
     let segments: Vec<&str> = text.split('/').filter(|part| !part.is_empty()).collect();
-    let is_pattern =
-        |part: &&str| part.starts_with(':') || part.contains(['*', '{', '^', '[', '<']);
-    if let Some(first) = segments.iter().position(is_pattern) {
-        let meant = segments[..first].join("/");
-        return Err(Diagnostic::new("a path is a prefix and has no patterns")
-            .suggest(format!("write \"/{meant}\"")));
+    let is_repeated =
+        |&at: &usize| is_variable(segments[at]) && segments[..at].contains(&segments[at]);
+    if let Some(at) = (0..segments.len()).find(is_repeated) {
+        return Err(
+            Diagnostic::new(format!("the path has {} twice", segments[at]))
+                .suggest("give each variable a name of its own"),
+        );
+    }
+    if let Some(diagnostic) = foreign::unreadable_path(text) {
+        return Err(diagnostic);
     }
     if let Some((path, _)) = text.split_once(['?', '#']) {
         return Err(Diagnostic::new("a path has no query").suggest(format!("write \"{path}\"")));
@@ -194,8 +227,23 @@ pub(super) fn path(text: &str) -> Result<String, Diagnostic> {
     Ok(format!("/{}", segments.join("/")))
 }
 
-/// Returns a segment in which only those characters are encoded that need it.
+/// Returns true for a segment `{name}`.
+pub(super) fn is_variable(segment: &str) -> bool {
+    let name = segment
+        .strip_prefix('{')
+        .and_then(|rest| rest.strip_suffix('}'));
+    name.is_some_and(|name| !name.is_empty() && name.chars().all(is_in_variable_name))
+}
+
+pub(super) const fn is_in_variable_name(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-')
+}
+
+/// Returns a variable as it is, and another segment with only those characters encoded that need it.
 fn segment(text: &str) -> Option<String> {
+    if is_variable(text) {
+        return Some(text.to_string());
+    }
     let mut segment = String::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(written) = bytes.next() {

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use http::{Method, StatusCode, request::Parts};
-use weir_gate_core::routing::{Match, strip_prefix};
+use weir_gate_core::routing::{Match, service_path};
 use weir_model::requests::Cors;
 
 use crate::proxy::{
@@ -66,19 +66,18 @@ pub(crate) fn plan<'a>(
         }
         Match::MethodNotAllowed { routes: others } => {
             *reported = others.first().copied();
-            let methods = others.iter().flat_map(|&index| &routes[index].methods);
+            let others = others.iter().map(|&index| &routes[index]);
+            let methods = others
+                .filter(|route| !route.is_closed())
+                .flat_map(|route| &route.methods);
             let methods = BTreeSet::from_iter(methods.map(String::as_str));
             return Err(Refusal::not_allowed(&Vec::from_iter(methods).join(", ")));
         }
     };
-    let changed = match (&routes[index].strip_prefix, path) {
-        (Some(prefix), path) => Some(
-            strip_prefix(&path, prefix)
-                .map_err(Refusal::malformed)?
-                .to_owned(),
-        ),
-        (None, Cow::Owned(path)) => Some(path),
-        (None, Cow::Borrowed(_)) => None,
-    };
+    let prefixed = service_path(&routes[index], &path).map_err(Refusal::malformed)?;
+    let changed = prefixed.or(match path {
+        Cow::Owned(path) => Some(path),
+        Cow::Borrowed(_) => None,
+    });
     Ok(Plan::Forward(index, changed))
 }

@@ -1,7 +1,8 @@
 //! Patterns and variables of other products. Taken as text they do nothing, which may leave a path unguarded.
 
-use std::{format, vec::Vec};
+mod path;
 
+pub(super) use self::path::{in_path, unreadable_path};
 use crate::{
     file::{Diagnostic, Severity, Value},
     requests::Version,
@@ -44,34 +45,6 @@ pub(super) fn report(
     }
 }
 
-/// Finds a regular expression or a variable in the path of a route.
-pub(super) fn in_path(text: &str) -> Option<Diagnostic> {
-    let segments: Vec<&str> = text.trim().split('/').collect();
-    let is_pattern = |segment: &&str| {
-        segment.starts_with('(')
-            || segment.ends_with('(')
-            || segment.contains(['$', '|'])
-            || segment.contains(".+")
-    };
-    let first = segments.iter().position(is_pattern)?;
-    let found = segments[first];
-    let literal = found
-        .replace('$', "%24")
-        .replace('(', "%28")
-        .replace('+', "%2B")
-        .replace('|', "%7C");
-    // A final `$` or `(/|$)` only marks the end of a segment.
-    let stem = Some(found.trim_end_matches(['$', '(']))
-        .filter(|stem| !stem.is_empty() && !is_pattern(stem));
-    let prefix = Vec::from_iter(segments[..first].iter().copied().skip(1).chain(stem)).join("/");
-    let message = format!(
-        "a path is a prefix and has no patterns, so \"{found}\" matches only this very text"
-    );
-    Some(Diagnostic::new(message).suggest(format!(
-        "write \"/{prefix}\", or \"{literal}\" if that text is meant"
-    )))
-}
-
 /// Finds a variable of nginx, Kong, HAProxy, Envoy or a shell in the value of a header.
 pub(super) fn in_header(text: &str) -> Option<Diagnostic> {
     let text = text.replace("$$", "").to_ascii_lowercase();
@@ -88,8 +61,8 @@ pub(super) fn in_header(text: &str) -> Option<Diagnostic> {
         .find(|(names, _)| names.iter().any(|name| text.contains(name)));
     // The value may be a secret, so it is not quoted.
     has_variable.then(|| {
-        Diagnostic::new("the gate fills in no variables, so the service would get this value as it is written").suggest(known.map_or(
-            "write the value itself, or {customer}, {auth} or {plan}; with `version = 2`, \"$$\" is a dollar sign",
+        Diagnostic::new("the gate fills in no variables, so it would send this value as it is written").suggest(known.map_or(
+            "write the value itself, or for the service {secret:NAME}, {customer}, {auth} or {plan}; with `version = 2`, \"$$\" is a dollar sign",
             |(_, advice)| advice,
         ))
     })
