@@ -119,6 +119,19 @@ fn a_hidden_route_is_found_among_the_most_routes_that_all_cross() {
 }
 
 #[test]
+fn a_redirect_to_the_same_route_is_reported() {
+    for (location, warnings) in [("/a/", 1), ("/a?b", 1), ("/a/b", 0), ("/ab", 0)] {
+        let respond = format!("respond = {{ status = 308, location = '{location}' }}");
+        let text = file(&[("/a", EXACT)]).replace("service = 'app'", &respond);
+        assert_eq!(
+            check(&text, Scope::Fleet).problems.len(),
+            warnings,
+            "{location}"
+        );
+    }
+}
+
+#[test]
 fn the_arrangements_of_variables_are_bounded() {
     let all_of_length = |length: u32| {
         let path = |bits: u32| -> String {

@@ -48,19 +48,40 @@ const MAX_SHOWN: usize = 20;
 /// One way to write the routes of a server.
 struct Layout {
     name: &'static str,
-    /// The prefix that all routes have and strip.
+    /// The prefix that all routes have and strip. It may have the variable `{site}`.
     prefix: &'static str,
-    /// A further key of the guarded routes.
-    guarded: &'static str,
+    /// The keys of the guarded routes.
+    guard: &'static str,
+    /// The guarded path that has `/api/private`.
+    private: &'static str,
+    /// The open path below `/admin`, and a further key of its route.
+    public: (&'static str, &'static str),
 }
 
+const PLAIN: Layout = Layout {
+    name: "plain",
+    prefix: "",
+    guard: "auth = ['staff']",
+    private: "/api/private",
+    public: ("/admin/public", ""),
+};
+
 #[rustfmt::skip]
-const LAYOUTS: [Layout; 4] = [
-    Layout { name: "plain", prefix: "", guarded: "" },
-    Layout { name: "methods", prefix: "", guarded: "methods = ['GET']" },
-    Layout { name: "stripped", prefix: "/app", guarded: "" },
-    Layout { name: "any-case", prefix: "", guarded: "case = 'any'" },
+const LAYOUTS: [Layout; 7] = [
+    PLAIN,
+    Layout { name: "methods", guard: "auth = ['staff']\nmethods = ['GET']", ..PLAIN },
+    Layout { name: "stripped", prefix: "/app", ..PLAIN },
+    Layout { name: "any-case", guard: "auth = ['staff']\ncase = 'any'", ..PLAIN },
+    Layout { name: "stripped-variable", prefix: "/app/{site}", ..PLAIN },
+    Layout { name: "from", guard: "auth = []\nfrom = '192.0.2.0/24'", private: "/{area}/private", ..PLAIN },
+    Layout { name: "closed", guard: "auth = []\nrespond.status = 403", public: ("/admin/public/{page}", "exact = true"), ..PLAIN },
 ];
+
+impl Layout {
+    fn sent_prefix(&self) -> String {
+        self.prefix.replace("{site}", "acme")
+    }
+}
 
 /// A server behind the routes of a layout.
 struct Site {
@@ -132,26 +153,34 @@ impl Site {
         let host = self.host();
         let server = self.server;
         let Layout {
-            prefix, guarded, ..
+            prefix,
+            guard,
+            private,
+            public: (public, public_key),
+            ..
         } = *self.layout;
-        let guard = format!("auth = ['staff']\n{guarded}");
         let (root, strip) = match prefix {
             "" => ("/", String::new()),
             _ => ("", format!("strip_prefix = '{prefix}'")),
         };
         let routes = [
             ("root", root, "auth = []"),
-            ("admin", "/admin", &guard),
-            ("public", "/admin/public", "auth = []"),
-            ("private", "/api/private", &guard),
+            ("admin", "/admin", guard),
+            ("public", public, &format!("auth = []\n{public_key}")),
+            ("private", private, guard),
         ];
-        let route = |(name, path, access)| {
+        let route = |(name, path, access): (&str, &str, &str)| {
+            let service = if access.contains("respond") {
+                String::new()
+            } else {
+                format!("service = '{server}'")
+            };
             format!(
                 "[[route]]
                  name = '{host}-{name}'
                  host = '{host}'
                  path = '{prefix}{path}'
-                 service = '{server}'
+                 {service}
                  {strip}
                  {access}\n"
             )
@@ -170,7 +199,7 @@ impl Site {
 
     /// Returns methods and targets: all simple spellings, and `count` random ones.
     fn spellings(&self, count: usize, rng: &mut Rng) -> Vec<(&'static str, String)> {
-        let prefix = self.layout.prefix;
+        let prefix = self.layout.sent_prefix();
         let simple = spellings::simple("/admin/users")
             .into_iter()
             .map(|path| ("GET", format!("{prefix}{path}")));
@@ -179,27 +208,31 @@ impl Site {
             let path = format!("{prefix}{}", pick(&PATHS, rng));
             (pick(&METHODS, rng), spellings::random(&path, rng))
         });
-        simple.chain(methods).chain(random).collect()
+        // A service may decode only the slash that is left after the prefix.
+        let shifted = ["%2Fx", ";v%2Fx"].map(|end| ("GET", format!("{prefix}{end}/admin%2Fusers")));
+        let shifted = shifted.into_iter().filter(|_| !prefix.is_empty());
+        simple.chain(methods).chain(shifted).chain(random).collect()
     }
 
-    /// Checks that all areas can be reached, so that a site which refuses everything fails.
+    /// Checks that all areas can be reached that a key opens, so that a site which refuses everything fails.
     fn check_usual_requests(&self, credential: &str) {
+        let guarded = self.layout.guard.contains("staff").then_some("guarded");
         for &(way, port) in self.ways() {
             for (path, headers, expected) in [
-                ("/shop", "", "open"),
-                ("/admin/public/x", "", "open"),
-                ("/admin", credential, "guarded"),
-                ("/api/private/x", credential, "guarded"),
+                ("/shop", "", Some("open")),
+                ("/admin/public/x", "", Some("open")),
+                ("/admin", credential, guarded),
+                ("/api/private/x", credential, guarded),
             ] {
                 let response = self.send(
                     port,
                     "GET",
-                    &format!("{}{path}", self.layout.prefix),
+                    &format!("{}{path}", self.layout.sent_prefix()),
                     headers,
                 );
                 assert_eq!(
                     response.header("x-area"),
-                    Some(expected),
+                    expected,
                     "{path} at {} through {way}:\n{response}",
                     self.host()
                 );

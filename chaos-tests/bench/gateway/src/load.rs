@@ -24,6 +24,9 @@ pub(crate) enum Case {
     /// As `Http1`, with a hundred times the routes.
     #[serde(rename = "5000-routes")]
     ManyRoutes,
+    /// As `ManyRoutes`, with a variable segment in each path.
+    #[serde(rename = "5000-patterns")]
+    ManyPatterns,
     /// As `Http1`, with a limit for each address and an access log.
     #[serde(rename = "limit-and-log")]
     Limited,
@@ -32,8 +35,12 @@ pub(crate) enum Case {
 impl Case {
     /// Returns the prefixes of its routes.
     pub(crate) fn paths(self) -> Vec<String> {
-        let count = if self == Self::ManyRoutes { 5_000 } else { 50 };
-        let path = |number| format!("/group-{:02}/route-{number:04}", number % GROUPS);
+        let (count, variable) = match self {
+            Self::ManyRoutes => (5_000, ""),
+            Self::ManyPatterns => (5_000, "/{id}"),
+            Self::Http1 | Self::Http2 | Self::Limited => (50, ""),
+        };
+        let path = |number| format!("/group-{:02}{variable}/route-{number:04}", number % GROUPS);
         (0..count)
             .map(|step| path(step * ROUTE_STEP % count))
             .collect()
@@ -43,7 +50,8 @@ impl Case {
     /// get 200.
     pub(crate) fn run(self, port: u16, seconds: u32) -> Result<Vec<u64>> {
         let (urls, log) = (NamedTempFile::new()?, NamedTempFile::new()?);
-        let url = |path: &String| format!("http://127.0.0.1:{port}{path}/item\n");
+        let url =
+            |path: &String| format!("http://127.0.0.1:{port}{path}/item\n").replace("{id}", "4711");
         fs::write(&urls, String::from_iter(self.paths().iter().map(url)))?;
         let shape = if self == Self::Http2 {
             "-c 8 -m 8"

@@ -66,7 +66,8 @@ async fn run(arguments: Arguments) -> Result<bool> {
     let all = Vec::from_iter([&Proxy::Weir].into_iter().chain(rivals));
     let compared = |case| all.iter().map(move |&&proxy| (proxy, case));
     let plan = compared(Case::Http1).chain(compared(Case::Http2));
-    let plan = plan.chain([Case::ManyRoutes, Case::Limited].map(|case| (Proxy::Weir, case)));
+    let alone = [Case::ManyRoutes, Case::ManyPatterns, Case::Limited];
+    let plan = plan.chain(alone.map(|case| (Proxy::Weir, case)));
 
     // The proxies take turns on one CPU. The backend and the load share another.
     let cpus = Cpus::new()?;

@@ -102,16 +102,22 @@ impl Report {
                 _ => {}
             }
         }
-        if let Some((few, many)) = weir(Case::Http1).zip(weir(Case::ManyRoutes)) {
+        for (case, name) in [
+            (Case::ManyRoutes, "5,000 routes"),
+            (Case::ManyPatterns, "5,000 patterns"),
+        ] {
+            let Some((few, many)) = weir(Case::Http1).zip(weir(case)) else {
+                continue;
+            };
             let speed = few.cpu_us_per_request / many.cpu_us_per_request;
             checks.extend([
                 Check::new(
-                    "5,000 routes ÷ 50, requests for each CPU second",
+                    format!("{name} ÷ 50, requests for each CPU second"),
                     speed,
                     0.9..,
                 ),
                 Check::new(
-                    "5,000 routes: memory, MB",
+                    format!("{name}: memory, MB"),
                     many.memory_mib * MIB / 1e6,
                     ..=100.0,
                 ),

@@ -1,4 +1,5 @@
 //! The pure parts of the proxy.
 
 mod balancing;
+mod readings;
 mod routing;

@@ -7,7 +7,7 @@ use weir_gate_core::routing::{
 use weir_model::requests::{Handler, Requests, Route, Version};
 
 /// Builds a document from rows of hosts, path and methods. A path that begins with `=` is exact.
-pub(super) fn table(rows: &[(&str, &str, &str)]) -> Requests {
+fn table(rows: &[(&str, &str, &str)]) -> Requests {
     let words = |text: &str| text.split_whitespace().map(String::from).collect();
     let route = |&(hosts, path, methods): &(&str, &str, &str)| Route {
         name: String::new(),

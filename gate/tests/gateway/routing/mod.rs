@@ -2,6 +2,7 @@
 
 mod headers;
 mod paths;
+mod patterns;
 mod preflights;
 
 use crate::gateway::support::{Backend, Gate, Reply};

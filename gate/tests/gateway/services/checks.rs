@@ -32,6 +32,8 @@ async fn a_check_has_the_host_that_the_service_expects() {
         (2, "", two_routes, &address),
         (2, "", "", &address),
         (2, "health.host = 'own.test:81'", renamed, "own.test:81"),
+        (2, "", "host = '*.a.test'", &address),
+        (2, "", "host = ['a.test', '*.a.test']", "a.test"),
         (1, "", "host = 'a.test'", &address),
     ];
     for (number, (version, host, route, expected)) in cases.into_iter().enumerate() {

@@ -1,10 +1,10 @@
-//! Warnings for routes on which a default of version 1 is likely to hurt.
+//! Warnings for routes on which a default of version 1 is likely to hurt, or that redirect to themselves.
 
 use std::{collections::BTreeMap, format, vec::Vec};
 
 use crate::{
     file::{Diagnostic, Value},
-    requests::{Allowance, RequestLimit, Requests, Route, Version},
+    requests::{Allowance, Handler, RequestLimit, Requests, Route, Version},
 };
 
 /// Number of requests that an ordinary page sends at once.
@@ -20,6 +20,7 @@ pub(super) fn check(requests: &Requests, places: &[Value<'_>]) {
             place.warning(diagnostic);
         }
     };
+    warn(&endless_redirect);
     let defaults = requests.version.defaults();
     if !defaults.passes_headers_of_other_routes {
         let mut setters: BTreeMap<&str, usize> = BTreeMap::new();
@@ -51,6 +52,22 @@ pub(super) fn check(requests: &Requests, places: &[Value<'_>]) {
     if !defaults.exempts_preflights {
         warn(&|route| counted_preflights(route, &limits(route)));
     }
+}
+
+/// Finds the counterpart of nginx's `location = /a { return 308 /a/; }`.
+fn endless_redirect(route: &Route) -> Option<Diagnostic> {
+    let Handler::Respond(response) = &route.handler else {
+        return None;
+    };
+    let target = response.location.as_ref()?.split(['?', '#']).next()?;
+    let is_own = matches!(target.strip_prefix(&route.path), Some("" | "/"));
+    (is_own && route.is_exact && takes_get(route) && response.status / 100 == 3).then(|| {
+        Diagnostic::new(format!(
+            "route \"{}\" redirects to itself, since it matches with and without a final slash",
+            route.name
+        ))
+        .suggest("remove the route, or name another `location`")
+    })
 }
 
 fn lost_header(route: &Route, is_unset_somewhere: impl Fn(&str) -> bool) -> Option<Diagnostic> {
@@ -123,7 +140,7 @@ fn counted_preflights(route: &Route, limits: &[&RequestLimit]) -> Option<Diagnos
     };
     let limit = limits
         .iter()
-        .filter(|limit| limit.counts_unknown_paths())
+        .filter(|limit| limit.counts_unknown_paths() && !limit.is_shadow)
         .find(is_tight)?;
     let message = format!(
         "the preflights of browsers on route \"{}\" count in limit \"{}\"",

@@ -73,14 +73,14 @@ fn advice(text: &str) -> String {
     let mut path = String::new();
     let mut is_wider = false;
     for (position, segment) in segments.into_iter().enumerate() {
-        if !is_pattern(segment) {
+        if !is_pattern(segment) && !is_variable(segment) {
             path.extend(["/", segment]);
             continue;
         }
         let name = variable_name(segment).unwrap_or("name");
         is_wider |= ![name, "*"].contains(&segment.trim_matches([':', '$', '<', '>', '{', '}']));
         let plain = format!("{{{name}}}");
-        path += &if path.contains(&plain) || bare.split('/').any(|other| other == plain) {
+        path += &if path.contains(&plain) {
             format!("/{{{name}{position}}}")
         } else {
             format!("/{plain}")
