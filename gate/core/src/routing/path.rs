@@ -105,12 +105,15 @@ pub(super) fn check_start(path: &str) -> Result<(), PathError> {
 /// Returns the segments as the most tolerant server reads them, so that no spelling of a path
 /// escapes its route.
 pub(super) fn names(path: &str) -> impl Iterator<Item = Cow<'_, [u8]>> {
-    path.split('/').map(name_of).filter(|name| !name.is_empty())
+    let segments = path.as_bytes().split(|&byte| byte == b'/');
+    segments
+        .filter(|segment| !matches!(segment, [] | [b';', ..]))
+        .map(name_of)
 }
 
 /// Returns a segment without escapes and `;parameters`.
-pub(super) fn name_of(segment: &str) -> Cow<'_, [u8]> {
-    let mut rest = segment.as_bytes();
+pub(super) fn name_of(segment: &(impl AsRef<[u8]> + ?Sized)) -> Cow<'_, [u8]> {
+    let mut rest = segment.as_ref();
     if !rest.iter().any(|byte| matches!(byte, b'%' | b';')) {
         return Cow::Borrowed(rest);
     }

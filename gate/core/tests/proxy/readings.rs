@@ -219,7 +219,7 @@ fn paths(pieces: &'static [&'static str]) -> impl Strategy<Value = Vec<String>> 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(500) })]
 
     #[test]
     fn a_plain_path_takes_the_route_of_a_linear_search(file in files(), paths in paths(&["/a", "/B", "/z"])) {

@@ -279,6 +279,16 @@ fn odd_spellings_pass_unless_they_may_mean_a_guarded_route() {
 }
 
 #[test]
+fn two_final_slashes_may_leave_an_exact_route() {
+    let mut requests = table(&[("", "/", ""), ("", "=/a", ""), ("", "/a/{x}", "")]);
+    requests.routes[0].auth = vec![0];
+    let table = Table::new(&requests);
+    let is_guarded =
+        |path| table.is_guarded_literally(&requests, "h", "GET", path, &requests.routes[1]);
+    assert_eq!(["/a/", "/a//"].map(is_guarded), [false, true]);
+}
+
+#[test]
 fn all_spellings_of_a_value_are_one_variable() {
     for path in [
         "/u/a@ä",
