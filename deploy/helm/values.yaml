@@ -64,6 +64,8 @@ gate:
   # The name of a Secret of the type kubernetes.io/tls. With it, the gate serves HTTPS on `httpsPort` too.
   tlsSecret: ""
   httpsPort: 8443
+  # The name of a Secret with a key for each {secret:NAME} of the requests file.
+  headersSecret: ""
   # A stopping gate serves for this long. Keep it above the time that your load balancer needs to drop a host.
   stopDelaySeconds: 10
   # Proxies with these prefixes may state the client's address.

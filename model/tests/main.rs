@@ -20,6 +20,7 @@ mod requests_costs;
 mod requests_file;
 mod requests_limits;
 mod requests_matching;
+mod requests_routes;
 mod requests_services;
 mod requests_versions;
 mod splits;

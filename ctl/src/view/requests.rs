@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, fmt};
 
 use serde::Serialize;
-use weir_model::requests::{Allowance, Credential, RequestLimit, Requests, Route, Source};
+use weir_model::requests::{
+    Allowance, Credential, PrefixLengths, RequestLimit, Requests, Route, Source,
+};
 
 use crate::table::{Align, Cell, Table, output_has_colour};
 
@@ -22,6 +24,10 @@ struct RouteRow {
     hosts: Vec<String>,
     path: String,
     methods: Vec<String>,
+    is_exact: bool,
+    /// The networks of its clients; empty for all.
+    from: Vec<String>,
+    /// The name of its service, or a description of its fixed response.
     service: String,
     auth: Vec<String>,
     limits: Vec<String>,
@@ -50,6 +56,8 @@ struct LimitRow {
     burst: Option<u32>,
     promise: &'static str,
     plans: BTreeMap<String, String>,
+    /// The keys that narrow what the limit counts or refuses, in words.
+    notes: Vec<String>,
 }
 
 impl Summary {
@@ -59,6 +67,8 @@ impl Summary {
             hosts: route.hosts.clone(),
             path: route.path.clone(),
             methods: route.methods.clone(),
+            is_exact: route.is_exact,
+            from: route.from.iter().map(ToString::to_string).collect(),
             service: requests.handler_label(route),
             auth: route
                 .auth
@@ -118,8 +128,24 @@ impl LimitRow {
             burst: is_rate.then(|| limit.allowance.capacity()),
             promise: if limit.is_strict { "strict" } else { "elastic" },
             plans: plans.collect(),
+            notes: notes(limit),
         }
     }
+}
+
+fn notes(limit: &RequestLimit) -> Vec<String> {
+    let statuses = Vec::from_iter(limit.counted_statuses.iter().map(ToString::to_string));
+    let PrefixLengths { v4, v6 } = limit.prefix;
+    let mut notes = Vec::from_iter(limit.is_shadow.then(|| "in shadow mode".to_owned()));
+    for (label, text) in [
+        ("only", limit.only.to_string()),
+        ("except", limit.except.to_string()),
+        ("counts status", statuses.join(", ")),
+    ] {
+        notes.extend((!text.is_empty()).then(|| format!("{label} {text}")));
+    }
+    notes.extend((limit.prefix != PrefixLengths::CLIENT).then(|| format!("by /{v4} and /{v6}")));
+    notes
 }
 
 /// Formats the tables of routes and limits.
@@ -136,12 +162,17 @@ impl fmt::Display for Summary {
             "ROUTE", "HOST", "PATH", "METHODS", "AUTH", "LIMITS", "SERVICE",
         ]);
         for route in &self.routes {
+            let networks = match &route.from[..] {
+                [] => String::new(),
+                [only] => format!(" from {only}"),
+                all => format!(" from {} networks", all.len()),
+            };
             let cells = [
                 route.name.clone(),
                 list(&route.hosts, "any"),
-                route.path.clone(),
+                route.path.clone() + if route.is_exact { " (exact)" } else { "" },
                 list(&route.methods, "any"),
-                list(&route.auth, "everyone"),
+                list(&route.auth, "everyone") + &networks,
                 route.limits.join(","),
                 route.service.clone(),
             ];
@@ -172,6 +203,10 @@ impl fmt::Display for Summary {
         match self.limits.is_empty() {
             true => write!(f, "{routes}"),
             false => write!(f, "{routes}\n{limits}"),
+        }?;
+        for limit in self.limits.iter().filter(|limit| !limit.notes.is_empty()) {
+            writeln!(f, "{}: {}", limit.name, limit.notes.join("; "))?;
         }
+        Ok(())
     }
 }

@@ -37,6 +37,9 @@ listen = "127.0.0.1:9600"
 {{- end }}
 
 {{- define "weir.gateFile" -}}
+{{- if .Values.gate.headersSecret -}}
+secrets = "/etc/weir/secrets"
+{{ end -}}
 [http]
 listen = "[::]:{{ .Values.gate.port }}"
 {{- if .Values.gate.tlsSecret }}
@@ -101,6 +104,10 @@ listen = "{{ ternary "[::]" "127.0.0.1" .Values.exposeMonitoring }}:9601"
     secretName: {{ toYaml . }}
     optional: true
     items: [{ key: tls.crt, path: default.crt }, { key: tls.key, path: default.key }]
+{{- end }}
+{{- with .Values.gate.headersSecret }}
+- name: header-secrets
+  secret: { secretName: {{ toYaml . }}, optional: true }
 {{- end }}
 {{- with .Values.extraVolumes }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- end }}

@@ -61,6 +61,9 @@ spec:
             {{- if .Values.gate.tlsSecret }}
             - { name: certificates, mountPath: /etc/weir/certificates, readOnly: true }
             {{- end }}
+            {{- if .Values.gate.headersSecret }}
+            - { name: header-secrets, mountPath: /etc/weir/secrets, readOnly: true }
+            {{- end }}
             {{- with concat .Values.node.extraVolumeMounts .Values.gate.extraVolumeMounts | uniq }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- if $ratelimit }}
         - name: ratelimit

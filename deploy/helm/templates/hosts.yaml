@@ -131,6 +131,9 @@ spec:
             {{- if $gate.tlsSecret }}
             - { name: certificates, mountPath: /etc/weir/certificates, readOnly: true }
             {{- end }}
+            {{- if $gate.headersSecret }}
+            - { name: header-secrets, mountPath: /etc/weir/secrets, readOnly: true }
+            {{- end }}
             {{- with $gate.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       {{- end }}
       volumes:

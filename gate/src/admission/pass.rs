@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, HeaderName, StatusCode};
-use weir_model::requests::{HeaderPart, LimitHeaders};
+use http::{HeaderMap, StatusCode};
+use weir_model::requests::LimitHeaders;
 
 use super::{
-    identity::{Identity, fill, plan},
+    identity::{Identity, plan},
     refusal::Refusal,
     standing,
     step::Step,
 };
-
-/// The headers that a route sets, with the parts of each value.
-pub(super) type HeaderTemplates = Arc<[(HeaderName, Vec<HeaderPart>)]>;
 
 /// An admitted request. Keep it until the answer's body or the tunnel has ended: dropping it
 /// releases the slots of `concurrent`, and charges an answer that was cut off.
@@ -25,7 +22,6 @@ pub struct Pass(pub(super) Option<Box<Held>>);
 pub(super) struct Held {
     pub(super) identity: Option<Arc<Identity>>,
     pub(super) is_anonymous: bool,
-    pub(super) templates: Option<HeaderTemplates>,
     /// True if another proxy forwards the request, so that the gate does not learn the status of its response.
     pub(super) is_subrequest: bool,
     pub(super) limit_headers: LimitHeaders,
@@ -46,14 +42,13 @@ impl Pass {
         plan(self.identity(), self.0.as_ref()?.is_anonymous)
     }
 
-    /// Sets the headers of the route's `request_headers`. Those with an empty value are left out.
-    pub fn set_request_headers(&self, headers: &mut HeaderMap) {
-        let templates = self.0.as_ref().and_then(|held| held.templates.as_deref());
-        for (name, parts) in templates.unwrap_or_default() {
-            if let Some(value) = fill(parts, self.identity(), self.plan()) {
-                headers.insert(name, value);
-            }
-        }
+    /// Returns a pass that holds no limit, and only names the client of a refused request.
+    #[cold]
+    pub(crate) fn of_refused(refusal: &Refusal) -> Self {
+        let mut held = Box::<Held>::default();
+        held.identity.clone_from(&refusal.identity);
+        held.is_anonymous = refusal.is_anonymous;
+        Self(Some(held))
     }
 
     /// Gives the customer limits back, for a request that no service has received.

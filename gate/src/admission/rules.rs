@@ -17,7 +17,7 @@ use super::{
     entry::Entry,
     identity::plan,
     limit::{RouteRule, Rule},
-    pass::{HeaderTemplates, Held, Pass},
+    pass::{Held, Pass},
     refusal::Refusal,
     shared::Admission,
     step::Step,
@@ -56,7 +56,6 @@ pub(super) struct RouteRules {
     pub(super) access: Access,
     pub(super) address_limits: Vec<RouteRule>,
     pub(super) customer_limits: Vec<RouteRule>,
-    templates: Option<HeaderTemplates>,
     entrances: Vec<Entrance>,
     /// The conditions of its limits with a cost from the answer.
     metered: Vec<Condition>,
@@ -243,7 +242,6 @@ impl Rules {
             head.headers
                 .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         }
-        held.templates.clone_from(&route.templates);
         Ok(Pass(Some(held)))
     }
 
@@ -288,10 +286,6 @@ impl RouteRules {
         let metered = metered.map(|limit| limit.rule.condition).collect();
         let (address_limits, customer_limits) =
             limits.partition(|limit| limit.rule.limit.is_address_limit());
-        let set = &route.request_headers.set;
-        let templates = set
-            .iter()
-            .filter_map(|(name, parts)| Some((name.parse().ok()?, parts.clone())));
         Self {
             declared: Some(Box::new(route.clone())),
             access: Access {
@@ -305,14 +299,12 @@ impl RouteRules {
             },
             address_limits,
             customer_limits,
-            templates: (!set.is_empty()).then(|| templates.collect()),
             metered,
             entrances: entrances.to_vec(),
             is_open: route.auth.is_empty()
                 && !route.admits_anonymous
                 && route.limits.is_empty()
                 && route.from.is_empty()
-                && set.is_empty()
                 && entrances.is_empty(),
         }
     }
@@ -330,7 +322,6 @@ impl RouteRules {
                 .map(|rule| RouteRule { rule, hits: 1 })
                 .collect(),
             customer_limits: Vec::new(),
-            templates: None,
             metered: Vec::new(),
             entrances: entrances.to_vec(),
         }

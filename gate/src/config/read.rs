@@ -48,6 +48,7 @@ fn read(mut root: Table<'_>) -> Config {
         requests: root.optional("requests").and_then(absolute_path),
         has_state_dir: state_dir.is_some(),
         state_dir: state_dir.unwrap_or_else(|| DEFAULT_STATE_DIR.into()),
+        secrets: root.optional("secrets").and_then(absolute_path),
         node_socket: DEFAULT_NODE_SOCKET.into(),
         http: Vec::new(),
         https: Vec::new(),
@@ -79,6 +80,7 @@ fn read(mut root: Table<'_>) -> Config {
     for (name, read) in tables {
         if let Some(mut table) = root.table(name) {
             read(&mut table, &mut config);
+            table.misplaced(&[("secrets", "the first lines, above all tables")]);
             table.finish();
         }
     }

@@ -25,6 +25,8 @@ pub struct Config {
     pub state_dir: PathBuf,
     /// True if the file sets it.
     pub has_state_dir: bool,
+    /// The directory with a file for each `{secret:NAME}`.
+    pub secrets: Option<PathBuf>,
     /// The socket of this host's node.
     pub node_socket: PathBuf,
     /// The addresses for HTTP.

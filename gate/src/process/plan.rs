@@ -14,6 +14,7 @@ use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
     config::{self, Config},
     node::keys_file,
+    proxy::secrets,
     ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
     system_tls,
 };
@@ -37,8 +38,8 @@ pub struct Arguments {
     pub socket: Option<PathBuf>,
     /// The directory for the state of this user's programs. A gate with `requests` keeps its counters below it.
     pub state_home: Option<PathBuf>,
-    /// Also check the files of the rate limit service and the authorities of services. A gate starts without them,
-    /// and follows them.
+    /// Also check the files of the rate limit service, the authorities of services, and secrets. A gate starts
+    /// without them, and follows them.
     pub checks_all: bool,
 }
 
@@ -160,7 +161,21 @@ impl Plan {
         if let Err(error) = self.check_certificate() {
             add(&error);
         }
+        if checks_all {
+            errors.extend(self.errors_of_secrets(problems));
+        }
         errors
+    }
+
+    fn errors_of_secrets(&self, problems: &mut Vec<String>) -> Vec<String> {
+        let directory = self.config.secrets.as_deref();
+        // The fleet's document is not known here, and may need no secret.
+        if let Some(path) = directory.filter(|path| !path.is_dir()) {
+            problems.push(format!("warning: `secrets` names {}, which is not a directory; create it, with a file for each secret", path.display()));
+        }
+        let names = self.requests.iter().flat_map(RequestsFile::secrets);
+        let errors = names.filter_map(|name| secrets::file::read(directory, name).err());
+        errors.map(|error| error.to_string()).collect()
     }
 
     fn check_certificate(&self) -> Result<(), Box<dyn std::error::Error>> {

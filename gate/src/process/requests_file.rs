@@ -55,6 +55,11 @@ impl RequestsFile {
         services.filter_map(|service| service.tls.ca_file.as_ref().map(Path::new))
     }
 
+    /// Returns the names of its secrets.
+    pub(super) fn secrets(&self) -> impl Iterator<Item = &str> {
+        self.requests.secrets().into_iter()
+    }
+
     /// Puts the content in force as version 1, and starts a thread that follows changes.
     pub(super) fn follow(self, gateway: Gateway) {
         gateway.set_policy(1, self.requests, None);

@@ -141,7 +141,11 @@ async fn start_parts(
         }
         None => None,
     };
-    let gateway = proxy::Gateway::new(counting.clone(), plan.socket_directories());
+    let gateway = proxy::Gateway::new(
+        counting.clone(),
+        plan.socket_directories(),
+        plan.config.secrets.clone(),
+    );
     let parts = RunningGate::new(counting, gateway.clone(), plan.serves_http(), ratelimit);
     let parts = Arc::new(parts);
     let node_socket = plan.config.node_socket.clone();

@@ -16,6 +16,7 @@ use super::{
     exchange::explain::{DescribedRequest, Explanation},
     policy::{Document, Policy},
     report::{figures::GateFigures, metrics, snapshot::Snapshot},
+    secrets::Secrets,
     upstream::{checks, names::Names, service::Service, unix::AllowedSockets},
 };
 use crate::{
@@ -38,6 +39,7 @@ struct State {
     services: Mutex<BTreeMap<String, Arc<Service>>>,
     names: Names,
     sockets: AllowedSockets,
+    secrets: Arc<Secrets>,
     /// Its lock also orders changes of the policy.
     experiments: Mutex<Vec<Arc<Live>>>,
     admission: Admission,
@@ -47,18 +49,23 @@ struct State {
 
 impl Gateway {
     /// Returns a gateway without a policy, which answers 503. With `socket_directories`, endpoints may name only
-    /// the Unix sockets in these.
+    /// the Unix sockets in these. `secrets` is the directory for `{secret:NAME}`.
     ///
     /// # Panics
     ///
     /// Outside a runtime of tokio.
     #[must_use]
-    pub fn new(counting: Counting, socket_directories: Option<Arc<[PathBuf]>>) -> Self {
+    pub fn new(
+        counting: Counting,
+        socket_directories: Option<Arc<[PathBuf]>>,
+        secrets: Option<PathBuf>,
+    ) -> Self {
         Self(Arc::new(State {
             policy: ArcSwapOption::empty(),
             services: Mutex::default(),
             names: Names::new(),
             sockets: socket_directories.map_or(AllowedSockets::All, AllowedSockets::Within),
+            secrets: Secrets::new(secrets),
             experiments: Mutex::default(),
             admission: Admission::new(counting.clone()),
             throttles: Throttles::new(counting),
@@ -119,6 +126,7 @@ impl Gateway {
             rules,
             services,
             throttles,
+            &self.0.secrets,
             previous.as_deref(),
         );
         self.0.policy.store(Some(Arc::new(policy)));

@@ -13,6 +13,7 @@ mod gateway;
 mod grpc;
 mod policy;
 mod report;
+pub(crate) mod secrets;
 mod server;
 mod settings;
 mod task;
@@ -22,6 +23,7 @@ mod worker;
 
 pub(crate) use self::client::proxy_protocol;
 pub(crate) use self::exchange::explain::{DescribedRequest, Explanation};
+pub(crate) use self::exchange::treatment::Treatment;
 pub use self::{
     gateway::Gateway,
     report::snapshot::{EndpointSnapshot, RouteSnapshot, ServiceSnapshot, Snapshot},

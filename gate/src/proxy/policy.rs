@@ -9,7 +9,10 @@ use http::HeaderName;
 use weir_gate_core::routing::Table;
 use weir_model::requests::Requests;
 
-use super::{report::figures::RouteFigures, upstream::service::Service};
+use super::{
+    exchange::templates::RouteHeaders, report::figures::RouteFigures, secrets::Secrets,
+    upstream::service::Service,
+};
 use crate::{
     admission::Rules,
     throttle::{Throttle, Throttles},
@@ -32,6 +35,7 @@ pub(crate) struct Policy {
     pub(super) rules: Rules,
     /// The headers that no client may send on any route, because some route sets them. They have `-` for `_`.
     pub(super) reserved: HashSet<HeaderName>,
+    pub(super) headers: Vec<RouteHeaders>,
     pub(super) services: Vec<Arc<Service>>,
     pub(super) throttles: Vec<Option<Arc<Throttle>>>,
     pub(super) figures: Vec<Arc<RouteFigures>>,
@@ -44,6 +48,7 @@ impl Policy {
         rules: Rules,
         services: Vec<Arc<Service>>,
         throttles: &Throttles,
+        secrets: &Arc<Secrets>,
         previous: Option<&Self>,
     ) -> Self {
         let routes = requests.routes.iter();
@@ -59,6 +64,10 @@ impl Policy {
             document,
             table: Table::new(&requests),
             rules,
+            headers: routes
+                .clone()
+                .map(|route| RouteHeaders::new(route, secrets))
+                .collect(),
             reserved: reserved
                 .filter_map(|name| name.replace('_', "-").parse().ok())
                 .collect(),

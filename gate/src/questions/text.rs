@@ -4,7 +4,7 @@ use http::StatusCode;
 
 use crate::{
     admission::{LimitPreview, Preview},
-    proxy::{EndpointSnapshot, Explanation},
+    proxy::{EndpointSnapshot, Explanation, Treatment},
 };
 
 /// Maximum number of endpoints that are listed. The JSON has all.
@@ -44,6 +44,7 @@ pub(super) fn page(explanation: &Explanation) -> String {
             .iter()
             .map(|throttle| ("throttle", throttle.summary.clone())),
     );
+    rows.extend(treatment(&explanation.treatment));
     rows.extend(explanation.service.clone().map(|name| ("service", name)));
     rows.extend(
         endpoints
@@ -67,6 +68,40 @@ pub(super) fn page(explanation: &Explanation) -> String {
         .map(|(step, text)| format!("{step:<10}{text}"))
         .collect();
     lines.join("\n")
+}
+
+fn treatment(treatment: &Treatment) -> Vec<(&'static str, String)> {
+    let Treatment {
+        service_path,
+        respond,
+        request_headers,
+        response_headers,
+        limit_headers,
+        upgrades,
+    } = treatment;
+    let mut rows = Vec::from_iter(service_path.clone().map(|path| ("path", path)));
+    rows.extend(respond.iter().map(|head| match &head.location {
+        Some(location) => ("respond", format!("{}, to {location}", head.status)),
+        None => ("respond", head.status.to_string()),
+    }));
+    for (step, verb, names) in [
+        ("request", "gets", &request_headers.set),
+        ("request", "loses", &request_headers.remove),
+        ("response", "gets", &response_headers.set),
+        ("response", "loses", &response_headers.remove),
+        ("upgrades", "to websocket,", upgrades),
+    ] {
+        if !names.is_empty() {
+            rows.push((step, format!("{verb} {}", names.join(", "))));
+        }
+    }
+    if limit_headers.contains(&"x-ratelimit") {
+        rows.push((
+            "response",
+            "describes its limits in x-ratelimit-*".to_owned(),
+        ));
+    }
+    rows
 }
 
 fn endpoint(endpoint: &EndpointSnapshot) -> String {

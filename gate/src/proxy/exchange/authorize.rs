@@ -2,13 +2,14 @@
 
 use http::{HeaderMap, HeaderValue, Response, StatusCode, request::Parts};
 use weir_gate_core::routing::is_misleading;
-use weir_model::requests::{HeaderPart, Route};
+use weir_model::requests::{Handler, HeaderPart, Route};
 
 use super::{
     answer::Content,
     decision::{self, Admitted, Forwarder, rewrite},
     headers::{self, X_FORWARDED_HOST},
     refusal::Refusal,
+    respond,
     state::Exchange,
 };
 use crate::proxy::policy::Policy;
@@ -36,6 +37,7 @@ pub(super) async fn decide(
     exchange: &mut Exchange,
     head: &mut Parts,
 ) -> Result<Response<Content>, Refusal> {
+    let own_method = head.method.clone();
     head.method = single(&head.headers, "x-forwarded-method")?;
     let host: String = single(&head.headers, X_FORWARDED_HOST.as_str())?;
     let target: String = single(&head.headers, "x-forwarded-uri")?;
@@ -56,10 +58,14 @@ pub(super) async fn decide(
     }
     let headers = match admitted {
         Admitted::Options(headers) => *headers,
-        Admitted::Forward(index) => {
+        Admitted::Forward(index, _) => {
+            let route = &policy.requests.routes[index];
+            if let Handler::Respond(fixed) = &route.handler {
+                return unless_permission(respond::response(fixed, &own_method, &head.uri));
+            }
             let mut headers = HeaderMap::new();
-            exchange.pass.set_request_headers(&mut headers);
-            for (name, parts) in &policy.requests.routes[index].request_headers.set {
+            policy.headers[index].set_in_request(&mut exchange.pass, &mut headers)?;
+            for (name, parts) in &route.request_headers.set {
                 if may_be_secret(name, parts) {
                     headers.remove(name);
                 }
@@ -67,7 +73,17 @@ pub(super) async fn decide(
             headers
         }
     };
+    exchange.is_permission = true;
     Ok(decision::own(StatusCode::OK, headers))
+}
+
+/// Returns a fixed response, unless the proxy would take it for a permission to forward the request.
+fn unless_permission(response: Response<Content>) -> Result<Response<Content>, Refusal> {
+    if response.status().is_success() {
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "fixed_response")
+            .because("the route has a fixed response, which only the gate can send"));
+    }
+    Ok(response)
 }
 
 /// Names a part of the request that the gate would correct, and that the proxy may forward.
@@ -99,8 +115,11 @@ fn ambiguity(
         .then_some("a header with \"_\" stands for one that the gate sets or checks")
 }
 
-/// Returns false if the fixed text of a header is only punctuation, or a short label.
+/// Returns false if a header names no secret, and its fixed text is only punctuation, or a short label.
 fn may_be_secret(name: &str, parts: &[HeaderPart]) -> bool {
+    if parts.iter().any(|part| part.secret().is_some()) {
+        return true;
+    }
     let fixed = parts.iter().map(|part| match part {
         HeaderPart::Text(text) => text.bytes().filter(u8::is_ascii_alphanumeric).count(),
         _ => 0,

@@ -10,7 +10,7 @@ use http::{Request, Response, StatusCode, Version, request::Parts};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 
-use super::{answer::Content, forward::Protocol, headers, hints::Hints, refusal::Refusal};
+use super::{answer::Content, forward::Protocol, headers, hints::Hints, refusal::Refusal, upgrade};
 use crate::proxy::{
     body::Inbound,
     grpc,
@@ -34,7 +34,7 @@ pub(super) struct Call<'a> {
     pub(super) affinity: Option<u64>,
     /// The endpoint of the present attempt.
     pub(super) target: Arc<Target>,
-    pub(super) protocol: Protocol,
+    pub(super) protocol: Protocol<'a>,
     pub(super) begun: Instant,
     pub(super) head: &'a mut Parts,
     pub(super) upload: Upload,
@@ -93,19 +93,34 @@ impl Call<'_> {
             {
                 Ok(relay(response, lease))
             }
-            Attempt::Answered(mut response, lease) if self.protocol == Protocol::WebSocket => {
-                let upgraded = hyper::upgrade::on(&mut response).await;
-                let upgraded = upgraded.map_err(|_| failure("broken"))?;
-                headers::clean_answer(response.headers_mut());
-                headers::set_websocket(response.headers_mut());
-                Ok(response.map(|_| Content::Tunnel(upgraded, lease)))
-            }
-            Attempt::Answered(..) | Attempt::Broken { .. } => Err(failure("broken")),
+            Attempt::Answered(response, lease) => self
+                .open_tunnel(response, lease)
+                .await
+                .ok_or_else(|| failure("broken")),
+            Attempt::Broken { .. } => Err(failure("broken")),
             Attempt::Unprocessed { .. } => Err(failure("unprocessed")),
             Attempt::Unsent(NoLink::Unreachable) => Err(failure("unreachable")),
             Attempt::Unsent(NoLink::Exhausted) => Err(Refusal::unavailable("no_connection", 1)
                 .because("the gate has too many connections to services")),
         }
+    }
+
+    /// Follows a response with 101, if the service has the whole request and switches to the offered protocol.
+    async fn open_tunnel(
+        &self,
+        mut response: Response<Inbound>,
+        lease: Lease,
+    ) -> Option<Response<Content>> {
+        let Protocol::Upgrade(name) = self.protocol else {
+            return None;
+        };
+        if !self.upload.is_end_stream() || !upgrade::agrees_to(response.headers(), name) {
+            return None;
+        }
+        let upgraded = hyper::upgrade::on(&mut response).await.ok()?;
+        headers::clean_answer(response.headers_mut());
+        upgrade::set_headers(response.headers_mut(), name);
+        Some(response.map(|_| Content::Tunnel(upgraded, lease)))
     }
 
     /// Returns the endpoint for a second attempt, if one is allowed. A request that was not

@@ -11,6 +11,8 @@ use super::{
     decision::plan::{Plan, plan},
     refusal::Refusal,
     slot,
+    templates::MissingSecret,
+    treatment::Treatment,
 };
 use crate::{
     admission::{Head, Identity, Preview},
@@ -44,6 +46,8 @@ pub(crate) struct Explanation {
     pub(crate) experiments: BTreeMap<String, String>,
     #[serde(flatten)]
     pub(crate) admission: Preview,
+    #[serde(flatten)]
+    pub(crate) treatment: Treatment,
     pub(crate) service: Option<String>,
     pub(crate) endpoints: Vec<EndpointSnapshot>,
     /// The endpoint to which `sticky` ties the request.
@@ -121,8 +125,15 @@ impl Explanation {
             .is_some_and(|throttle| throttle.reason.is_some());
         let has_no_endpoint =
             service.is_some_and(|service| service.choose(None, None, Instant::now()).is_none());
+        let treatment = match (&found, route) {
+            (Ok(Plan::Forward(_, path)), Some(route)) => {
+                Treatment::new(route, path.as_deref().unwrap_or(url.path()))
+            }
+            _ => Treatment::default(),
+        };
         let refusal = (admission.refusal.take().map(Refusal::from))
             .or(found.err())
+            .or_else(|| missing_secret(policy, index?))
             .or(is_throttled.then(|| Refusal::unavailable("throttled", 0)))
             .or(has_no_endpoint.then(|| Refusal::unavailable("no_endpoint", 0)));
         Self {
@@ -130,6 +141,7 @@ impl Explanation {
             route: named.map(|index| policy.requests.routes[index].name.clone()),
             experiments: enrolment.names(),
             admission,
+            treatment,
             service: service.map(|service| service.name.clone()),
             endpoints: service
                 .map_or_else(Vec::new, |service| ServiceSnapshot::new(service).endpoints),
@@ -146,6 +158,14 @@ impl Explanation {
             limit: refusal.and_then(|refusal| Some(refusal.limit?.to_string())),
         }
     }
+}
+
+fn missing_secret(policy: &Policy, route: usize) -> Option<Refusal> {
+    let name = policy.headers[route].missing_secret()?;
+    Some(
+        Refusal::from(MissingSecret)
+            .because(format!("the gate lacks the secret \"{name}\"; see its log")),
+    )
 }
 
 impl DescribedRequest {

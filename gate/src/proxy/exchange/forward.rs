@@ -14,11 +14,11 @@ use weir_model::requests::Route;
 use super::{
     answer::Content,
     call::Call,
-    head, headers,
     refusal::Refusal,
     slot::{self, Slot},
     state::Exchange,
     timeouts::{Expired, Timeouts},
+    upgrade::{self, Offer},
 };
 use crate::{
     proxy::{
@@ -35,25 +35,25 @@ use crate::{
 
 /// The kind of a request, which selects the version of HTTP towards the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(super) enum Protocol<'a> {
     Http,
     Grpc,
-    WebSocket,
+    /// The client asks for a switch to this protocol, which its route allows.
+    Upgrade(&'a str),
 }
 
-impl Protocol {
-    pub(super) fn of(head: &Parts, is_grpc: bool, has_body: bool) -> Self {
+impl<'a> Protocol<'a> {
+    pub(super) fn of(is_grpc: bool, offer: Option<&'a Offer>, route: &Route) -> Self {
         if is_grpc {
-            Self::Grpc
-        } else if !has_body && head::is_websocket(head) {
-            Self::WebSocket
-        } else {
-            Self::Http
+            return Self::Grpc;
         }
+        offer
+            .and_then(|offer| offer.select(route))
+            .map_or(Self::Http, Self::Upgrade)
     }
 
     pub(super) fn uses_http2(self, target: &Target) -> bool {
-        self != Self::WebSocket && target.uses_http2(self == Self::Grpc)
+        !matches!(self, Self::Upgrade(_)) && target.uses_http2(self == Self::Grpc)
     }
 
     /// Returns true for gRPC to an endpoint that can serve it.
@@ -67,19 +67,19 @@ pub(super) async fn forward(
     exchange: &mut Exchange,
     policy: &Policy,
     route: &Route,
+    service: usize,
     head: &mut Parts,
     body: &mut Option<Inbound>,
-    protocol: Protocol,
+    protocol: Protocol<'_>,
 ) -> Result<Response<Content>, Refusal> {
-    let position = route.service().ok_or_else(Refusal::not_found)?;
     let mut timeouts = Timeouts::new(exchange.begun, route, &head.headers);
-    let permit = match &policy.throttles[position] {
+    let permit = match &policy.throttles[service] {
         Some(throttle) => {
             Some(pass_throttle(exchange, throttle, route, timeouts.plain_deadline()).await?)
         }
         None => None,
     };
-    let service = &policy.services[position];
+    let service = &policy.services[service];
     let affinity = service.affinity(exchange.address, exchange.pass.identity(), &head.headers);
     let Some(target) = service.choose(affinity, None, exchange.begun) else {
         return Err(no_endpoint(exchange, permit));
@@ -96,8 +96,8 @@ pub(super) async fn forward(
     let upload = body
         .take()
         .map(|body| upload(exchange, route, head, body, is_stream));
-    if protocol == Protocol::WebSocket {
-        headers::set_websocket(&mut head.headers);
+    if let Protocol::Upgrade(name) = protocol {
+        upgrade::set_headers(&mut head.headers, name);
     }
     let mut call = Call {
         pools: &exchange.client.worker.pools,

@@ -1,8 +1,8 @@
 //! The checks of a request's head that hyper does not make.
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version,
-    header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING, UPGRADE},
+    HeaderMap, HeaderName, HeaderValue, StatusCode, Version,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING},
     request::Parts,
 };
 
@@ -119,13 +119,6 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
     matches!(rest, Some([] | [b'+' | b';', ..]))
-}
-
-pub(super) fn is_websocket(head: &Parts) -> bool {
-    has_token(&head.headers, &UPGRADE, "websocket")
-        && has_token(&head.headers, &CONNECTION, "upgrade")
-        && head.method == Method::GET
-        && head.version == Version::HTTP_11
 }
 
 pub(super) fn has_token(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {

@@ -163,11 +163,6 @@ pub(super) fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
-pub(super) fn set_websocket(headers: &mut HeaderMap) {
-    headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-}
-
 pub(super) fn remove_where(headers: &mut HeaderMap, is_unwanted: impl Fn(&HeaderName) -> bool) {
     for name in Vec::from_iter(headers.keys().filter(|name| is_unwanted(name)).cloned()) {
         headers.remove(name);

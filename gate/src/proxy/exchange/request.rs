@@ -2,7 +2,10 @@
 
 use std::{rc::Rc, time::Duration};
 
-use http::{Method, Request, Response, StatusCode, Version, header::EXPECT};
+use http::{
+    HeaderValue, Method, Request, Response, StatusCode, Version,
+    header::{CONNECTION, EXPECT},
+};
 use http_body::Body as _;
 use http_body_util::{BodyExt as _, Limited};
 use tokio::time::timeout;
@@ -13,6 +16,7 @@ use super::{
     decision::decide,
     head,
     headers::X_FORWARDED_FOR,
+    respond,
     state::{Client, Exchange},
 };
 use crate::proxy::{body::Inbound, report::figures::Verdict, watch::Watch};
@@ -44,14 +48,26 @@ pub(crate) fn handle(
     let mut exchange = Box::new(Exchange::begin(client, watch, &head, client_header));
     Box::pin(async move {
         let mut refusal = match decide(&mut exchange, &mut head, &mut body, is_grpc).await {
-            Ok(response) => {
-                return finish(
-                    exchange,
-                    &method,
-                    response.status(),
-                    Verdict::Admitted,
-                    response,
-                );
+            Ok(mut response) => {
+                let status = response.status();
+                if is_grpc
+                    && exchange
+                        .route()
+                        .is_some_and(|route| route.service().is_none())
+                {
+                    response = respond::in_grpc(status);
+                }
+                // The body is still here if the gate responds itself. A subrequest may declare one that never comes.
+                if is_http1
+                    && body.is_some()
+                    && !is_question
+                    && (awaits_consent || !Box::pin(discard(body)).await)
+                {
+                    response
+                        .headers_mut()
+                        .insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                return finish(exchange, &method, status, Verdict::Admitted, response);
             }
             Err(refusal) => refusal,
         };

@@ -61,6 +61,8 @@ pub(super) struct Exchange {
     pub(super) id: HeaderValue,
     origin: Option<HeaderValue>,
     pub(super) pass: Pass,
+    /// True if the response permits a request at another proxy, which takes its headers for that request.
+    pub(super) is_permission: bool,
     pub(super) enrolment: Enrolment,
     pub(super) upload: Option<Rc<UploadReport>>,
     /// The phase in which the response waits for the service's next bytes.
@@ -107,6 +109,7 @@ impl Exchange {
             id,
             origin: head.headers.get(ORIGIN).cloned(),
             pass: Pass::default(),
+            is_permission: false,
             enrolment: Enrolment::default(),
             upload: None,
             pause: Phase::Downloading,
@@ -226,6 +229,13 @@ impl Exchange {
                 );
             }
         }
+        if let Err(refusal) = &decision
+            && self
+                .route()
+                .is_some_and(|route| !route.response_headers.set.is_empty())
+        {
+            self.pass = Pass::of_refused(refusal);
+        }
         self.pass = decision?;
         Ok(())
     }
@@ -233,9 +243,6 @@ impl Exchange {
     /// Adds the gate's headers to the head of the answer, and counts the request.
     pub(super) fn answer(&mut self, status: StatusCode, verdict: Verdict, headers: &mut HeaderMap) {
         self.pass.begin_answer(status, headers);
-        if let Some(route) = self.route() {
-            cors::permit(route, self.origin.as_ref(), headers);
-        }
         let id = std::mem::replace(&mut self.id, HeaderValue::from_static(""));
         if let Some(own) = headers.insert(&X_REQUEST_ID, id)
             && let Some(line) = &mut self.line
@@ -243,6 +250,16 @@ impl Exchange {
         {
             let own = &own.as_bytes()[..own.len().min(MAX_LOGGED_ID_BYTES)];
             line.add("service_request_id", String::from_utf8_lossy(own));
+        }
+        if let Some((policy, index)) = self.policy.as_deref().zip(self.route) {
+            if !self.is_permission {
+                policy.headers[index].change_response(&self.pass, headers);
+            }
+            cors::permit(
+                &policy.requests.routes[index],
+                self.origin.as_ref(),
+                headers,
+            );
         }
         if self.client.worker.is_draining.get() && status != StatusCode::SWITCHING_PROTOCOLS {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));

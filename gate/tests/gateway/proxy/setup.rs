@@ -1,14 +1,16 @@
 //! Gates and bodies that several tests of the proxy use.
 
+use std::process::Command;
+
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use serde_json::Value;
-use tokio::sync::mpsc;
+use tokio::{net::UnixStream, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::gateway::support::{Backend, Body, Gate, until};
+use crate::gateway::support::{Backend, Body, Gate, Reply, until};
 
 pub(super) const GRPC: (&str, &str) = ("content-type", "application/grpc");
 
@@ -52,6 +54,40 @@ pub(super) async fn logged(gate: &Gate, path: &str) -> Value {
 /// Returns a further route to the service `backend`.
 pub(super) fn route(name: &str, path: &str, more: &str) -> String {
     format!("\n[[route]]\nname = '{name}'\npath = '{path}'\nservice = 'backend'\n{more}\n")
+}
+
+/// Returns a gate with an access log that takes subrequests, and questions of `weir explain`.
+pub(super) fn inspected_gate(requests: &str) -> Gate {
+    let gate = Gate::new(requests);
+    let directory = gate.directory().to_owned();
+    gate.set_text("client.trusted_proxies", "127.0.0.0/8")
+        .set_text("log.access", directory.join("access.log").display())
+        .with("XDG_RUNTIME_DIR", directory.display())
+}
+
+/// Sends the subrequest of a proxy to an [`inspected_gate`].
+pub(super) async fn authorize(gate: &Gate, method: &str, target: &str) -> Reply {
+    let headers = [
+        ("x-forwarded-method", method),
+        ("x-forwarded-host", "gate.test"),
+        ("x-forwarded-uri", target),
+    ];
+    gate.get("/weir/authorize", &headers).await
+}
+
+/// Returns the JSON and the text of `weir explain` at an [`inspected_gate`].
+pub(super) async fn explain(gate: &Gate, target: &str) -> (Value, String) {
+    let socket = gate.directory().join("weir-gate.sock");
+    until("the gate takes questions", async || {
+        UnixStream::connect(&socket).await.is_ok()
+    })
+    .await;
+    let mut command = Command::new(weir_testkit::program("weir"));
+    command.args(["explain", "GET", &format!("http://gate.test{target}")]);
+    command.arg("--address").arg(socket);
+    let text = String::from_utf8(command.output().unwrap().stdout).unwrap();
+    let json = command.arg("--json").output().unwrap().stdout;
+    (serde_json::from_slice(&json).unwrap(), text)
 }
 
 /// Returns a body that ends when its sender is dropped.

@@ -275,3 +275,11 @@ fn all_or_each(
     let elements = value.each(MAX_LIST, |value| value.parsed(element))?;
     Some(elements.into_iter().collect())
 }
+
+/// Parses the value of `Content-Type`.
+pub(super) fn media_type(text: &str) -> Result<String, Diagnostic> {
+    match web::bounded(text)? {
+        text if text.is_ascii() && text.contains('/') => Ok(text.to_string()),
+        _ => Err(web::is_not(text, "a media type").suggest("write it like \"application/json\"")),
+    }
+}

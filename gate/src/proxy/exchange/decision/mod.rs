@@ -15,7 +15,7 @@ use futures::FutureExt as _;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Version, header::ALLOW, request::Parts};
 use http_body::Body as _;
 use tokio::time::timeout_at;
-use weir_model::requests::Route;
+use weir_model::requests::{Handler, Route};
 
 use self::plan::Plan;
 use super::{
@@ -24,7 +24,9 @@ use super::{
     forward::{self, Protocol},
     head, headers,
     refusal::Refusal,
+    respond,
     state::Exchange,
+    upgrade::Offer,
 };
 use crate::proxy::{body::Inbound, policy::Policy, upstream::upload::UploadError};
 
@@ -38,8 +40,8 @@ pub(super) enum Forwarder {
 
 /// A request that has passed bans, authentication and limits.
 pub(super) enum Admitted {
-    /// It goes to the service of the route at this position.
-    Forward(usize),
+    /// It goes to the handler of the route at this position, perhaps with this `X-Forwarded-Prefix`.
+    Forward(usize, Option<String>),
     /// It only asks for options, which these headers describe.
     Options(Box<HeaderMap>),
 }
@@ -75,16 +77,20 @@ pub(super) async fn decide(
         };
         return https::redirect(host, shared.https_port, &head.uri);
     }
-    let protocol = Protocol::of(head, is_grpc, body.is_some());
+    let offer = Offer::of(head, body.is_some());
     let policy = exchange.policy()?;
     let address = rewrite::remove_forgeable(exchange, &policy, &mut head.headers);
 
-    let index = match admit(exchange, &policy, host_text, head, Forwarder::Gate).await? {
-        Admitted::Forward(index) => index,
+    let (index, prefix) = match admit(exchange, &policy, host_text, head, Forwarder::Gate).await? {
+        Admitted::Forward(index, prefix) => (index, prefix),
         Admitted::Options(headers) => return Ok(own(StatusCode::NO_CONTENT, *headers)),
     };
     let of_arm = exchange.enrolment.route().cloned();
     let route = of_arm.as_deref().unwrap_or(&policy.requests.routes[index]);
+    let service = match &route.handler {
+        Handler::Service(position) => *position,
+        Handler::Respond(fixed) => return Ok(respond::response(fixed, &head.method, &head.uri)),
+    };
     if body
         .as_ref()
         .zip(route.max_body_bytes)
@@ -93,12 +99,13 @@ pub(super) async fn decide(
         exchange.pass.refund();
         return Err(UploadError::TooLarge.into());
     }
-    rewrite::apply_route(&policy, route, head);
+    rewrite::apply_route(&policy, route, prefix, head);
     rewrite::set_forwarded(&policy, head, host, address, is_https);
     head.headers
         .insert(&headers::X_REQUEST_ID, exchange.id.clone());
-    exchange.pass.set_request_headers(&mut head.headers);
-    forward::forward(exchange, &policy, route, head, body, protocol).await
+    policy.headers[index].set_in_request(&mut exchange.pass, &mut head.headers)?;
+    let protocol = Protocol::of(is_grpc, offer.as_ref(), route);
+    forward::forward(exchange, &policy, route, service, head, body, protocol).await
 }
 
 /// Finds the route, and applies bans, authentication and limits. `head` gets the target for the service.
@@ -124,8 +131,9 @@ pub(super) async fn admit(
     }
     let options = match plan? {
         Plan::Forward(index, path) => {
+            let prefix = rewrite::forwarded_prefix(policy, index, &head.uri);
             rewrite::set_path(&mut head.uri, path)?;
-            return Ok(Admitted::Forward(index));
+            return Ok(Admitted::Forward(index, prefix));
         }
         Plan::Preflight(cors) => cors::preflight(cors, &head.headers)?,
         Plan::ServerOptions => {

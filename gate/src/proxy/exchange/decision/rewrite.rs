@@ -6,6 +6,7 @@ use http::{
     request::Parts,
     uri::PathAndQuery,
 };
+use weir_gate_core::routing::fill_variables;
 use weir_model::requests::{Auth, Route};
 
 use crate::proxy::{
@@ -54,6 +55,14 @@ fn is_changed_by(route: &Route, name: &HeaderName) -> bool {
     changed.any(|own| headers::is_alike(own, name.as_str()))
 }
 
+/// Returns the part of the client's path that a route strips, if the service is told.
+#[inline]
+pub(super) fn forwarded_prefix(policy: &Policy, route: usize, sent: &Uri) -> Option<String> {
+    let prefix = policy.requests.routes[route].strip_prefix.as_ref()?;
+    let is_sent = policy.requests.version.defaults().sends_forwarded_prefix;
+    is_sent.then(|| fill_variables(prefix, sent.path()).into_owned())
+}
+
 /// Gives the target the origin form, with another path if there is one.
 pub(super) fn set_path(uri: &mut Uri, path: Option<String>) -> Result<(), Refusal> {
     if let Some(mut target) = path {
@@ -72,7 +81,12 @@ pub(super) fn set_path(uri: &mut Uri, path: Option<String>) -> Result<(), Refusa
 }
 
 /// Adds the headers that a route can remove, and removes those that routes set or remove.
-pub(super) fn apply_route(policy: &Policy, route: &Route, head: &mut Parts) {
+pub(super) fn apply_route(
+    policy: &Policy,
+    route: &Route,
+    prefix: Option<String>,
+    head: &mut Parts,
+) {
     let headers = &mut head.headers;
     if !policy.reserved.is_empty() {
         headers::remove_where(headers, |name| policy.reserved.contains(name));
@@ -83,10 +97,7 @@ pub(super) fn apply_route(policy: &Policy, route: &Route, head: &mut Parts) {
         _ => const { HeaderValue::from_static("1.1 weir") },
     };
     headers.append(VIA, via);
-    if let Some(prefix) = &route.strip_prefix
-        && policy.requests.version.defaults().sends_forwarded_prefix
-        && let Ok(prefix) = prefix.parse()
-    {
+    if let Some(Ok(prefix)) = prefix.map(HeaderValue::try_from) {
         headers.insert(&X_FORWARDED_PREFIX, prefix);
     }
     if !route.request_headers.set.is_empty() || !route.request_headers.remove.is_empty() {

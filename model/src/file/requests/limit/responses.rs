@@ -9,7 +9,7 @@ use std::{
 use crate::{
     file::{
         Diagnostic, Value,
-        requests::{language::MAX_LIST, web},
+        requests::{headers::media_type, language::MAX_LIST, web},
     },
     requests::{RefusalTemplate, Statuses},
 };
@@ -82,13 +82,6 @@ fn refusal_status(value: &Value<'_>) -> Option<u16> {
         ));
     }
     status.try_into().ok()
-}
-
-fn media_type(text: &str) -> Result<String, Diagnostic> {
-    match web::bounded(text)? {
-        text if text.is_ascii() && text.contains('/') => Ok(text.to_string()),
-        _ => Err(web::is_not(text, "a media type").suggest("write it like \"application/json\"")),
-    }
 }
 
 fn body(text: &str) -> Result<String, Diagnostic> {

@@ -200,14 +200,10 @@ fn protocol(text: &str) -> Result<String, Diagnostic> {
             "write a list of values of the header Upgrade, like [\"SPDY/3.1\", \"tcp\"]",
         ));
     }
+    let name = protocol.split('/').next().unwrap_or_default();
     // Drafts have names like `h2c-14`.
-    let name = protocol
-        .trim_end_matches(char::is_numeric)
-        .strip_suffix('-');
-    if name
-        .or(protocol.split('/').next())
-        .is_some_and(|name| HTTP_CARRIERS.contains(&name))
-    {
+    let of_draft = name.trim_end_matches(char::is_numeric).strip_suffix('-');
+    if HTTP_CARRIERS.contains(&of_draft.unwrap_or(name)) {
         return Err(Diagnostic::new(format!(
             "after an upgrade to \"{protocol}\", a client could request any path without its guards and limits"
         ))

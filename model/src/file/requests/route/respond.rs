@@ -8,7 +8,7 @@ use std::{
 use crate::{
     file::{
         Diagnostic, Value,
-        requests::{language::CONDITIONS_LEVEL, web},
+        requests::{headers::media_type, language::CONDITIONS_LEVEL, web},
     },
     requests::FixedResponse,
 };
@@ -29,7 +29,7 @@ pub(super) fn read(value: &Value<'_>) -> Option<FixedResponse> {
     let status = table.required("status", example);
     let status = status.and_then(|value| u16::try_from(value.integer(200..=599)?).ok());
     let body = table.optional_as("body", |value| value.parsed(body));
-    let content_type = table.optional_as("content_type", |value| value.parsed(content_type));
+    let content_type = table.optional_as("content_type", |value| value.parsed(media_type));
     table.misplaced(&[("headers", "`response_headers`")]);
     table.finish();
     let body = body?;
@@ -126,12 +126,4 @@ fn body(text: &str) -> Result<&str, Diagnostic> {
         );
     }
     Ok(text)
-}
-
-fn content_type(text: &str) -> Result<String, Diagnostic> {
-    let text = web::bounded(text)?;
-    if text.is_ascii() && text.contains('/') {
-        return Ok(text.to_string());
-    }
-    Err(web::is_not(text, "a content type").suggest("write it like \"application/json\""))
 }

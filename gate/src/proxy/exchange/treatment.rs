@@ -1,0 +1,74 @@
+//! The effects of a route's keys on one request, for `weir explain`.
+
+use http::Uri;
+use serde::Serialize;
+use weir_model::requests::{Handler, HeaderChanges, Route};
+
+use super::respond;
+
+/// The treatment of a request if it is admitted.
+#[derive(Default, Serialize)]
+pub(crate) struct Treatment {
+    /// The path that the service gets. The query is left out, since it may have a credential.
+    pub(crate) service_path: Option<String>,
+    pub(crate) respond: Option<FixedHead>,
+    pub(crate) request_headers: ChangedNames,
+    pub(crate) response_headers: ChangedNames,
+    pub(crate) limit_headers: Vec<&'static str>,
+    pub(crate) upgrades: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct FixedHead {
+    pub(crate) status: u16,
+    pub(crate) location: Option<String>,
+}
+
+/// The names of changed headers. Their values may be secrets.
+#[derive(Default, Serialize)]
+pub(crate) struct ChangedNames {
+    pub(crate) set: Vec<String>,
+    pub(crate) remove: Vec<String>,
+}
+
+impl Treatment {
+    /// `path` is the request's path after the route's changes.
+    pub(super) fn new(route: &Route, path: &str) -> Self {
+        let common = Self {
+            response_headers: ChangedNames::new(&route.response_headers),
+            limit_headers: Vec::from_iter(
+                [
+                    route.limit_headers.has_standard.then_some("standard"),
+                    route.limit_headers.has_x_ratelimit.then_some("x-ratelimit"),
+                ]
+                .into_iter()
+                .flatten(),
+            ),
+            ..Self::default()
+        };
+        match &route.handler {
+            Handler::Service(_) => Self {
+                service_path: Some(path.to_owned()),
+                request_headers: ChangedNames::new(&route.request_headers),
+                upgrades: route.upgrades.clone(),
+                ..common
+            },
+            Handler::Respond(fixed) => Self {
+                respond: Some(FixedHead {
+                    status: fixed.status,
+                    location: respond::location(fixed, &Uri::try_from(path).unwrap_or_default()),
+                }),
+                ..common
+            },
+        }
+    }
+}
+
+impl ChangedNames {
+    fn new(HeaderChanges { set, remove }: &HeaderChanges) -> Self {
+        Self {
+            set: set.iter().map(|(name, _)| name.clone()).collect(),
+            remove: remove.clone(),
+        }
+    }
+}
