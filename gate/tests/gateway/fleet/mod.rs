@@ -8,6 +8,7 @@ mod files;
 mod hosts;
 mod logins;
 mod owners;
+mod prompts;
 mod readiness;
 mod rollout;
 mod strict;
