@@ -27,8 +27,10 @@ impl Site {
             "auth = []\n[[route]]\nname = \"orders\"\nhost = \"gate.test\"\npath = \"/orders\"\nservice = \"backend\"\n\
              auth = [\"staff\"]\nscopes = [\"orders\"]\nrequest_headers = { set = { x-customer = \"{customer}\" } }\n\
              [[limit]]\nname = \"slots\"\nconcurrent = \"0 requests\"\n",
+            "[[route]]\nname = 'page'\npath = '/page'\nauth = []\nrespond.status = 200\n\
+             [[route]]\nname = 'old'\npath = '/old'\nauth = []\nrespond = { status = 302, location = '/new' }\n",
             &issuer.auth("staff"),
-            &bucket("customer", r#"per = ["customer"]"#, 2),
+            &bucket("customer", "per = 'customer'\nroutes = ['all', 'orders']", 2),
         ];
         let gate = Gate::new(&backend.requests(&more.concat()));
         let gate = gate
@@ -88,6 +90,11 @@ impl Site {
             ["other", "orders"].map(|scope| self.issuer.bearer(json!({ "scope": scope })));
         assert_eq!(send("/orders", &plain).await.status, 403);
         assert_eq!(send("/Orders", "").await.status, 404);
+        assert_eq!(send("/page", "").await.status, 403);
+        let moved = send("/old", "").await;
+        let location = moved.header("location").unwrap();
+        let at_proxy = format!("http://gate.test:{}/new", self.proxy.port());
+        assert!(location == "/new" || location == at_proxy, "{moved:?}");
         assert!(self.backend.received().is_empty());
         for path in ["/orders", "/orders/7?page=2", "/open"] {
             assert_eq!(send(path, &valid).await.status, 200, "{path}");
