@@ -9,6 +9,7 @@ mod docker;
 pub(crate) mod kubernetes;
 mod manual;
 mod sandbox;
+mod secrets;
 pub(crate) mod systemd;
 mod terminal;
 mod upgrade;

@@ -30,7 +30,11 @@ impl Site {
             "[[route]]\nname = 'page'\npath = '/page'\nauth = []\nrespond.status = 200\n\
              [[route]]\nname = 'old'\npath = '/old'\nauth = []\nrespond = { status = 302, location = '/new' }\n",
             &issuer.auth("staff"),
-            &bucket("customer", "per = 'customer'\nroutes = ['all', 'orders']", 2),
+            &bucket(
+                "customer",
+                "per = 'customer'\nroutes = ['all', 'orders']",
+                2,
+            ),
         ];
         let gate = Gate::new(&backend.requests(&more.concat()));
         let gate = gate

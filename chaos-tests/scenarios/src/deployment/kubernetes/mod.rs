@@ -9,6 +9,7 @@ use super::{
     manual::Manual,
     repository,
     sandbox::{ROUTER, Sandbox},
+    secrets,
     terminal::Terminal,
     upgrade,
 };
@@ -65,10 +66,10 @@ fn chart(
         CHART.follow("Change the limits", terminal)?;
         terminal.write("quotas.toml", &upgrade::requests_file())?;
         terminal.write("test.yaml", FOUR_CALLS)?;
-        terminal.run_all(&[
+        terminal.run_all(&["kubectl -n weir create secret generic headers --from-literal key=in-cluster",
             &format!(
                 r"{UPGRADE} --set-file 'requests=quotas.toml,ratelimit.files.test\.yaml=test.yaml' \
-                  --set 'gate.trustedProxies={{{ROUTER}}},ratelimit.env.WEIR_PEERS_TIMEOUT=5s'"
+                  --set 'gate.headersSecret=headers,gate.trustedProxies={{{ROUTER}}},ratelimit.env.WEIR_PEERS_TIMEOUT=5s'"
             ),
             "kubectl -n weir rollout status daemonset/weir-node deployment/ratelimit --timeout 5m",
         ])
@@ -89,6 +90,11 @@ fn chart(
             "calls",
         ));
         Ok(())
+    })?;
+    progress::step("secrets", || {
+        terminal.write("secret.toml", &secrets::requests_file(8080, "in-cluster"))?;
+        terminal.run(&format!("{UPGRADE} --set-file requests=secret.toml"))?;
+        terminal.until("curl -sS 192.0.2.11:8080", "accepted in-cluster")
     })?;
     progress::step("uninstall", || {
         CHART.follow("Take a host out", terminal)?;

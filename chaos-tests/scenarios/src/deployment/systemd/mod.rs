@@ -11,6 +11,7 @@ use super::{
     manual::Manual,
     repository,
     sandbox::{HOSTS, ROUTER, Sandbox},
+    secrets,
     terminal::Terminal,
     upgrade,
 };
@@ -51,6 +52,7 @@ pub(crate) fn test(older: Option<&Path>, findings: &mut Vec<Finding>) -> Result<
             machines[2].run("dpkg --purge procps")?;
             UNITS.follow("A gateway on one host", &mut machines[2])?;
             bad_files::of_gate(&mut machines[2])?;
+            reads_secrets(&mut machines[2])?;
             purge(&mut machines[2..])
         })?;
         offer(older.unwrap_or(&built))?;
@@ -163,6 +165,37 @@ fn upgrade(machine: &mut Terminal) -> Result<()> {
         "grep trusted_proxies /etc/weir/gate.toml",
         "! ls /etc/weir/*.dpkg-*",
     ])
+}
+
+/// Gives a gate on one host a secret in a file, and then as a credential of its unit. Both outlast a reload.
+fn reads_secrets(machine: &mut Terminal) -> Result<()> {
+    const DROP_INS: &str = "/etc/systemd/system/weir-gate.service.d";
+    machine.run_all(&[
+        "cp /etc/weir/gate.toml plain.toml",
+        "echo in-file | install -D -g weir-gate -m 0640 /dev/stdin /etc/weir/secrets/key",
+        "echo in-unit | install -m 0600 /dev/stdin /root/key",
+        &format!(r"mkdir {DROP_INS}; printf '[Service]\nLoadCredential=key:/root/key\n' >{DROP_INS}/key.conf"),
+    ])?;
+    for (directory, value, action) in [
+        ("/etc/weir/secrets", "in-file", "systemctl reload weir-gate"),
+        (
+            "/run/credentials/weir-gate.service",
+            "in-unit",
+            "systemctl daemon-reload; systemctl restart weir-gate",
+        ),
+    ] {
+        machine.write("/etc/weir/edge.toml", &secrets::requests_file(80, value))?;
+        machine.run(&format!(
+            r#"sed '1i secrets = "{directory}"' plain.toml >/etc/weir/gate.toml"#
+        ))?;
+        for command in [action, "systemctl reload weir-gate"] {
+            machine.run(command)?;
+            machine.until("curl -sS 127.0.0.1", &format!("accepted {value}"))?;
+        }
+    }
+    machine
+        .run(&format!("rm -r {DROP_INS} /etc/weir/secrets"))
+        .map(drop)
 }
 
 /// Checks that the unit which frees the lock `reboot` can do so from within its sandbox.
