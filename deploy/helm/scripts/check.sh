@@ -1,4 +1,4 @@
-# Checks the files of this directory, and the interfaces in $INTERFACES.
+# Checks the files of this directory, the interfaces in $INTERFACES, and the Secret in $HEADERS_SECRET.
 #
 #   check.sh [KEY=SECRET...]      each KEY is a variable with the value of that key of a Secret
 
@@ -19,6 +19,7 @@ weir-node --check --config node.toml --grpc-advertise localhost || exit
 for interface in $INTERFACES; do
     [[ -e /sys/class/net/$interface ]] || fail "node.interfaces: $HOSTNAME has no $interface, but $(ls -m /sys/class/net)"
 done
+[[ -z $HEADERS_SECRET || -n $(ls /etc/weir/secrets) ]] || fail "gate.headersSecret: there is no Secret $HEADERS_SECRET with any key"
 for pair; do
     key=${pair%=*}
     [[ -n ${!key} ]] || fail "existingSecret: there is no Secret ${pair#*=} with the key '$key'"

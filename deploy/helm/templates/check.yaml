@@ -49,6 +49,7 @@ spec:
             {{- end }}
           env:
             - { name: INTERFACES, value: {{ join " " .Values.node.interfaces | quote }} }
+            - { name: HEADERS_SECRET, value: {{ .Values.gate.headersSecret | default "" | quote }} }
             {{- range $key, $name := $secrets }}
             - name: {{ $key }}
               valueFrom: { secretKeyRef: { name: {{ quote $name }}, key: {{ $key }}, optional: true } }

@@ -128,6 +128,7 @@ fn refuses_bad_values(terminal: &mut Terminal) -> Result<()> {
         ("--set-file limits=broken.toml", "unknown key `rat`"),
         ("--set 'ratelimit.files.a=domian: a'", "domian"),
         ("--set gate.tlsSecret=absent", "/etc/weir/certificates"),
+        ("--set gate.headersSecret=absent", "no Secret absent"),
         ("--set ratelimit.existingSecret=absent", "no Secret absent"),
         (
             "--set-file requests=limits.toml",
