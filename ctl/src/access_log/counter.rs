@@ -12,8 +12,6 @@ pub(super) struct Demand {
     pub(super) allowance: Allowance,
     /// The amount that has to be left.
     pub(super) hits: u64,
-    /// The amount that an admitted request takes in the end.
-    pub(super) cost: u64,
     pub(super) wait: Duration,
     pub(super) at: Time,
     pub(super) duration: Duration,
@@ -56,15 +54,13 @@ impl Counter {
         }
     }
 
-    /// Counts a request that [`Self::admits`] has just admitted.
-    pub(super) fn take(&mut self, demand: Demand) {
+    /// Charges the final cost of a request that [`Self::admits`] has just admitted.
+    pub(super) fn take(&mut self, demand: Demand, cost: u64) {
         match demand.allowance {
             Allowance::Rate { .. } => {
-                self.full_at = self
-                    .full_at
-                    .saturating_add(refill_time(demand, demand.cost));
+                self.full_at = self.full_at.saturating_add(refill_time(demand, cost));
             }
-            Allowance::Quota { .. } => self.window.1 = self.window.1.saturating_add(demand.cost),
+            Allowance::Quota { .. } => self.window.1 = self.window.1.saturating_add(cost),
             Allowance::Concurrent { .. } => {
                 self.ends
                     .push(demand.at.since_epoch.saturating_add(demand.duration));

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::BinaryHeap,
+    collections::{BTreeMap, BinaryHeap},
     io::{self, BufRead, BufReader, Read as _},
     net::IpAddr,
     time::Duration,
@@ -23,6 +23,9 @@ const SORTED_ENTRIES: usize = 200_000;
 #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entry {
     pub(super) time: Time,
+    /// The number of its line, which orders the entries of one millisecond.
+    #[serde(skip)]
+    number: u64,
     pub(super) address: IpAddr,
     pub(super) method: String,
     #[serde(default)]
@@ -39,10 +42,42 @@ pub(crate) struct Entry {
     pub(super) reason: Option<String>,
     /// The limit that refused it.
     pub(super) limit: Option<String>,
+    /// The limits in shadow mode that would have refused it.
+    #[serde(default)]
+    shadow_limits: Vec<String>,
+    /// The hash for each part of `per` that the gate looked for; `None` if the request had no such value.
+    #[serde(default)]
+    pub(super) values: BTreeMap<String, Option<String>>,
     /// The number that the gate found in the answer.
     pub(super) cost: Option<u64>,
     #[serde(rename = "duration_ms", deserialize_with = "milliseconds", default)]
     pub(super) duration: Duration,
+}
+
+impl Entry {
+    pub(super) fn has_reason(&self, reason: &str) -> bool {
+        self.reason.as_deref() == Some(reason)
+    }
+
+    /// Returns the names of the limits that the request was over, in either mode.
+    pub(super) fn exceeded_limits(&self) -> impl Iterator<Item = &str> {
+        let enforced = self.limit.iter().filter(|_| self.has_reason("over_limit"));
+        enforced.chain(&self.shadow_limits).map(String::as_str)
+    }
+
+    /// Returns true if the routes, guards or limits in force kept the request from its service.
+    pub(super) fn was_refused_by_file(&self) -> bool {
+        const REASONS: [&str; 7] = [
+            "no_route",
+            "ambiguous_path",
+            "method",
+            "address_not_allowed",
+            "no_credential",
+            "wrong_credential",
+            "missing_scope",
+        ];
+        self.limit.is_some() || REASONS.iter().any(|reason| self.has_reason(reason))
+    }
 }
 
 fn milliseconds<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
@@ -109,6 +144,7 @@ pub(crate) fn open(log: Option<&Source>) -> Result<Entries<impl BufRead + use<>>
         name: log.to_string(),
         log: BufReader::new(reader),
         waiting: BinaryHeap::new(),
+        lines: 0,
         unreadable: 0,
     })
 }
@@ -119,6 +155,8 @@ pub(crate) struct Entries<R> {
     pub(crate) name: String,
     log: R,
     waiting: BinaryHeap<Reverse<Entry>>,
+    /// The number of lines that were read.
+    lines: u64,
     /// The number of lines that are no entries.
     pub(crate) unreadable: u64,
 }
@@ -137,9 +175,13 @@ impl<R: BufRead> Entries<R> {
         {
             let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
             match serde_json::from_slice(text) {
-                Ok(entry) => self.waiting.push(Reverse(entry)),
+                Ok(entry) => self.waiting.push(Reverse(Entry {
+                    number: self.lines,
+                    ..entry
+                })),
                 Err(_) => self.unreadable += u64::from(!text.trim_ascii().is_empty()),
             }
+            self.lines += 1;
             line.clear();
         }
         Ok(self.waiting.pop().map(|Reverse(entry)| entry))

@@ -2,9 +2,14 @@
 
 mod counter;
 mod entry;
+mod gap;
+mod limit;
+mod outcome;
 mod replay;
+mod request;
 mod tally;
 
 pub(crate) use entry::open;
-pub(crate) use replay::{Outcome, Replay};
+pub(crate) use outcome::Outcome;
+pub(crate) use replay::Replay;
 pub(crate) use tally::tally;

@@ -1,78 +1,41 @@
-//! Decides about logged requests as a gate would: bans, address limits, authentication, customer limits.
+//! Decides about logged requests as a gate would: bans, address limits, `from`, authentication, customer limits.
 
-use std::{collections::HashMap, net::IpAddr};
+use std::collections::HashMap;
 
 use anyhow::ensure;
-use serde::Serialize;
 use weir_gate_core::routing::{Match, Table};
-use weir_model::{
-    prefix::Prefix,
-    requests::{Per, RequestLimit, Requests, Route},
-};
+use weir_model::requests::{RequestFacts as _, Requests, Route};
 
 use super::{
-    counter::{Counter, Demand},
     entry::{Entry, Time},
+    limit::{Decision, ReplayedLimit},
+    outcome::Outcome,
+    request::{Request, Response},
 };
 
 /// Maximum number of keys of all limits together. A log with more is refused.
 const MAX_KEYS: usize = 4_000_000;
-/// Number of keys that are listed for each limit.
-const LISTED_KEYS: usize = 10;
-
-/// The output of `--json`.
-#[derive(Default, Serialize)]
-pub(crate) struct Outcome {
-    pub(crate) requests: u64,
-    /// Requests that a limit would have refused.
-    pub(crate) limited: u64,
-    /// Requests that the log shows as banned. No limit counts them.
-    pub(crate) banned: u64,
-    /// Of the others, those without a route.
-    pub(crate) without_route: u64,
-    /// Those that the log shows without a customer whom their route accepts.
-    pub(crate) without_customer: u64,
-    pub(crate) unreadable_lines: u64,
-    pub(crate) limits: Vec<LimitOutcome>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct LimitOutcome {
-    pub(crate) name: String,
-    pub(crate) requests: u64,
-    pub(crate) limited: u64,
-    /// The number of keys with limited requests.
-    pub(crate) limited_keys: usize,
-    /// Those with the most.
-    pub(crate) keys: Vec<KeyOutcome>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct KeyOutcome {
-    /// The values of `per`, joined by commas.
-    pub(crate) key: String,
-    pub(crate) requests: u64,
-    pub(crate) limited: u64,
-}
-
-#[derive(Default)]
-struct Tally {
-    counter: Counter,
-    requests: u64,
-    limited: u64,
-}
 
 /// A replay in progress.
 pub(crate) struct Replay<'r> {
     requests: &'r Requests,
     table: Table,
+    limits: Vec<ReplayedLimit<'r>>,
+    /// The position of the limit with each name.
+    positions: HashMap<&'r str, usize>,
     /// The limits that also count requests without a route.
     for_unknown_paths: Vec<usize>,
-    /// The keys of each limit.
-    tallies: Vec<HashMap<String, Tally>>,
     keys: usize,
     now: Time,
     outcome: Outcome,
+}
+
+/// The decisions about one request so far.
+#[derive(Default)]
+struct Admission {
+    /// The decisions of the steps that the request has passed, with the positions of their limits.
+    decisions: Vec<(usize, Decision)>,
+    is_limited: bool,
 }
 
 impl<'r> Replay<'r> {
@@ -81,10 +44,11 @@ impl<'r> Replay<'r> {
         Self {
             requests,
             table: Table::new(requests),
+            limits: limits.iter().map(ReplayedLimit::new).collect(),
+            positions: limits.iter().map(|limit| &*limit.name).zip(0..).collect(),
             for_unknown_paths: (0..limits.len())
-                .filter(|at| limits[*at].is_for_all_routes)
+                .filter(|at| limits[*at].counts_unknown_paths())
                 .collect(),
-            tallies: limits.iter().map(|_| HashMap::new()).collect(),
             keys: 0,
             now: Time::default(),
             outcome: Outcome::default(),
@@ -92,154 +56,140 @@ impl<'r> Replay<'r> {
     }
 
     /// Decides about the next request.
-    pub(crate) fn request(&mut self, mut entry: Entry) -> anyhow::Result<()> {
+    pub(crate) fn request(&mut self, entry: &Entry) -> anyhow::Result<()> {
         ensure!(
             self.keys < MAX_KEYS,
             "the log has more than {MAX_KEYS} keys; replay a part of it"
         );
         self.now = self.now.max(entry.time);
         self.outcome.requests += 1;
-        if entry.reason.as_deref() == Some("banned") {
-            self.outcome.banned += 1;
-            return Ok(());
-        }
-        let requests = self.requests;
-        // A head that the gate could not read has reached no limit.
-        if entry.method.is_empty() {
-            self.outcome.without_route += 1;
-            return Ok(());
-        }
-        if entry.is_preflight {
-            let is_exempt = requests.version.defaults().exempts_preflights;
-            if !is_exempt && !self.step(&entry, None, true) {
-                self.outcome.limited += 1;
-            }
-            return Ok(());
-        }
-        let route = match self
-            .table
-            .find(requests, &entry.host, &entry.method, &entry.path)
+        for &position in entry
+            .exceeded_limits()
+            .filter_map(|name| self.positions.get(name))
         {
-            Ok((Match::Route(position), _)) => Some(&requests.routes[position]),
-            _ => None,
-        };
-        let mut auths = route.iter().flat_map(|route| &route.auth);
-        if !auths.any(|at| entry.auth.as_ref() == Some(&requests.auths[*at].name)) {
-            let is_anonymous = route.is_some_and(|route| route.admits_anonymous);
-            (entry.auth, entry.customer) = (None, None);
-            entry.plan = is_anonymous.then(|| Route::ANONYMOUS.to_owned());
+            self.limits[position].limited_in_log += 1;
         }
-        let is_refused = |route: &Route| {
-            route.needs_credential()
-                || !route.auth.is_empty() && entry.reason.as_deref() == Some("wrong_credential")
-        };
-        if !self.step(&entry, route, true) {
-            self.outcome.limited += 1;
-        } else if route.is_none() {
+        if entry.has_reason("banned") {
+            self.outcome.banned += 1;
+        } else if entry.method.is_empty() {
+            // A head that the gate could not read has reached no limit.
             self.outcome.without_route += 1;
-        } else if entry.auth.is_none() && route.is_some_and(is_refused) {
-            self.outcome.without_customer += 1;
-        } else if !self.step(&entry, route, false) {
-            self.outcome.limited += 1;
+        } else if !(entry.is_preflight && self.requests.version.defaults().exempts_preflights) {
+            self.decide_and_charge(entry);
         }
         Ok(())
     }
 
-    /// Charges all address limits or all customer limits, or returns false and charges none.
-    fn step(&mut self, entry: &Entry, route: Option<&Route>, is_for_addresses: bool) -> bool {
-        let mut demands = Vec::new();
-        let mut is_admitted = true;
-        for &position in route.map_or(&self.for_unknown_paths, |route| &route.limits) {
-            let limit = &self.requests.limits[position];
-            let allowance = limit.allowance_for(entry.plan.as_deref());
-            let Some(allowance) =
-                allowance.filter(|_| limit.is_address_limit() == is_for_addresses)
-            else {
-                continue;
-            };
-            let hits = route.map_or(1, |route| limit.hits(route)).into();
-            let demand = Demand {
-                allowance,
-                hits,
-                cost: entry.cost.filter(|_| limit.cost.is_some()).unwrap_or(hits),
-                wait: limit.wait.unwrap_or_default(),
-                at: self.now,
-                duration: entry.duration,
-            };
-            let key = key(limit, entry, route);
-            let tally = self.tallies[position].entry(key.clone()).or_default();
-            self.keys += usize::from(tally.requests == 0);
-            tally.requests += 1;
-            if !tally.counter.admits(demand) {
-                tally.limited += 1;
-                is_admitted = false;
+    fn decide_and_charge(&mut self, entry: &Entry) {
+        let route = self.route(entry);
+        let request = Request::new(self.requests, entry, route.ok());
+        let mut admission = Admission::default();
+        let (Ok(response) | Err(response)) = self.admit(&request, route, &mut admission);
+        let mut is_shadow_limited = false;
+        for (position, decision) in admission.decisions {
+            match decision.is_within {
+                true => self.limits[position].charge(decision, &request, response),
+                false => is_shadow_limited = true,
             }
-            demands.push((position, key, demand));
         }
-        for (position, key, demand) in demands.into_iter().filter(|_| is_admitted) {
-            self.tallies[position]
-                .entry(key)
-                .or_default()
-                .counter
-                .take(demand);
+        self.outcome.limited += u64::from(admission.is_limited);
+        self.outcome.shadow_limited += u64::from(is_shadow_limited && !admission.is_limited);
+    }
+
+    /// Returns the route of a request, or the response that it gets without one.
+    fn route(&self, entry: &Entry) -> Result<&'r Route, Response> {
+        let status = match self
+            .table
+            .find(self.requests, &entry.host, &entry.method, &entry.path)
+        {
+            _ if entry.is_preflight => 204,
+            Ok((Match::Route(position), _)) => return Ok(&self.requests.routes[position]),
+            Ok((Match::MethodNotAllowed { .. }, _)) => 405,
+            Ok(_) => 404,
+            Err(_) => 400,
+        };
+        Err(Response::Own(status))
+    }
+
+    /// Takes a request through all steps. The error is the response of the step that ends it early.
+    fn admit(
+        &mut self,
+        request: &Request<'_>,
+        route: Result<&Route, Response>,
+        admission: &mut Admission,
+    ) -> Result<Response, Response> {
+        self.step(request, true, admission)?;
+        let route = route.inspect_err(|_| {
+            self.outcome.without_route += u64::from(!request.entry.is_preflight)
+        })?;
+        let mut networks = route.from.iter();
+        if !route.from.is_empty()
+            && !networks.any(|network| network.contains_address(request.address()))
+        {
+            self.outcome.address_not_allowed += 1;
+            return Err(Response::Own(403));
         }
-        is_admitted
+        if let Some(denial) = request.denial(route) {
+            self.outcome.without_customer += 1;
+            return Err(denial);
+        }
+        if self.refuses_repeated_value(request.entry, route) {
+            self.outcome.repeated_value += 1;
+            return Err(Response::Own(400));
+        }
+        self.step(request, false, admission)?;
+        Ok(request.response(route))
+    }
+
+    /// Returns true if a limit refused the request for a repeated value, and the route still enforces that limit.
+    fn refuses_repeated_value(&self, entry: &Entry, route: &Route) -> bool {
+        let mut limits = route.limits.iter().map(|at| &self.requests.limits[*at]);
+        entry.has_reason("repeated_value")
+            && limits.any(|limit| !limit.is_shadow && entry.limit.as_ref() == Some(&limit.name))
+    }
+
+    /// Asks all address limits or all customer limits. If an enforced one refuses, none of them is charged.
+    fn step(
+        &mut self,
+        request: &Request<'_>,
+        is_for_addresses: bool,
+        admission: &mut Admission,
+    ) -> Result<(), Response> {
+        let mut decisions = Vec::new();
+        let mut refusal = None;
+        for &position in request
+            .route
+            .map_or(&self.for_unknown_paths, |route| &route.limits)
+        {
+            let limit = &mut self.limits[position];
+            if limit.declared.is_address_limit() == is_for_addresses
+                && let Some(decision) = limit.decide(request, self.now)
+            {
+                self.keys += usize::from(decision.is_new_key);
+                if !decision.is_within && !limit.declared.is_shadow {
+                    refusal = Some(Response::Own(limit.declared.refusal.status.unwrap_or(429)));
+                }
+                decisions.push((position, decision));
+            }
+        }
+        if let Some(refusal) = refusal {
+            admission.is_limited = true;
+            return Err(refusal);
+        }
+        admission.decisions.append(&mut decisions);
+        Ok(())
     }
 
     pub(crate) fn finish(self, unreadable_lines: u64) -> Outcome {
-        let limits = self
-            .requests
-            .limits
-            .iter()
-            .zip(self.tallies)
-            .map(|(limit, tallies)| {
-                let requests = tallies.values().map(|tally| tally.requests).sum();
-                let limited = tallies.into_iter().filter(|(_, tally)| tally.limited > 0);
-                let keys = limited.map(
-                    |(
-                        key,
-                        Tally {
-                            requests, limited, ..
-                        },
-                    )| KeyOutcome {
-                        key,
-                        requests,
-                        limited,
-                    },
-                );
-                let mut keys: Vec<KeyOutcome> = keys.collect();
-                keys.sort_by(|one, other| {
-                    (other.limited, &one.key).cmp(&(one.limited, &other.key))
-                });
-                LimitOutcome {
-                    name: limit.name.clone(),
-                    requests,
-                    limited: keys.iter().map(|key| key.limited).sum(),
-                    limited_keys: keys.len(),
-                    keys: keys.into_iter().take(LISTED_KEYS).collect(),
-                }
-            });
         Outcome {
             unreadable_lines,
-            limits: limits.collect(),
+            not_evaluated: self
+                .limits
+                .iter()
+                .flat_map(ReplayedLimit::not_evaluated)
+                .collect(),
+            limits: self.limits.into_iter().map(ReplayedLimit::finish).collect(),
             ..self.outcome
         }
     }
-}
-
-fn key(limit: &RequestLimit, entry: &Entry, route: Option<&Route>) -> String {
-    let part = |per: &Per| match (
-        per,
-        &entry.auth,
-        &entry.customer,
-        entry.address.to_canonical(),
-    ) {
-        (Per::Route, ..) => route.map(|route| route.name.clone()).unwrap_or_default(),
-        (Per::Customer, Some(auth), Some(customer), _) => format!("{auth}/{customer}"),
-        (.., IpAddr::V4(address)) => address.to_string(),
-        (.., address) => Prefix::containing(address, 64)
-            .map(|net| net.to_string())
-            .unwrap_or_default(),
-    };
-    limit.per.iter().map(part).collect::<Vec<_>>().join(",")
 }

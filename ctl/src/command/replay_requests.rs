@@ -33,7 +33,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay, text: &str) -> anyhow::Res
     let log = entries.name.clone();
     let mut replay = Replay::new(requests);
     while let Some(entry) = entries.next().with_context(|| log.clone())? {
-        replay.request(entry)?;
+        replay.request(&entry)?;
     }
     let outcome = replay.finish(entries.unreadable);
     ensure!(
@@ -43,62 +43,82 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay, text: &str) -> anyhow::Res
     if cli.json {
         print_json(&outcome)?;
     } else {
-        print!("{}", page(&outcome));
+        print!("{}\n{}", table(&outcome), summary(&outcome));
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn page(outcome: &Outcome) -> String {
+fn table(outcome: &Outcome) -> String {
     let columns = [
         ("LIMIT", Align::Left),
         ("KEY", Align::Left),
         ("REQUESTS", Align::Right),
         ("LIMITED", Align::Right),
+        ("IN THE LOG", Align::Right),
     ];
     let mut table = Table::new(&columns, output_has_colour());
     for limit in &outcome.limits {
-        let mut row = |name: &str, key: String, requests: u64, limited: u64| {
-            table.row(
-                [
-                    name.to_owned(),
-                    key,
-                    requests.to_string(),
-                    limited.to_string(),
-                ]
-                .map(Cell::from),
-            );
-        };
-        row(
-            &limit.name,
+        let mode = if limit.is_shadow { " (shadow)" } else { "" };
+        let has_gaps = outcome
+            .not_evaluated
+            .iter()
+            .any(|gap| gap.limit == limit.name);
+        let doubt = if has_gaps { "?" } else { "" };
+        let cells = [
+            format!("{}{mode}", limit.name),
             "(all)".to_owned(),
-            limit.requests,
-            limit.limited,
-        );
+            limit.requests.to_string(),
+            format!("{}{doubt}", limit.limited),
+            limit.limited_in_log.to_string(),
+        ];
+        table.row(cells.map(Cell::from));
         for key in limit.keys.iter().filter(|key| !key.key.is_empty()) {
-            row(
-                "",
+            let cells = [
+                String::new(),
                 key.key.escape_debug().to_string(),
-                key.requests,
-                key.limited,
-            );
+                key.requests.to_string(),
+                key.limited.to_string(),
+                String::new(),
+            ];
+            table.row(cells.map(Cell::from));
         }
     }
+    table.to_string()
+}
+
+fn summary(outcome: &Outcome) -> String {
     let Outcome {
         requests, limited, ..
     } = outcome;
-    let mut text = format!("{table}\n{limited} of {requests} requests would have been limited\n");
+    let mut text = format!("{limited} of {requests} requests would have been limited\n");
     for (count, what) in [
+        (
+            outcome.shadow_limited,
+            "further requests over a limit in shadow mode",
+        ),
         (outcome.banned, "requests of banned clients"),
         (outcome.without_route, "requests without a route"),
+        (
+            outcome.address_not_allowed,
+            "requests from outside their route's `from`",
+        ),
         (
             outcome.without_customer,
             "requests without a customer that their route accepts",
         ),
+        (outcome.repeated_value, "requests with a repeated value"),
         (outcome.unreadable_lines, "unreadable lines"),
     ] {
         if count > 0 {
             let _ = writeln!(text, "{what}: {count}");
         }
+    }
+    for gap in &outcome.not_evaluated {
+        let _ = writeln!(
+            text,
+            "cannot evaluate the limit \"{}\" for {} of the requests: {}",
+            gap.limit, gap.requests, gap.message
+        );
     }
     text
 }

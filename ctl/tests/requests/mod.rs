@@ -12,6 +12,7 @@ mod losses;
 mod messages;
 mod questions;
 mod recovery;
+mod replays;
 mod start;
 pub(crate) mod support;
 mod verdicts;

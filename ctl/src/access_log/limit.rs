@@ -1,0 +1,122 @@
+//! The counters and results of one limit during a replay.
+
+use std::collections::{BTreeMap, HashMap};
+
+use weir_model::requests::{RequestLimit, Route};
+
+use super::{
+    counter::{Counter, Demand},
+    entry::Time,
+    gap::Gap,
+    outcome::{KeyOutcome, LimitOutcome, NotEvaluated},
+    request::{Request, Response},
+};
+
+/// Number of keys that are listed for each limit.
+const LISTED_KEYS: usize = 10;
+
+pub(super) struct ReplayedLimit<'r> {
+    pub(super) declared: &'r RequestLimit,
+    pub(super) limited_in_log: u64,
+    keys: HashMap<String, KeyState>,
+    /// The number of requests with each gap. Gaps come from the file, which bounds their number.
+    gaps: BTreeMap<Gap, u64>,
+}
+
+#[derive(Default)]
+struct KeyState {
+    counter: Counter,
+    requests: u64,
+    limited: u64,
+}
+
+/// A limit's decision about a request that is not charged yet.
+pub(super) struct Decision {
+    pub(super) is_within: bool,
+    pub(super) is_new_key: bool,
+    key: String,
+    demand: Demand,
+}
+
+impl<'r> ReplayedLimit<'r> {
+    pub(super) fn new(declared: &'r RequestLimit) -> Self {
+        Self {
+            declared,
+            limited_in_log: 0,
+            keys: HashMap::new(),
+            gaps: BTreeMap::new(),
+        }
+    }
+
+    /// Returns `None` if the limit leaves the request out, or if the log does not tell its counter.
+    pub(super) fn decide(&mut self, request: &Request<'_>, now: Time) -> Option<Decision> {
+        let limit = self.declared;
+        let allowance = limit.allowance_for(request.plan())?;
+        let key = self.known(request.key(limit)).flatten()?;
+        let timeout = request
+            .route
+            .map_or(Route::UNROUTED_TIMEOUT, |route| route.timeout);
+        let demand = Demand {
+            allowance,
+            hits: request.route.map_or(1, |route| limit.hits(route)).into(),
+            wait: limit.wait.unwrap_or_default().min(timeout),
+            at: now,
+            duration: request.entry.duration,
+        };
+        let state = self.keys.entry(key.clone()).or_default();
+        let is_within = state.counter.admits(demand);
+        state.requests += 1;
+        state.limited += u64::from(!is_within);
+        Some(Decision {
+            is_within,
+            is_new_key: state.requests == 1,
+            key,
+            demand,
+        })
+    }
+
+    /// Charges the final cost of a request that is within the limit.
+    pub(super) fn charge(&mut self, decision: Decision, request: &Request<'_>, response: Response) {
+        let Decision { key, demand, .. } = decision;
+        let cost = self.known(request.cost(self.declared, demand.hits, response));
+        let counter = &mut self.keys.entry(key).or_default().counter;
+        counter.take(demand, cost.unwrap_or(demand.hits));
+    }
+
+    /// Returns a fact, or counts its gap.
+    fn known<T>(&mut self, fact: Result<T, Gap>) -> Option<T> {
+        fact.map_err(|gap| *self.gaps.entry(gap).or_default() += 1)
+            .ok()
+    }
+
+    pub(super) fn not_evaluated(&self) -> impl Iterator<Item = NotEvaluated> {
+        self.gaps.iter().map(|(gap, &requests)| NotEvaluated {
+            limit: self.declared.name.clone(),
+            requests,
+            reason: gap.reason(),
+            message: gap.to_string(),
+        })
+    }
+
+    pub(super) fn finish(self) -> LimitOutcome {
+        let requests = self.keys.values().map(|state| state.requests).sum();
+        let limited = self.keys.into_iter().filter(|(_, state)| state.limited > 0);
+        let mut keys: Vec<_> = limited
+            .map(|(key, state)| KeyOutcome {
+                key,
+                requests: state.requests,
+                limited: state.limited,
+            })
+            .collect();
+        keys.sort_by(|one, other| (other.limited, &one.key).cmp(&(one.limited, &other.key)));
+        LimitOutcome {
+            name: self.declared.name.clone(),
+            is_shadow: self.declared.is_shadow,
+            requests,
+            limited: keys.iter().map(|key| key.limited).sum(),
+            limited_in_log: self.limited_in_log,
+            limited_keys: keys.len(),
+            keys: keys.into_iter().take(LISTED_KEYS).collect(),
+        }
+    }
+}
