@@ -6,6 +6,7 @@ mod fleet;
 mod host_file;
 mod operation;
 mod proxy;
+mod recipes;
 mod routing;
 mod services;
 mod support;
