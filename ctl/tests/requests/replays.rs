@@ -191,6 +191,7 @@ fn a_replay_of_the_file_in_force_agrees_with_the_gate() {
         "x-tenant: a\r\n",
         "x-tenant: a\r\nx-tenant: b\r\n",
     ];
+    wait_until("the gate listens", || TcpStream::connect(gate.http).is_ok());
     for number in 0..REQUESTS {
         let method = ["GET", "POST"][number % 2];
         let target = targets[number % targets.len()];
