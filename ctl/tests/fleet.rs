@@ -281,7 +281,7 @@ fn refusals_have_advice() {
         ),
         (
             Status::new(Code::Unimplemented, ""),
-            "weir: the daemon does not know this command: it is older than this `weir`\n".to_owned(),
+            "weir: the daemon does not know this command: it is older than this `weir`, or a gate without a fleet\n".to_owned(),
         ),
         (
             Status::new(Code::Internal, "oops"),

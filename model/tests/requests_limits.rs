@@ -197,6 +197,7 @@ fn doubtful_limits_get_a_warning() {
             "never holds",
         ),
         ("only.headers.user-agent = 'bot|spider'", "no pattern"),
+        ("refusal.body = '{secret:key}'", "as it is written"),
         ("refusal.body = '{retry-after}'", "{retry_after}"),
         (
             "refusal = { content_type = 'application/json', body = '[{limit}]' }",

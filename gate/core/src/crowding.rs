@@ -21,6 +21,8 @@ const ROOM_DIVISOR: usize = 64;
 const MIN_SUBNETS: usize = 64;
 /// Maximum number of networks in a census. At this bound the lighter half is forgotten.
 const MAX_NETWORKS: usize = 16_384;
+/// Maximum number of shared counters of one limit. With more heavy networks, several have the same counter.
+const MAX_SHARED_COUNTERS: usize = 1 << 17;
 
 /// The room for the keys of one limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +38,12 @@ impl Room {
     #[must_use]
     pub const fn is_half_used(self) -> bool {
         self.free <= self.bound / 2
+    }
+
+    /// Returns the number of counters that heavy networks may share.
+    #[must_use]
+    pub fn shared_counters(self) -> usize {
+        (self.bound / 4).clamp(1, MAX_SHARED_COUNTERS)
     }
 
     const fn is_scarce(self) -> bool {

@@ -114,7 +114,8 @@ impl Crowd {
         let mut room = subject.counting.room(own);
         let now = self.epoch.elapsed();
         let mut state = self.lock();
-        if now < state.full_until {
+        // A limit in shadow mode leaves the second half of the room to those that are enforced.
+        if now < state.full_until || limit.is_shadow && room.is_half_used() {
             room.free = 0;
         } else if !room.is_half_used() {
             self.is_watched.store(false, Relaxed);

@@ -74,7 +74,8 @@ impl Item {
     }
 
     /// Moves a charge to the counter of the client's network, if that network gets no further keys. A strict limit
-    /// refuses instead, since the client could spend its allowance again once it has a counter of its own.
+    /// refuses instead, since the client could spend its allowance again once it has a counter of its own. A limit
+    /// in shadow mode leaves the request uncounted.
     pub(super) async fn share_if_displaced(
         &mut self,
         charge: &mut Charge,
@@ -88,7 +89,12 @@ impl Item {
         else {
             return Ok(());
         };
-        if limit.is_strict && !limit.is_shadow {
+        if limit.is_shadow {
+            *charge = charge.with_hits(0);
+            self.meter = None;
+            return Ok(());
+        }
+        if limit.is_strict {
             self.count(Event::TooManyKeys);
             return Err(self.rule.refusal(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -96,9 +102,11 @@ impl Item {
                 DISPLACED_RETRY_AFTER,
             ));
         }
-        charge.key = self
-            .rule
-            .shared_counter(subject.counting, &limit.shared_key(subject, network));
+        *charge = self.rule.shared_charge(
+            subject.counting,
+            &limit.shared_key(subject, network),
+            *charge,
+        );
         self.is_shared = true;
         self.count(Event::Shared);
         Ok(())

@@ -15,7 +15,7 @@ use super::{
     subject::Subject,
 };
 use crate::{
-    counting::{Charge, Counting, Key, Limit},
+    counting::{Charge, Counting, Limit},
     experiments::{Condition, Scope},
 };
 
@@ -68,12 +68,16 @@ impl Rule {
         self.tariff.is_some() || matches!(self.limit.allowance, Allowance::Concurrent { .. })
     }
 
-    /// Returns the counter that a network shares. These counters have a bound of keys of their own.
-    pub(super) fn shared_counter(&self, counting: &Counting, key: &str) -> Key {
-        counting.key(
+    /// Returns a charge for the counter that a network shares. These counters have room beside the limit's own, and
+    /// keys are hashed onto a fixed number of them, so that they leave room for other limits.
+    pub(super) fn shared_charge(&self, counting: &Counting, key: &str, own: Charge) -> Charge {
+        let slot =
+            counting.fingerprint(key.as_bytes()) % counting.room(&own).shared_counters() as u64;
+        let key = counting.key(
             &format!("{}/shared", self.name),
-            [KEY_SPACE, &self.key_name, key],
-        )
+            [KEY_SPACE, &self.key_name, &slot.to_string()],
+        );
+        Charge { key, ..own }
     }
 
     /// Returns the refusal with a reason of this limit.

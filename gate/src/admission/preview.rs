@@ -224,12 +224,13 @@ impl LimitPreview {
             .crowd
             .displacing_network(&rule.limit, subject, charge, STRICT_PATIENCE)
             .await;
+        let network = network.filter(|_| !self.is_shadow);
         if let Some(network) = network {
             if rule.limit.is_strict {
                 return Verdict::TooManyKeys;
             }
             key = rule.limit.shared_key(subject, network);
-            charge.key = rule.shared_counter(subject.counting, &key);
+            charge = rule.shared_charge(subject.counting, &key, charge);
         }
         let outcome = subject.counting.read(&[charge]).await[0];
         if matches!(outcome.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {

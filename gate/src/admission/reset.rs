@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use weir_gate_core::{Charge, crowding, routing};
+use weir_gate_core::{crowding, routing};
 use weir_model::requests::{Allowance, Per, RequestLimit};
 
 use super::{limit::Rule, rules::Rules, subject::hashed};
@@ -55,10 +55,7 @@ impl Rules {
             let plans = rule.limit.plans.values().flatten();
             for &allowance in plans.chain([&rule.limit.allowance]) {
                 let charge = rule.charge(counting, &key, allowance, 0, Duration::ZERO);
-                let shared = Charge {
-                    key: rule.shared_counter(counting, &key),
-                    ..charge
-                };
+                let shared = rule.shared_charge(counting, &key, charge);
                 let is_reset = matches!(allowance, Allowance::Concurrent { .. })
                     || counting.reset(charge).await
                         && (!rule.crowd.is_watched() || counting.reset(shared).await);
@@ -77,10 +74,10 @@ impl Rules {
             return text.is_empty().then(String::new);
         }
         let mut pieces = text.split(',');
-        // Further commas belong to the customer's name.
+        // Further commas belong to the customer's name, or to the only value.
         let surplus = pieces.clone().count().checked_sub(per.len())?;
         let values = per.iter().map(|part| {
-            let count = if *part == Per::Customer {
+            let count = if *part == Per::Customer || per.len() == 1 {
                 1 + surplus
             } else {
                 1

@@ -10,7 +10,7 @@ use weir_model::requests::{Per, RequestFacts, Route};
 use super::identity::Identity;
 use crate::{
     counting::Counting,
-    fields::{cookies, is_alike, parameters},
+    fields::{cookies, is_alike},
 };
 
 /// Maximum length of a value that is hashed. The address counts in place of a longer one.
@@ -53,15 +53,31 @@ impl<'a> Head<'a> {
     fn value(self, part: &Per) -> Result<Option<Cow<'a, [u8]>>, Repeated> {
         match part {
             Per::Header(name) => sole(self.lines(name).map(|line| line.trim_ascii().into())),
-            Per::Cookie(name) => {
-                sole(cookies(self.headers, name).map(|value| percent_decode(value).into()))
-            }
-            Per::Query(name) => sole(parameters(self.uri, name).map(|value| {
+            Per::Cookie(name) => sole(
+                cookies(self.headers, name)
+                    .map(|value| percent_decode(&unescaped(value)).collect()),
+            ),
+            Per::Query(name) => sole(self.parameters(name).map(|value| {
                 let blank_for_plus = |byte| if byte == b'+' { b' ' } else { byte };
                 percent_decode(value).map(blank_for_plus).collect()
             })),
             _ => Ok(None),
         }
+    }
+
+    /// Returns the values of a parameter. Some servers ignore the case of its name, or read `name[]` as `name`.
+    fn parameters(self, name: &str) -> impl Iterator<Item = &'a [u8]> {
+        self.uri
+            .query()
+            .unwrap_or_default()
+            .split('&')
+            .filter_map(move |pair| {
+                let (sent, value) = pair.split_once('=').unwrap_or((pair, ""));
+                let sent = Cow::from(percent_decode(sent.as_bytes()));
+                let (stem, rest) = sent.split_at_checked(name.len())?;
+                (stem.eq_ignore_ascii_case(name.as_bytes()) && matches!(rest, [] | [b'[', ..]))
+                    .then_some(value.as_bytes())
+            })
     }
 
     /// Returns the lines of a header. CGI and its heirs read `_` as `-`, so both spellings count.
@@ -71,6 +87,27 @@ impl<'a> Head<'a> {
             .iter()
             .filter(move |(sent, _)| is_alike(sent.as_str(), name));
         lines.map(|(_, value)| value.as_bytes())
+    }
+}
+
+/// Resolves the escapes that Python's servers accept in a cookie, such as `\141` and `\a` for `a`.
+fn unescaped(mut rest: &[u8]) -> Vec<u8> {
+    let mut value = Vec::with_capacity(rest.len());
+    loop {
+        let (byte, length) = match *rest {
+            [
+                b'\\',
+                high @ b'0'..=b'3',
+                middle @ b'0'..=b'7',
+                low @ b'0'..=b'7',
+                ..,
+            ] => ((high & 7) << 6 | (middle & 7) << 3 | low & 7, 4),
+            [b'\\', byte, ..] => (byte, 2),
+            [byte, ..] => (byte, 1),
+            [] => return value,
+        };
+        value.push(byte);
+        rest = &rest[length..];
     }
 }
 
@@ -161,7 +198,11 @@ mod tests {
                     spell().replace("%20", "+"),
                     spell()
                 );
-                let cookie = format!("id={}; sid=1; id=\"{}{suffix}\"", spell(), spell());
+                let cookie = format!(
+                    "id={}; sid=1; id=\"{}{suffix}\"",
+                    spell(),
+                    spell().replace('a', r"\141").replace('Z', r"\Z")
+                );
                 let request = http::Request::get(uri).header("cookie", cookie).body(());
                 let (parts, ()) = request.unwrap().into_parts();
                 for part in [Per::Query, Per::Cookie] {

@@ -2,7 +2,7 @@
 
 use super::{
     limits::bucket,
-    site::{CLIENT, Site},
+    site::{CLIENT, Site, route},
 };
 use crate::gateway::support::{Backend, Client, Gate, get};
 
@@ -98,5 +98,36 @@ async fn the_full_table_of_another_gate_locks_nobody_out() {
             .get("/", &[("x-forwarded-for", &format!("10.0.{network}.1"))])
             .await;
         assert_eq!(reply.status, 200);
+    }
+}
+
+#[tokio::test]
+async fn neither_one_flooded_limit_nor_several_in_shadow_mode_take_the_room_of_another() {
+    for (names, mode) in [(&["a"][..], "enforce"), (&["a", "b", "c"], "shadow")] {
+        let mut more =
+            route("calm", "/calm", "") + &bucket("calm", "routes = 'calm'\nper = 'address'", 1);
+        more.extend(names.iter().map(|name| {
+            bucket(
+                name,
+                &format!("routes = 'all'\nper = 'address'\nmode = '{mode}'"),
+                1,
+            )
+        }));
+        let site = small_site(&more).await;
+        let mut proxy = Client::http1(site.gate.http).await;
+        for provider in 0..=2 * MAX_KEYS {
+            let reply = proxy
+                .send(get(
+                    "/",
+                    &[("x-forwarded-for", &format!("3fff:{provider}::1"))],
+                ))
+                .await;
+            assert_ne!(reply.status, 503, "{mode}");
+        }
+        assert_eq!(
+            site.send(CLIENT, "GET /calm", &[]).await.status,
+            200,
+            "{mode}"
+        );
     }
 }

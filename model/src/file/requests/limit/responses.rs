@@ -107,10 +107,13 @@ fn doubt_about(template: &RefusalTemplate) -> Option<Diagnostic> {
         .split('{')
         .skip(1)
         .filter_map(|rest| Some(rest.split_once('}')?.0));
-    if let Some(word) = in_braces.find(is_word) {
+    if let Some(word) = in_braces.find(|text| is_word(text) || text.starts_with("secret:")) {
         return Some(
-            Diagnostic::new(format!("\"{{{word}}}\" is sent as it is written"))
-                .suggest("the placeholders are {limit} and {retry_after}"),
+            Diagnostic::new(format!(
+                "\"{{{}}}\" is sent as it is written",
+                word.escape_debug()
+            ))
+            .suggest("the placeholders are {limit} and {retry_after}"),
         );
     }
     match serde_json::from_str::<serde_json::Value>(&filled) {
