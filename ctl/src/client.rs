@@ -88,7 +88,9 @@ pub(crate) enum ClientError {
     #[error("{0}; check the version in force, then apply again")]
     Conflict(String),
     /// The daemon does not know the request.
-    #[error("the daemon does not know this command: it is older than this `weir`, or a gate without a fleet")]
+    #[error(
+        "the daemon does not know this command: it is older than this `weir`, or a gate without a fleet"
+    )]
     Unknown,
     /// The server speaks HTTP, but not gRPC.
     #[error(

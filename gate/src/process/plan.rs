@@ -21,6 +21,8 @@ use crate::{
 
 /// The address of a gate with a requests file, if nothing else names one.
 const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
+/// The directory of the credentials of units. systemd hides them from the commands of `ExecReload`.
+const SYSTEMD_CREDENTIALS: &str = "/run/credentials";
 /// The warning for a gate that only counts for other gates.
 const NO_CLIENTS: &str = "the host file has no [http], [https] or [ratelimit], so the gate serves no clients; \
     add `listen = \"[::]:80\"` to a table [http]";
@@ -169,9 +171,16 @@ impl Plan {
 
     fn errors_of_secrets(&self, problems: &mut Vec<String>) -> Vec<String> {
         let directory = self.config.secrets.as_deref();
-        // The fleet's document is not known here, and may need no secret.
         if let Some(path) = directory.filter(|path| !path.is_dir()) {
-            problems.push(format!("warning: `secrets` names {}, which is not a directory; create it, with a file for each secret", path.display()));
+            let shown = path.display();
+            if path.starts_with(SYSTEMD_CREDENTIALS) {
+                problems.push(format!("warning: the secrets in {shown} were not checked, since only the running gate sees them"));
+                return Vec::new();
+            }
+            // The fleet's document is not known here, and may need no secret.
+            problems.push(format!(
+                "warning: `secrets` names {shown}, which is not a directory; create it, with a file for each secret"
+            ));
         }
         let names = self.requests.iter().flat_map(RequestsFile::secrets);
         let errors = names.filter_map(|name| secrets::file::read(directory, name).err());
