@@ -12,7 +12,7 @@ use super::{
     refusal::Refusal,
     subject::Subject,
 };
-use crate::counting::{Charge, Outcome};
+use crate::counting::{Charge, Outcome, Verdict};
 
 /// The `Retry-After` for a client whose network gets no further keys of a strict limit.
 const DISPLACED_RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -110,6 +110,14 @@ impl Item {
         self.is_shared = true;
         self.count(Event::Shared);
         Ok(())
+    }
+
+    /// Passes an outcome to the limit's crowd. Returns true if it is a refusal that a shared counter could avoid.
+    pub(super) fn note(&self, subject: &Subject<'_>, charge: &Charge, outcome: &Outcome) -> bool {
+        let Rule { limit, crowd, .. } = &*self.rule;
+        crowd.note(limit, subject, charge, outcome);
+        outcome.verdict == Verdict::TooManyKeys
+            && !(self.is_shared || limit.is_shadow || limit.is_strict)
     }
 
     pub(super) fn is_shadow(&self) -> bool {

@@ -18,7 +18,7 @@ use super::{
     standing::Standing,
     subject::Subject,
 };
-use crate::counting::{self, Outcome, Verdict};
+use crate::counting::{self, Charge, Outcome, Verdict};
 
 /// Maximum time to wait for the owners of elastic limits. Then this gate decides by its share.
 const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
@@ -55,17 +55,9 @@ impl Step {
             return Ok(None);
         }
         let enforced = items.iter().take_while(|item| !item.is_shadow()).count();
-        let is_strict = charges[..enforced].iter().any(|charge| charge.is_strict);
-        let timeout = time_left.clamp(
-            MIN_PATIENCE,
-            if is_strict {
-                STRICT_PATIENCE
-            } else {
-                ELASTIC_PATIENCE
-            },
-        );
+        let timeout = timeout_for(&charges[..enforced], time_left);
         let mut is_first_attempt = true;
-        loop {
+        let counted = loop {
             for (item, charge) in items.iter_mut().zip(&mut charges) {
                 if item.rule.crowd.is_watched() && !item.is_shared {
                     Box::pin(item.share_if_displaced(charge, subject, timeout)).await?;
@@ -74,23 +66,19 @@ impl Step {
             let counted = subject.counting.admit(&charges, enforced, timeout).await;
             let mut can_share = false;
             for ((item, charge), outcome) in items.iter().zip(&charges).zip(counted.outcomes()) {
-                item.rule
-                    .crowd
-                    .note(&item.rule.limit, subject, charge, outcome);
-                can_share |= outcome.verdict == Verdict::TooManyKeys
-                    && !item.is_shared
-                    && !item.is_shadow()
-                    && !charge.is_strict;
+                can_share |= item.note(subject, charge, outcome);
             }
-            // An owner may have less room than this gate. Its refusal is known in the second attempt.
-            if !(can_share && std::mem::take(&mut is_first_attempt)) {
-                return Ok(Some(Self {
-                    items,
-                    counted,
-                    cost: None,
-                }));
+            // An owner may have less room than this gate, which the second attempt allows for.
+            if !(can_share && is_first_attempt) {
+                break counted;
             }
-        }
+            is_first_attempt = false;
+        };
+        Ok(Some(Self {
+            items,
+            counted,
+            cost: None,
+        }))
     }
 
     /// Holds an admitted request for as long as its limits need, and counts the decision.
@@ -254,6 +242,15 @@ impl Step {
     fn decisions(&self) -> impl Iterator<Item = (&Item, &Outcome)> {
         self.items.iter().zip(self.counted.outcomes())
     }
+}
+
+/// Returns the time for which a request waits for the owners of these charges.
+fn timeout_for(charges: &[Charge], time_left: Duration) -> Duration {
+    let longest = match charges.iter().any(|charge| charge.is_strict) {
+        true => STRICT_PATIENCE,
+        false => ELASTIC_PATIENCE,
+    };
+    time_left.clamp(MIN_PATIENCE, longest)
 }
 
 /// Returns the event, status and reason of a verdict that refuses.

@@ -173,8 +173,8 @@ fn reads_secrets(machine: &mut Terminal) -> Result<()> {
     machine.run_all(&[
         "cp /etc/weir/gate.toml plain.toml",
         "echo in-file | install -D -g weir-gate -m 0640 /dev/stdin /etc/weir/secrets/key",
-        "echo in-unit | install -m 0600 /dev/stdin /root/key",
-        &format!(r"mkdir {DROP_INS}; printf '[Service]\nLoadCredential=key:/root/key\n' >{DROP_INS}/key.conf"),
+        "echo in-unit | install -m 0600 /dev/stdin /etc/key",
+        &format!(r"mkdir {DROP_INS}; printf '[Service]\nLoadCredential=key:/etc/key\n' >{DROP_INS}/key.conf"),
     ])?;
     for (directory, value, action) in [
         ("/etc/weir/secrets", "in-file", "systemctl reload weir-gate"),

@@ -1,6 +1,6 @@
 //! Conditions that can never hold, or that leave no request to their limit.
 
-use std::{format, string::String, vec::Vec};
+use std::{collections::BTreeSet, format, string::String, vec::Vec};
 
 use super::LimitText;
 use crate::{
@@ -74,10 +74,11 @@ fn mismatch(limit: &RequestLimit, routes: &[&Route]) -> Option<(&'static str, &'
         (only.methods.is_empty() || only.methods.contains(method))
             && !except.methods.contains(method)
     };
-    let has_client = |route: &&Route| {
-        overlap(&route.from, &only.from)
-            && (route.from.is_empty() || !covers(&except.from, &route.from))
+    let has_client = |from: &&Vec<Prefix>| {
+        overlap(from, &only.from) && (from.is_empty() || !covers(&except.from, from))
     };
+    // Thousands of routes may have the same list from `[defaults]`.
+    let lists: BTreeSet<_> = routes.iter().map(|route| &route.from).collect();
     if limit.counts_unknown_paths() {
         None
     } else if routes.is_empty() {
@@ -93,7 +94,7 @@ fn mismatch(limit: &RequestLimit, routes: &[&Route]) -> Option<(&'static str, &'
             "its routes accept none of its methods",
             "compare `methods` of the routes with those of `only` and `except`",
         ))
-    } else if !limit.is_address_limit() && !routes.iter().any(has_client) {
+    } else if !limit.is_address_limit() && !lists.iter().any(has_client) {
         Some((
             "its routes admit none of its clients",
             "compare `from` of the routes with that of `only` and `except`",

@@ -133,7 +133,7 @@ fn lack_of(part: &Per, route: &Route) -> Option<Diagnostic> {
     let Route { name, path, .. } = route;
     match part {
         Per::Path(segment) if route.variable_position(segment).is_none() => Some(
-            Diagnostic::new(format!("the path \"{path}\" of route \"{name}\" has no segment {{{segment}}}, so the address would count"))
+            Diagnostic::new(format!("the path \"{path}\" of route \"{name}\" has no segment {{{segment}}}"))
                 .suggest(format!("write {{{segment}}} in that path, or list the routes that have it in `routes`")),
         ),
         Per::Header(header) if route.request_headers.set.iter().any(|(set, _)| set == header) => Some(
