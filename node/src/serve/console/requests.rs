@@ -65,7 +65,7 @@ fn limits(figures: &Figures) -> Markup {
             td {
                 (limit.allows)
                 @if limit.is_shadow {
-                    " " span.quiet { "in shadow mode, would refuse " (short(limit.would_refuse.rate)) "/s" }
+                    br; small.quiet { "shadow: would refuse " (short(limit.would_refuse.rate)) "/s" }
                 }
                 @if limit.undecided.rate > 0.0 {
                     " " span.bad { (short(limit.undecided.rate)) "/s cannot be counted" }
