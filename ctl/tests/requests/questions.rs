@@ -77,6 +77,8 @@ fn a_gate_without_a_node_answers_its_user() {
             "client    partners/acme",
             "limit     address (1 requests/day) admits: costs 1, 9000 of 9000 left for 2001:db8::/64",
             "limit     customer (1 requests/day) admits: costs 1, 1 of 2 left for partners/acme,closed",
+            "path      /closed",
+            "request   gets x-mark",
             "service   echo",
             &format!("endpoint  http://{service}: healthy, 0 in flight"),
             "verdict   admitted",
