@@ -7,6 +7,7 @@ pub mod counting;
 pub mod experiments;
 mod fields;
 mod figures;
+mod in_use;
 pub mod node;
 mod node_socket;
 mod parts;

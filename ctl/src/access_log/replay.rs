@@ -122,10 +122,7 @@ impl<'r> Replay<'r> {
         let route = route.inspect_err(|_| {
             self.outcome.without_route += u64::from(!request.entry.is_preflight)
         })?;
-        let mut networks = route.from.iter();
-        if !route.from.is_empty()
-            && !networks.any(|network| network.contains_address(request.address()))
-        {
+        if !route.admits_address(request.address()) {
             self.outcome.address_not_allowed += 1;
             return Err(Response::Own(403));
         }

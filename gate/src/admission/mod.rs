@@ -13,7 +13,6 @@ mod denial;
 mod entry;
 mod figures;
 mod identity;
-mod in_use;
 mod item;
 mod jwt;
 mod limit;

@@ -220,11 +220,13 @@ impl LimitPreview {
         self.verdict = "unavailable";
         let mut key = rule.limit.key(subject);
         let mut charge = rule.charge(subject.counting, &key, allowance, 0, time_left);
-        let network = rule
-            .crowd
-            .displacing_network(&rule.limit, subject, charge, STRICT_PATIENCE)
-            .await;
-        let network = network.filter(|_| !self.is_shadow);
+        let network = if self.is_shadow {
+            None
+        } else {
+            rule.crowd
+                .displacing_network(&rule.limit, subject, charge, STRICT_PATIENCE)
+                .await
+        };
         if let Some(network) = network {
             if rule.limit.is_strict {
                 return Verdict::TooManyKeys;

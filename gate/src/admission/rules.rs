@@ -341,8 +341,8 @@ impl RouteRules {
 
     /// Refuses a client outside the route's `from`.
     pub(super) fn check_address(&self, client: IpAddr) -> Result<(), Refusal> {
-        let from = self.declared.as_ref().map_or(&[][..], |route| &route.from);
-        if from.is_empty() || from.iter().any(|network| network.contains_address(client)) {
+        let route = self.declared.as_deref();
+        if route.is_none_or(|route| route.admits_address(client)) {
             return Ok(());
         }
         Err(Refusal::new(StatusCode::FORBIDDEN, "address_not_allowed"))

@@ -14,11 +14,10 @@ use super::{
     bans::Bans,
     crowd::Crowd,
     figures::{self, Counters, LimitFigures},
-    in_use::InUse,
     jwt::{Issuer, KeySource},
     offenders::{Offender, Offenders},
 };
-use crate::counting::Counting;
+use crate::{counting::Counting, in_use::InUse};
 
 /// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
 const MAX_WAITING: usize = 10_000;

@@ -1,7 +1,7 @@
 //! Routes: the requests that they match, and their treatment.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
-use core::{fmt, time::Duration};
+use core::{fmt, net::IpAddr, time::Duration};
 
 use super::version::Version;
 use crate::prefix::Prefix;
@@ -107,6 +107,16 @@ impl Route {
         sent.iter()
             .flat_map(|(_, parts)| parts)
             .filter_map(HeaderPart::secret)
+    }
+
+    /// Returns true if `from` admits a client with this address.
+    #[must_use]
+    pub fn admits_address(&self, client: IpAddr) -> bool {
+        self.from.is_empty()
+            || self
+                .from
+                .iter()
+                .any(|network| network.contains_address(client))
     }
 
     /// Returns true if a request without a credential is refused.
@@ -231,6 +241,24 @@ pub struct LimitHeaders {
     pub has_standard: bool,
     /// True for `X-RateLimit-Limit`, `-Remaining` and `-Reset`.
     pub has_x_ratelimit: bool,
+}
+
+impl LimitHeaders {
+    /// The names in files, in the order of the fields.
+    pub const NAMES: [&str; 2] = ["standard", "x-ratelimit"];
+
+    /// Returns the names of the forms that are sent.
+    #[must_use]
+    pub fn names(self) -> Vec<&'static str> {
+        let Self {
+            has_standard,
+            has_x_ratelimit,
+        } = self;
+        let forms = Self::NAMES.into_iter().zip([has_standard, has_x_ratelimit]);
+        forms
+            .filter_map(|(name, is_sent)| is_sent.then_some(name))
+            .collect()
+    }
 }
 
 impl Default for LimitHeaders {

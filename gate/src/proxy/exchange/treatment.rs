@@ -36,14 +36,7 @@ impl Treatment {
     pub(super) fn new(route: &Route, path: &str) -> Self {
         let common = Self {
             response_headers: ChangedNames::new(&route.response_headers),
-            limit_headers: Vec::from_iter(
-                [
-                    route.limit_headers.has_standard.then_some("standard"),
-                    route.limit_headers.has_x_ratelimit.then_some("x-ratelimit"),
-                ]
-                .into_iter()
-                .flatten(),
-            ),
+            limit_headers: route.limit_headers.names(),
             ..Self::default()
         };
         match &route.handler {

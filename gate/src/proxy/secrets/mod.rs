@@ -3,9 +3,8 @@
 pub(crate) mod file;
 
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak},
+    sync::{Arc, Mutex, Once, PoisonError},
     thread,
     time::Duration,
 };
@@ -14,6 +13,7 @@ use arc_swap::ArcSwapOption;
 use tracing::{error, info};
 
 use self::file::SecretText;
+use crate::in_use::InUse;
 
 /// The time after which each file is read again.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Secrets {
     directory: Option<PathBuf>,
     /// A secret is dropped with the last policy that names it.
-    in_use: Mutex<BTreeMap<String, Weak<Secret>>>,
+    in_use: InUse<String, Secret>,
     polling: Once,
 }
 
@@ -30,20 +30,18 @@ impl Secrets {
     pub(super) fn new(directory: Option<PathBuf>) -> Arc<Self> {
         Arc::new(Self {
             directory,
-            in_use: Mutex::default(),
+            in_use: InUse::default(),
             polling: Once::new(),
         })
     }
 
     /// Returns a secret that follows its file. A new one is read at once, for the first request of its policy.
     pub(super) fn follow(self: &Arc<Self>, name: &str) -> Arc<Secret> {
-        if let Some(known) = self.in_use().get(name).and_then(Weak::upgrade) {
-            return known;
-        }
-        let secret = Arc::new(Secret::new(name));
-        secret.refresh(self.directory.as_deref());
-        self.in_use()
-            .insert(name.to_owned(), Arc::downgrade(&secret));
+        let secret = self.in_use.share(name.to_owned(), || {
+            let secret = Secret::new(name);
+            secret.refresh(self.directory.as_deref());
+            secret
+        });
         self.polling.call_once(|| {
             let secrets = Arc::downgrade(self);
             thread::spawn(move || {
@@ -57,15 +55,10 @@ impl Secrets {
     }
 
     fn refresh(&self) {
-        self.in_use().retain(|_, secret| secret.strong_count() > 0);
-        let in_use = Vec::from_iter(self.in_use().values().filter_map(Weak::upgrade));
-        for secret in in_use {
+        self.in_use.sweep();
+        for (_, secret) in self.in_use.all() {
             secret.refresh(self.directory.as_deref());
         }
-    }
-
-    fn in_use(&self) -> MutexGuard<'_, BTreeMap<String, Weak<Secret>>> {
-        self.in_use.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

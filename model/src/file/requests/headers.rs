@@ -38,6 +38,8 @@ const REPLACED: [&str; 7] = [
     "proxy-authorization",
     "x-real-ip",
 ];
+/// The type of a body for which the file states none.
+pub(super) const DEFAULT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const DEFAULT_MAX_AGE: Duration = Duration::from_secs(600);
 /// No browser keeps a preflight longer.
 const LONGEST_MAX_AGE: Duration = Duration::from_secs(86_400);
@@ -87,7 +89,7 @@ fn with_secrets(changes: &HeaderChanges) -> impl Iterator<Item = &str> {
 
 pub(super) fn limit_headers(value: &Value<'_>) -> Option<LimitHeaders> {
     value.needs(CONDITIONS_LEVEL, "`limit_headers`");
-    let known = ["standard", "x-ratelimit"].map(|name| (name, name));
+    let known = LimitHeaders::NAMES.map(|name| (name, name));
     let names = value.each(MAX_LIST, |name| name.one_of(&known))?;
     let [has_standard, has_x_ratelimit] = known.map(|(name, _)| names.contains(&name));
     Some(LimitHeaders {

@@ -86,10 +86,7 @@ pub(super) fn route(route: &Route, requests: &Requests) -> Settings<30> {
         ("request_headers.remove", request_remove),
         ("response_headers.set", response_set),
         ("response_headers.remove", response_remove),
-        (
-            "limit_headers",
-            limit_header_names(*limit_headers).to_string(),
-        ),
+        ("limit_headers", limit_header_names(*limit_headers)),
         ("upgrades", list(upgrades)),
         ("cors.origins", origins),
         ("cors.headers", headers),
@@ -150,15 +147,9 @@ fn header_values(HeaderChanges { set, remove }: &HeaderChanges) -> [String; 2] {
     [list(&Vec::from_iter(set)), list(remove)]
 }
 
-const fn limit_header_names(headers: LimitHeaders) -> &'static str {
-    let LimitHeaders {
-        has_standard,
-        has_x_ratelimit,
-    } = headers;
-    match (has_standard, has_x_ratelimit) {
-        (true, true) => "standard, x-ratelimit",
-        (true, false) => "standard",
-        (false, true) => "x-ratelimit",
-        (false, false) => "none",
+fn limit_header_names(headers: LimitHeaders) -> String {
+    match &headers.names()[..] {
+        [] => "none".to_string(),
+        names => list(names),
     }
 }

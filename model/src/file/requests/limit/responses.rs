@@ -9,14 +9,17 @@ use std::{
 use crate::{
     file::{
         Diagnostic, Value,
-        requests::{headers::media_type, language::MAX_LIST, web},
+        requests::{
+            headers::{DEFAULT_CONTENT_TYPE, media_type},
+            language::MAX_LIST,
+            web,
+        },
     },
     requests::{RefusalTemplate, Statuses},
 };
 
 /// Maximum size of a refusal's body. A flood gets it for each request.
 const MAX_BODY_BYTES: usize = 16_384;
-const DEFAULT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 
 pub(super) fn statuses(value: &Value<'_>) -> Option<Vec<Statuses>> {
     if value.is_number() || value.is_string() || value.is_list() {

@@ -8,14 +8,17 @@ use std::{
 use crate::{
     file::{
         Diagnostic, Value,
-        requests::{headers::media_type, language::CONDITIONS_LEVEL, web},
+        requests::{
+            headers::{DEFAULT_CONTENT_TYPE, media_type},
+            language::CONDITIONS_LEVEL,
+            web,
+        },
     },
     requests::FixedResponse,
 };
 
 /// Maximum length of `body`.
 const MAX_BODY_BYTES: usize = 64_000;
-const DEFAULT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 /// Further statuses with which a location has a meaning.
 const WITH_OPTIONAL_LOCATION: [u16; 3] = [201, 202, 300];

@@ -6,7 +6,7 @@ use std::{
 };
 
 /// Values by key. A value lives as long as some policy or request uses it.
-pub(super) struct InUse<K, V>(Mutex<BTreeMap<K, Weak<V>>>);
+pub(crate) struct InUse<K, V>(Mutex<BTreeMap<K, Weak<V>>>);
 
 impl<K, V> Default for InUse<K, V> {
     fn default() -> Self {
@@ -16,7 +16,7 @@ impl<K, V> Default for InUse<K, V> {
 
 impl<K: Ord + Clone, V> InUse<K, V> {
     /// Returns the value of a key, or a new one if none is in use.
-    pub(super) fn share(&self, key: K, new: impl FnOnce() -> V) -> Arc<V> {
+    pub(crate) fn share(&self, key: K, new: impl FnOnce() -> V) -> Arc<V> {
         let mut values = self.lock();
         let entry = values.entry(key).or_default();
         entry.upgrade().unwrap_or_else(|| {
@@ -27,7 +27,7 @@ impl<K: Ord + Clone, V> InUse<K, V> {
     }
 
     /// Returns all values in use, in the order of their keys.
-    pub(super) fn all(&self) -> Vec<(K, Arc<V>)> {
+    pub(crate) fn all(&self) -> Vec<(K, Arc<V>)> {
         let values = self.lock();
         let values = values.iter();
         values
@@ -36,7 +36,7 @@ impl<K: Ord + Clone, V> InUse<K, V> {
     }
 
     /// Removes the keys of values that are no longer in use.
-    pub(super) fn sweep(&self) {
+    pub(crate) fn sweep(&self) {
         self.lock().retain(|_, value| value.strong_count() > 0);
     }
 
