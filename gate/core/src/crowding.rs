@@ -40,15 +40,20 @@ impl Room {
         self.free <= self.bound / 2
     }
 
-    /// Returns the number of counters that heavy networks may share.
+    /// Returns the number of counters that the heavy networks of one limit may share, if `limits` limits can need some.
     #[must_use]
-    pub fn shared_counters(self) -> usize {
-        (self.bound / 4).clamp(1, MAX_SHARED_COUNTERS)
+    pub fn shared_counters(self, limits: usize) -> usize {
+        (shared_room(self.bound) / limits.max(1)).clamp(1, MAX_SHARED_COUNTERS)
     }
 
     const fn is_scarce(self) -> bool {
         self.free <= self.bound / 4
     }
+}
+
+/// Returns the room that is kept for the shared counters of all limits, if one limit may have `max_keys` keys.
+pub(crate) const fn shared_room(max_keys: usize) -> usize {
+    max_keys / 4
 }
 
 /// Returns the networks around a client that can have several keys, from narrow to wide. The limit counts by

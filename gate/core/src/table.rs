@@ -7,7 +7,7 @@ use weir_model::partition::{PARTITIONS, Partition};
 
 use crate::{
     counter::{Counter, Excess},
-    crowding::Room,
+    crowding::{Room, shared_room},
     key::{GROUPS, Key},
     limit::{Charge, Outcome, Verdict},
     time::{TICK, Time},
@@ -77,11 +77,23 @@ impl Table {
         self.total
     }
 
-    /// Returns the room for further keys in the group of this one. The room of the whole table counts half, since its
-    /// bound is twice as high.
+    /// Returns the room for further keys in the group of this one.
     pub(crate) fn room(&self, key: Key) -> Room {
+        self.room_without(key, 0)
+    }
+
+    /// Returns that room without the part that is kept for counters which networks share.
+    pub(crate) fn room_for_clients(&self, key: Key) -> Room {
+        self.room_without(key, shared_room(self.max_keys))
+    }
+
+    /// The room of the whole table counts half, since its bound is twice as high.
+    fn room_without(&self, key: Key, kept: usize) -> Room {
         let in_group = self.max_keys.saturating_sub(self.groups[key.group()]);
-        let in_all = self.max_keys.saturating_mul(2).saturating_sub(self.total);
+        let in_all = self
+            .max_keys
+            .saturating_mul(2)
+            .saturating_sub(self.total + kept);
         Room {
             free: in_group.min(in_all.div_ceil(2)),
             bound: self.max_keys,

@@ -131,6 +131,11 @@ impl Crowd {
     }
 }
 
+/// Returns true if the clients of a heavy network would share a counter of this limit.
+pub(super) fn can_share(limit: &RequestLimit) -> bool {
+    !(limit.is_strict || limit.is_shadow || limit.per.is_empty())
+}
+
 /// Returns the networks that answer for a request's key; none if the client cannot make up other keys.
 fn networks(limit: &RequestLimit, subject: &Subject<'_>) -> Vec<Prefix> {
     let has_chosen_values = limit.per.iter().any(Per::is_chosen_by_client);

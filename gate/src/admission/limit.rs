@@ -35,6 +35,8 @@ pub(super) struct Rule {
     pub(super) condition: Condition,
     /// The name in the keys of its counters.
     key_name: String,
+    /// The number of limits that divide the room for shared counters.
+    sharing_limits: usize,
 }
 
 /// A limit on one route.
@@ -45,7 +47,12 @@ pub(super) struct RouteRule {
 }
 
 impl Rule {
-    pub(super) fn new(admission: &Admission, limit: &RequestLimit, scope: &Scope) -> Self {
+    pub(super) fn new(
+        admission: &Admission,
+        limit: &RequestLimit,
+        scope: &Scope,
+        sharing_limits: usize,
+    ) -> Self {
         let name = limit.name.as_str().into();
         Self {
             counters: admission.counters(&name),
@@ -55,6 +62,7 @@ impl Rule {
             limit: limit.clone(),
             condition: scope.condition,
             key_name: scope.counters.as_ref().unwrap_or(&limit.name).clone(),
+            sharing_limits,
         }
     }
 
@@ -71,8 +79,8 @@ impl Rule {
     /// Returns a charge for the counter that a network shares. These counters have room beside the limit's own, and
     /// keys are hashed onto a fixed number of them, so that they leave room for other limits.
     pub(super) fn shared_charge(&self, counting: &Counting, key: &str, own: Charge) -> Charge {
-        let slot =
-            counting.fingerprint(key.as_bytes()) % counting.room(&own).shared_counters() as u64;
+        let slots = counting.room(&own).shared_counters(self.sharing_limits);
+        let slot = counting.fingerprint(key.as_bytes()) % slots as u64;
         let key = counting.key(
             &format!("{}/shared", self.name),
             [KEY_SPACE, &self.key_name, &slot.to_string()],

@@ -13,6 +13,7 @@ use weir_model::requests::Route;
 use super::{
     authentication::Access,
     bans::Ban,
+    crowd,
     deadline::client_timeout,
     entry::Entry,
     identity::plan,
@@ -73,9 +74,14 @@ impl Rules {
         let entries: Vec<_> = entries
             .map(|auth| Arc::new(Entry::new(admission, auth, &plans)))
             .collect();
+        let sharing = requests
+            .limits
+            .iter()
+            .filter(|limit| crowd::can_share(limit))
+            .count();
         let limits = requests.limits.iter().zip(&overlay.scopes);
         let limits: Vec<_> = limits
-            .map(|(limit, scope)| Arc::new(Rule::new(admission, limit, scope)))
+            .map(|(limit, scope)| Arc::new(Rule::new(admission, limit, scope, sharing)))
             .collect();
         let routes = requests.routes.iter().enumerate();
         Self {

@@ -121,7 +121,7 @@ impl Engine {
     pub fn room(&self, charge: &Charge) -> Room {
         match charge.is_strict {
             true => self.counts.strict.room(charge.key),
-            false => self.counts.elastic.room(charge.key),
+            false => self.counts.elastic.room_for_clients(charge.key),
         }
     }
 

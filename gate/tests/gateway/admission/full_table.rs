@@ -102,8 +102,13 @@ async fn the_full_table_of_another_gate_locks_nobody_out() {
 }
 
 #[tokio::test]
-async fn neither_one_flooded_limit_nor_several_in_shadow_mode_take_the_room_of_another() {
-    for (names, mode) in [(&["a"][..], "enforce"), (&["a", "b", "c"], "shadow")] {
+async fn limits_that_very_many_networks_flood_leave_room_for_another() {
+    for (names, mode) in [
+        (&["a"][..], "enforce"),
+        (&["a", "b"], "enforce"),
+        (&["a", "b", "c", "d", "e"], "enforce"),
+        (&["a", "b", "c"], "shadow"),
+    ] {
         let mut more =
             route("calm", "/calm", "") + &bucket("calm", "routes = 'calm'\nper = 'address'", 1);
         more.extend(names.iter().map(|name| {
@@ -122,12 +127,12 @@ async fn neither_one_flooded_limit_nor_several_in_shadow_mode_take_the_room_of_a
                     &[("x-forwarded-for", &format!("3fff:{provider}::1"))],
                 ))
                 .await;
-            assert_ne!(reply.status, 503, "{mode}");
+            assert_ne!(reply.status, 503, "{names:?} {mode}");
         }
         assert_eq!(
             site.send(CLIENT, "GET /calm", &[]).await.status,
             200,
-            "{mode}"
+            "{names:?} {mode}"
         );
     }
 }
