@@ -7,6 +7,7 @@ use weir_model::requests::Allowance;
 
 use super::{
     cost::Meter,
+    crowd::can_share,
     figures::Event,
     limit::{RouteRule, Rule},
     refusal::Refusal,
@@ -56,12 +57,12 @@ impl Item {
             hits,
             time_left,
         );
-        let meter = rule
+        let mut meter = rule
             .tariff
             .as_ref()
             .map(|tariff| Meter::new(tariff, hits, subject.head.uri, subject.head.headers));
         let charge = meter
-            .as_ref()
+            .as_mut()
             .map_or(charge, |meter| meter.with_prompt(charge));
         let item = Self {
             rule: rule.clone(),
@@ -116,8 +117,7 @@ impl Item {
     pub(super) fn note(&self, subject: &Subject<'_>, charge: &Charge, outcome: &Outcome) -> bool {
         let Rule { limit, crowd, .. } = &*self.rule;
         crowd.note(limit, subject, charge, outcome);
-        outcome.verdict == Verdict::TooManyKeys
-            && !(self.is_shared || limit.is_shadow || limit.is_strict)
+        outcome.verdict == Verdict::TooManyKeys && !self.is_shared && can_share(limit)
     }
 
     pub(super) fn is_shadow(&self) -> bool {

@@ -88,6 +88,26 @@ impl Pass {
         }
     }
 
+    /// Returns true if a quota needs [`Self::charge_prompt`], because the request has no `Content-Length`.
+    #[must_use]
+    pub fn awaits_prompt(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|held| held.steps().any(Step::awaits_prompt))
+    }
+
+    /// Raises the charges of quotas to the estimate for the first `bytes` of the request's body.
+    ///
+    /// # Errors
+    ///
+    /// The [`Refusal`], if other requests have used up a quota in the meantime.
+    pub async fn charge_prompt(&mut self, bytes: u64) -> Result<(), Refusal> {
+        for step in self.0.iter_mut().flat_map(|held| held.steps_mut()) {
+            step.charge_prompt(bytes).await?;
+        }
+        Ok(())
+    }
+
     /// Takes the number of bytes of the request's body that were forwarded.
     pub fn set_request_bytes(&mut self, bytes: u64) {
         self.for_each_step(|step| step.set_request_bytes(bytes));

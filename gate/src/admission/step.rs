@@ -204,6 +204,29 @@ impl Step {
         self.meters().for_each(|meter| meter.begin(status, headers));
     }
 
+    pub(super) fn awaits_prompt(&self) -> bool {
+        let mut meters = self.enforced().filter_map(|(item, _)| item.meter.as_ref());
+        meters.any(Meter::awaits_prompt)
+    }
+
+    /// Charges the growth of a prompt without a length. After a refusal all limits have their hits back.
+    pub(super) async fn charge_prompt(&mut self, bytes: u64) -> Result<(), Refusal> {
+        let enforced = self.items.iter_mut().take_while(|item| !item.is_shadow());
+        for (index, item) in enforced.enumerate() {
+            if let Some(tokens) = item
+                .meter
+                .as_mut()
+                .and_then(|meter| meter.take_growth(bytes))
+            {
+                let timeout = longest_timeout(item.rule.limit.is_strict);
+                if !self.counted.raise(index, tokens, timeout).await {
+                    break;
+                }
+            }
+        }
+        self.refusal().map_or(Ok(()), Err)
+    }
+
     pub(super) fn set_request_bytes(&mut self, bytes: u64) {
         self.meters()
             .for_each(|meter| meter.set_request_bytes(bytes));
@@ -246,11 +269,15 @@ impl Step {
 
 /// Returns the time for which a request waits for the owners of these charges.
 fn timeout_for(charges: &[Charge], time_left: Duration) -> Duration {
-    let longest = match charges.iter().any(|charge| charge.is_strict) {
+    let is_strict = charges.iter().any(|charge| charge.is_strict);
+    time_left.clamp(MIN_PATIENCE, longest_timeout(is_strict))
+}
+
+const fn longest_timeout(is_strict: bool) -> Duration {
+    match is_strict {
         true => STRICT_PATIENCE,
         false => ELASTIC_PATIENCE,
-    };
-    time_left.clamp(MIN_PATIENCE, longest)
+    }
 }
 
 /// Returns the event, status and reason of a verdict that refuses.

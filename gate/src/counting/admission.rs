@@ -110,6 +110,27 @@ impl Reservation {
             .unwrap_or_default()
     }
 
+    /// Adds hits to the charge of a quota, also beyond it. If the quota is exceeded already, it refuses the request
+    /// after all, gives all hits back, and returns false.
+    pub async fn raise(&mut self, index: usize, hits: u32, timeout: Duration) -> bool {
+        let more = Charge {
+            overdraft: hits,
+            ..self.charges[index].with_hits(hits.into())
+        };
+        let outcome = self.counting.charge_all(&[more], timeout).await[0];
+        if outcome.verdict != Verdict::Within {
+            self.refund();
+        } else if outcome.receipt == self.outcomes[index].receipt {
+            self.charges[index].hits += more.hits;
+        } else {
+            // The earlier hits are in another window or epoch, and can return only there.
+            self.settle(index, 0);
+            self.charges[index].hits = more.hits;
+        }
+        self.outcomes[index] = outcome;
+        outcome.verdict == Verdict::Within
+    }
+
     /// Gives all hits back.
     pub fn refund(&mut self) {
         (0..self.charges.len()).for_each(|index| self.settle(index, 0));

@@ -1,6 +1,6 @@
 //! The cost of one answer.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use http::{
     HeaderMap, StatusCode, Uri,
@@ -21,6 +21,8 @@ use crate::counting::{Charge, Limit};
 const MAX_TOKENS_PER_COMPRESSED_BYTE: u64 = 256;
 /// The estimate at which that factor ends. It is that of a plain prompt of 1 MB.
 const MAX_ASSUMED_TOKENS: u64 = 250_000;
+/// The least growth of a prompt that is charged during its upload. Smaller chunks cause no further charges.
+const MIN_GROWTH_TOKENS: u32 = 256;
 
 /// The cost of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +64,7 @@ impl Framing {
 /// The facts about a request that an estimate needs.
 struct Prompt {
     path: String,
-    declared_bytes: u64,
+    declared_bytes: Option<u64>,
     forwarded_bytes: u64,
     is_compressed: bool,
 }
@@ -87,6 +89,8 @@ struct Reading {
     /// The least amount of an estimate.
     reserve: u32,
     prompt: Prompt,
+    /// The tokens that a quota has taken so far, and the most that it takes, if the prompt has no declared length.
+    growth: Option<Range<u32>>,
     is_error: bool,
     tokens_in_head: Option<u64>,
     framing: Framing,
@@ -105,10 +109,11 @@ impl Meter {
             reserve,
             prompt: Prompt {
                 path: uri.path().to_owned(),
-                declared_bytes: length.unwrap_or(0),
+                declared_bytes: length,
                 forwarded_bytes: 0,
                 is_compressed: tariff.is_for_models() && is_compressed(headers),
             },
+            growth: None,
             is_error: false,
             tokens_in_head: None,
             framing: Framing::Unreadable,
@@ -121,21 +126,43 @@ impl Meter {
     ///
     /// The overdraft grows alike, so an estimate never refuses its own request. A rate needs none of this: it keeps
     /// an excess as a debt, while a quota forgets it with the window.
-    pub(crate) fn with_prompt(&self, mut charge: Charge) -> Charge {
+    pub(crate) fn with_prompt(&mut self, mut charge: Charge) -> Charge {
         let Reading {
             tariff,
             reserve,
             prompt,
+            growth,
             ..
-        } = &*self.0;
+        } = &mut *self.0;
         if let Limit::Quota { quota, .. } = charge.limit
             && tariff.is_for_models()
         {
-            let estimate = saturated(prompt.tokens(prompt.declared_bytes)).min(quota);
+            let Some(bytes) = prompt.declared_bytes else {
+                *growth = Some(*reserve..quota);
+                return charge;
+            };
+            let estimate = saturated(prompt.tokens(bytes)).min(quota);
             charge.overdraft = estimate.saturating_sub(*reserve);
             charge.hits += i64::from(charge.overdraft);
         }
         charge
+    }
+
+    /// Returns true if [`Self::with_prompt`] has found no length.
+    pub(crate) fn awaits_prompt(&self) -> bool {
+        self.0.growth.is_some()
+    }
+
+    /// Returns the further tokens that the quota takes when such a prompt has reached `bytes`.
+    pub(crate) fn take_growth(&mut self, bytes: u64) -> Option<u32> {
+        let growth = self.0.growth.as_mut()?;
+        let estimate = saturated(self.0.prompt.tokens(bytes));
+        if growth.start >= growth.end || estimate.saturating_sub(growth.start) < MIN_GROWTH_TOKENS {
+            return None;
+        }
+        let tokens = estimate.min(growth.end) - growth.start;
+        growth.start += tokens;
+        Some(tokens)
     }
 
     /// Takes the number of bytes of the request's body that were forwarded.

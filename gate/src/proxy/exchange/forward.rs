@@ -2,6 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Instant};
 
+use futures::FutureExt as _;
 use http::{
     HeaderMap, HeaderValue, Method, Response, Version,
     header::{CONNECTION, CONTENT_TYPE, TRANSFER_ENCODING},
@@ -14,6 +15,7 @@ use weir_model::requests::Route;
 use super::{
     answer::Content,
     call::Call,
+    prompt,
     refusal::Refusal,
     slot::{self, Slot},
     state::Exchange,
@@ -99,6 +101,7 @@ pub(super) async fn forward(
     if let Protocol::Upgrade(name) = protocol {
         upgrade::set_headers(&mut head.headers, name);
     }
+    let has_uncounted_prompt = upload.is_some() && exchange.pass.awaits_prompt();
     let mut call = Call {
         pools: &exchange.client.worker.pools,
         service,
@@ -111,7 +114,10 @@ pub(super) async fn forward(
         is_sent: false,
     };
     let result = {
-        let running = pin!(call.run());
+        let running = pin!(match has_uncounted_prompt {
+            true => Box::pin(prompt::charge_during(&mut call, &mut exchange.pass)).left_future(),
+            false => call.run().right_future(),
+        });
         let timed = pin!(timeouts.run(running, exchange.upload.as_deref()));
         match permit.map(|permit| Slot::new(permit, exchange.upload.clone())) {
             Some(slot) => Box::pin(in_slot(slot, &timeouts, timed)).await,

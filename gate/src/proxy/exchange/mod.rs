@@ -11,6 +11,7 @@ pub(super) mod head;
 mod headers;
 pub(super) mod hints;
 mod outcome;
+mod prompt;
 pub(super) mod refusal;
 pub(super) mod request;
 mod respond;

@@ -1,5 +1,6 @@
 //! The side of services: their endpoints, connections to them, and checks of their health.
 
+pub(super) mod checkpoint;
 pub(super) mod checks;
 mod dial;
 pub(super) mod link;

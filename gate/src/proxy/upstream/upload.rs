@@ -17,6 +17,7 @@ use http_body::{Body, Frame, SizeHint};
 use thiserror::Error;
 use tokio::{sync::Notify, time::timeout};
 
+use super::checkpoint::Checkpoint;
 use crate::proxy::{
     body::Inbound,
     watch::{Phase, Watch},
@@ -36,7 +37,7 @@ pub(crate) fn expects_continue(headers: &HeaderMap) -> bool {
 /// The reason why the client's body was not forwarded to its end.
 #[derive(Clone, Copy, Debug, Error)]
 pub(crate) enum UploadError {
-    #[error("the body exceeds max_body")]
+    #[error("the body exceeds max_body or a quota")]
     TooLarge,
     #[error("the body is malformed or incomplete")]
     Malformed,
@@ -106,10 +107,12 @@ struct Reading {
     last: Option<Bytes>,
     /// All bytes that the present attempt has read, if they are kept.
     copy: Option<Vec<u8>>,
-    /// The bytes of an earlier attempt, which come first.
+    /// The bytes of an earlier attempt, or those that wait at the checkpoint. They come first.
     repeated: Bytes,
-    /// The wait for the service's `100 Continue`. hyper sends the client its own at the first read.
-    consent: Option<LocalBoxFuture<'static, ()>>,
+    /// The wait at the checkpoint, or for the service's `100 Continue`. hyper sends the client its own at the first
+    /// read.
+    consent: Option<LocalBoxFuture<'static, Result<(), UploadError>>>,
+    checkpoint: Option<Checkpoint>,
     watch: Rc<Watch>,
     /// The phase in which the gate waits for the client.
     pause: Phase,
@@ -131,6 +134,7 @@ impl Upload {
             copy: None,
             repeated: Bytes::new(),
             consent: None,
+            checkpoint: None,
             watch,
             pause,
             report: Rc::default(),
@@ -139,6 +143,10 @@ impl Upload {
 
     pub(crate) fn report(&self) -> Option<Rc<UploadReport>> {
         self.with(|reading| reading.report.clone())
+    }
+
+    pub(crate) fn set_checkpoint(&self, checkpoint: Checkpoint) {
+        self.with(|reading| reading.checkpoint = Some(checkpoint));
     }
 
     /// Keeps the bytes of the attempt that begins, for [`Self::rewind`].
@@ -173,7 +181,7 @@ impl Upload {
             }
             let consent = Arc::new(Notify::new());
             let given = timeout(CONSENT_TIMEOUT, consent.clone().notified_owned());
-            reading.consent = Some(given.map(drop).boxed_local());
+            reading.consent = Some(given.map(|_| Ok(())).boxed_local());
             hyper::ext::on_informational(request, move |response| {
                 if response.status() == StatusCode::CONTINUE {
                     consent.notify_one();
@@ -193,10 +201,12 @@ impl Reading {
     /// Returns the next bytes for the service.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, UploadError>> {
         if let Some(consent) = &mut self.consent {
-            ready!(consent.poll_unpin(cx));
+            let decision = ready!(consent.poll_unpin(cx));
             self.consent = None;
+            decision?;
         }
-        let read = if self.repeated.is_empty() {
+        let is_new = self.repeated.is_empty();
+        let read = if is_new {
             self.poll_client(cx)
         } else {
             Poll::Ready(Ok(Some(take(&mut self.repeated))))
@@ -210,6 +220,14 @@ impl Reading {
         self.watch.note_progress();
         self.report.note_move();
         let data = read.inspect_err(|&error| self.report.error.set(Some(error)))?;
+        if let Some(checkpoint) = &self.checkpoint
+            && let Some(part) = data.as_ref().filter(|_| is_new)
+            && let Some(consent) = checkpoint.submit(self.report.bytes())
+        {
+            self.repeated = part.clone();
+            self.consent = Some(consent);
+            return self.poll_next(cx);
+        }
         if let Some((copy, data)) = self.copy.as_mut().zip(data.as_ref()) {
             if copy.len() + data.len() <= MAX_COPY_BYTES {
                 copy.extend_from_slice(data);

@@ -9,6 +9,7 @@ use crate::gateway::support::{
 };
 
 const DAY: u64 = 86_400;
+const ADMITTED: &str = r#"weir_request_limit_total{verdict="admitted"}"#;
 const ESTIMATED: &str = r#"weir_answer_cost_total{source="estimated"}"#;
 const MODEL_TOKENS: &str =
     "[[limit]]\nname = 'tokens'\nquota = '9k tokens/day'\ncost = 'model-tokens'\n";
@@ -17,6 +18,10 @@ fn tokens(reserve: &str) -> String {
     format!(
         "[[limit]]\nname = \"tokens\"\nquota = \"1000 tokens/day\"\ncost = {{ response_json = \"usage.total_tokens\" }}\n{reserve}"
     )
+}
+
+fn without_length(body: Body) -> Body {
+    Body::new(StreamBody::new(BodyStream::new(body)))
 }
 
 /// Returns the `r` of a `RateLimit` with one item.
@@ -136,8 +141,7 @@ async fn a_response_without_a_number_costs_the_prompt_in_every_framing_and_warns
         Client::http2(gate.http).await,
     ] {
         let prompt = || request("POST", "/chat?key=secret", &[], &"word".repeat(200));
-        let without_length = prompt().map(|body| Body::new(StreamBody::new(BodyStream::new(body))));
-        for prompt in [prompt(), without_length] {
+        for prompt in [prompt(), prompt().map(without_length)] {
             assert_eq!(client.send(prompt).await.status, 200);
             total += 200.0;
             assert_eq!(gate.metric(ESTIMATED).await, total);
@@ -197,6 +201,65 @@ async fn parallel_prompts_count_against_each_other() {
         race_for_the_quota(&[Gate::new(&requests).start().await], &streams).await;
         let gates = Gate::several::<3>(&requests);
         race_for_the_quota(&Gate::start_all(gates).await, &streams).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn parallel_prompts_without_a_length_count_against_each_other() {
+    in_one_window(DAY, async || {
+        for is_http2 in [false, true] {
+            let streams = Streams::start().await;
+            let requests = streams.backend.requests(MODEL_TOKENS);
+            let gate = Gate::new(&requests).start().await;
+            let send = async |words| {
+                let mut client = match is_http2 {
+                    true => Client::http2(gate.http).await,
+                    false => Client::http1(gate.http).await,
+                };
+                let prompt = request("POST", "/", &[], &"word".repeat(words));
+                client.open(prompt.map(without_length)).await.unwrap()
+            };
+            // Prompts that fit the quota together all pass.
+            let mut responses = join_all([1_000; 8].map(&send)).await;
+            assert!(responses.iter().all(|response| response.status() == 200));
+            responses.extend(join_all([10_000; 12].map(&send)).await);
+            responses.retain(|response| response.status() != 429);
+            assert!(responses.len() <= 9, "{}", responses.len());
+            assert_eq!(streams.backend.received().len(), responses.len());
+
+            let cost = 70 * responses.len() as u64;
+            streams.send(r#"{"usage":{"input_tokens":60,"output_tokens":10}}"#);
+            streams.end();
+            for response in responses {
+                response.collect().await.unwrap();
+            }
+            assert_eq!(remaining(open(&gate).await.headers()), 9_000 - cost - 1);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_prompt_is_refused_before_its_end_if_another_takes_the_quota() {
+    in_one_window(DAY, async || {
+        let streams = Streams::start().await;
+        let requests = streams.backend.requests(MODEL_TOKENS);
+        let gate = Gate::new(&requests).start().await;
+        let head = "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n";
+        let mut slow = Raw::send(gate.http, head).await;
+        gate.metric_reaches(ADMITTED, 1.0).await;
+
+        let prompt = request("POST", "/", &[], &"word".repeat(10_000));
+        let mut client = Client::http1(gate.http).await;
+        let response = client.open(prompt.map(without_length)).await.unwrap();
+        assert_eq!(response.status(), 200);
+
+        slow.write(format!("1000\r\n{}\r\n", "word".repeat(1_024)))
+            .await;
+        let refusal = slow.reply().await.unwrap();
+        assert_eq!((refusal.status, remaining(&refusal.headers)), (429, 0));
+        assert_eq!(streams.backend.received().len(), 1);
     })
     .await;
 }
