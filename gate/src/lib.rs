@@ -15,6 +15,7 @@ pub mod process;
 pub mod proxy;
 mod questions;
 pub mod ratelimit;
+mod regular_file;
 mod serving;
 mod system_tls;
 pub mod throttle;

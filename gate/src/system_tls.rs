@@ -1,7 +1,7 @@
 //! Clients of TLS for services and issuers. They trust the system's authorities, or those of one file.
 
 use std::{
-    fs, io,
+    io,
     path::Path,
     sync::{Arc, LazyLock},
 };
@@ -20,6 +20,8 @@ use rustls::{
 };
 use rustls_native_certs::{load_certs_from_paths, load_native_certs};
 use tracing::warn;
+
+use crate::regular_file;
 
 /// Maximum size of a `ca_file`. A larger one is an error.
 const MAX_FILE_BYTES: u64 = 4 << 20;
@@ -89,12 +91,12 @@ impl Trust {
     }
 
     fn of_file(path: &Path) -> io::Result<Self> {
-        let found = fs::metadata(path)?;
-        if !found.is_file() || found.len() > MAX_FILE_BYTES {
+        let file = regular_file::open(path)?;
+        if file.metadata()?.len() > MAX_FILE_BYTES {
             let expected = format!("expected a regular file of at most {MAX_FILE_BYTES} bytes");
             return Err(io::Error::other(expected));
         }
-        let certificates: Result<_, _> = CertificateDer::pem_slice_iter(&fs::read(path)?).collect();
+        let certificates: Result<_, _> = CertificateDer::pem_reader_iter(file).collect();
         let trust = Self::new(certificates.unwrap_or_default(), true);
         if trust.authorities.is_empty() {
             return Err(io::Error::other("expected certificates in PEM"));

@@ -1,9 +1,7 @@
 //! The source of an issuer's keys: discovery, a URL or a file.
 
 use std::{
-    fmt,
-    fs::{self, File},
-    thread,
+    fmt, thread,
     time::{Duration, Instant},
 };
 
@@ -15,6 +13,7 @@ use super::{
     download::{Downloader, FetchError, read_document},
     keys::KeySet,
 };
+use crate::regular_file;
 
 /// Maximum time for a fetch, with discovery and redirects. Requests with a new key wait for it.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -79,11 +78,7 @@ impl KeySource {
 
     fn read(&self, deadline: Instant) -> Result<Value, FetchError> {
         match self {
-            // Opening a pipe would block.
-            Self::File(path) if !fs::metadata(path)?.is_file() => {
-                Err("expected a regular file".into())
-            }
-            Self::File(path) => read_document(File::open(path)?),
+            Self::File(path) => read_document(regular_file::open(path.as_ref())?),
             Self::Url(url, downloader) => Ok(downloader.download(url.parse()?, deadline)?.0),
             Self::Discovery(issuer, downloader) => {
                 let base = issuer

@@ -1,15 +1,14 @@
 //! The file of one secret. No error contains any part of its content.
 
 use std::{
-    fs::File,
     io::{self, Read as _},
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
-use nix::fcntl::OFlag;
 use thiserror::Error;
 use weir_model::file::decoded;
+
+use crate::regular_file;
 
 /// Maximum size of a file. A larger one is not used; few servers would accept it in a header.
 const MAX_BYTES: usize = 8 << 10;
@@ -49,14 +48,7 @@ pub(crate) fn read(directory: Option<&Path>, name: &str) -> Result<SecretText, S
 }
 
 fn read_start(path: &Path) -> io::Result<Vec<u8>> {
-    // Without the flag, a named pipe would block until it has a writer.
-    let file = File::options()
-        .read(true)
-        .custom_flags(OFlag::O_NONBLOCK.bits())
-        .open(path)?;
-    if !file.metadata()?.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
-    }
+    let file = regular_file::open(path)?;
     let mut bytes = Vec::new();
     file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
