@@ -1,8 +1,12 @@
 //! The arguments of `weir explain` and `weir limits reset`.
 
-use std::net::IpAddr;
+use std::{ffi::OsStr, net::IpAddr};
 
-use clap::{Args, Subcommand};
+use clap::{
+    Arg, Args, Command, Subcommand,
+    builder::{StringValueParser, TypedValueParser},
+    error::ErrorKind,
+};
 use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
 
 /// The methods that may be written in any case. Others have to be in upper case.
@@ -11,13 +15,13 @@ const COMMON_METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELET
 #[derive(Args, Debug)]
 pub(crate) struct Explain {
     /// The IPv4 or IPv6 address of a source of packets, or the method of a request.
-    #[arg(value_name = "ADDRESS|METHOD", value_parser = subject)]
+    #[arg(value_name = "ADDRESS|METHOD", value_parser = Confidential(subject))]
     pub(crate) subject: Subject,
     /// The URL of the request.
-    #[arg(value_name = "URL", value_parser = url)]
+    #[arg(value_name = "URL", value_parser = Confidential(url))]
     pub(crate) url: Option<String>,
     /// A header of the request, such as its credential.
-    #[arg(long, short = 'H', value_name = "NAME: VALUE", value_parser = header, requires = "url")]
+    #[arg(long, short = 'H', value_name = "NAME: VALUE", value_parser = Confidential(header), requires = "url")]
     pub(crate) header: Vec<String>,
     /// The address of the request's client [default: 127.0.0.1].
     #[arg(long, value_name = "ADDRESS", value_parser = address, requires = "url")]
@@ -56,13 +60,35 @@ pub(crate) enum LimitsCommand {
     },
 }
 
+/// A parser whose errors do not repeat the value, which may contain a credential.
+#[derive(Clone)]
+struct Confidential<T>(fn(&str) -> Result<T, String>);
+
+impl<T: Clone + Send + Sync + 'static> TypedValueParser for Confidential<T> {
+    type Value = T;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        argument: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<T, clap::Error> {
+        let text = StringValueParser::new().parse_ref(command, argument, value)?;
+        self.0(&text).map_err(|cause| {
+            let name = argument.map(Arg::to_string).unwrap_or_default();
+            let message = format!("invalid value for '{name}': {cause}");
+            command.clone().error(ErrorKind::ValueValidation, message)
+        })
+    }
+}
+
 fn subject(text: &str) -> Result<Subject, String> {
     let method = text.to_ascii_uppercase();
     let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_uppercase());
     if is_word || COMMON_METHODS.contains(&method.as_str()) {
         Ok(Subject::Method(method))
     } else if text.contains("://") {
-        Err(format!("a request begins with its method: try GET {text}"))
+        Err("a request begins with its method: put GET before the URL".to_owned())
     } else {
         address(text).map(Subject::Source)
     }

@@ -141,6 +141,16 @@ fn a_gate_without_a_node_answers_its_user() {
     ] {
         weir(&format!("limits reset {words}")).fails_with(message);
     }
+    // A malformed argument may still contain a credential.
+    for words in [
+        "limits reset customer ",
+        "explain GET http://a/ -H ",
+        "explain GET a/?key=",
+        "explain http://a/?key=",
+    ] {
+        let error = weir(&format!("{words}{key}")).errors;
+        assert!(!error.is_empty() && !error.contains(&key), "{error}");
+    }
     assert_eq!(
         weir("limits reset address 2001:DB8::7 --json").json()["key"],
         "2001:db8::/64"

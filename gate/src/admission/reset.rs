@@ -16,14 +16,11 @@ pub(crate) enum ResetError {
     Concurrent(String),
     #[error("limit {0:?} has one counter for all; leave out the key")]
     NoKeys(String),
+    /// The message does not repeat the key, which may contain a credential.
     #[error(
-        "{key:?} is no key of limit {name:?}; expected {form}, as `weir explain GET URL` shows it"
+        "that is no key of limit {name:?}; expected {form}, as `weir explain GET URL` shows it"
     )]
-    Key {
-        name: String,
-        key: String,
-        form: String,
-    },
+    Key { name: String, form: String },
     #[error("the owner of the counter did not confirm the reset; try again")]
     Unconfirmed,
 }
@@ -46,9 +43,7 @@ impl Rules {
         if matches!(rule.limit.allowance, Allowance::Concurrent { .. }) {
             return Err(ResetError::Concurrent(name.to_owned()));
         }
-        let key = self
-            .parse_key(rule, key)
-            .ok_or_else(|| key_error(rule, key))?;
+        let key = self.parse_key(rule, key).ok_or_else(|| key_error(rule))?;
         let counting = self.admission.counting();
         // Arms of experiments, and plans with another period, may have a counter of their own.
         for rule in self.limits.iter().filter(|rule| *rule.name == *name) {
@@ -139,7 +134,7 @@ fn parse_network(text: &str, rule: &Rule) -> Option<String> {
     Some(value)
 }
 
-fn key_error(rule: &Rule, key: &str) -> ResetError {
+fn key_error(rule: &Rule) -> ResetError {
     let name = rule.name.to_string();
     let forms = rule.limit.per.iter().map(|part| match part {
         Per::Address => "ADDRESS",
@@ -150,10 +145,6 @@ fn key_error(rule: &Rule, key: &str) -> ResetError {
     });
     match forms.collect::<Vec<_>>().join(",") {
         form if form.is_empty() => ResetError::NoKeys(name),
-        form => ResetError::Key {
-            name,
-            key: key.to_owned(),
-            form,
-        },
+        form => ResetError::Key { name, form },
     }
 }
