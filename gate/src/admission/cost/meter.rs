@@ -21,6 +21,8 @@ use crate::counting::{Charge, Limit};
 const MAX_TOKENS_PER_COMPRESSED_BYTE: u64 = 256;
 /// The estimate at which that factor ends. It is that of a plain prompt of 1 MB.
 const MAX_ASSUMED_TOKENS: u64 = 250_000;
+/// The values of `Content-Encoding` that mean no compression. Some programs put their character set there.
+const PLAIN_CODINGS: [&[u8]; 5] = [b"", b"identity", b"none", b"utf-8", b"utf8"];
 /// The least growth of a prompt that is charged during its upload. Smaller chunks cause no further charges.
 const MIN_GROWTH_TOKENS: u32 = 256;
 
@@ -248,7 +250,12 @@ impl Reading {
 
 fn is_compressed(headers: &HeaderMap) -> bool {
     let mut codings = headers.get_all(CONTENT_ENCODING).iter();
-    codings.any(|coding| !coding.is_empty() && !coding.as_bytes().eq_ignore_ascii_case(b"identity"))
+    let is_plain = |coding: &[u8]| {
+        PLAIN_CODINGS
+            .iter()
+            .any(|plain| coding.eq_ignore_ascii_case(plain))
+    };
+    !codings.all(|coding| is_plain(coding.as_bytes()))
 }
 
 fn saturated(tokens: u64) -> u32 {

@@ -20,19 +20,21 @@ pub(super) enum Role {
     Input,
     /// The tokens of all output so far.
     Output,
-    /// Both, or a number that needs no other.
+    /// Both. Some servers send it with each event, and leave the output out of it until the end.
     Total,
+    /// A number that needs no other.
+    Sufficient,
     /// Further tokens, which cover neither.
     Extra,
 }
 
 impl Role {
     pub(super) const fn covers_input(self) -> bool {
-        matches!(self, Self::Input | Self::Total)
+        matches!(self, Self::Input | Self::Total | Self::Sufficient)
     }
 
     pub(super) const fn covers_output(self) -> bool {
-        matches!(self, Self::Output | Self::Total)
+        matches!(self, Self::Output | Self::Total | Self::Sufficient)
     }
 }
 

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use super::{
     paths::{
         Leaf, NodeId, Paths,
-        Role::{self, Extra, Input, Output, Total},
+        Role::{self, Extra, Input, Output, Sufficient, Total},
     },
     tally::Tally,
 };
@@ -47,7 +47,7 @@ const SUMS: &[&[Summand]] = &[
         &[("usageMetadata.candidatesTokenCount", Output)],
     ],
     // Ollama, which may leave out the number of a cached prompt.
-    &[&[("prompt_eval_count", Input)], &[("eval_count", Total)]],
+    &[&[("prompt_eval_count", Input)], &[("eval_count", Sufficient)]],
     // Bedrock's Converse.
     &[&[("usage.totalTokens", Total)]],
     &[

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, mem::take};
 
 use super::{
-    paths::{Leaf, Node, NodeId},
+    paths::{Leaf, Node, NodeId, Role},
     scanner::Sink,
 };
 
@@ -37,6 +37,8 @@ pub(super) struct Tally {
     first_counted: Option<u64>,
     /// True if the present document has a number for its text, which may precede or follow it.
     is_covered: bool,
+    /// The total of the present document, less its numbers for anything but output.
+    output_in_total: f64,
     uncovered: Uncovered,
 }
 
@@ -57,6 +59,11 @@ impl Tally {
     pub(super) const fn has_one_document(&self) -> bool {
         self.ended_documents == 1
     }
+
+    const fn cover(&mut self) {
+        self.uncovered.events = 0;
+        self.is_covered = true;
+    }
 }
 
 impl Sink for Tally {
@@ -66,6 +73,9 @@ impl Sink for Tally {
 
     fn end_document(&mut self) {
         self.ended_documents += 1;
+        if take(&mut self.output_in_total) > 0.0 {
+            self.cover();
+        }
         if take(&mut self.is_covered) {
             self.uncovered.text_bytes = 0;
         }
@@ -81,9 +91,10 @@ impl Sink for Tally {
             return;
         }
         self.first_counted.get_or_insert(self.ended_documents);
-        if matches!(node.leaf, Some(Leaf::Number(role)) if role.covers_output()) {
-            self.uncovered.events = 0;
-            self.is_covered = true;
+        match node.leaf {
+            Some(Leaf::Number(Role::Total)) => self.output_in_total += number,
+            Some(Leaf::Number(role)) if role.covers_output() => self.cover(),
+            _ => self.output_in_total -= number,
         }
     }
 

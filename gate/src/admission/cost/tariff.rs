@@ -49,7 +49,7 @@ impl Tariff {
             CostSource::ModelTokens => (Vec::new(), providers::paths()),
             CostSource::ResponseJson(sums) => {
                 let mut paths = Paths::new();
-                let mut insert = |path: &String| paths.insert(path, Leaf::Number(Role::Total));
+                let mut insert = |path: &String| paths.insert(path, Leaf::Number(Role::Sufficient));
                 let sums = sums.iter().map(|sum| sum.iter().map(&mut insert).collect());
                 (sums.collect(), Arc::new(paths))
             }

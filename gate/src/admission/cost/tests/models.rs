@@ -103,6 +103,25 @@ fn an_estimate_adds_the_parts_that_no_number_covers() {
 }
 
 #[test]
+fn a_total_that_equals_the_prompt_covers_no_output() {
+    let text = format!(r#""delta":"{}""#, "word".repeat(50));
+    for usage in [
+        r#""usageMetadata":{"promptTokenCount":10,"totalTokenCount":10}"#,
+        r#""usageMetadata":{"totalTokenCount":10,"promptTokenCount":6,"thoughtsTokenCount":4}"#,
+        r#""usage":{"completion_tokens":0,"prompt_tokens":10,"total_tokens":10}"#,
+    ] {
+        let document = format!("{{{text},{usage}}}");
+        for (media_type, body) in framings(&[&*document; 3]) {
+            assert_eq!(
+                Call::new(media_type).cost(body, false),
+                Estimated(160),
+                "{media_type}: {usage}"
+            );
+        }
+    }
+}
+
+#[test]
 fn the_head_of_a_whole_response_can_state_the_tokens() {
     let cached = r#"{"usage":{"input_tokens":30,"cache_read_input_tokens":100,"output_tokens":4}}"#;
     for (media_type, body, expected) in [
@@ -123,6 +142,7 @@ fn the_head_of_a_whole_response_can_state_the_tokens() {
 fn compression_hides_no_prompt() {
     for (coding, request_bytes, expected) in [
         ("Identity", 400, 100),
+        ("UTF-8", 400, 100),
         ("gzip", 400, 102_400),
         ("br", 9_000, 250_000),
         ("zstd", 300_000, 300_000),
