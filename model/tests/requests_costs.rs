@@ -57,6 +57,8 @@ fn mistakes_get_advice() {
         (json("'a+b+c+d+e+f+g+h+i'"), false, "at most 8"),
         (json(&format!("{:?}", ["a"; 9])), false, "8"),
         (json("['a', 'b + a']"), true, "put the longer sum first"),
+        (json("'choices.0.n'"), true, "into an array"),
+        (json("['a.b,a.c']"), true, "alternatives and sums"),
     ] {
         let outcome = read(2, &cost);
         let problems: String = outcome.problems.iter().map(ToString::to_string).collect();

@@ -3,6 +3,7 @@
 use proptest::{prelude::*, test_runner::RngSeed};
 use weir_model::file::requests::{Scope, check};
 
+const ADMIN_HOST: &str = "host = 'admin.a.test'\nfrom = '192.0.2.0/24'";
 const OFFICE: &str = "from = '192.0.2.0/24'";
 const EXACT: &str = "exact = true";
 
@@ -92,6 +93,8 @@ fn duplicate_and_hidden_routes_are_reported() {
         (&[("/static", ""), ("/{owner}/{repo}", "")], "all paths below its own: /static/{repo}"),
         (&[("/admin", OFFICE), ("/{lang}/docs", "")], "requests that it guards: /admin/docs"),
         (&[("/{x}/keys", OFFICE), ("/docs/{page}", "host = 'a'")], "requests that it guards: /docs/keys"),
+        (&[("/", ADMIN_HOST), ("/api/v1", "host = '*.a.test'")], "requests that it guards: admin.a.test/api/v1"),
+        (&[("/a", ADMIN_HOST), ("/a/b", "")], "requests that it guards: admin.a.test/a/b"),
     ] {
         assert_one_problem(routes, expected);
     }
@@ -102,6 +105,8 @@ fn duplicate_and_hidden_routes_are_reported() {
         &[("/a", "host = 'a'"), ("/a", EXACT), ("/a/{x}", "")],
         &[("/", "host = '*.a.test'"), ("/", "host = 'b.a.test'"), ("/", "")],
         &[("/static", "host = 'a.test'"), ("/{x}/{y}", "host = '*.a.test'")],
+        &[("/", ADMIN_HOST), ("/", ""), ("/a", "host = 'b.a.test'"), ("/b", "host = 'admin.a.test'"), ("/c", OFFICE)],
+        &[("/", ADMIN_HOST), ("/api", ""), ("/api", ADMIN_HOST)],
         &[("/static", EXACT), ("/{x}/{y}", "")],
         &[("/admin", OFFICE), ("/{lang}", "")],
         &[("/admin", OFFICE), ("/{lang}/docs", ""), ("/admin/docs", OFFICE)],

@@ -18,6 +18,8 @@ const MAX_ALTERNATIVES: usize = 8;
 /// Maximum number of paths in one sum.
 const MAX_SUMMANDS: usize = 8;
 
+const SUM_ADVICE: &str =
+    "write alternatives and sums like [\"usage.total\", \"usage.input + usage.output\"]";
 const PATH_ADVICE: &str = "write it like \"usage.total_tokens\"";
 
 pub(super) fn read(cost: &Value<'_>, version: Version) -> Option<CostSource> {
@@ -40,7 +42,26 @@ pub(super) fn read(cost: &Value<'_>, version: Version) -> Option<CostSource> {
     } else {
         vec![single(&value, version)?]
     };
+    for warning in sums
+        .iter()
+        .flatten()
+        .filter_map(|path| likely_mistake(path))
+    {
+        value.warning(warning);
+    }
     Some(CostSource::ResponseJson(sums))
+}
+
+/// Returns a warning for a path whose keys are possible, but probably mean something else.
+fn likely_mistake(path: &str) -> Option<Diagnostic> {
+    let (key, advice) = path.split('.').find_map(|key| match key.parse::<u32>() {
+        Ok(_) => Some((
+            key,
+            "a path cannot lead into an array, so use a number outside it",
+        )),
+        Err(_) => key.contains(',').then_some((key, SUM_ADVICE)),
+    })?;
+    Some(Diagnostic::new(format!("{key:?} is taken as one key of an object")).suggest(advice))
 }
 
 fn named(text: &str) -> Result<CostSource, Diagnostic> {
@@ -102,9 +123,7 @@ fn sum(text: &str) -> Result<Vec<String>, Diagnostic> {
         || text.contains(" - ")
         || (parts.len() > 1 && parts.iter().any(is_constant))
     {
-        return Err(web::is_not(text, "a path or a sum of paths").suggest(
-            "write alternatives and sums like [\"usage.total\", \"usage.input + usage.output\"]",
-        ));
+        return Err(web::is_not(text, "a path or a sum of paths").suggest(SUM_ADVICE));
     }
     if parts.len() > MAX_SUMMANDS {
         let found = parts.len();

@@ -101,7 +101,12 @@ fn searched_text(value: &Value<'_>) -> Option<String> {
     // Blanks at the ends are a part of the text.
     let text = value.parsed(|text| web::bounded(text).and(Ok(text)))?;
     let has_wildcard = text.contains('*') && !text.contains("/*");
+    let is_list = text.contains(',')
+        && text
+            .split(',')
+            .all(|word| !word.trim().contains([' ', '/']));
     if has_wildcard
+        || is_list
         || text.starts_with(['^', '~'])
         || text.ends_with('$')
         || text.contains(['|', '\\'])

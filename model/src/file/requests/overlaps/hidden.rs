@@ -1,4 +1,4 @@
-//! Warnings for routes that lose their requests to the variables of another route.
+//! Warnings for routes that lose their requests to the variables or the wider `host` of another route.
 
 use std::{collections::BTreeMap, format, string::String, vec, vec::Vec};
 
@@ -12,7 +12,8 @@ use crate::{
 const MAX_STEPS: usize = 2_000_000;
 
 pub(super) fn check(routes: &[&RouteText<'_>]) {
-    if !routes.iter().any(|text| text.route.path.contains('{')) {
+    let has_variables = routes.iter().any(|text| text.route.path.contains('{'));
+    if !has_variables && !routes.iter().any(|text| guards_a_host(&text.route)) {
         return;
     }
     let mut root = Node::default();
@@ -28,7 +29,8 @@ pub(super) fn check(routes: &[&RouteText<'_>]) {
             route,
             steps_left: MAX_STEPS / routes.len(),
         };
-        if let Some(diagnostic) = search.unreachable().or_else(|| search.crossed()) {
+        let by_variables = has_variables.then(|| search.unreachable().or_else(|| search.crossed()));
+        if let Some(diagnostic) = by_variables.flatten().or_else(|| search.opened()) {
             path.warning(diagnostic);
         }
     }
@@ -154,6 +156,44 @@ impl<'r> Search<'r> {
         )))
     }
 
+    /// Finds a route with a longer path and a wider `host` that leads around the guard of this one.
+    fn opened(&mut self) -> Option<Diagnostic> {
+        let route = Some(self.route).filter(|route| guards_a_host(route))?;
+        let mut pending = vec![self.node(route.segments())?];
+        while let Some(parent) = pending.pop() {
+            for node in parent.children.values() {
+                self.step()?;
+                if let Some(diagnostic) = self.opened_at(node) {
+                    return Some(diagnostic);
+                }
+                pending.push(node);
+            }
+        }
+        None
+    }
+
+    /// Examines the routes with one path. A route that names the guarded host there settles the matter.
+    fn opened_at(&mut self, node: &Node<'r>) -> Option<Diagnostic> {
+        let route = self.route;
+        route.hosts.iter().find_map(|host| {
+            let other = self.find(node, |other| {
+                (other.hosts.is_empty() || other.hosts.iter().any(|wide| is_within(host, wide)))
+                    && other.service().is_some_and(|service| route.service().is_none_or(|own| own == service))
+                    && route.is_stricter_than(other)
+                    && meets(other, route)
+            })?;
+            if self.find(node, |third| third.hosts.contains(host)).is_some() {
+                return None;
+            }
+            self.step()?;
+            let message = format!(
+                "route \"{}\" hides a part of \"{}\", which loses requests that it guards: {host}{}",
+                other.name, route.name, other.path
+            );
+            Some(Diagnostic::new(message).suggest("a longer path wins over a more specific `host`, so add a route with both"))
+        })
+    }
+
     fn node(&self, mut segments: impl Iterator<Item = Option<&'r str>>) -> Option<&'r Node<'r>> {
         segments.try_fold(self.root, |node, segment| node.children.get(&segment))
     }
@@ -170,6 +210,11 @@ impl<'r> Search<'r> {
         self.steps_left = self.steps_left.checked_sub(1)?;
         Some(())
     }
+}
+
+fn guards_a_host(route: &Route) -> bool {
+    let is_guarded = route.needs_credential() || !route.from.is_empty() || route.is_closed();
+    is_guarded && !route.hosts.is_empty() && !route.is_exact
 }
 
 fn outranks(one: &Route, other: &Route) -> bool {
