@@ -10,7 +10,7 @@ use super::path::{PathError, check_start, has_encoded_slash};
 ///
 /// # Errors
 ///
-/// [`PathError`], if servers disagree about the end of the stripped prefix, or the rest begins like `//host`.
+/// [`PathError`], if servers disagree about the end of the stripped prefix, or the result begins like `//host`.
 #[inline]
 pub fn service_path(route: &Route, path: &str) -> Result<Option<String>, PathError> {
     let rest = match &route.strip_prefix {
@@ -21,7 +21,7 @@ pub fn service_path(route: &Route, path: &str) -> Result<Option<String>, PathErr
     Ok(Some(match &route.add_prefix {
         Some(prefix) => [prefix, rest].concat(),
         None if rest.is_empty() => "/".into(),
-        None => rest.into(),
+        None => check_start(rest).map(|()| rest.into())?,
     }))
 }
 
@@ -33,5 +33,5 @@ fn strip<'a>(path: &'a str, prefix: &str) -> Result<&'a str, PathError> {
     if has_encoded_slash(stripped) {
         return Err(PathError::SlashesMoveSegments);
     }
-    check_start(rest).map(|()| rest)
+    Ok(rest)
 }

@@ -207,6 +207,7 @@ fn prefixes_are_stripped_by_segment_and_added() {
         ("/v1", "/v1", "/api", Ok("/api")),
         ("/v1/", "/v1", "/api", Ok("/api/")),
         ("/", "", "/api", Ok("/api/")),
+        ("/v1//b", "/v1", "/api", Ok("/api//b")),
         ("/v1//b", "/v1", "", Err(PathError::LeadingSlashes)),
         ("/v1/a%2Fb/admin%2Fc", "/v1/{x}", "", Err(PathError::SlashesMoveSegments)),
         ("/v1;a%2Fb/admin%2Fc", "/v1", "", Err(PathError::SlashesMoveSegments)),
