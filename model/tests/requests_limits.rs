@@ -71,6 +71,16 @@ fn each_new_key_needs_its_level_and_appears_in_a_diff() {
 }
 
 #[test]
+fn the_order_of_statuses_and_conditions_is_no_change() {
+    let [before, after] = [
+        "count.status = [401, '5xx']\nonly = { from = ['10.0.0.1', '::1'], headers = { a = ['x', 'y'], b = 'z' } }",
+        "count.status = ['5xx', 401]\nonly = { from = ['::1', '10.0.0.1'], headers = { b = 'z', a = ['y', 'x'] } }",
+    ]
+    .map(|lines| valid(&file(lines)));
+    assert_eq!(changes(&before, &after), []);
+}
+
+#[test]
 fn conditions_on_routes_select_the_routes_of_a_limit() {
     for (lines, expected, counts_unknown_paths) in [
         ("except.routes = 'login'", [1, 0, 1], true),
@@ -197,6 +207,7 @@ fn doubtful_limits_get_a_warning() {
             "never holds",
         ),
         ("only.headers.user-agent = 'bot|spider'", "no pattern"),
+        ("only.headers.user-agent = 'bot, spider'", "a list of texts"),
         ("refusal.body = '{secret:key}'", "as it is written"),
         ("refusal.body = '{retry-after}'", "{retry_after}"),
         (

@@ -46,6 +46,8 @@ pub(crate) enum Entry {
     Route(String),
     Service(String),
     Auth(String),
+    /// The keys outside all tables.
+    File(String),
 }
 
 impl Entry {
@@ -56,6 +58,7 @@ impl Entry {
             Self::Route(name) => ("route", name),
             Self::Service(name) => ("service", name),
             Self::Auth(name) => ("auth", name),
+            Self::File(name) => ("file", name),
         }
     }
 }
@@ -97,6 +100,7 @@ impl From<v1::LimitChange> for Change {
                 "route" => Entry::Route(change.name),
                 "service" => Entry::Service(change.name),
                 "auth" => Entry::Auth(change.name),
+                "file" => Entry::File(change.name),
                 _ => Entry::Limit(change.name),
             },
             fields: change.fields.into_iter().map(field).collect(),

@@ -32,6 +32,12 @@ fn requests_have_versions_of_their_own() {
         with_file(&two, "diff - --json", &second).json()["changes"],
         json!([{"route": "open", "change": "changed", "fields": [field]}])
     );
+    with_file(
+        &two,
+        "diff -",
+        &second.replace("version = 1", "version = 2"),
+    )
+    .expect(0, &["~ file defaults"]);
     with_file(&two, "apply - --expected-version 7", &second)
         .fails_with("version 1 is in force, not 7");
 

@@ -9,7 +9,7 @@ use alloc::{
 use super::{Settings, text, time};
 use crate::{
     change::list,
-    requests::{Allowance, AnswerCost, RefusalTemplate, RequestLimit},
+    requests::{Allowance, AnswerCost, Conditions, RefusalTemplate, RequestLimit},
 };
 
 pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<20> {
@@ -51,11 +51,11 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<20> {
     let promise = if *is_strict { "strict" } else { "elastic" };
     [
         ("routes", list(routes)),
-        ("only", only.to_string()),
-        ("except", except.to_string()),
+        ("only", conditions(only)),
+        ("except", conditions(except)),
         ("per", list(per)),
         ("prefix", format!("v4 = {}, v6 = {}", prefix.v4, prefix.v6)),
-        ("count.status", list(counted_statuses)),
+        ("count.status", list(&sorted(counted_statuses))),
         ("mode", mode.to_string()),
         ("refusal.status", text(*status)),
         ("refusal.content_type", content_type.clone()),
@@ -77,4 +77,31 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<20> {
         ("wait", time(*wait)),
         ("drop_for", time(*drop_for)),
     ]
+}
+
+/// Formats conditions in a fixed order, since their order has no meaning.
+fn conditions(
+    Conditions {
+        from,
+        routes,
+        methods,
+        headers,
+    }: &Conditions,
+) -> String {
+    let headers = headers
+        .iter()
+        .map(|(name, texts)| (name.clone(), sorted(texts)));
+    let ordered = Conditions {
+        from: sorted(from),
+        routes: routes.clone(),
+        methods: sorted(methods),
+        headers: sorted(&Vec::from_iter(headers)),
+    };
+    ordered.to_string()
+}
+
+fn sorted<T: Clone + Ord>(values: &[T]) -> Vec<T> {
+    let mut values = values.to_vec();
+    values.sort();
+    values
 }
