@@ -9,6 +9,7 @@ use std::{
 };
 
 use serde::Deserialize;
+use weir_model::requests::RequestLimit;
 
 use crate::source::Source;
 
@@ -33,6 +34,8 @@ pub(crate) struct Entry {
     pub(super) path: String,
     #[serde(default)]
     pub(super) is_preflight: bool,
+    #[serde(default)]
+    pub(super) is_subrequest: bool,
     pub(super) auth: Option<String>,
     pub(super) customer: Option<String>,
     pub(super) plan: Option<String>,
@@ -48,8 +51,10 @@ pub(crate) struct Entry {
     /// The hash for each part of `per` that the gate looked for; `None` if the request had no such value.
     #[serde(default)]
     pub(super) values: BTreeMap<String, Option<String>>,
-    /// The number that the gate found in the answer.
-    pub(super) cost: Option<u64>,
+    /// The highest number that the gate found in the answer.
+    cost: Option<u64>,
+    /// The number for each source of costs. Older gates do not log it.
+    costs: Option<BTreeMap<String, u64>>,
     #[serde(rename = "duration_ms", deserialize_with = "milliseconds", default)]
     pub(super) duration: Duration,
 }
@@ -57,6 +62,13 @@ pub(crate) struct Entry {
 impl Entry {
     pub(super) fn has_reason(&self, reason: &str) -> bool {
         self.reason.as_deref() == Some(reason)
+    }
+
+    pub(super) fn cost_for(&self, limit: &RequestLimit) -> Option<u64> {
+        match &self.costs {
+            Some(costs) => costs.get(&limit.cost.as_ref()?.source.to_string()).copied(),
+            None => self.cost,
+        }
     }
 
     /// Returns the names of the limits that the request was over, in either mode.

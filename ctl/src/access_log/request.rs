@@ -3,7 +3,7 @@
 use std::{borrow::Cow, cell::Cell, net::IpAddr};
 
 use weir_gate_core::routing;
-use weir_model::requests::{Handler, Per, RequestFacts, RequestLimit, Requests, Route};
+use weir_model::requests::{Handler, Per, RequestFacts, RequestLimit, Requests, Route, Spelling};
 
 use super::{entry::Entry, gap::Gap};
 
@@ -21,6 +21,8 @@ pub(super) enum Response {
     Logged,
     /// The request was refused at the time, and would now have got further.
     Unknown,
+    /// Another proxy forwards the request, so the gate sees no response.
+    Unseen,
 }
 
 pub(super) struct Request<'a> {
@@ -67,6 +69,7 @@ impl<'a> Request<'a> {
     pub(super) fn response(&self, route: &Route) -> Response {
         match &route.handler {
             Handler::Respond(fixed) => Response::Own(fixed.status),
+            Handler::Service(_) if self.entry.is_subrequest => Response::Unseen,
             Handler::Service(_) if self.entry.was_refused_by_file() => Response::Unknown,
             Handler::Service(_) => Response::Logged,
         }
@@ -74,7 +77,9 @@ impl<'a> Request<'a> {
 
     /// Returns the key of the request's counter; `None` if the limit leaves the request out.
     pub(super) fn key(&self, limit: &RequestLimit) -> Result<Option<String>, Gap> {
-        if limit.cost.is_some() && self.route.and_then(Route::service).is_none() {
+        if limit.cost.is_some() && self.route.and_then(Route::service).is_none()
+            || self.entry.is_subrequest && limit.needs_response()
+        {
             return Ok(None);
         }
         let key = limit.applies_to(self).then(|| limit.key(self));
@@ -92,12 +97,16 @@ impl<'a> Request<'a> {
         let is_metered = limit.cost.is_some();
         match response {
             Response::Own(status) if is_metered || !limit.counts_status(status) => Ok(0),
+            Response::Unseen if !limit.counted_statuses.is_empty() => Ok(0),
             Response::Unknown if is_metered => Err(Gap::Cost),
             Response::Unknown if !limit.counted_statuses.is_empty() => Err(Gap::Status),
             Response::Logged if status != CLIENT_LEFT && !limit.counts_status(status) => Ok(0),
             Response::Logged if is_metered => {
                 let is_free = status >= 400 && !matches!(status, CLIENT_LEFT | TIMED_OUT);
-                self.entry.cost.or(is_free.then_some(0)).ok_or(Gap::Cost)
+                self.entry
+                    .cost_for(limit)
+                    .or(is_free.then_some(0))
+                    .ok_or(Gap::Cost)
             }
             _ => Ok(hits),
         }
@@ -138,7 +147,7 @@ impl RequestFacts for Request<'_> {
         logged?.clone()
     }
 
-    fn header_contains(&self, name: &str, _texts: &[String]) -> bool {
+    fn header_contains(&self, name: &str, _spelling: Spelling, _texts: &[String]) -> bool {
         self.gap.set(Some(Gap::Header(name.to_owned())));
         false
     }

@@ -38,7 +38,8 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay, text: &str) -> anyhow::Res
     let outcome = replay.finish(entries.unreadable);
     ensure!(
         outcome.requests > 0 || outcome.unreadable_lines == 0,
-        "{log} is not a gate's access log, which has one JSON object a line in UTF-8"
+        "{log} is not a gate's access log, which has one JSON object a line in UTF-8, with a `time` like \
+         2026-12-25T22:03:16.123Z; pass a compressed log through `zcat` to `--log -`"
     );
     if cli.json {
         print_json(&outcome)?;

@@ -213,3 +213,36 @@ fn any_node_explains_and_resets_a_strict_limit_that_refuses_without_an_owner() {
         weir(&nodes[1], &explain).code == Some(0)
     });
 }
+
+#[test]
+fn an_explanation_has_the_refusal_and_the_charge_that_the_gate_would_choose() {
+    let gate = Gate::alone(
+        r#"version = 2
+service = [{ name = "app", endpoints = "http://127.0.0.1:9" }]
+route = [{ name = "chat", path = "/chat", service = "app" }, { name = "shut", path = "/shut", service = "app" }]
+limit = [
+  { name = "tokens", routes = "chat", quota = "9k tokens/day", cost = "model-tokens" },
+  { name = "short", routes = "shut", quota = "0 requests/s" },
+  { name = "long", routes = "shut", quota = "0 requests/month", refusal.status = 403 },
+]"#,
+    );
+    let here = gate.directory.path();
+    let socket = here.join("weir-gate.sock");
+    let run = |words| {
+        weir_in(
+            here,
+            &format!(
+                "explain --address {} --json POST http://a/{words}",
+                socket.display()
+            ),
+        )
+    };
+    weir_testkit::wait_until("the gate takes questions", || run("chat").code == Some(0));
+    let explain = |words| run(words).json();
+    assert_eq!(explain("shut")["limit"], "long");
+    assert_eq!(
+        explain("chat -H content-length:4000")["limits"][0]["cost"],
+        1_000
+    );
+    assert_eq!(explain("chat -H content-length:9999999")["status"], 413);
+}

@@ -85,6 +85,8 @@ fn conditions_and_keys_select_the_counter() {
 fn the_status_under_the_new_file_decides_about_a_refund() {
     for (counted, first, limited) in [
         ("401", json!({}), 0),
+        ("200", json!({"is_subrequest": true}), 0),
+        ("401", json!({"is_subrequest": true, "path": "/closed"}), 1),
         ("'4xx'", json!({"status": 422}), 1),
         ("401", json!({"status": 499, "reason": "cancelled"}), 1),
         ("401", json!({"path": "/closed"}), 1),
@@ -102,6 +104,20 @@ fn the_status_under_the_new_file_decides_about_a_refund() {
         let (outcome, _) = replay(&[&limit], &json!([first, first]));
         assert_eq!(outcome["limited"], limited, "{counted}: {first}");
     }
+}
+
+#[test]
+fn each_limit_takes_the_cost_of_its_own_source() {
+    let limits = [
+        "quota = '99 tokens/day'\ncost = 'model-tokens'\nmode = 'shadow'",
+        "quota = '99 tokens/day'\ncost.response_json = 'output'",
+        "quota = '99 tokens/day'\ncost.response_json = 'other'",
+    ];
+    let request = json!({"cost": 707, "costs": {"model-tokens": 707, "output": 7}});
+    let (outcome, _) = replay(&limits, &json!([request, request, {"is_subrequest": true}]));
+    assert_eq!([&outcome["limited"], &outcome["shadow_limited"]], [0, 1]);
+    let gap = &outcome["not_evaluated"][0];
+    assert!(gap["limit"] == "l2" && gap["requests"] == 2, "{outcome}");
 }
 
 #[test]

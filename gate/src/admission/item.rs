@@ -24,6 +24,8 @@ pub(super) struct Item {
     pub(super) allowance: Allowance,
     /// Present until the cost of the answer is settled.
     pub(super) meter: Option<Meter>,
+    /// The settled cost of the answer.
+    pub(super) cost: Option<u32>,
     /// True if the request counts in the counter of its network.
     pub(super) is_shared: bool,
     /// True if the status of the response costs nothing.
@@ -68,6 +70,7 @@ impl Item {
             rule: rule.clone(),
             allowance,
             meter,
+            cost: None,
             is_shared: false,
             is_refunded: false,
         };

@@ -71,11 +71,6 @@ impl Rule {
         self.limit.allowance_for(subject.plan)
     }
 
-    /// Returns true if the limit can count only requests whose response passes this gate.
-    pub(super) const fn needs_response(&self) -> bool {
-        self.tariff.is_some() || matches!(self.limit.allowance, Allowance::Concurrent { .. })
-    }
-
     /// Returns a charge for the counter that a network shares. These counters have room beside the limit's own, and
     /// keys are hashed onto a fixed number of them, so that they leave room for other limits.
     pub(super) fn shared_charge(&self, counting: &Counting, key: &str, own: Charge) -> Charge {

@@ -1,6 +1,6 @@
 //! An admitted request, until its answer has ended.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use http::{HeaderMap, StatusCode};
 use weir_model::requests::LimitHeaders;
@@ -123,10 +123,17 @@ impl Pass {
         self.for_each_step(|step| step.settle(true));
     }
 
-    /// Charges an answer that was cut off, and returns the cost of the answer if a limit counts it.
-    pub fn close(&mut self) -> Option<u32> {
-        self.for_each_step(|step| step.settle(false));
-        self.0.as_ref()?.steps().filter_map(|step| step.cost).max()
+    /// Charges an answer that was cut off, and returns the highest cost for each source that a limit has read.
+    pub fn close(&mut self) -> BTreeMap<String, u32> {
+        let mut costs = BTreeMap::new();
+        self.for_each_step(|step| {
+            step.settle(false);
+            for (source, cost) in step.costs() {
+                let highest = costs.entry(source.to_string()).or_default();
+                *highest = cost.max(*highest);
+            }
+        });
+        costs
     }
 
     fn for_each_step(&mut self, action: impl FnMut(&mut Step)) {

@@ -7,11 +7,12 @@ use weir_model::requests::{Allowance, Per};
 
 use super::{
     bans::Ban,
+    cost::Meter,
     identity::{Identity, plan},
     limit::{RouteRule, Rule},
     refusal::Refusal,
     rules::{RouteRules, Rules},
-    step::{STRICT_PATIENCE, refusal_of},
+    step::{STRICT_PATIENCE, refusal_of, weightiest},
     subject::{Head, Subject},
 };
 use crate::{
@@ -128,15 +129,16 @@ impl Rules {
             (&route.address_limits, denied),
             (&route.customer_limits, None),
         ] {
+            let mut refusals = Vec::new();
             for limit in step
                 .iter()
                 .filter(|limit| enrolment.meets(limit.rule.condition))
             {
                 let (preview, refused) = LimitPreview::new(route, limit, &subject).await;
                 limits.push(preview);
-                refusal = refusal.or(refused);
+                refusals.extend(refused);
             }
-            refusal = refusal.or(then);
+            refusal = refusal.or(weightiest(refusals)).or(then);
         }
         Preview {
             ban,
@@ -155,12 +157,12 @@ impl Rules {
 }
 
 impl LimitPreview {
-    /// Returns the state of a limit, and the refusal with which it would answer.
+    /// Returns the state of a limit, and the refusal with which it would answer, for the time that this lasts.
     async fn new(
         route: &RouteRules,
         route_rule: &RouteRule,
         subject: &Subject<'_>,
-    ) -> (Self, Option<Refusal>) {
+    ) -> (Self, Option<(Refusal, Duration)>) {
         let rule = &route_rule.rule;
         let limit = &rule.limit;
         let allowance = rule.allowance(subject);
@@ -192,9 +194,9 @@ impl LimitPreview {
         } else if let Some(allowance) = allowance {
             if let Err(repeated) = rule.check_values(subject) {
                 preview.verdict = "repeated_value";
-                refusal = Some(repeated);
+                refusal = Some((repeated, Duration::MAX));
             } else {
-                let verdict = preview
+                let (verdict, wait) = preview
                     .read_counter(
                         rule,
                         allowance,
@@ -203,20 +205,20 @@ impl LimitPreview {
                     )
                     .await;
                 refusal = refusal_of(verdict)
-                    .map(|(_, status, reason)| rule.refusal(status, reason, Duration::ZERO));
+                    .map(|(_, status, reason)| (rule.refusal(status, reason, wait), wait));
             }
         }
         (preview, refusal.filter(|_| !limit.is_shadow))
     }
 
-    /// Fills in the counter and the verdict.
+    /// Fills in the counter and the verdict. Returns the verdict, and the time for which a refusal lasts.
     async fn read_counter(
         &mut self,
         rule: &Rule,
         allowance: Allowance,
         subject: &Subject<'_>,
         time_left: Duration,
-    ) -> Verdict {
+    ) -> (Verdict, Duration) {
         self.verdict = "unavailable";
         let mut key = rule.limit.key(subject);
         let mut charge = rule.charge(subject.counting, &key, allowance, 0, time_left);
@@ -229,14 +231,14 @@ impl LimitPreview {
         };
         if let Some(network) = network {
             if rule.limit.is_strict {
-                return Verdict::TooManyKeys;
+                return (Verdict::TooManyKeys, Duration::ZERO);
             }
             key = rule.limit.shared_key(subject, network);
             charge = rule.shared_charge(subject.counting, &key, charge);
         }
         let outcome = subject.counting.read(&[charge]).await[0];
         if matches!(outcome.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {
-            return outcome.verdict;
+            return (outcome.verdict, outcome.reset);
         }
         let capacity = allowance.capacity();
         self.counter = Some(CounterPreview {
@@ -256,13 +258,31 @@ impl LimitPreview {
             } else {
                 "refuses"
             };
-            return Verdict::Over;
+            return (
+                Verdict::Over,
+                refill_time(allowance, missing).unwrap_or(outcome.reset),
+            );
         }
         self.verdict = if missing == 0 || self.is_shadow {
             "admits"
         } else {
             "holds"
         };
-        Verdict::Within
+        if let Some(tariff) = &rule.tariff {
+            let mut meter = Meter::new(tariff, self.cost, subject.head.uri, subject.head.headers);
+            self.cost += meter.with_prompt(charge.with_hits(0)).overdraft;
+        }
+        (Verdict::Within, Duration::ZERO)
     }
+}
+
+/// Returns the time in which a bucket regains some tokens; `None` for another kind of limit.
+fn refill_time(allowance: Allowance, missing: u64) -> Option<Duration> {
+    let Allowance::Rate {
+        seconds, tokens, ..
+    } = allowance
+    else {
+        return None;
+    };
+    Some(Duration::from_secs(seconds.get().saturating_mul(missing)) / tokens.get())
 }

@@ -37,6 +37,9 @@ pub enum RefusalContent {
 }
 
 impl Refusal {
+    /// The refusal of a client outside its route's `from`.
+    pub(crate) const OUTSIDER: Self = Self::new(StatusCode::FORBIDDEN, "address_not_allowed");
+
     pub(super) const fn new(status: StatusCode, reason: &'static str) -> Self {
         Self {
             status,

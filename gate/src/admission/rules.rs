@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http::{HeaderMap, HeaderValue, StatusCode, header::ACCEPT_ENCODING, request::Parts};
+use http::{HeaderMap, HeaderValue, header::ACCEPT_ENCODING, request::Parts};
 use weir_model::requests::Route;
 
 use super::{
@@ -189,7 +189,8 @@ impl Rules {
         let admission = &self.admission;
         let deadline = Instant::now() + route.time_allowed(&head.headers);
         let applies = |limit: &RouteRule, enrolment: &Enrolment| {
-            enrolment.meets(limit.rule.condition) && !(is_subrequest && limit.rule.needs_response())
+            enrolment.meets(limit.rule.condition)
+                && !(is_subrequest && limit.rule.limit.needs_response())
         };
         let mut subject = self.subject(route, client, Head::new(head, host));
         let mut held = Box::<Held>::default();
@@ -351,7 +352,7 @@ impl RouteRules {
         if route.is_none_or(|route| route.admits_address(client)) {
             return Ok(());
         }
-        Err(Refusal::new(StatusCode::FORBIDDEN, "address_not_allowed"))
+        Err(Refusal::OUTSIDER)
     }
 
     /// Returns the time after which the route or the client gives up.

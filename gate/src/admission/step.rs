@@ -6,6 +6,7 @@ use std::{
 };
 
 use http::{HeaderMap, StatusCode};
+use weir_model::requests::CostSource;
 
 use super::{
     cost::{Cost, Meter},
@@ -32,8 +33,6 @@ pub(super) struct Step {
     /// The enforced limits, followed by those in shadow mode.
     items: Vec<Item>,
     counted: counting::Reservation,
-    /// The highest cost that was charged for the answer.
-    pub(super) cost: Option<u32>,
 }
 
 impl Step {
@@ -74,11 +73,7 @@ impl Step {
             }
             is_first_attempt = false;
         };
-        Ok(Some(Self {
-            items,
-            counted,
-            cost: None,
-        }))
+        Ok(Some(Self { items, counted }))
     }
 
     /// Holds an admitted request for as long as its limits need, and counts the decision.
@@ -132,14 +127,14 @@ impl Step {
 
     /// Returns the refusal of the limit that keeps the request out for longest, and counts all.
     fn refusal(&self) -> Option<Refusal> {
-        let refusals = self.enforced().filter_map(|(item, outcome)| {
+        weightiest(self.enforced().filter_map(|(item, outcome)| {
             let (event, status, reason) = refusal_of(outcome.verdict)?;
             item.count(event);
-            Some((item, status, reason, outcome.reset))
-        });
-        let weightiest =
-            refusals.max_by_key(|&(_, status, _, reset)| (status.is_client_error(), reset));
-        weightiest.map(|(item, status, reason, reset)| item.rule.refusal(status, reason, reset))
+            Some((
+                item.rule.refusal(status, reason, outcome.reset),
+                outcome.reset,
+            ))
+        }))
     }
 
     /// Records the refusals of limits with `drop_for`.
@@ -241,6 +236,12 @@ impl Step {
         self.settle_with(|meter| meter.cost(is_complete));
     }
 
+    /// Returns the settled costs, each with its source.
+    pub(super) fn costs(&self) -> impl Iterator<Item = (&CostSource, u32)> {
+        let items = self.items.iter();
+        items.filter_map(|item| Some((&item.rule.limit.cost.as_ref()?.source, item.cost?)))
+    }
+
     fn settle_with(&mut self, cost: impl Fn(&Meter) -> Cost) {
         for (index, item) in self.items.iter_mut().enumerate() {
             let (event, hits) = match item.meter.take().as_ref().map(&cost) {
@@ -250,7 +251,7 @@ impl Step {
             };
             item.rule.counters.add(event, hits.into());
             self.counted.settle(index, hits.into());
-            self.cost = self.cost.max(Some(hits));
+            item.cost = Some(hits);
         }
     }
 
@@ -278,6 +279,20 @@ const fn longest_timeout(is_strict: bool) -> Duration {
         true => STRICT_PATIENCE,
         false => ELASTIC_PATIENCE,
     }
+}
+
+/// Returns the refusal that lasts longest. Those that the client has caused come before failures.
+pub(super) fn weightiest(
+    refusals: impl IntoIterator<Item = (Refusal, Duration)>,
+) -> Option<Refusal> {
+    let weight = |(refusal, wait): &(Refusal, Duration)| {
+        (
+            matches!(refusal.reason, "over_limit" | "repeated_value"),
+            *wait,
+        )
+    };
+    let (refusal, _) = refusals.into_iter().max_by_key(weight)?;
+    Some(refusal)
 }
 
 /// Returns the event, status and reason of a verdict that refuses.

@@ -5,7 +5,7 @@ use std::{borrow::Cow, net::IpAddr};
 use http::{HeaderMap, Uri, request::Parts};
 use percent_encoding::percent_decode;
 use weir_gate_core::routing;
-use weir_model::requests::{Per, RequestFacts, Route};
+use weir_model::requests::{Per, RequestFacts, Route, Spelling};
 
 use super::identity::Identity;
 use crate::{
@@ -165,12 +165,18 @@ impl RequestFacts for Subject<'_> {
         self.head.hashed_value(self.counting, part)
     }
 
-    fn header_contains(&self, name: &str, texts: &[String]) -> bool {
-        // A proxy in front may vouch for a header, and know only its exact name.
-        self.head.headers.get_all(name).iter().any(|line| {
-            let line = String::from_utf8_lossy(line.as_bytes()).to_lowercase();
+    fn header_contains(&self, name: &str, spelling: Spelling, texts: &[String]) -> bool {
+        let has_text = |line: &[u8]| {
+            let line = String::from_utf8_lossy(line).to_lowercase();
             texts.iter().any(|text| line.contains(text))
-        })
+        };
+        match spelling {
+            Spelling::Any => self.head.lines(name).any(has_text),
+            Spelling::Exact => {
+                let mut lines = self.head.headers.get_all(name).iter();
+                lines.any(|line| has_text(line.as_bytes()))
+            }
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
     respond,
     state::Exchange,
 };
-use crate::proxy::policy::Policy;
+use crate::{admission, proxy::policy::Policy};
 
 pub(super) const PATH: &str = "/weir/authorize";
 /// Parts of the names of headers that carry credentials.
@@ -48,6 +48,7 @@ pub(super) async fn decide(
         .replace('>', "%3E");
     head.uri = encoded.parse().map_err(|_| invalid("x-forwarded-uri"))?;
     exchange.log_target(&head.method, &host, &head.uri);
+    exchange.log("is_subrequest", true);
     let policy = exchange.policy()?;
 
     let admitted = decision::admit(exchange, &policy, &host, head, Forwarder::Other).await?;
@@ -57,7 +58,7 @@ pub(super) async fn decide(
         return Err(Refusal::new(StatusCode::FORBIDDEN, "malformed").because(detail));
     }
     let headers = match admitted {
-        Admitted::Options(headers) => *headers,
+        Admitted::Options(headers) => check_preflight(exchange).map(|()| *headers)?,
         Admitted::Forward(index, _) => {
             let route = &policy.requests.routes[index];
             if let Handler::Respond(fixed) = &route.handler {
@@ -80,10 +81,25 @@ pub(super) async fn decide(
 /// Returns a fixed response, unless the proxy would take it for a permission to forward the request.
 fn unless_permission(response: Response<Content>) -> Result<Response<Content>, Refusal> {
     if response.status().is_success() {
-        return Err(Refusal::new(StatusCode::FORBIDDEN, "fixed_response")
-            .because("the route has a fixed response, which only the gate can send"));
+        return Err(fixed_response());
     }
     Ok(response)
+}
+
+/// Refuses a preflight that must not reach the service. The gate would respond itself, but the proxy forwards it.
+fn check_preflight(exchange: &Exchange) -> Result<(), Refusal> {
+    match exchange.route() {
+        Some(route) if !route.admits_address(exchange.address) => {
+            Err(admission::Refusal::OUTSIDER.into())
+        }
+        Some(route) if route.service().is_none() => Err(fixed_response()),
+        _ => Ok(()),
+    }
+}
+
+fn fixed_response() -> Refusal {
+    Refusal::new(StatusCode::FORBIDDEN, "fixed_response")
+        .because("the route has a fixed response, which only the gate can send")
 }
 
 /// Names a part of the request that the gate would correct, and that the proxy may forward.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Instant};
 
-use http::{HeaderMap, Request, Uri, request::Parts};
+use http::{HeaderMap, Request, Uri, header::CONTENT_LENGTH, request::Parts};
 use serde::Serialize;
 use weir_model::requests::Route;
 
@@ -20,6 +20,7 @@ use crate::{
     proxy::{
         policy::Policy,
         report::snapshot::{EndpointSnapshot, ServiceSnapshot},
+        upstream::upload::UploadError,
     },
     throttle::{self, Throttles},
 };
@@ -133,6 +134,7 @@ impl Explanation {
         };
         let refusal = (admission.refusal.take().map(Refusal::from))
             .or(found.err())
+            .or_else(|| oversized_body(route?, &headers))
             .or_else(|| missing_secret(policy, index?))
             .or(is_throttled.then(|| Refusal::unavailable("throttled", 0)))
             .or(has_no_endpoint.then(|| Refusal::unavailable("no_endpoint", 0)));
@@ -158,6 +160,12 @@ impl Explanation {
             limit: refusal.and_then(|refusal| Some(refusal.limit?.to_string())),
         }
     }
+}
+
+fn oversized_body(route: &Route, headers: &HeaderMap) -> Option<Refusal> {
+    let length: u64 = headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
+    (route.service().is_some() && length > route.max_body_bytes?)
+        .then(|| UploadError::TooLarge.into())
 }
 
 fn missing_secret(policy: &Policy, route: usize) -> Option<Refusal> {

@@ -341,8 +341,10 @@ impl Drop for Exchange {
         {
             line.add("duration_ms", self.begun.elapsed().as_micros() as f64 / 1e3);
             line.add("bytes", self.bytes);
-            if let Some(cost) = self.pass.close() {
-                line.add("cost", cost);
+            let costs = self.pass.close();
+            if let Some(highest) = costs.values().max() {
+                line.add("cost", highest);
+                line.add("costs", &costs);
             }
             log.write(line);
         }

@@ -18,6 +18,7 @@ async fn a_limit_needs_all_of_only_and_none_of_except() {
         ("2001:db8::1", "GET /", &[("user-agent", "curl"), bot], true),
         (CLIENT, "GET /", &[bot, ("a", "no"), ("b_c", "yes")], true),
         (CLIENT, "GET /", &[("user-agent", "curl")], false),
+        (CLIENT, "GET /", &[("user_agent", "bot")], true),
         (CLIENT, "GET /", &[], false),
         (CLIENT, "PUT /", &[bot], false),
         ("198.51.100.1", "GET /", &[bot], false),

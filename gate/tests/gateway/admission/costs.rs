@@ -3,7 +3,10 @@
 use futures::future::join_all;
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 
-use super::streams::{Streams, open};
+use super::{
+    site::{CLIENT, Site},
+    streams::{Streams, open},
+};
 use crate::gateway::support::{
     Backend, Body, Client, Gate, Raw, answer, in_one_window, request, until,
 };
@@ -262,4 +265,21 @@ async fn a_prompt_is_refused_before_its_end_if_another_takes_the_quota() {
         assert_eq!(streams.backend.received().len(), 1);
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_log_has_the_cost_of_each_source_and_marks_subrequests() {
+    let other = tokens("reserve = '7 tokens'").replace("\"tokens\"", "'other'");
+    let site = Site::start(&[MODEL_TOKENS, &other].concat()).await;
+    let line = site.logged(&site.send(CLIENT, "GET /", &[]).await).await;
+    let costs = serde_json::json!({"model-tokens": 1, "usage.total_tokens": 7});
+    assert!(
+        line["cost"] == 7 && line["costs"] == costs && line["is_subrequest"].is_null(),
+        "{line}"
+    );
+    let line = site.logged(&site.ask(CLIENT, "GET /", &[]).await).await;
+    assert!(
+        line["costs"].is_null() && line["is_subrequest"] == true,
+        "{line}"
+    );
 }

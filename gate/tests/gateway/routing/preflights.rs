@@ -49,3 +49,20 @@ async fn the_headers_of_a_preflight_open_nothing_else() {
         );
     }
 }
+
+#[tokio::test]
+async fn another_proxy_may_forward_no_preflight_of_an_outsider_or_for_a_fixed_response() {
+    let cors = format!("cors.origins = '{ORIGIN}'");
+    let more = route("office", &format!("{cors}\nfrom = '192.0.2.0/24'"))
+        + &route("gone", &cors).replace("service = 'backend'", "respond.status = 404");
+    let (_backend, gate) = site(2, &more).await;
+    for (client, target, status) in [
+        ("192.0.2.1", "/office", 200),
+        ("198.51.100.1", "/office", 403),
+        ("192.0.2.1", "/gone", 403),
+    ] {
+        let headers = [PREFLIGHT[0], PREFLIGHT[1], ("x-forwarded-for", client)];
+        let reply = subrequest(&gate, "OPTIONS", target, &headers).await;
+        assert_eq!(reply.status, status, "{client} {target}");
+    }
+}

@@ -3,7 +3,10 @@
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::fmt;
 
-use super::{RequestLimit, facts::RequestFacts};
+use super::{
+    RequestLimit,
+    facts::{RequestFacts, Spelling},
+};
 use crate::{change::list, prefix::Prefix};
 
 /// Conditions on a request. An empty list is no condition.
@@ -43,7 +46,11 @@ impl RequestLimit {
     /// Returns the key that leaves a request out, such as `except.from`.
     pub fn exemption(&self, request: &impl RequestFacts) -> Option<&'static str> {
         let Self { only, except, .. } = self;
-        let holds = |(name, texts): &(String, Vec<String>)| request.header_contains(name, texts);
+        let holds = |spelling| {
+            move |(name, texts): &(String, Vec<String>)| {
+                request.header_contains(name, spelling, texts)
+            }
+        };
         // Some servers read `post` as `POST`, so another spelling avoids no limit.
         let is_spelling = |method: &String| method.eq_ignore_ascii_case(request.method());
         if !only.from.is_empty() && !only.has_client(request) {
@@ -58,10 +65,15 @@ impl RequestLimit {
             .any(|method| method == request.method())
         {
             Some("except.methods")
-        } else if !only.headers.iter().all(holds) {
+        } else if !only.headers.iter().all(holds(Spelling::Any)) {
             Some("only.headers")
         } else {
-            except.headers.iter().any(holds).then_some("except.headers")
+            // A proxy in front may vouch for a header, and know only its exact name.
+            except
+                .headers
+                .iter()
+                .any(holds(Spelling::Exact))
+                .then_some("except.headers")
         }
     }
 }

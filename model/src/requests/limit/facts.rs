@@ -22,5 +22,14 @@ pub trait RequestFacts {
     /// Returns the hash of a part for which [`Per::is_hashed`] holds, as keys and logs show it.
     fn hashed_value(&self, part: &Per) -> Option<String>;
     /// Returns true if a line of the header contains one of the texts, which are in lower case, in any case.
-    fn header_contains(&self, name: &str, texts: &[String]) -> bool;
+    fn header_contains(&self, name: &str, spelling: Spelling, texts: &[String]) -> bool;
+}
+
+/// The names under which a header is looked up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spelling {
+    /// Only the given name counts.
+    Exact,
+    /// `_` and `-` are alike, as for CGI and its heirs.
+    Any,
 }

@@ -14,7 +14,7 @@ use core::{
 
 pub use self::{
     conditions::Conditions,
-    facts::RequestFacts,
+    facts::{RequestFacts, Spelling},
     per::{Per, PrefixLengths},
     responses::{RefusalTemplate, Statuses},
 };
@@ -62,6 +62,12 @@ pub struct RequestLimit {
 }
 
 impl RequestLimit {
+    /// Returns true if the limit can count only requests whose response passes the gate.
+    #[must_use]
+    pub const fn needs_response(&self) -> bool {
+        self.cost.is_some() || matches!(self.allowance, Allowance::Concurrent { .. })
+    }
+
     /// Returns true if the limit applies before authentication. Such a limit has no plans.
     #[must_use]
     pub fn is_address_limit(&self) -> bool {
