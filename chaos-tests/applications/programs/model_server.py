@@ -85,7 +85,9 @@ def gemini(_):
     text = {"candidates": [{"content": {"parts": [{"text": TEXT}]}}]}
     usage = {"promptTokenCount": INPUT, "cachedContentTokenCount": CACHED, "thoughtsTokenCount": THOUGHT}
     whole = {**text, "usageMetadata": {**usage, "candidatesTokenCount": WRITTEN, "totalTokenCount": TOTAL}}
-    return whole, [text, whole]
+    # Until the last event, the total has only the prompt.
+    early = {**text, "usageMetadata": {"promptTokenCount": INPUT, "totalTokenCount": INPUT}}
+    return whole, [early, whole]
 
 
 def ollama(_):
