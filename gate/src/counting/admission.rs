@@ -110,11 +110,13 @@ impl Reservation {
             .unwrap_or_default()
     }
 
-    /// Adds hits to the charge of a quota, also beyond it. If the quota is exceeded already, it refuses the request
+    /// Adds hits to the charge of a quota, also beyond it. If other requests have used the quota up, it refuses this one
     /// after all, gives all hits back, and returns false.
     pub async fn raise(&mut self, index: usize, hits: u32, timeout: Duration) -> bool {
+        let own = self.charges[index].hits + i64::from(hits);
         let more = Charge {
-            overdraft: hits,
+            // Only one of the request's own hits has to fit.
+            overdraft: u32::try_from(own - 1).unwrap_or(u32::MAX),
             ..self.charges[index].with_hits(hits.into())
         };
         let outcome = self.counting.charge_all(&[more], timeout).await[0];

@@ -13,6 +13,7 @@ use crate::gateway::support::{
 
 const DAY: u64 = 86_400;
 const ADMITTED: &str = r#"weir_request_limit_total{verdict="admitted"}"#;
+const CHUNKED: &str = "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n";
 const ESTIMATED: &str = r#"weir_answer_cost_total{source="estimated"}"#;
 const MODEL_TOKENS: &str =
     "[[limit]]\nname = 'tokens'\nquota = '9k tokens/day'\ncost = 'model-tokens'\n";
@@ -214,7 +215,8 @@ async fn parallel_prompts_without_a_length_count_against_each_other() {
         for is_http2 in [false, true] {
             let streams = Streams::start().await;
             let requests = streams.backend.requests(MODEL_TOKENS);
-            let gate = Gate::new(&requests).start().await;
+            // On two threads, the last two prompts could refuse each other.
+            let gate = Gate::new(&requests).set("workers", 1).start().await;
             let send = async |words| {
                 let mut client = match is_http2 {
                     true => Client::http2(gate.http).await,
@@ -228,7 +230,7 @@ async fn parallel_prompts_without_a_length_count_against_each_other() {
             assert!(responses.iter().all(|response| response.status() == 200));
             responses.extend(join_all([10_000; 12].map(&send)).await);
             responses.retain(|response| response.status() != 429);
-            assert!(responses.len() <= 9, "{}", responses.len());
+            assert_eq!(responses.len(), 9);
             assert_eq!(streams.backend.received().len(), responses.len());
 
             let cost = 70 * responses.len() as u64;
@@ -249,8 +251,7 @@ async fn a_prompt_is_refused_before_its_end_if_another_takes_the_quota() {
         let streams = Streams::start().await;
         let requests = streams.backend.requests(MODEL_TOKENS);
         let gate = Gate::new(&requests).start().await;
-        let head = "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n";
-        let mut slow = Raw::send(gate.http, head).await;
+        let mut slow = Raw::send(gate.http, CHUNKED).await;
         gate.metric_reaches(ADMITTED, 1.0).await;
 
         let prompt = request("POST", "/", &[], &"word".repeat(10_000));
@@ -265,6 +266,17 @@ async fn a_prompt_is_refused_before_its_end_if_another_takes_the_quota() {
         assert_eq!(streams.backend.received().len(), 1);
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_estimate_of_a_prompt_does_not_refuse_its_own_later_chunks() {
+    let backend = Backend::with(async |_| answer(200, r#"{"eval_count":5000}"#)).await;
+    let gate = Gate::new(&backend.requests(MODEL_TOKENS)).start().await;
+    assert_eq!(gate.get("/", &[]).await.status, 200);
+    let chunks = format!("1000\r\n{}\r\n", "word".repeat(1_024)).repeat(8);
+    let mut client = Raw::send(gate.http, format!("{CHUNKED}{chunks}0\r\n\r\n")).await;
+    assert_eq!(client.reply().await.unwrap().status, 200);
+    assert_eq!(backend.received()[1].body, "word".repeat(8 * 1_024));
 }
 
 #[tokio::test]
