@@ -71,23 +71,12 @@ fn five_a_day_are_exact() {
 
 #[test]
 fn a_large_quota_is_kept_within_its_tolerance() {
-    for (seed, mut network) in networks(30, 3) {
+    for (seed, mut network) in networks(60, 3) {
         let (all, quota) = (network.members(), [30, 100, 5_000][seed as usize % 3]);
-        offer(
-            &mut network,
-            &all,
-            hit(seed, window(quota, DAY_S)),
-            2_000,
-            3_000,
-        );
+        let charge = hit(seed, window(quota, [60, DAY_S][seed as usize % 2]));
+        offer(&mut network, &all, charge, 2_000, 3_000);
         // Recent answers grow old, but no server admits a request in advance again.
-        offer(
-            &mut network,
-            &all,
-            hit(seed, window(quota, DAY_S)),
-            1,
-            10_000,
-        );
+        offer(&mut network, &all, charge, 1, 10_000);
         let admitted = network.admitted() as u32;
         assert!(
             (quota * 97 / 100..=quota * 110 / 100).contains(&admitted),
@@ -97,14 +86,34 @@ fn a_large_quota_is_kept_within_its_tolerance() {
 }
 
 #[test]
-fn the_first_request_of_a_large_limit_does_not_wait() {
+fn the_first_request_of_a_large_limit_with_a_short_window_does_not_wait() {
     for (seed, mut network) in networks(10, 3) {
-        let (all, charge) = (network.members(), hit(seed, window(30, DAY_S)));
+        let (all, charge) = (network.members(), hit(seed, window(30, 60)));
         all.iter()
             .for_each(|&member| network.charge(member, charge));
         assert_eq!((network.admitted(), network.waited), (3, 0));
         network.run(10);
         assert_eq!(network.count(all[0], charge), 3);
+    }
+}
+
+#[test]
+fn old_and_new_servers_know_a_used_up_quota_after_its_partition_has_moved() {
+    for (seed, mut network) in networks(30, 1) {
+        let seconds = [3_600, DAY_S, 30 * DAY_S][seed as usize % 3];
+        let charge = hit(seed, window(1_000, seconds));
+        network.charge(network.members()[0], charge.with_hits(1_000));
+        for _ in 0..2 {
+            let member = network.start();
+            network.run(10);
+            network.enter(member, Phase::Active);
+        }
+        network.run(2_000);
+        for member in network.members() {
+            network.charge(member, charge);
+        }
+        network.run(20);
+        assert_eq!((network.outcomes.len(), network.admitted()), (4, 1));
     }
 }
 

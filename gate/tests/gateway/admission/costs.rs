@@ -191,10 +191,15 @@ async fn race_for_the_quota(gates: &[Gate], streams: &Streams) {
     streams.send(r#"{"usage":{"input_tokens":60,"output_tokens":10}}"#);
     streams.end();
     responses.remove(0).collect().await.unwrap();
+    // A refused request costs nothing, but an admitted one changes the count.
+    let mut left = 0;
     until("the rest of the estimate is refunded", async || {
-        remaining(open(&gates[0]).await.headers()) == 9_000 - 70 - 1
+        let response = open(&gates[0]).await;
+        left = remaining(response.headers());
+        response.status() != 429
     })
     .await;
+    assert_eq!(left, 9_000 - 70 - 1);
 }
 
 #[tokio::test]
@@ -294,4 +299,17 @@ async fn the_log_has_the_cost_of_each_source_and_marks_subrequests() {
         line["costs"].is_null() && line["is_subrequest"] == true,
         "{line}"
     );
+}
+
+#[tokio::test]
+async fn gates_that_have_not_seen_a_key_report_its_true_rest() {
+    in_one_window(DAY, async || {
+        let streams = Streams::start().await;
+        let requests = streams.backend.requests(MODEL_TOKENS);
+        let gates = Gate::start_all(Gate::several::<3>(&requests)).await;
+        for (gate, left) in gates.iter().zip([8_999, 8_998, 8_997]) {
+            assert_eq!(remaining(open(gate).await.headers()), left);
+        }
+    })
+    .await;
 }
