@@ -219,11 +219,15 @@ fn an_explanation_has_the_refusal_and_the_charge_that_the_gate_would_choose() {
     let gate = Gate::alone(
         r#"version = 2
 service = [{ name = "app", endpoints = "http://127.0.0.1:9" }]
-route = [{ name = "chat", path = "/chat", service = "app" }, { name = "shut", path = "/shut", service = "app" }]
+route = [
+  { name = "chat", path = "/chat", service = "app" },
+  { name = "open", path = "/open", respond.status = 200 },
+  { name = "shut", path = "/shut", service = "app" },
+]
 limit = [
   { name = "tokens", routes = "chat", quota = "9k tokens/day", cost = "model-tokens" },
   { name = "short", routes = "shut", quota = "0 requests/s" },
-  { name = "long", routes = "shut", quota = "0 requests/month", refusal.status = 403 },
+  { name = "long", routes = ["open", "shut"], rate = "1 requests/h", burst = "1 requests", refusal.status = 403 },
 ]"#,
     );
     let here = gate.directory.path();
@@ -239,6 +243,7 @@ limit = [
     };
     weir_testkit::wait_until("the gate takes questions", || run("chat").code == Some(0));
     let explain = |words| run(words).json();
+    gate.answers("/open", "", "200");
     assert_eq!(explain("shut")["limit"], "long");
     assert_eq!(
         explain("chat -H content-length:4000")["limits"][0]["cost"],
