@@ -1,7 +1,15 @@
 //! The named parts of a request: headers, cookies, and the parameters of its query.
 
-use http::{HeaderMap, Uri, header::COOKIE};
+use http::{
+    HeaderMap, Uri,
+    header::{CONTENT_LENGTH, COOKIE},
+};
 use percent_encoding::percent_decode_str;
+
+/// Returns the declared length of a body, in bytes.
+pub(crate) fn content_length(headers: &HeaderMap) -> Option<u64> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
 
 /// Returns the values of all cookies with a name, without quotation marks around them.
 pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a [u8]> {

@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use http::{
     HeaderMap, StatusCode, Uri,
-    header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE},
+    header::{CONTENT_ENCODING, CONTENT_TYPE},
 };
 
 use super::{
@@ -15,7 +15,10 @@ use super::{
     tally::{BYTES_PER_TOKEN, Tally},
     tariff::{Stated, Tariff},
 };
-use crate::counting::{Charge, Limit};
+use crate::{
+    counting::{Charge, Limit},
+    fields::content_length,
+};
 
 /// The tokens that one byte of a compressed prompt may stand for. gzip shrinks a text to a thousandth at best.
 const MAX_TOKENS_PER_COMPRESSED_BYTE: u64 = 256;
@@ -103,15 +106,12 @@ struct Reading {
 impl Meter {
     /// Returns the meter of the request with this target and these headers.
     pub(crate) fn new(tariff: &Arc<Tariff>, reserve: u32, uri: &Uri, headers: &HeaderMap) -> Self {
-        let length = headers
-            .get(CONTENT_LENGTH)
-            .and_then(|value| value.to_str().ok()?.parse().ok());
         Self(Box::new(Reading {
             tariff: tariff.clone(),
             reserve,
             prompt: Prompt {
                 path: uri.path().to_owned(),
-                declared_bytes: length,
+                declared_bytes: content_length(headers),
                 forwarded_bytes: 0,
                 is_compressed: tariff.is_for_models() && is_compressed(headers),
             },

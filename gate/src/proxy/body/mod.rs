@@ -15,12 +15,13 @@ use std::{
 
 use bytes::Bytes;
 use h2::{Reason, RecvStream};
-use http::{HeaderMap, header::CONTENT_LENGTH};
+use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use thiserror::Error;
 
 use self::{inbox::Inbox, intake::Intake};
+use crate::fields::content_length;
 
 /// The error of a body that has ended too early.
 #[derive(Clone, Copy, Debug, Default, Error)]
@@ -46,8 +47,7 @@ impl Inbound {
             return Self(Source::Empty);
         }
         // h2 holds the sender to this length.
-        let length = headers.get(CONTENT_LENGTH);
-        let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        let length = content_length(headers);
         Self(Source::Http2(Inbox::new(stream, length, intake.clone())))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Instant};
 
-use http::{HeaderMap, Request, Uri, header::CONTENT_LENGTH, request::Parts};
+use http::{HeaderMap, Request, Uri, request::Parts};
 use serde::Serialize;
 use weir_model::requests::Route;
 
@@ -17,6 +17,7 @@ use super::{
 use crate::{
     admission::{Head, Identity, Preview},
     experiments::Enrolment,
+    fields::content_length,
     proxy::{
         policy::Policy,
         report::snapshot::{EndpointSnapshot, ServiceSnapshot},
@@ -163,8 +164,7 @@ impl Explanation {
 }
 
 fn oversized_body(route: &Route, headers: &HeaderMap) -> Option<Refusal> {
-    let length: u64 = headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
-    (route.service().is_some() && length > route.max_body_bytes?)
+    (route.service().is_some() && content_length(headers)? > route.max_body_bytes?)
         .then(|| UploadError::TooLarge.into())
 }
 
