@@ -214,7 +214,7 @@ fn run_tutorial(archive: &Path, scratch: &Path) -> Result<()> {
         .args([
             "documents",
             "docs/gateway.md",
-            "docs/ratelimit.md",
+            "docs/ratelimit-envoy.md",
             "--programs",
         ])
         .arg(launchers);

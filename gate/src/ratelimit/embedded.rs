@@ -9,7 +9,8 @@ use super::{
     grpc,
     load_error::LoadError,
     metrics::prometheus,
-    service::{Options, Service},
+    options::Options,
+    service::Service,
     settings::Grpc,
 };
 use crate::{

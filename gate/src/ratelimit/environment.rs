@@ -9,15 +9,16 @@ use weir_model::file::closest;
 use weir_tls::{NamedClientFiles, NamedClients, NamedServerFiles, NamedServers, is_certifiable};
 
 use super::{
+    counting_variables,
     files::directory::Directory,
     logs::Logs,
-    service::{HeaderNames, Options},
-    settings::{Backoff, Grpc, Settings, Sink, Source, Statsd, Xds},
+    metrics,
+    options::{self, Options},
+    settings::{ANY_HOST, Backoff, Grpc, Settings, Source, Xds},
     variables::{Result, VariableError, Variables},
 };
-use crate::counting::{self, Mode, PeerTlsFiles};
+use crate::counting;
 
-const ANY_HOST: &str = "0.0.0.0";
 /// The authorities of Debian, for an xDS server whose authority is not given.
 const SYSTEM_AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The default of gRPC.
@@ -33,32 +34,8 @@ const WITHOUT_EFFECT: [&str; 8] = [
     "TRACING_",
     "OTEL_",
 ];
-/// Beginnings of the names of variables that rename metrics.
-const RENAMING: [&str; 3] = [
-    "PROMETHEUS_MAPPER_YAML",
-    "USE_DOG_STATSD_MOGRIFIERS",
-    "DOG_STATSD_MOGRIFIER_",
-];
-
-/// The variable and value by which Envoy Gateway asks for the names that the metrics have anyway.
-const USUAL_MAPPER: (&str, &str) = ("PROMETHEUS_MAPPER_YAML", "/etc/statsd-exporter/conf.yaml");
-
-/// Weir's own variables. The last four belong to the command `weir`.
-const OWN: [&str; 13] = [
-    "WEIR_PEERS",
-    "WEIR_PEERS_LISTEN",
-    "WEIR_PEERS_SECRET",
-    "WEIR_PEERS_TIMEOUT",
-    "WEIR_PEERS_TLS_CACERT",
-    "WEIR_PEERS_TLS_CERT",
-    "WEIR_PEERS_TLS_KEY",
-    "WEIR_MAX_KEYS",
-    "WEIR_STOP_DELAY",
-    "WEIR_ADDRESS",
-    "WEIR_CA",
-    "WEIR_CERTIFICATE",
-    "WEIR_KEY",
-];
+/// The variables of the command `weir`.
+const OF_COMMAND: [&str; 4] = ["WEIR_ADDRESS", "WEIR_CA", "WEIR_CERTIFICATE", "WEIR_KEY"];
 /// Parts of the names that Kubernetes sets for each service, also for one called `weir-peers`.
 const OF_KUBERNETES: [&str; 2] = ["_SERVICE_", "_PORT"];
 
@@ -103,14 +80,14 @@ pub struct GateEnvironment {
 pub fn gate_from_environment(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> Result<GateEnvironment> {
-    let variables = &Variables(variables.into_iter().collect());
+    let variables = &Variables::new(variables);
     Ok(GateEnvironment {
-        options: options(variables)?,
+        options: options::read(variables)?,
         grpc: grpc(variables)?,
-        counting: counting(variables)?,
+        counting: counting_variables::read(variables)?,
         stop_delay: variables.duration("WEIR_STOP_DELAY", Duration::ZERO)?,
         logs: logs(variables, Level::INFO)?,
-        warnings: misspelt(variables).collect(),
+        warnings: warnings(variables),
     })
 }
 
@@ -122,124 +99,54 @@ pub fn gate_from_environment(
 pub fn from_environment(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Environment> {
-    let variables = &Variables(variables.into_iter().collect());
+    let variables = &Variables::new(variables);
     let among = |beginnings: &'static [&str]| {
         let names = variables.names();
         names.filter(|name| beginnings.iter().any(|start| name.starts_with(start)))
     };
-    let is_usual = |name: &&str| (*name, variables.text(name).unwrap_or_default()) == USUAL_MAPPER;
-    if let Some(name) = among(&RENAMING).find(|name| !is_usual(name)) {
-        return Err(VariableError(format!(
-            "{name}: metrics cannot be renamed, and dashboards would be empty; remove the variable \
-             and rename them in the collector"
-        )));
-    }
     let settings = Settings {
-        options: options(variables)?,
-        counting: counting(variables)?,
+        options: options::read(variables)?,
+        counting: counting_variables::read(variables)?,
         source: source(variables)?,
         waits_for_limits: !variables.flag("FORCE_START_WITHOUT_INITIAL_CONFIG", false)?,
         grpc: grpc(variables)?,
         http: variables.address("", ANY_HOST, 8080)?,
         debug: variables.address("DEBUG_", "127.0.0.1", 6070)?,
-        sink: sink(variables)?,
+        sink: metrics::settings::read(variables)?,
         stop_delay: variables.duration("WEIR_STOP_DELAY", seconds(1))?,
     };
     let is_alone = settings.counting.peers.is_empty() && settings.counting.listen.is_some();
-    let unused = is_alone.then(|| LISTEN_WITHOUT_PEERS.to_owned());
+    if is_alone {
+        variables.warn(LISTEN_WITHOUT_PEERS);
+    }
     Ok(Environment {
         settings,
         logs: logs(variables, Level::WARN)?,
-        warnings: misspelt(variables).chain(unused).collect(),
-        without_effect: among(&WITHOUT_EFFECT)
-            .chain(among(&RENAMING))
-            .map(str::to_owned)
-            .collect(),
+        warnings: warnings(variables),
+        without_effect: among(&WITHOUT_EFFECT).map(str::to_owned).collect(),
     })
 }
 
-/// Returns a warning for each unknown variable that begins with `WEIR_`.
-fn misspelt(variables: &Variables) -> impl Iterator<Item = String> {
+/// Returns all warnings, with one for each unknown variable. Call it after all variables were read.
+fn warnings(variables: &Variables) -> Vec<String> {
+    let mut known = variables.known();
+    known.extend(OF_COMMAND.map(str::to_owned));
     let unknown = variables.names().filter(|name| {
         name.to_ascii_uppercase().starts_with("WEIR_")
-            && !OWN.contains(name)
+            && !known.contains(*name)
             && !OF_KUBERNETES.iter().any(|part| name.contains(part))
     });
-    unknown.map(|name| match closest(name, OWN) {
-        Some(meant) => format!("unknown variable {name}; did you mean {meant}?"),
-        None => format!("unknown variable {name}; it has no effect"),
-    })
+    let unknown = unknown.map(
+        |name| match closest(name, known.iter().map(String::as_str)) {
+            Some(meant) => format!("unknown variable {name}; did you mean {meant}?"),
+            None => format!("unknown variable {name}; it has no effect"),
+        },
+    );
+    unknown.chain(variables.take_warnings()).collect()
 }
 
 const fn seconds(number: u64) -> Duration {
     Duration::from_secs(number)
-}
-
-fn options(variables: &Variables) -> Result<Options> {
-    let header = |name, default: &str| {
-        let header = variables.parsed(name, "the name of a header", |text| {
-            HeaderName::try_from(text).is_ok().then(|| text.to_owned())
-        });
-        Ok(header?.unwrap_or_else(|| default.to_owned()))
-    };
-    let headers = HeaderNames {
-        limit: header("LIMIT_LIMIT_HEADER", "RateLimit-Limit")?,
-        remaining: header("LIMIT_REMAINING_HEADER", "RateLimit-Remaining")?,
-        reset: header("LIMIT_RESET_HEADER", "RateLimit-Reset")?,
-    };
-    let has_headers = variables.flag("LIMIT_RESPONSE_HEADERS_ENABLED", false)?;
-    let stops = variables.flag("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false)?;
-    Ok(Options {
-        shadow_mode: variables.flag("SHADOW_MODE", false)?,
-        quota_mode: variables.flag("QUOTA_MODE", false)?,
-        mode: if stops {
-            Mode::StopWhenOver
-        } else {
-            Mode::CountAll
-        },
-        dynamic_metadata: variables.flag("RESPONSE_DYNAMIC_METADATA", false)?,
-        headers: has_headers.then_some(headers),
-        near_limit_ratio: variables.factor("NEAR_LIMIT_RATIO", 0.8)? as f32,
-        needs_domain: variables.flag("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false)?,
-    })
-}
-
-fn counting(variables: &Variables) -> Result<counting::Settings> {
-    let names = [
-        "WEIR_PEERS_TLS_CACERT",
-        "WEIR_PEERS_TLS_CERT",
-        "WEIR_PEERS_TLS_KEY",
-    ];
-    let tls = all_or_none(variables, names)?;
-    let max_keys = variables.count("WEIR_MAX_KEYS", 1)?;
-    let defaults = counting::Settings::default();
-    Ok(counting::Settings {
-        peers: variables.list("WEIR_PEERS").map(str::to_owned).collect(),
-        listen: variables.parsed("WEIR_PEERS_LISTEN", "IP:PORT", |text| text.parse().ok())?,
-        tls: tls.map(|[ca, certificate, key]| PeerTlsFiles {
-            ca,
-            certificate,
-            key,
-        }),
-        listener: None,
-        fleet: None,
-        directory: None,
-        secret: variables.text("WEIR_PEERS_SECRET").map(str::to_owned),
-        max_keys: max_keys.unwrap_or(defaults.max_keys),
-        timeout: variables.interval("WEIR_PEERS_TIMEOUT", defaults.timeout)?,
-    })
-}
-
-/// Returns the paths of variables that only work together.
-fn all_or_none<const N: usize>(
-    variables: &Variables,
-    names: [&str; N],
-) -> Result<Option<[PathBuf; N]>> {
-    let Some(cause) = names.iter().find(|name| variables.text(name).is_some()) else {
-        return Ok(None);
-    };
-    let paths = names.iter().map(|name| variables.required(name, cause));
-    Ok(paths.collect::<Result<Vec<_>>>()?.try_into().ok())
 }
 
 /// Returns a name that a certificate must have.
@@ -292,8 +199,8 @@ fn source(variables: &Variables) -> Result<Source> {
     let root = PathBuf::from(variables.text_or("RUNTIME_ROOT", "/srv/runtime_data/current"));
     let middle = variables.text("RUNTIME_SUBDIRECTORY").unwrap_or_default();
     // Here an empty variable differs from an unset one.
-    let last = variables.0.get("RUNTIME_APPDIRECTORY");
-    let last = last.map_or("config", String::as_str);
+    let last = variables.text_or_empty("RUNTIME_APPDIRECTORY");
+    let last = last.unwrap_or("config");
     let mut path = root.clone();
     path.extend([middle, last].map(|part| part.trim_start_matches('/')));
     Ok(Source::Files {
@@ -340,7 +247,7 @@ fn xds_tls(variables: &Variables, host: &str) -> Result<(NamedServers, String)> 
     ];
     let files = NamedServerFiles {
         ca: ca.into(),
-        identity: all_or_none(variables, own)?.map(Into::into),
+        identity: variables.all_or_none(own)?.map(Into::into),
     };
     let name = certified_name(variables, "CONFIG_GRPC_XDS_SERVER_TLS_SAN")?;
     let servers = NamedServers::load_for_grpc(files)
@@ -362,41 +269,6 @@ fn xds_headers(variables: &Variables) -> Result<MetadataMap> {
         headers.insert(name, value);
     }
     Ok(MetadataMap::from_headers(headers))
-}
-
-fn sink(variables: &Variables) -> Result<Option<Sink>> {
-    let statsd = variables.flag("USE_STATSD", true)?;
-    let datadog = variables.flag("USE_DOG_STATSD", false)?;
-    let prometheus = variables.flag("USE_PROMETHEUS", false)?;
-    if variables.flag("DISABLE_STATS", false)? {
-        return Ok(None);
-    }
-    Ok(match (statsd, datadog, prometheus) {
-        (false, false, false) => None,
-        (true, false, false) | (false, true, false) => Some(Sink::Statsd(Statsd {
-            address: variables.address("STATSD_", "localhost", 8125)?,
-            is_datadog: datadog,
-            tags: variables.pairs("EXTRA_TAGS", ':')?,
-            interval: variables.interval("STATS_FLUSH_INTERVAL", seconds(10))?,
-        })),
-        (false, false, true) => {
-            let path = variables.parsed("PROMETHEUS_PATH", "a path such as /metrics", |text| {
-                text.starts_with('/').then(|| text.to_owned())
-            })?;
-            let unit = "PROMETHEUS_RESPONSE_TIME_AS_MILLISECONDS";
-            Some(Sink::Prometheus {
-                address: variables.host_and_port("PROMETHEUS_ADDR", ANY_HOST, 9090)?,
-                path: path.unwrap_or_else(|| "/metrics".to_owned()),
-                in_milliseconds: variables.flag(unit, false)?,
-            })
-        }
-        _ => {
-            return Err(VariableError(format!(
-                "USE_STATSD={statsd}, USE_DOG_STATSD={datadog}, USE_PROMETHEUS={prometheus}: \
-                 expected one metrics sink only; USE_STATSD is true by default"
-            )));
-        }
-    })
 }
 
 fn logs(variables: &Variables, default: Level) -> Result<Logs> {

@@ -4,6 +4,7 @@
 //! ports, limits and metrics of [`Settings`], which [`from_environment`] reads.
 
 mod arms;
+mod counting_variables;
 mod embedded;
 mod environment;
 pub mod files;
@@ -15,6 +16,7 @@ mod load_error;
 pub mod logs;
 mod metadata;
 mod metrics;
+mod options;
 mod server;
 mod service;
 mod settings;
@@ -26,8 +28,10 @@ pub(crate) use embedded::Embedded;
 pub(crate) use environment::LISTEN_WITHOUT_PEERS;
 pub use environment::{Environment, GateEnvironment, from_environment, gate_from_environment};
 pub use load_error::LoadError;
+pub use metrics::settings::{Sink, Statsd};
+pub use options::{HeaderNames, Options};
 pub use server::{ServeError, run};
-pub use service::{HeaderNames, Options, Service};
-pub use settings::{Address, Backoff, Grpc, Settings, Sink, Source, Statsd, Xds};
+pub use service::Service;
+pub use settings::{Address, Backoff, Grpc, Settings, Source, Xds};
 pub use variables::VariableError;
 pub use wire::Limits;

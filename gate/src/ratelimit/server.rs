@@ -14,9 +14,9 @@ use tracing::{info, warn};
 use super::{
     files, grpc,
     http::{self, Pages},
-    metrics::statsd,
+    metrics::{settings::Sink, statsd},
     service::Service,
-    settings::{Address, Settings, Sink, Source},
+    settings::{Address, Settings, Source},
     xds,
 };
 use crate::{

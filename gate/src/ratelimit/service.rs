@@ -18,48 +18,19 @@ use super::{
         counters::{HitCounters, Metrics},
         snapshot::{Event, Snapshot},
     },
+    options::{HeaderNames, Options},
     wire::{
         self, Limits,
         ratelimit::{HeaderValue, RateLimitResponse},
     },
 };
 use crate::{
-    counting::{Charge, Counting, Limit, Mode, Verdict},
+    counting::{Charge, Counting, Limit, Verdict},
     experiments::Live,
 };
 
 /// Maximum number of paths that [`Service::paths`] adds as examples.
 const MAX_EXAMPLES: usize = 20;
-
-/// Settings that change answers and their metrics.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Options {
-    /// Answer OK to every request.
-    pub shadow_mode: bool,
-    /// Treat every descriptor as a quota.
-    pub quota_mode: bool,
-    /// The rule for requests of which some descriptors are over their limit.
-    pub mode: Mode,
-    /// Add dynamic metadata to answers.
-    pub dynamic_metadata: bool,
-    /// Add these headers to answers.
-    pub headers: Option<HeaderNames>,
-    /// The share of a limit from which hits count as near it.
-    pub near_limit_ratio: f32,
-    /// Be healthy only while the limits have a domain.
-    pub needs_domain: bool,
-}
-
-/// The names of the headers that describe a limit to the client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HeaderNames {
-    /// The header with the hits that a window allows.
-    pub limit: String,
-    /// The header with the hits that are left.
-    pub remaining: String,
-    /// The header with the seconds until the window ends.
-    pub reset: String,
-}
 
 /// The state that health checks and the start depend on.
 #[derive(Clone, Copy, Debug, Default)]

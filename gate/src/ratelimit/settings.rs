@@ -5,8 +5,11 @@ use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 use tonic::metadata::MetadataMap;
 use weir_tls::{NamedClients, NamedServers};
 
-use super::{files::directory::Directory, service::Options};
+use super::{files::directory::Directory, metrics::settings::Sink, options::Options};
 use crate::counting;
+
+/// The host of a port that is open on all addresses.
+pub(super) const ANY_HOST: &str = "0.0.0.0";
 
 /// All settings of a server.
 #[derive(Clone)]
@@ -112,33 +115,4 @@ pub struct Backoff {
     pub max: Duration,
     /// The share, up to one, by which a pause is randomly shorter or longer.
     pub spread: f64,
-}
-
-/// The receiver of metrics.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Sink {
-    /// statsd or DogStatsD.
-    Statsd(Statsd),
-    /// Prometheus.
-    Prometheus {
-        /// The address that it reads.
-        address: Address,
-        /// The path that it reads.
-        path: String,
-        /// Show response times in milliseconds.
-        in_milliseconds: bool,
-    },
-}
-
-/// A statsd or DogStatsD server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Statsd {
-    /// Its address.
-    pub address: Address,
-    /// True for DogStatsD.
-    pub is_datadog: bool,
-    /// Tags of every metric.
-    pub tags: BTreeMap<String, String>,
-    /// The time between two flushes.
-    pub interval: Duration,
 }

@@ -1,6 +1,11 @@
 //! Typed values of environment variables. An empty variable counts as unset.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    time::Duration,
+};
 
 use thiserror::Error;
 use weir_model::time::go_duration;
@@ -14,13 +19,60 @@ pub struct VariableError(pub(super) String);
 
 pub(super) type Result<T> = std::result::Result<T, VariableError>;
 
-/// All variables by name.
-pub(super) struct Variables(pub BTreeMap<String, String>);
+/// All variables by name. A name is known once it was read, so no list of names is kept.
+#[derive(Default)]
+pub(super) struct Variables {
+    values: BTreeMap<String, String>,
+    known: RefCell<BTreeSet<String>>,
+    warnings: RefCell<Vec<String>>,
+}
 
 impl Variables {
+    pub(super) fn new(values: impl IntoIterator<Item = (String, String)>) -> Self {
+        Self {
+            values: values.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Reads the variables of a feature that can be off. If it is off, `read` runs on an empty
+    /// environment, so that its names are known and their values cannot end the start.
+    pub(super) fn when<T>(
+        &self,
+        is_on: bool,
+        read: impl FnOnce(&Self) -> Result<T>,
+    ) -> Result<Option<T>> {
+        if is_on {
+            return read(self).map(Some);
+        }
+        let empty = Self::default();
+        drop(read(&empty));
+        self.known.borrow_mut().extend(empty.known.into_inner());
+        Ok(None)
+    }
+
+    /// Returns the names that were read so far, set or not.
+    pub(super) fn known(&self) -> BTreeSet<String> {
+        self.known.borrow().clone()
+    }
+
+    /// Keeps a warning until the log has started.
+    pub(super) fn warn(&self, warning: impl Into<String>) {
+        self.warnings.borrow_mut().push(warning.into());
+    }
+
+    pub(super) fn take_warnings(&self) -> Vec<String> {
+        self.warnings.take()
+    }
+
+    /// Returns a variable whose empty value differs from an unset one.
+    pub(super) fn text_or_empty(&self, name: &str) -> Option<&str> {
+        self.known.borrow_mut().insert(name.to_owned());
+        self.values.get(name).map(String::as_str)
+    }
+
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        let value = self.0.get(name).map(String::as_str);
-        value.filter(|value| !value.is_empty())
+        self.text_or_empty(name).filter(|value| !value.is_empty())
     }
 
     pub(super) fn text_or(&self, name: &str, default: &str) -> String {
@@ -39,8 +91,20 @@ impl Variables {
 
     /// Returns the names of the variables that are set.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        let names = self.0.keys().map(String::as_str);
-        names.filter(|name| self.text(name).is_some())
+        let set = self.values.iter().filter(|(_, value)| !value.is_empty());
+        set.map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the paths of variables that only work together.
+    pub(super) fn all_or_none<const N: usize>(
+        &self,
+        names: [&str; N],
+    ) -> Result<Option<[PathBuf; N]>> {
+        let Some(cause) = names.iter().find(|name| self.text(name).is_some()) else {
+            return Ok(None);
+        };
+        let paths = names.iter().map(|name| self.required(name, cause));
+        Ok(paths.collect::<Result<Vec<_>>>()?.try_into().ok())
     }
 
     /// Parses a variable, if it is set. The error shows its value.

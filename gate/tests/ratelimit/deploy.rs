@@ -8,6 +8,7 @@ use weir_gate::ratelimit::{Source, files::Loaded, from_environment};
 use super::support::{PROGRAM, Server, free_address, http, in_one_window, limits, request};
 
 const DOCUMENT: &str = include_str!("../../../docs/ratelimit.md");
+const METRICS: &str = include_str!("../../../docs/ratelimit-metrics.md");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes/ratelimit.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboards/ratelimit.json");
 
@@ -97,7 +98,7 @@ async fn the_dashboard_and_the_document_name_existing_metrics() {
         .lines()
         .filter_map(|line| line.split([' ', '{']).next())
         .collect();
-    for text in [DASHBOARD, DOCUMENT] {
+    for text in [DASHBOARD, METRICS] {
         let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
         let is_metric =
             |word: &&str| word.starts_with("weir_") || word.starts_with("ratelimit_service_");

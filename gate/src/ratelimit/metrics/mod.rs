@@ -4,5 +4,6 @@
 pub(super) mod counters;
 mod names;
 pub(super) mod prometheus;
+pub(super) mod settings;
 pub(super) mod snapshot;
 pub(super) mod statsd;

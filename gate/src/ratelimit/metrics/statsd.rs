@@ -21,7 +21,7 @@ use super::{
     snapshot::{Snapshot, TIME_BUCKETS, Times},
 };
 use crate::ratelimit::service::Service;
-use crate::ratelimit::settings::{Address, Statsd};
+use crate::ratelimit::{metrics::settings::Statsd, settings::Address};
 
 /// Time limit for one flush. Its increments are then sent with the next one.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
