@@ -126,6 +126,8 @@ pub struct Charge {
     pub hits: i64,
     /// True if the limit is never exceeded, whatever fails. It needs a fleet.
     pub is_strict: bool,
+    /// True if the limit refuses no request. Its keys give way to others when room is scarce.
+    pub is_shadow: bool,
     /// The tokens beyond a bucket's burst for which the request can wait.
     pub overdraft: u32,
     /// The largest `overdraft` that any request of this limit can have.
@@ -141,6 +143,7 @@ impl Charge {
             limit,
             hits,
             is_strict: false,
+            is_shadow: false,
             overdraft: 0,
             max_overdraft: 0,
         }

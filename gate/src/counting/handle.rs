@@ -12,6 +12,7 @@ use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
 };
+use tracing::warn;
 use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict, crowding::Room};
 use weir_proto::gate::v1::Level;
 
@@ -24,6 +25,8 @@ use super::{
 
 /// Maximum time that an operator's question waits for owners.
 const OPERATOR_PATIENCE: Duration = Duration::from_secs(1);
+/// The shortest window whose loss in a restart deserves a warning.
+const MIN_LASTING_WINDOW: Duration = Duration::from_secs(3_600);
 
 /// The rule for a request with several charges, of which some are over their limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +47,8 @@ struct Shared {
     /// The runtime of the background tasks, which outlives those of clients.
     runtime: Handle,
     has_published_levels: AtomicBool,
+    /// True if the counters are only in memory, and the log has not said so yet.
+    owes_warning: AtomicBool,
 }
 
 impl Counting {
@@ -59,6 +64,7 @@ impl Counting {
             timeout: settings.timeout,
             runtime: Handle::current(),
             has_published_levels: AtomicBool::new(false),
+            owes_warning: AtomicBool::new(settings.fleet.is_none() && settings.directory.is_none()),
         })))
     }
 
@@ -85,6 +91,22 @@ impl Counting {
             Box::pin(self.charge_unless_over(charges)).await
         } else {
             self.charge_all(charges, self.0.timeout).await
+        }
+    }
+
+    /// Gives back the hits that a charge with this outcome has counted. It does not wait for the owner.
+    pub fn refund(&self, charge: Charge, outcome: Outcome) {
+        self.hub()
+            .with_engine(|engine, now| engine.refund(charge, outcome.receipt, now));
+    }
+
+    /// Warns once if the `longest` window of any limit is worth keeping, but this server has no state directory.
+    pub fn warn_if_volatile(&self, longest: Duration) {
+        if longest >= MIN_LASTING_WINDOW && self.0.owes_warning.swap(false, Ordering::Relaxed) {
+            warn!(
+                "a limit has a window of an hour or more, and its counters start at 0 when all servers restart; \
+                 set WEIR_STATE_DIR to keep them on disk"
+            );
         }
     }
 
@@ -212,10 +234,13 @@ impl Counting {
         let mut outcomes = self.charge_all(&reads, self.0.timeout / 2).await;
         let is_over = |index: usize| charges[index].exceeds(outcomes[index].after);
         let indices = || 0..charges.len();
-        let is_any_over = indices().any(is_over);
+        // A shadow limit refuses nothing, so it must not keep a real one from counting.
+        let are_all_shadows = charges.iter().all(|charge| charge.is_shadow);
+        let deciding = || indices().filter(|&index| are_all_shadows || !charges[index].is_shadow);
+        let is_any_over = deciding().any(is_over);
         let is_cached =
             |index: usize| is_over(index) && outcomes[index].verdict == Verdict::OverCached;
-        let is_any_cached = indices().any(is_cached);
+        let is_any_cached = deciding().any(is_cached);
         let is_counted = |&index: &usize| {
             charges[index].hits < 0 || !is_any_over || (is_over(index) && !is_any_cached)
         };

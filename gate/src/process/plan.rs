@@ -68,7 +68,7 @@ impl Plan {
             (None, None) => read_checked(config::DEFAULT_PATH.as_ref(), config::check, problems),
             (None, Some(_)) => config::check("").value,
         }?;
-        environment.counting.directory = match &arguments.requests {
+        let usual_directory = match &arguments.requests {
             Some(file) if !config.has_state_dir => {
                 (arguments.state_home).and_then(|home| state_dir::of_user(&home, file))
             }
@@ -84,6 +84,7 @@ impl Plan {
         if counting.peers.is_empty() {
             counting.peers = config.members.clone();
         }
+        counting.directory = counting.directory.take().or(usual_directory);
         let is_alone = counting.peers.is_empty();
         if is_alone && config.requests.is_some() && counting.listen.is_some() {
             problems.push(format!("warning: {LISTEN_WITHOUT_PEERS}"));

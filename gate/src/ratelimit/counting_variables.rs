@@ -22,7 +22,7 @@ pub(super) fn read(variables: &Variables) -> Result<counting::Settings> {
         }),
         listener: None,
         fleet: None,
-        directory: None,
+        directory: variables.text("WEIR_STATE_DIR").map(Into::into),
         secret: variables.text("WEIR_PEERS_SECRET").map(str::to_owned),
         max_keys: max_keys.unwrap_or(defaults.max_keys),
         timeout: variables.interval("WEIR_PEERS_TIMEOUT", defaults.timeout)?,

@@ -243,6 +243,7 @@ fn encode_charge(charge: Charge) -> v1::Charge {
         hits: charge.hits,
         kind: kind.into(),
         is_strict: charge.is_strict,
+        is_shadow: charge.is_shadow,
         overdraft: charge.overdraft,
         max_overdraft: charge.max_overdraft,
     }
@@ -275,6 +276,7 @@ fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
         },
         hits: charge.hits,
         is_strict: charge.is_strict,
+        is_shadow: charge.is_shadow,
         overdraft: charge.overdraft,
         max_overdraft: charge.max_overdraft,
     })

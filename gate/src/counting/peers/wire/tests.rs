@@ -33,6 +33,7 @@ fn messages_survive_the_wire() {
         limit,
         hits: -7,
         is_strict: true,
+        is_shadow: true,
         overdraft: 3,
         max_overdraft: 5,
     };
