@@ -93,6 +93,12 @@ ratelimit:
   env: {}
   # The name of a Secret whose key `secret` seeds the hash of keys. With "" the chart makes one.
   existingSecret: ""
+  # With volumes, counters survive a stop of all servers, which are then a StatefulSet instead of a Deployment.
+  # The README says how to add them to a running release. Size and class cannot be changed later.
+  persistence:
+    enabled: false
+    size: 1Gi
+    storageClass: ""
   resources:
     # It has no limit on CPU, since a throttled server would miss Envoy's 20 ms.
     requests: { cpu: 250m, memory: 128Mi }

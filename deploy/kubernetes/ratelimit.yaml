@@ -4,7 +4,9 @@
 #   kubectl apply -f ratelimit.yaml
 #
 # Give Envoy a STRICT_DNS cluster for `ratelimit:8081`, with HTTP/2 and a gRPC health check of the service
-# `ratelimit` every second.
+# `ratelimit` every second, as in ../examples/envoy.yaml.
+#
+# Counters are lost if all servers stop at once. ratelimit-with-volumes.yaml keeps them in WEIR_STATE_DIR.
 #
 # `cargo xtask manifests` generates the rest of this file from the chart.
 ---

@@ -26,7 +26,7 @@ struct Manifest {
     has_namespace: bool,
 }
 
-const MANIFESTS: [Manifest; 4] = [
+const MANIFESTS: [Manifest; 5] = [
     Manifest {
         name: "weir.yaml",
         templates: &["operators", "hosts", "detach"],
@@ -51,10 +51,16 @@ const MANIFESTS: [Manifest; 4] = [
         values: "ratelimit.enabled=true",
         has_namespace: false,
     },
+    Manifest {
+        name: "ratelimit-with-volumes.yaml",
+        templates: &["ratelimit"],
+        values: "ratelimit.persistence.enabled=true",
+        has_namespace: false,
+    },
 ];
 
 /// Values that the chart must refuse, each with the key that the error must name.
-const WRONG_VALUES: [(&str, &str); 8] = [
+const WRONG_VALUES: [(&str, &str); 9] = [
     ("gates.enabled=true", "gates"),
     ("gate.port=80", "port"),
     ("gate.enabled=maybe", "enabled"),
@@ -62,6 +68,7 @@ const WRONG_VALUES: [(&str, &str); 8] = [
     ("node.interfaces=eth0", "interfaces"),
     ("node.xdpMode=fast", "xdpMode"),
     ("ratelimit.replicas=0", "replicas"),
+    ("ratelimit.persistence.size=large", "size"),
     ("zookeeper.enabled=false", "servers"),
 ];
 
@@ -112,6 +119,8 @@ pub(crate) fn tally() -> Result<Tally> {
     }
     setup::run(&[Need::Helm])?;
     let linted = shell::output(helm()?.args(["lint", "--strict", CHART])).map(drop);
+    // With `--reuse-values`, an upgrade lacks the values that the installed chart did not have.
+    let upgraded = shell::output(&mut template("ratelimit.persistence=null")?).map(drop);
     let manifests = MANIFESTS.iter().map(Manifest::check);
     let refusals = WRONG_VALUES
         .iter()
@@ -120,7 +129,7 @@ pub(crate) fn tally() -> Result<Tally> {
         .iter()
         .map(|(limits, expected)| check_limits(limits, expected));
     let mut tally = Tally::default();
-    for result in [linted]
+    for result in [linted, upgraded]
         .into_iter()
         .chain(manifests)
         .chain(refusals)

@@ -6,18 +6,27 @@
       "RUNTIME_ROOT" "/data" "RUNTIME_SUBDIRECTORY" "ratelimit" "RUNTIME_WATCH_ROOT" "false"
       "HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED" (not (empty $values.files)) "USE_STATSD" "false" "USE_PROMETHEUS" "true"
       "WEIR_PEERS" "weir-peers:7947" "WEIR_STOP_DELAY" "10s" }}
+{{- /* `helm upgrade --reuse-values` keeps the defaults of the installed chart, which may lack `persistence`. */}}
+{{- $persistence := $values.persistence | default dict }}
+{{- if $persistence.enabled }}{{ $_ := set $variables "WEIR_STATE_DIR" "/var/lib/ratelimit" }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- $metadata }}
 data: {{- toYaml $values.files | nindent 2 }}
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ if $persistence.enabled }}StatefulSet{{ else }}Deployment{{ end }}
 metadata: {{- $metadata }}
 spec:
   replicas: {{ $values.replicas }}
+  {{- if $persistence.enabled }}
+  serviceName: weir-peers
+  # Each volume has only a part of the counters, so all servers start together.
+  podManagementPolicy: Parallel
+  {{- else }}
   strategy:
     rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  {{- end }}
   # A server hands its counters over after its delay, and the next one must not stop before that.
   minReadySeconds: 15
   selector:
@@ -30,6 +39,9 @@ spec:
       {{- include "weir.pod" . | nindent 6 }}
       automountServiceAccountToken: false
       {{- include "weir.spread" "weir-ratelimit" | nindent 6 }}
+      {{- if $persistence.enabled }}
+      securityContext: { fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch }
+      {{- end }}
       containers:
         - name: ratelimit
           {{- include "weir.image" (list . $values.image) | nindent 10 }}
@@ -45,6 +57,13 @@ spec:
             - { name: grpc, containerPort: 8081 }
             - { name: metrics, containerPort: 9090 }
             - { name: peers, containerPort: 7947 }
+          {{- if $persistence.enabled }}
+          # A server with stored counters looks for the others before it opens its ports.
+          startupProbe:
+            grpc: { port: 8081 }
+            periodSeconds: 2
+            failureThreshold: 60
+          {{- end }}
           readinessProbe:
             httpGet: { path: /healthcheck, port: http }
             periodSeconds: 2
@@ -55,9 +74,23 @@ spec:
           securityContext: {{- include "weir.unprivileged" 65532 | nindent 12 }}
           volumeMounts:
             - { name: limits, mountPath: /data/ratelimit/config, readOnly: true }
+            {{- if $persistence.enabled }}
+            - { name: state, mountPath: /var/lib/ratelimit }
+            {{- end }}
       volumes:
         - name: limits
           configMap: { name: ratelimit }
+  {{- if $persistence.enabled }}
+  volumeClaimTemplates:
+    - metadata: { name: state }
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $persistence.storageClass }}
+        storageClassName: {{ toYaml . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ $persistence.size | default "1Gi" }} }
+  {{- end }}
 ---
 # For Envoy, which balances calls over the addresses of all ready servers.
 apiVersion: v1

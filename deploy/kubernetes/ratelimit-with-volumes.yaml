@@ -1,0 +1,174 @@
+# Envoy's rate limit service as in ratelimit.yaml, with a persistent volume for the counters of each server.
+# It needs a default storage class, or a `storageClassName` in the claim at the end.
+#
+#   kubectl create secret generic weir-peers --from-literal=secret="$(openssl rand -hex 32)"
+#   kubectl apply -f ratelimit-with-volumes.yaml
+#
+# If ratelimit.yaml is applied already, keep its Secret, and delete its Deployment once these servers are ready.
+#
+# `cargo xtask manifests` generates the rest of this file from the chart.
+---
+# Every client of port 7947 can change counters.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: http }, { port: grpc }, { port: metrics }]
+    - ports: [{ port: peers }]
+      from:
+        - podSelector:
+            matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+data:
+  edge.yaml: |
+    domain: edge
+    descriptors:
+    - key: remote_address
+      rate_limit: {unit: minute, requests_per_unit: 600}
+---
+# For Envoy, which balances calls over the addresses of all ready servers.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+spec:
+  clusterIP: None
+  selector: { app.kubernetes.io/name: weir-ratelimit }
+  ports:
+    - { name: grpc, port: 8081, appProtocol: grpc }
+    - { name: http, port: 8080 }
+---
+# For the servers, which take over counters before they are ready, and hand them over afterwards.
+apiVersion: v1
+kind: Service
+metadata:
+  name: weir-peers
+  labels:
+    app.kubernetes.io/name: weir-peers
+    app.kubernetes.io/part-of: weir
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: weir-ratelimit }
+  ports:
+    - { name: peers, port: 7947 }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ratelimit
+  labels:
+    app.kubernetes.io/name: ratelimit
+    app.kubernetes.io/part-of: weir
+spec:
+  replicas: 3
+  serviceName: weir-peers
+  # Each volume has only a part of the counters, so all servers start together.
+  podManagementPolicy: Parallel
+  # A server hands its counters over after its delay, and the next one must not stop before that.
+  minReadySeconds: 15
+  selector:
+    matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: weir-ratelimit }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
+    spec:
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: weir-ratelimit }
+      securityContext: { fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch }
+      containers:
+        - name: ratelimit
+          image: weir-ratelimit:0.1.0
+          imagePullPolicy: IfNotPresent
+          env:
+            - { name: HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED, value: "true" }
+            - { name: RUNTIME_ROOT, value: "/data" }
+            - { name: RUNTIME_SUBDIRECTORY, value: "ratelimit" }
+            - { name: RUNTIME_WATCH_ROOT, value: "false" }
+            - { name: USE_PROMETHEUS, value: "true" }
+            - { name: USE_STATSD, value: "false" }
+            - { name: WEIR_PEERS, value: "weir-peers:7947" }
+            - { name: WEIR_STATE_DIR, value: "/var/lib/ratelimit" }
+            - { name: WEIR_STOP_DELAY, value: "10s" }
+            - name: WEIR_PEERS_SECRET
+              valueFrom:
+                secretKeyRef: { name: weir-peers, key: secret, optional: true }
+          ports:
+            - { name: http, containerPort: 8080 }
+            - { name: grpc, containerPort: 8081 }
+            - { name: metrics, containerPort: 9090 }
+            - { name: peers, containerPort: 7947 }
+          # A server with stored counters looks for the others before it opens its ports.
+          startupProbe:
+            grpc: { port: 8081 }
+            periodSeconds: 2
+            failureThreshold: 60
+          readinessProbe:
+            httpGet: { path: /healthcheck, port: http }
+            periodSeconds: 2
+          livenessProbe:
+            # The empty service name does not depend on the limits.
+            grpc: { port: 8081 }
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 250m
+              memory: 128Mi
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            seccompProfile: { type: RuntimeDefault }
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: limits, mountPath: /data/ratelimit/config, readOnly: true }
+            - { name: state, mountPath: /var/lib/ratelimit }
+      volumes:
+        - name: limits
+          configMap: { name: ratelimit }
+  volumeClaimTemplates:
+    - metadata: { name: state }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 1Gi }
