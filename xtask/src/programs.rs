@@ -65,6 +65,10 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
         }
         ["fleet", "status" | "down", ..] => build(&[program])?,
         ["fleet", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
+        ["kubernetes", ..] if words.contains(&"--ratelimit") => {
+            build(&[program, "ratelimit"])?;
+            command.env("PATH", setup::search_path()?);
+        }
         ["compose" | "kubernetes", ..] => {
             build(&[program, "weir-node", "weir", "weir-gate", "ratelimit"])?;
             command.env("PATH", setup::search_path()?);
@@ -113,6 +117,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
             Need::Containers,
             Need::Kubernetes,
             Need::Helm,
+            Need::Envoy,
             Need::Documents,
         ],
         ["systemd", ..] => &[Need::Debian, Need::Packager, Need::Machines],

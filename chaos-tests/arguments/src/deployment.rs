@@ -17,10 +17,10 @@ pub enum Compose {
 /// The commands of `kubernetes`.
 #[derive(Debug, Subcommand)]
 pub enum Kubernetes {
-    /// Start a cluster, install the chart, upgrade it under load, uninstall it, and apply the manifests
+    /// Start a cluster, install the chart, upgrade it under load, apply the manifests, and keep quotas behind Envoy
     ///
     /// Example: cargo xtask kubernetes test --json
-    Test(ContainerTest),
+    Test(KubernetesTest),
 }
 
 /// The commands of `systemd`.
@@ -61,6 +61,17 @@ pub struct ContainerTest {
     /// Print one JSON object on standard output
     #[arg(long)]
     pub json: bool,
+}
+
+/// The options of `kubernetes test`.
+#[derive(Debug, Args)]
+pub struct KubernetesTest {
+    /// Test only the rate limit service behind Envoy, while its pods are killed, scaled and replaced
+    #[arg(long)]
+    pub ratelimit: bool,
+    /// The options of every test with images.
+    #[command(flatten)]
+    pub common: ContainerTest,
 }
 
 /// The options of `systemd test`.

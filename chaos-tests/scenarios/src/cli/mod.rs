@@ -59,9 +59,11 @@ fn run(command: Command) -> Result<bool> {
         Command::Compose(Compose::Test(test)) => {
             deployment::run(test.json, |findings| compose::test(&test.files, findings))
         }
-        Command::Kubernetes(Kubernetes::Test(test)) => deployment::run(test.json, |findings| {
-            kubernetes::test(&test.files, findings)
-        }),
+        Command::Kubernetes(Kubernetes::Test(test)) => {
+            deployment::run(test.common.json, |findings| {
+                kubernetes::test(&test.common.files, test.ratelimit, findings)
+            })
+        }
         Command::Systemd(Systemd::Test(test)) => deployment::run(test.json, |findings| {
             systemd::test(test.from.as_deref(), findings)
         }),

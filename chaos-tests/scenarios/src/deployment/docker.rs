@@ -11,10 +11,12 @@ use crate::{command, process};
 pub(super) const SCRIPT: &str = include_str!("docker.sh");
 
 /// Builds the images with the programs of this build. It runs outside the sandbox, since it needs Debian's mirror.
-pub(super) fn make_images(sandbox: &Sandbox) -> Result<()> {
+/// `options` are those of `from-debian.sh`.
+pub(super) fn make_images(sandbox: &Sandbox, options: &[&str]) -> Result<()> {
     let socket = sandbox.path_outside("/run/docker.sock");
     let mut script = Command::new(repository().join("deploy/container/from-debian.sh"));
     script
+        .args(options)
         .arg("--binaries")
         .arg(process::own_directory()?)
         .env("PATH", command::path_with(Path::new("/usr/bin"))?)

@@ -27,7 +27,7 @@ pub(super) const HOSTS: [Ipv4Addr; 3] = [
 /// Time limit for a script to start its servers.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum age of a sandbox. Then its processes are killed, which fails a command that hangs.
-const MAX_AGE: Duration = Duration::from_secs(40 * 60);
+const MAX_AGE: Duration = Duration::from_secs(50 * 60);
 
 /// A running sandbox. All its processes and mounts end when it is dropped, or when this process dies.
 #[derive(Debug)]

@@ -7,6 +7,7 @@
 //! | none | run on `edge-1` of a fleet of three |
 //! | `first machine`, `second machine`, `both machines` | run on clean machines whose changes are discarded |
 //! | `by CHORE` | run in that chore |
+//! | `not run` | need a program that the tests cannot install, which the document must tell its reader |
 //!
 //! Chores (`cargo xtask …`), `cargo install` and commands within sentences are not run. Instead each is called
 //! with all its options and `--help`, to check that it exists.
@@ -27,6 +28,7 @@ use anyhow::{Context as _, Result, ensure};
 use self::{markdown::ShownCommand, place::Machines, shell::Outcome};
 pub(crate) use self::{
     markdown::{Step, steps},
+    place::ENVOY_DIRECTORY,
     shell::Shell,
 };
 use crate::{command, fleet::Fleet, interrupt, progress};
@@ -232,6 +234,7 @@ fn places_of(shown: &ShownCommand) -> Result<&'static [Place]> {
         Some("first machine") => return Ok(&[Place::Machine(0)]),
         Some("second machine") => return Ok(&[Place::Machine(1)]),
         Some("both machines") => return Ok(&[Place::Machine(0), Place::Machine(1)]),
+        Some("not run") => return Ok(&[]),
         Some(remark) => remark,
     };
     let chore = remark.strip_prefix("by ");
@@ -296,6 +299,7 @@ mod tests {
         let second = places(Some("second machine")).unwrap();
         assert_eq!(second, [Place::Machine(1)]);
         assert_eq!(places(Some("by cargo xtask compose test")).unwrap(), []);
+        assert_eq!(places(Some("not run")).unwrap(), []);
         let error = places(Some("by nobody")).unwrap_err();
         assert!(error.to_string().contains("line 7"), "{error}");
     }

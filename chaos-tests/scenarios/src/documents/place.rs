@@ -22,7 +22,7 @@ const TYPED_WITHIN_SECONDS: &str = "300";
 /// Search path for installed programs.
 const INSTALLED: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Directory in which `cargo xtask setup` installs Envoy, below the working directory.
-const ENVOY_DIRECTORY: &str = "target/tools/envoy/_bin";
+pub(crate) const ENVOY_DIRECTORY: &str = "target/tools/envoy/_bin";
 /// Directory for the changes that a machine's commands make.
 const CHANGES: &str = "machine";
 

@@ -22,7 +22,7 @@ pub(crate) fn test(files: &Path, findings: &mut Vec<Finding>) -> Result<()> {
     let sandbox = progress::step("docker", || {
         Sandbox::start(files, "compose", docker::SCRIPT)
     })?;
-    progress::step("images", || docker::make_images(&sandbox))?;
+    progress::step("images", || docker::make_images(&sandbox, &[]))?;
     symlink(repository(), sandbox.directory().join("checkout"))?;
     let mut terminal = sandbox.terminal()?;
     terminal.run(include_str!("terminal.sh"))?;

@@ -1,5 +1,8 @@
 //! Test of `deploy/helm` and `deploy/kubernetes`, in a cluster of three nodes.
 
+mod customers;
+mod ratelimit;
+
 use std::{net::SocketAddr, os::unix::fs::symlink, path::Path, time::Instant};
 
 use anyhow::{Context as _, Result};
@@ -27,8 +30,12 @@ const PINGS: (f64, f64) = (100.0, 30.0);
 const FOUR_CALLS: &str =
     "domain: test\ndescriptors: [{key: k, rate_limit: {unit: year, requests_per_unit: 4}}]\n";
 
-/// Runs the test. A missed bar is a finding, not an error.
-pub(crate) fn test(files: &Path, findings: &mut Vec<Finding>) -> Result<()> {
+/// Runs the test, or only its part about the rate limit service. A missed bar is a finding, not an error.
+pub(crate) fn test(
+    files: &Path,
+    is_ratelimit_only: bool,
+    findings: &mut Vec<Finding>,
+) -> Result<()> {
     let script = [docker::SCRIPT, include_str!("cluster.sh")].concat();
     let sandbox = progress::step("cluster", || Sandbox::start(files, "kubernetes", &script))?;
     symlink(
@@ -37,12 +44,26 @@ pub(crate) fn test(files: &Path, findings: &mut Vec<Finding>) -> Result<()> {
     )?;
     let mut terminal = sandbox.terminal()?;
     progress::step("images", || {
-        docker::make_images(&sandbox)?;
-        terminal.run(include_str!("terminal.sh"))
+        terminal.run(include_str!("terminal.sh"))?;
+        if is_ratelimit_only {
+            docker::make_images(&sandbox, &["--ratelimit"])?;
+            return terminal.run_all(&["load_images weir-ratelimit:0.1.0"]);
+        }
+        docker::make_images(&sandbox, &[])?;
+        terminal.run_all(&[
+            "docker tag weir:0.1.{0,1}",
+            "docker tag weir-ratelimit:0.1.{0,1}",
+            "load_images weir{,-ratelimit}:0.1.{0,1} weir-zookeeper:3.8",
+        ])
     })?;
     let service = Service::at(sandbox.network(), ROUTER)?;
-    let result = chart(&sandbox, &service, &mut terminal, findings)
-        .and_then(|()| manifests(&mut terminal, findings));
+    let result = if is_ratelimit_only {
+        Ok(())
+    } else {
+        chart(&sandbox, &service, &mut terminal, findings)
+            .and_then(|()| manifests(&mut terminal, findings))
+    };
+    let result = result.and_then(|()| ratelimit::test(&sandbox, &mut terminal, findings));
     terminal.explain(
         result,
         "kubectl events -A --types Warning | tail; echo Logs of all pods are in ~/edge-?/log.; kubectl get pods -A",
@@ -82,6 +103,8 @@ fn chart(
         findings.extend(upgrade::under_load(sandbox, service, &gates, || {
             CHART.follow("Upgrade", terminal).map(drop)
         })?);
+        terminal.run("create_volumes edge-{1,2,3}")?;
+        CHART.follow("Add volumes to the rate limit service", terminal)?;
         let calls = (before + admitted_calls(terminal)?) as f64;
         findings.push(Finding::new(
             "admitted by the rate limit service, of 6",
@@ -165,9 +188,6 @@ fn manifests(terminal: &mut Terminal, findings: &mut Vec<Finding>) -> Result<()>
         findings.push(pings("manifests", terminal)?);
         terminal.run("! node_logs | grep 'cannot read this file'")?;
         MANIFESTS.follow("Gates", terminal)?;
-        terminal
-            .run("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")?;
-        MANIFESTS.follow("The rate limit service", terminal)?;
         MANIFESTS.follow("Removal", terminal)?;
         terminal.run(ALL_DETACHED).map(drop)
     })

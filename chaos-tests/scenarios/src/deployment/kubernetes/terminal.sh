@@ -1,4 +1,4 @@
-# Prepares the terminal of the Kubernetes test, and gives the nodes their images.
+# Prepares the terminal of the Kubernetes test.
 
 # Runs a command on the node $1.
 on() {
@@ -19,9 +19,30 @@ node_logs() {
     kubectl -n weir logs --selector app.kubernetes.io/name=weir-node --container weir-node --tail 50
 }
 
-printf 'FROM weir:0.1.0\nENTRYPOINT ["sleep", "infinity"]\n' | docker build --quiet --tag pause:test - &&
-    docker tag weir:0.1.0 weir:0.1.1 &&
-    docker tag weir-ratelimit:0.1.0 weir-ratelimit:0.1.1 &&
-    docker save --output /run/images.tar pause:test weir{,-ratelimit}:0.1.{0,1} weir-zookeeper:3.8 &&
-    for name in edge-{1,2,3}; do on $name ctr --namespace k8s.io images import - </run/images.tar; done &&
-    rm /run/images.tar
+# Gives the nodes these images.
+load_images() {
+    local name
+    printf 'FROM weir-ratelimit:0.1.0\nENTRYPOINT ["sleep", "infinity"]\n' | docker build --quiet --tag pause:test - &&
+        docker save --output /run/images.tar pause:test "$@" &&
+        for name in edge-{1,2,3}; do on $name ctr --namespace k8s.io images import - </run/images.tar || return; done &&
+        rm /run/images.tar
+}
+
+# Creates a persistent volume on each of these nodes, since the cluster has no storage class. Each belongs to root, like a new disk.
+create_volumes() {
+    local name path
+    for name; do
+        path=$(on "$name" mktemp -d /var/lib/volume.XXXXXX) && kubectl create -f - <<END || return
+apiVersion: v1
+kind: PersistentVolume
+metadata: { generateName: $name- }
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: { storage: 1Gi }
+  local: { path: $path }
+  nodeAffinity:
+    required:
+      nodeSelectorTerms: [matchExpressions: [{ key: kubernetes.io/hostname, operator: In, values: [$name] }]]
+END
+    done
+}
