@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use prost_types::Struct;
 use tracing::warn;
 use weir_experiment::Outcome;
-use weir_gate_core::descriptors::{self, Limit, Rate, Request, Selection};
+use weir_gate_core::descriptors::{self, Limit, Rate, Request, Selection, Status};
 use weir_model::experiment::{ADDRESS_KEY, Assigned, DescriptorRate, Unit};
 
 use super::wire::Limits;
@@ -39,19 +39,25 @@ impl Arms {
                 }
             }
             for (path, rates) in rates {
-                let Some(limit) = limits.all().iter().find(|limit| limit.path == path) else {
+                let windows =
+                    Vec::from_iter(limits.all().iter().filter(|limit| limit.path == path));
+                if windows.is_empty() {
                     let experiment = &experiment.name;
                     warn!(
                         experiment,
                         path, "the files of this gate lack a limit of an experiment"
                     );
-                    continue;
-                };
-                let by_arm = rates.into_iter().map(|rate| Some(limit.with_rate(rate?)));
-                arms.0.entry(limit.index).or_default().push(Versions {
-                    live: live.clone(),
-                    by_arm: by_arm.collect(),
-                });
+                }
+                for (place, limit) in windows.iter().enumerate() {
+                    let by_arm = rates.iter().map(|rate| {
+                        let rate = rate.filter(|rate| changed_window(&windows, *rate) == place)?;
+                        Some(limit.with_rate(rate))
+                    });
+                    arms.0.entry(limit.index).or_default().push(Versions {
+                        live: live.clone(),
+                        by_arm: by_arm.collect(),
+                    });
+                }
             }
         }
         arms
@@ -66,10 +72,12 @@ impl Arms {
     pub(super) fn select<'a>(
         &'a self,
         request: &Request,
-        selections: &mut [Selection<'a, Struct>],
+        statuses: &mut [Status<'a, Struct>],
     ) -> Enrolment {
         let mut enrolment = Enrolment::default();
-        for (selection, descriptor) in selections.iter_mut().zip(&request.descriptors) {
+        for status in statuses {
+            let descriptor = &request.descriptors[status.descriptor];
+            let selection = &mut status.selection;
             let Some(experiments) = selection.limit().and_then(|limit| self.0.get(&limit.index))
             else {
                 continue;
@@ -130,10 +138,21 @@ fn assign(live: &Live, entries: &[[&str; 2]]) -> Option<Assigned> {
     }
 }
 
+/// Returns the place of the window that an arm's rate changes: the one of its length, or else the first.
+fn changed_window(windows: &[&Limit<Struct>], rate: Rate) -> usize {
+    let mut lengths = windows
+        .iter()
+        .map(|limit| limit.rate.map(Rate::window_seconds));
+    lengths
+        .position(|length| length == Some(rate.window_seconds()))
+        .unwrap_or(0)
+}
+
 fn rate(changed: &DescriptorRate) -> Option<Rate> {
     Some(Rate {
         requests: changed.requests,
         unit: descriptors::Unit::from_seconds(changed.seconds)?,
         multiplier: None,
+        burst: None,
     })
 }

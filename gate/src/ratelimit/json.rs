@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Map, Value, json};
 use weir_gate_core::descriptors::{Descriptor, Entry, Override, Request, Unit};
 
-use super::wire::ratelimit::{DescriptorStatus, RateLimitResponse};
+use super::wire::ratelimit::{DescriptorStatus, HeaderValue, RateLimitResponse};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -103,15 +103,25 @@ fn descriptor(descriptor: JsonDescriptor) -> Descriptor {
 }
 
 pub(super) fn response(response: &RateLimitResponse) -> Value {
-    let headers = response.response_headers_to_add.iter();
-    let headers = headers.map(|header| json!({ "key": header.key, "value": header.value }));
     let metadata = response.dynamic_metadata.as_ref().map(structure);
     message([
         ("overallCode", response.overall_code().as_str_name().into()),
         ("statuses", response.statuses.iter().map(status).collect()),
-        ("responseHeadersToAdd", headers.collect()),
+        (
+            "responseHeadersToAdd",
+            headers(&response.response_headers_to_add),
+        ),
+        (
+            "requestHeadersToAdd",
+            headers(&response.request_headers_to_add),
+        ),
         ("dynamicMetadata", metadata.into()),
     ])
+}
+
+fn headers(headers: &[HeaderValue]) -> Value {
+    let header = |header: &HeaderValue| json!({ "key": header.key, "value": header.value });
+    headers.iter().map(header).collect()
 }
 
 fn status(status: &DescriptorStatus) -> Value {

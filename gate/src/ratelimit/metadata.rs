@@ -3,14 +3,17 @@
 use std::collections::btree_map::Entry;
 
 use prost_types::{Struct, Value, value::Kind};
-use weir_gate_core::descriptors::{Descriptor, Override, Request, Status, Unit};
+use weir_gate_core::descriptors::{Backend, Decision, Descriptor, Override, Request, Status, Unit};
 
-/// Returns the request, and the metadata of all limits that passed.
-pub(super) fn dynamic(request: &Request, statuses: &[Status<'_, Struct>]) -> Struct {
+/// Returns the request, the metadata and backends that passed, and the limits that were over.
+pub(super) fn dynamic(
+    request: &Request,
+    decision: &Decision<'_, Struct>,
+    all_are_shadows: bool,
+) -> Struct {
     let mut passed = Struct::default();
-    for status in statuses.iter().filter(|status| !status.is_over()) {
+    for status in decision.passed() {
         let limit = status.selection.limit();
-        let limit = limit.filter(|limit| limit.rate.is_some());
         if let Some(metadata) = limit.and_then(|limit| limit.metadata.as_ref()) {
             merge(&mut passed, metadata);
         }
@@ -18,12 +21,56 @@ pub(super) fn dynamic(request: &Request, statuses: &[Status<'_, Struct>]) -> Str
     let descriptors: Vec<Value> = request.descriptors.iter().map(descriptor).collect();
     let hits = Some(request.hits_addend).filter(|hits| *hits != 0);
     let passed = Some(passed.fields).filter(|fields| !fields.is_empty());
+    let backends = decision.passed_backends().into_iter().map(backend);
+    let over = decision
+        .statuses()
+        .iter()
+        .filter_map(|status| over_limit(status, all_are_shadows));
     present([
         ("domain", Some(request.domain.as_str().into())),
         ("descriptors", Some(descriptors.into())),
         ("hitsAddend", hits.map(Value::from)),
         ("metadata", passed.map(Value::from)),
+        ("passedBackends", list_unless_empty(backends.collect())),
+        ("overLimits", list_unless_empty(over.collect())),
     ])
+}
+
+fn backend(backend: Backend<'_>) -> Value {
+    let described = present([
+        (Backend::NAME_KEY, Some(backend.name.into())),
+        (Backend::MODEL_KEY, Some(backend.model.into())),
+    ]);
+    described.fields.into()
+}
+
+/// Describes a limit if it is over, also in shadow mode.
+fn over_limit(status: &Status<'_, Struct>, all_are_shadows: bool) -> Option<Value> {
+    let rate = status.selection.rate().filter(|_| status.is_exceeded())?;
+    let limit = status.selection.limit();
+    let name = limit.map(|limit| limit.name.as_str());
+    let is_shadow = all_are_shadows || status.selection.is_shadow();
+    let described = present([
+        ("descriptor", Some((status.descriptor as f64).into())),
+        (
+            "name",
+            name.filter(|name| !name.is_empty()).map(Value::from),
+        ),
+        ("path", limit.map(|limit| limit.path.as_str().into())),
+        ("requestsPerUnit", Some(rate.requests.into())),
+        ("unit", Some(rate.unit.name().into())),
+        (
+            "unitMultiplier",
+            rate.multiplier.map(|units| units.get().into()),
+        ),
+        ("burst", rate.burst.map(|burst| burst.get().into())),
+        ("shadowMode", Some(is_shadow.into())),
+    ]);
+    Some(described.fields.into())
+}
+
+fn list_unless_empty(values: Vec<Value>) -> Option<Value> {
+    (!values.is_empty()).then(|| values.into())
 }
 
 fn descriptor(descriptor: &Descriptor) -> Value {

@@ -1,6 +1,7 @@
 //! The settings that change responses, and their variables.
 
 use http::HeaderName;
+use weir_gate_core::descriptors::Dots;
 
 use super::variables::{Result, Variables};
 use crate::counting::Mode;
@@ -16,15 +17,23 @@ pub struct Options {
     pub mode: Mode,
     /// Add dynamic metadata to answers.
     pub dynamic_metadata: bool,
-    /// Add these headers to answers.
+    /// Add these headers to the response to the client.
     pub headers: Option<HeaderNames>,
+    /// Add these headers to the request to the upstream.
+    pub request_headers: Option<HeaderNames>,
+    /// Add headers for each unit to the response to the client.
+    pub per_unit_headers: bool,
+    /// Let windows of one month follow the calendar, in UTC.
+    pub calendar_months: bool,
     /// The share of a limit from which hits count as near it.
     pub near_limit_ratio: f32,
+    /// The treatment of dots in the names of metrics.
+    pub metric_dots: Dots,
     /// Be healthy only while the limits have a domain.
     pub needs_domain: bool,
 }
 
-/// The names of the headers that describe a limit to the client.
+/// The names of the headers that describe a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeaderNames {
     /// The header with the hits that a window allows.
@@ -36,18 +45,6 @@ pub struct HeaderNames {
 }
 
 pub(super) fn read(variables: &Variables) -> Result<Options> {
-    let header = |name, default: &str| {
-        let header = variables.parsed(name, "the name of a header", |text| {
-            HeaderName::try_from(text).is_ok().then(|| text.to_owned())
-        });
-        Ok(header?.unwrap_or_else(|| default.to_owned()))
-    };
-    let headers = HeaderNames {
-        limit: header("LIMIT_LIMIT_HEADER", "RateLimit-Limit")?,
-        remaining: header("LIMIT_REMAINING_HEADER", "RateLimit-Remaining")?,
-        reset: header("LIMIT_RESET_HEADER", "RateLimit-Reset")?,
-    };
-    let has_headers = variables.flag("LIMIT_RESPONSE_HEADERS_ENABLED", false)?;
     let stops = variables.flag("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false)?;
     Ok(Options {
         shadow_mode: variables.flag("SHADOW_MODE", false)?,
@@ -58,8 +55,52 @@ pub(super) fn read(variables: &Variables) -> Result<Options> {
             Mode::CountAll
         },
         dynamic_metadata: variables.flag("RESPONSE_DYNAMIC_METADATA", false)?,
-        headers: has_headers.then_some(headers),
+        headers: header_names(
+            variables,
+            "LIMIT_RESPONSE_HEADERS_ENABLED",
+            [
+                "LIMIT_LIMIT_HEADER",
+                "LIMIT_REMAINING_HEADER",
+                "LIMIT_RESET_HEADER",
+            ],
+        )?,
+        request_headers: header_names(
+            variables,
+            "LIMIT_REQUEST_HEADERS_ENABLED",
+            [
+                "LIMIT_REQUEST_LIMIT_HEADER",
+                "LIMIT_REQUEST_REMAINING_HEADER",
+                "LIMIT_REQUEST_RESET_HEADER",
+            ],
+        )?,
+        per_unit_headers: variables.flag("LIMIT_PER_UNIT_HEADERS_ENABLED", false)?,
+        calendar_months: variables.flag("USE_CALENDAR_MONTH_RATE_LIMIT", false)?,
         near_limit_ratio: variables.factor("NEAR_LIMIT_RATIO", 0.8)? as f32,
+        metric_dots: if variables.flag("SANITIZE_DESCRIPTOR_METRIC_DOTS", false)? {
+            Dots::Replaced
+        } else {
+            Dots::Kept
+        },
         needs_domain: variables.flag("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false)?,
     })
+}
+
+/// Reads the variables that name three headers. Returns the names if the variable `switch` is true.
+fn header_names(
+    variables: &Variables,
+    switch: &str,
+    [limit, remaining, reset]: [&str; 3],
+) -> Result<Option<HeaderNames>> {
+    let header = |name, default: &str| {
+        let header = variables.parsed(name, "the name of a header", |text| {
+            HeaderName::try_from(text).is_ok().then(|| text.to_owned())
+        });
+        Ok(header?.unwrap_or_else(|| default.to_owned()))
+    };
+    let names = HeaderNames {
+        limit: header(limit, "RateLimit-Limit")?,
+        remaining: header(remaining, "RateLimit-Remaining")?,
+        reset: header(reset, "RateLimit-Reset")?,
+    };
+    Ok(variables.flag(switch, false)?.then_some(names))
 }

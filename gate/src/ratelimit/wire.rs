@@ -106,6 +106,7 @@ fn rule(descriptor: discovery::RateLimitDescriptor) -> Rule<Struct> {
             unlimited: policy.unlimited,
             name: policy.name,
             replaces: replaces.map(|replaced| replaced.name.into()).collect(),
+            ..LimitRule::default()
         }
     });
     Rule {

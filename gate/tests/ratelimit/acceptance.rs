@@ -1,11 +1,13 @@
-//! The end-to-end cases of the reference server, each with a real Envoy and a server of its own.
+//! The end-to-end cases of the reference server and of Weir's additions, each with a real Envoy and a
+//! server of its own.
 
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
 use super::support::{
-    Envoy, EnvoyConfig, Reply, Server, free_address, header_action, http, in_one_window, route,
+    Envoy, EnvoyConfig, Reply, Server, free_address, header_action, http, in_one_window, limits,
+    route,
 };
 
 const LIMITS: &str = "
@@ -261,4 +263,70 @@ async fn multiservice_token_quota() {
         bench.passes(0, "/multi", &[]).await;
     })
     .await;
+}
+
+#[tokio::test]
+async fn envoy_reports_windows_and_buckets_in_its_headers() {
+    let file = limits(
+        "- {key: tenant, rate_limit: {unit: second, requests_per_unit: 50}}
+         - {key: tenant, <2, unit_multiplier: 2, name: long>}
+         - {key: tenant, value: bursty, rate_limit: {unit: day, requests_per_unit: 24, burst: 3}}",
+    );
+    let server = Server::new(&file).with("LIMIT_PER_UNIT_HEADERS_ENABLED", true);
+    let config = EnvoyConfig::new(&[server.grpc]);
+    let (_server, envoy) = tokio::join!(server.start(), config.start());
+    for (status, remaining) in [(200, "1"), (200, "0"), (429, "0")] {
+        let reply = envoy.send("/", &[("x-tenant", "acme")]).await;
+        assert_eq!(reply.status, status);
+        assert_eq!(
+            reply.headers["x-ratelimit-limit"],
+            r#"2, 2;w=63072000;name="long""#
+        );
+        assert_eq!(reply.headers["x-ratelimit-remaining"], remaining);
+        assert_eq!(reply.headers["ratelimit-limit-seconds"], "50");
+        assert_eq!(reply.headers["ratelimit-remaining-2-years"], remaining);
+    }
+    // The reset is the time until the bucket is full, and after a refusal until its next token.
+    for (status, remaining, hours) in [(200, "2", 1), (200, "1", 2), (200, "0", 3), (429, "0", 1)] {
+        let reply = envoy.send("/", &[("x-tenant", "bursty")]).await;
+        assert_eq!(reply.status, status);
+        assert_eq!(reply.headers["x-ratelimit-limit"], "24, 24;w=86400");
+        assert_eq!(reply.headers["x-ratelimit-remaining"], remaining);
+        let reset: u64 = reply.headers["x-ratelimit-reset"].parse().unwrap();
+        assert_eq!(reset.div_ceil(3_600), hours);
+    }
+}
+
+#[tokio::test]
+async fn envoy_limits_prefixes_and_logs_the_limits_that_were_over() {
+    let file = limits(
+        "- {key: remote_address, value: 192.0.2.0/24, match: prefix, share_threshold: true, <1, name: office>}
+         - {key: remote_address, value: '2001:db8::/32', match: prefix, shadow_mode: true, <0, name: trial>}",
+    );
+    let server = Server::new(&file)
+        .with("RESPONSE_DYNAMIC_METADATA", true)
+        .with("LIMIT_REQUEST_HEADERS_ENABLED", true)
+        .with("LIMIT_REQUEST_LIMIT_HEADER", "x-quota");
+    let mut config = EnvoyConfig::new(&[server.grpc]);
+    config.routes = vec![route(
+        "/",
+        json!([{ "actions": [{ "remote_address": {} }] }]),
+    )];
+    config.access_log = Some(
+        "%REQ(x-forwarded-for)% %REQ(x-quota)% %DYNAMIC_METADATA(envoy.filters.http.ratelimit:overLimits)%\n",
+    );
+    let (_server, envoy) = tokio::join!(server.start(), config.start());
+    for (client, status) in [("192.0.2.1", 200), ("192.0.2.2", 429), ("2001:db8::1", 200)] {
+        let reply = envoy.send("/", &[("x-forwarded-for", client)]).await;
+        assert_eq!(reply.status, status, "{client}");
+    }
+    assert_eq!(envoy.logged("192.0.2.1 ").await, "1 -");
+    for (start, name, is_shadow) in [
+        ("192.0.2.2 - ", "office", false),
+        ("2001:db8::1 0 ", "trial", true),
+    ] {
+        let over: Value = serde_json::from_str(&envoy.logged(start).await).unwrap();
+        assert_eq!(over[0]["name"], name);
+        assert_eq!(over[0]["shadowMode"], is_shadow);
+    }
 }

@@ -1,18 +1,22 @@
-//! The status of each descriptor, and the answer to the whole request.
+//! The status of each limit of a request, and of each descriptor.
 
 use alloc::{collections::BTreeSet, string::String};
-use core::{iter, time::Duration};
+use core::{cmp::Reverse, iter, time::Duration};
 
 use super::{
     entry::Entry,
-    limit::{Limit, Rate},
+    limit::{Dots, Limit, Rate},
+    request::Descriptor,
 };
+use crate::limit::{Outcome, Verdict};
 
-/// The limit that applies to a descriptor.
+/// A limit that applies to a descriptor.
 #[derive(Debug)]
 pub enum Selection<'a, M> {
-    /// No limit matches, or another one replaces it.
+    /// No limit matches.
     Nothing,
+    /// This limit matches, but another one replaces it.
+    Replaced(&'a Limit<M>),
     /// A limit of the configuration.
     Configured(&'a Limit<M>),
     /// The descriptor's own limit.
@@ -25,7 +29,7 @@ impl<'a, M> Selection<'a, M> {
     pub const fn limit(&self) -> Option<&'a Limit<M>> {
         match self {
             Self::Configured(limit) => Some(limit),
-            Self::Nothing | Self::Override(_) => None,
+            Self::Nothing | Self::Replaced(_) | Self::Override(_) => None,
         }
     }
 
@@ -33,7 +37,7 @@ impl<'a, M> Selection<'a, M> {
     #[must_use]
     pub const fn rate(&self) -> Option<Rate> {
         match self {
-            Self::Nothing => None,
+            Self::Nothing | Self::Replaced(_) => None,
             Self::Configured(limit) => limit.rate,
             Self::Override(rate) => Some(*rate),
         }
@@ -56,40 +60,45 @@ impl<'a, M> Selection<'a, M> {
     /// Returns the name of the metrics if it has values of the request. Otherwise it is the path of
     /// the limit.
     #[must_use]
-    pub fn metric_name(&self, domain: &str, entries: &[Entry]) -> Option<String> {
+    pub fn metric_name(&self, domain: &str, entries: &[Entry], dots: Dots) -> Option<String> {
         if let Some(limit) = self.limit() {
-            return limit.metric_name(domain, entries);
+            return limit.metric_name(domain, entries, dots);
         }
         let mut name = String::from(domain);
         for entry in entries {
-            name.push('.');
-            entry.write_name(&mut name);
+            dots.append_level(&mut name, |name| entry.write_name(name));
         }
         Some(name)
     }
 
-    fn is_unlimited(&self) -> bool {
+    pub(super) fn is_unlimited(&self) -> bool {
         self.limit().is_some_and(|limit| limit.rate.is_none())
     }
 
-    fn is_shadow(&self) -> bool {
+    /// Returns true if the limit counts, but never refuses.
+    #[must_use]
+    pub fn is_shadow(&self) -> bool {
         self.limit().is_some_and(|limit| limit.shadow_mode)
     }
 
-    fn is_quota(&self, all_are_quotas: bool) -> bool {
+    pub(super) fn is_quota(&self, all_are_quotas: bool) -> bool {
         let is_marked = self.limit().is_some_and(|limit| limit.quota_mode);
         (all_are_quotas || is_marked) && !self.is_unlimited()
     }
 }
 
 /// Removes the limits that another limit of the request replaces.
-pub(super) fn drop_replaced<M>(selections: &mut [Selection<'_, M>]) {
-    let limits = selections.iter().filter_map(Selection::limit);
+pub(super) fn drop_replaced<M>(statuses: &mut [Status<'_, M>]) {
+    let limits = statuses
+        .iter()
+        .filter_map(|status| status.selection.limit());
     let replaced: BTreeSet<&String> = limits.flat_map(|limit| &limit.replaces).collect();
-    for selection in selections {
-        let counted = selection.limit().filter(|limit| limit.rate.is_some());
-        if counted.is_some_and(|limit| replaced.contains(&limit.name)) {
-            *selection = Selection::Nothing;
+    for Status { selection, .. } in statuses {
+        if let Some(limit) = selection.limit()
+            && limit.rate.is_some()
+            && replaced.contains(&limit.name)
+        {
+            *selection = Selection::Replaced(limit);
         }
     }
 }
@@ -99,12 +108,33 @@ pub(super) fn drop_replaced<M>(selections: &mut [Selection<'_, M>]) {
 pub struct Count {
     /// True if the counter refused them. With several servers it may do so below the limit.
     pub is_over: bool,
+    /// True if they were refused by a recent response of the owner.
+    pub is_cached: bool,
     /// The count before the hits.
     pub before: u64,
     /// The count after them.
     pub after: u64,
-    /// The time until the window ends.
+    /// The time until the window ends. For a bucket: until it is full, or until refused hits fit.
     pub reset: Duration,
+}
+
+impl Count {
+    /// Returns the result of a descriptor's charge against a rate.
+    #[must_use]
+    pub fn new(outcome: &Outcome, rate: Rate, descriptor: &Descriptor) -> Self {
+        // A bucket is never overdrawn, so a check without hits could otherwise never fail.
+        let finds_no_token = descriptor.hits_addend == Some(0)
+            && rate.burst.is_some()
+            && outcome.before >= rate.capacity().into();
+        let is_refused = outcome.verdict != Verdict::Within || finds_no_token;
+        Self {
+            is_over: is_refused && !descriptor.is_negative_hits,
+            is_cached: outcome.verdict == Verdict::OverCached,
+            before: outcome.before,
+            after: outcome.after,
+            reset: outcome.reset,
+        }
+    }
 }
 
 /// The hits of one call by result, for metrics.
@@ -120,31 +150,51 @@ pub struct Hits {
     pub over: u64,
     /// Hits above a limit in shadow mode.
     pub shadow: u64,
+    /// Hits that were given back. No other field includes them.
+    pub negative: u64,
 }
 
-/// The answer for one descriptor.
+/// The result of one limit of a descriptor. A descriptor without a limit has one too.
 #[derive(Debug)]
 pub struct Status<'a, M> {
+    /// The index of the descriptor in the request.
+    pub descriptor: usize,
     /// Its limit.
     pub selection: Selection<'a, M>,
     /// Its count, if the limit has a rate.
     pub count: Option<Count>,
 }
 
-impl<M> Status<'_, M> {
+impl<'a, M> Status<'a, M> {
+    /// Returns a status that is not counted yet.
+    #[must_use]
+    pub const fn new(descriptor: usize, selection: Selection<'a, M>) -> Self {
+        Self {
+            descriptor,
+            selection,
+            count: None,
+        }
+    }
+
+    /// Returns true if the counter refused the hits, also in shadow mode.
+    #[must_use]
+    pub fn is_exceeded(&self) -> bool {
+        self.count.is_some_and(|count| count.is_over)
+    }
+
     /// Returns true if its code is `OVER_LIMIT`.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        self.count.is_some_and(|count| count.is_over) && !self.selection.is_shadow()
+        self.is_exceeded() && !self.selection.is_shadow()
     }
 
-    /// Returns the hits that are left in this window.
+    /// Returns the hits that are left in this window or bucket.
     #[must_use]
     pub fn remaining(&self) -> u32 {
         match (self.selection.rate(), self.count) {
             (Some(rate), Some(count)) if !count.is_over => {
                 let used = u32::try_from(count.after).unwrap_or(u32::MAX);
-                rate.requests.saturating_sub(used)
+                rate.capacity().saturating_sub(used)
             }
             _ if self.selection.is_unlimited() => u32::MAX,
             _ => 0,
@@ -159,19 +209,21 @@ impl<M> Status<'_, M> {
         Some(reset.as_secs().saturating_add(fraction).max(1))
     }
 
-    /// Sorts the hits of the call by result. Hits are near the limit from `near_ratio` of it on.
-    /// Subtracted hits appear nowhere.
-    #[must_use]
-    pub fn hits(&self, hits: i64, near_ratio: f32) -> Hits {
-        let (Some(rate), Some(count), Ok(total)) =
-            (self.selection.rate(), self.count, u64::try_from(hits))
-        else {
+    fn hits(&self, hits: i64, near_ratio: f32) -> Hits {
+        let (Some(rate), Some(count)) = (self.selection.rate(), self.count) else {
             return Hits::default();
         };
-        let limit = u64::from(rate.requests);
+        let Ok(total) = u64::try_from(hits) else {
+            return Hits {
+                negative: hits.unsigned_abs(),
+                ..Hits::default()
+            };
+        };
+        let limit = u64::from(rate.capacity());
         // Single precision gives the same threshold as in the reference server.
-        let threshold = (rate.requests as f32 * near_ratio) as u64;
-        let crosses = count.before < limit && limit < count.after;
+        let threshold = (rate.capacity() as f32 * near_ratio) as u64;
+        // A bucket takes all hits or none.
+        let crosses = rate.burst.is_none() && count.before < limit && limit < count.after;
         let (within, near, over) = match (count.is_over, crosses) {
             (false, _) => (total, count.after.saturating_sub(threshold), 0),
             (true, true) => {
@@ -186,29 +238,54 @@ impl<M> Status<'_, M> {
             near: near.min(total),
             over,
             shadow: if self.selection.is_shadow() { over } else { 0 },
+            negative: 0,
         }
     }
 }
 
-/// Returns true if the request is over the limit: by any limit that is no quota, or by all quotas.
-#[must_use]
-pub fn is_over<M>(statuses: &[Status<'_, M>], all_are_quotas: bool) -> bool {
-    let is_quota = |status: &&Status<'_, M>| status.selection.is_quota(all_are_quotas);
-    let mut others = statuses.iter().filter(|status| !is_quota(status));
-    let mut quotas = statuses.iter().filter(is_quota).peekable();
-    others.any(Status::is_over) || (quotas.peek().is_some() && quotas.all(Status::is_over))
-}
+/// The statuses of one descriptor: one for each of its windows, and never none.
+#[derive(Debug)]
+pub struct Windows<'a, M>(pub(super) &'a [Status<'a, M>]);
 
-/// Returns the status that response headers describe: the last limit that is over and no quota, else
-/// the first one with the least remaining.
-#[must_use]
-pub fn tightest<'s, 'a, M>(
-    statuses: &'s [Status<'a, M>],
-    all_are_quotas: bool,
-) -> Option<&'s Status<'a, M>> {
-    let refusing = statuses
-        .iter()
-        .rfind(|status| status.is_over() && !status.selection.is_quota(all_are_quotas));
-    let counted = statuses.iter().filter(|status| status.count.is_some());
-    refusing.or_else(|| counted.min_by_key(|status| status.remaining()))
+impl<'a, M> Windows<'a, M> {
+    /// Returns the statuses in the order of the documents.
+    #[must_use]
+    pub const fn all(&self) -> &'a [Status<'a, M>] {
+        self.0
+    }
+
+    /// Returns the status that stands for the descriptor: one that refuses, else one with the least
+    /// remaining. Among those it is the last to reset, since an earlier retry would fail.
+    #[must_use]
+    pub fn tightest(&self) -> &'a Status<'a, M> {
+        if let [only] = self.0 {
+            return only;
+        }
+        let counted = self.0.iter().filter(|status| status.count.is_some());
+        let tightest = counted.max_by_key(|status| {
+            let scarcity = Reverse(status.remaining());
+            (
+                status.is_over(),
+                status.is_exceeded(),
+                scarcity,
+                status.reset_seconds(),
+            )
+        });
+        tightest.unwrap_or(&self.0[0])
+    }
+
+    /// Sorts the hits of the call by result, once for all windows. Hits are near the limit from
+    /// `near_ratio` of any window on.
+    #[must_use]
+    pub fn hits(&self, hits: i64, near_ratio: f32) -> Hits {
+        let mut sorted = self.tightest().hits(hits, near_ratio);
+        if self.0.len() > 1 && sorted.within > 0 {
+            let near = self
+                .0
+                .iter()
+                .map(|status| status.hits(hits, near_ratio).near);
+            sorted.near = near.max().unwrap_or_default();
+        }
+        sorted
+    }
 }

@@ -3,7 +3,7 @@
 use alloc::string::String;
 
 /// One attribute.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entry {
     /// Its name.
     pub key: String,

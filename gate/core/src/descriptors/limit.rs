@@ -5,9 +5,11 @@ use core::{
     fmt,
     num::{NonZeroU32, NonZeroU64},
     ops::Range,
+    time::Duration,
 };
 
 use super::entry::Entry;
+use crate::limit::Limit as CounterLimit;
 
 /// The unit of a window, with its number in Envoy's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +74,7 @@ impl Unit {
         }
     }
 
-    const fn seconds(self) -> u64 {
+    pub(super) const fn seconds(self) -> u64 {
         const DAY: u64 = 86_400;
         match self {
             Self::Second => 1,
@@ -89,20 +91,105 @@ impl Unit {
 /// The numbers of a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
-    /// The hits that a window allows.
+    /// The hits that a window allows, or the tokens that return to a bucket in that time.
     pub requests: u32,
     /// The unit of the window.
     pub unit: Unit,
     /// The number of units in a window, if not one.
     pub multiplier: Option<NonZeroU32>,
+    /// The size of the token bucket, if the limit is one.
+    pub burst: Option<NonZeroU32>,
 }
 
 impl Rate {
+    /// Returns the number of units in a window.
+    #[must_use]
+    pub fn units(self) -> u32 {
+        self.multiplier.map_or(1, NonZeroU32::get)
+    }
+
     /// Returns the length of a window.
     #[must_use]
     pub fn window_seconds(self) -> NonZeroU64 {
-        let units = self.multiplier.map_or(1, NonZeroU32::get);
-        NonZeroU64::new(self.unit.seconds() * u64::from(units)).unwrap_or(NonZeroU64::MIN)
+        NonZeroU64::new(self.unit.seconds() * u64::from(self.units())).unwrap_or(NonZeroU64::MIN)
+    }
+
+    /// Returns the hits that an unused counter allows at once.
+    #[must_use]
+    pub fn capacity(self) -> u32 {
+        self.burst.map_or(self.requests, NonZeroU32::get)
+    }
+
+    /// Returns the longest time for which a hit counts: a window, or the refill of an empty bucket.
+    #[must_use]
+    pub fn lifetime(self) -> Duration {
+        let window = Duration::from_secs(self.window_seconds().get());
+        self.burst.map_or(window, |burst| {
+            window.saturating_mul(burst.get()) / self.requests.max(1)
+        })
+    }
+
+    /// Returns the limit of its counters. With `calendar_months`, a window of one month follows the calendar.
+    #[must_use]
+    pub fn counter_limit(self, calendar_months: bool) -> CounterLimit {
+        let seconds = self.window_seconds();
+        if let (Some(burst), Some(tokens)) = (self.burst, NonZeroU32::new(self.requests)) {
+            return CounterLimit::Bucket {
+                seconds,
+                tokens,
+                burst: burst.get(),
+            };
+        }
+        let follows_calendar = calendar_months && self.unit == Unit::Month && self.units() == 1;
+        CounterLimit::Window {
+            seconds: if follows_calendar {
+                CounterLimit::CALENDAR_MONTH
+            } else {
+                seconds
+            },
+            quota: self.requests,
+        }
+    }
+}
+
+/// Formats the numbers with the keys of a limits file.
+impl fmt::Display for Rate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "unit={} requests_per_unit={}",
+            self.unit.name(),
+            self.requests
+        )?;
+        if let Some(units) = self.multiplier {
+            write!(f, " unit_multiplier={units}")?;
+        }
+        if let Some(burst) = self.burst {
+            write!(f, " burst={burst}")?;
+        }
+        Ok(())
+    }
+}
+
+/// The treatment of dots in keys and values, in the names of metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dots {
+    /// They stay, and look like the dots between levels.
+    Kept,
+    /// They become `_`.
+    Replaced,
+}
+
+impl Dots {
+    /// Appends a dot, and the level that `write` appends.
+    pub(super) fn append_level(self, name: &mut String, write: impl FnOnce(&mut String)) {
+        name.push('.');
+        let start = name.len();
+        write(name);
+        if self == Self::Replaced {
+            let level = name[start..].replace('.', "_");
+            name.replace_range(start.., &level);
+        }
     }
 }
 
@@ -111,7 +198,7 @@ impl Rate {
 pub struct Limit<M> {
     /// Its index in [`Limits::all`](super::Limits::all).
     pub index: usize,
-    /// The domain and the composites that lead to it, joined by dots.
+    /// The domain and the composites that lead to it, joined by dots. The windows of one descriptor share it.
     pub path: String,
     /// Its numbers; `None` if it is unlimited.
     pub rate: Option<Rate>,
@@ -119,7 +206,7 @@ pub struct Limit<M> {
     pub name: String,
     /// True if it counts, but never refuses.
     pub shadow_mode: bool,
-    /// True if it refuses only together with all other such limits of a request.
+    /// True if it refuses only when all groups of such limits in a request are used up.
     pub quota_mode: bool,
     /// Metadata for answers in which it passed.
     pub metadata: Option<M>,
@@ -136,19 +223,24 @@ pub(super) struct Step {
     pub composite: Range<usize>,
     /// The length of its key, with which the composite begins.
     pub key_bytes: usize,
+    pub is_prefix: bool,
     pub share_threshold: bool,
     pub value_to_metric: bool,
 }
 
 impl<M> Limit<M> {
-    /// Returns the limit with other numbers.
+    /// Returns the limit with another rate. A bucket keeps its size, unless the rate is zero.
     #[must_use]
     pub fn with_rate(&self, rate: Rate) -> Self
     where
         M: Clone,
     {
+        let burst = self
+            .rate
+            .and_then(|own| own.burst)
+            .filter(|_| rate.requests > 0);
         Self {
-            rate: Some(rate),
+            rate: Some(Rate { burst, ..rate }),
             ..self.clone()
         }
     }
@@ -157,7 +249,8 @@ impl<M> Limit<M> {
     pub fn counted_keys(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(|step| {
             let (key, value) = self.path[step.composite.clone()].split_at(step.key_bytes);
-            let has_many = value.is_empty() || (value.contains('*') && !step.share_threshold);
+            let matches_many = step.is_prefix || value.contains('*');
+            let has_many = value.is_empty() || (matches_many && !step.share_threshold);
             has_many.then_some(key)
         })
     }
@@ -175,8 +268,29 @@ impl<M> Limit<M> {
         }
     }
 
+    /// Returns the path as the name of metrics.
+    #[must_use]
+    pub fn metric_path(&self, dots: Dots) -> String {
+        let domain_bytes = self
+            .steps
+            .first()
+            .map_or(0, |step| step.composite.start - 1);
+        let mut name = String::from(&self.path[..domain_bytes]);
+        for step in &self.steps {
+            dots.append_level(&mut name, |name| {
+                name.push_str(&self.path[step.composite.clone()])
+            });
+        }
+        name
+    }
+
     /// Returns the name of the metrics for a matching descriptor, or `None` if it is always the path.
-    pub(super) fn metric_name(&self, domain: &str, entries: &[Entry]) -> Option<String> {
+    pub(super) fn metric_name(
+        &self,
+        domain: &str,
+        entries: &[Entry],
+        dots: Dots,
+    ) -> Option<String> {
         let shows_value =
             |step: &Step| !step.share_threshold && (self.detailed_metric || step.value_to_metric);
         if !self.steps.iter().any(shows_value) {
@@ -185,12 +299,13 @@ impl<M> Limit<M> {
         let mut name = String::with_capacity(2 * self.path.len());
         name.push_str(domain);
         for (step, entry) in self.steps.iter().zip(entries) {
-            name.push('.');
-            match (shows_value(step), self.detailed_metric) {
-                (false, _) => name.push_str(&self.path[step.composite.clone()]),
-                (true, true) => entry.write_composite(&mut name),
-                (true, false) => entry.write_name(&mut name),
-            }
+            dots.append_level(&mut name, |name| {
+                match (shows_value(step), self.detailed_metric) {
+                    (false, _) => name.push_str(&self.path[step.composite.clone()]),
+                    (true, true) => entry.write_composite(name),
+                    (true, false) => entry.write_name(name),
+                }
+            });
         }
         Some(name)
     }
@@ -199,14 +314,18 @@ impl<M> Limit<M> {
 /// Formats the limit as the reference server lists it.
 impl<M> fmt::Display for Limit<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.rate {
+            Some(rate) => write!(f, "{}: {rate}", self.path)?,
+            None => write!(f, "{}: unit=UNKNOWN requests_per_unit=0", self.path)?,
+        }
         write!(
             f,
-            "{}: unit={} requests_per_unit={}, shadow_mode: {}, quota_mode: {}",
-            self.path,
-            self.rate.map_or("UNKNOWN", |rate| rate.unit.name()),
-            self.rate.map_or(0, |rate| rate.requests),
-            self.shadow_mode,
-            self.quota_mode,
-        )
+            ", shadow_mode: {}, quota_mode: {}",
+            self.shadow_mode, self.quota_mode
+        )?;
+        if self.steps.iter().any(|step| step.is_prefix) {
+            f.write_str(", match: prefix")?;
+        }
+        Ok(())
     }
 }

@@ -128,6 +128,7 @@ impl Override {
             requests: self.requests_per_unit,
             unit: self.unit?,
             multiplier: self.multiplier,
+            burst: None,
         })
     }
 }

@@ -3,15 +3,21 @@
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 
 use super::{
-    answer::{self, Selection},
+    answer::{self, Selection, Status},
     document::{Document, DocumentError, LimitRule, Problem, Rule},
     entry::Entry,
+    level::{Level, Node},
     limit::{Limit, Rate, Step, Unit},
     request::Request,
 };
 
 /// Maximum length of the paths of all rules together. A larger configuration is refused.
 const MAX_PATH_BYTES: usize = 64 << 20;
+/// Maximum number of windows of one descriptor. A configuration with more is refused.
+const MAX_WINDOWS: usize = 8;
+/// Maximum length of a window, and of the refill of a bucket, whose nanoseconds must fit 64 bits. A
+/// configuration with a longer one is refused.
+const MAX_YEARS: u64 = 100;
 /// Capacity for a composite that is enough for most requests.
 const USUAL_COMPOSITE_BYTES: usize = 128;
 
@@ -21,22 +27,7 @@ pub struct Limits<M> {
     domains: BTreeMap<String, Level>,
     all: Vec<Limit<M>>,
     path_bytes: usize,
-}
-
-/// The rules for one entry.
-#[derive(Debug, Default)]
-struct Level {
-    /// All rules by their composite.
-    nodes: BTreeMap<String, Node>,
-    /// The composites with a `*`, in the order of the documents.
-    patterns: Vec<String>,
-}
-
-#[derive(Debug)]
-struct Node {
-    /// An index in [`Limits::all`].
-    limit: Option<usize>,
-    next: Level,
+    has_prefixes: bool,
 }
 
 impl<M> Default for Limits<M> {
@@ -45,6 +36,7 @@ impl<M> Default for Limits<M> {
             domains: BTreeMap::new(),
             all: Vec::new(),
             path_bytes: 0,
+            has_prefixes: false,
         }
     }
 }
@@ -79,7 +71,7 @@ impl<M> Limits<M> {
         parent: &str,
         steps: &[Step],
     ) -> Result<(), DocumentError> {
-        let key = rule.key;
+        let key = &rule.key;
         let composite = match (key.text.as_str(), rule.value.as_str()) {
             ("", _) => return Err(key.error(Problem::EmptyKey)),
             (key, "") => key.into(),
@@ -90,31 +82,30 @@ impl<M> Limits<M> {
         if self.path_bytes > MAX_PATH_BYTES {
             return Err(key.error(Problem::TooLarge(MAX_PATH_BYTES)));
         }
-        if level.nodes.contains_key(&composite) {
-            return Err(key.error(Problem::DuplicateComposite(path)));
+        let rate = rule.limit.as_ref().map_or(Ok(None), checked_rate)?;
+        if let Some(earlier) = level.node(&composite) {
+            self.check_repetition(earlier, rule.is_prefix, rate, &path)
+                .map_err(|problem| key.error(problem))?;
         }
-        if composite.contains('*') {
-            level.patterns.push(composite.clone());
-        } else if rule.share_threshold {
-            return Err(key.error(Problem::SharedWithoutPattern(composite)));
-        }
+        let node = level
+            .add(composite, &rule)
+            .map_err(|problem| key.error(problem))?;
+        self.has_prefixes |= rule.is_prefix;
         let step = Step {
             composite: parent.len() + 1..path.len(),
             key_bytes: key.text.len(),
+            is_prefix: rule.is_prefix,
             share_threshold: rule.share_threshold,
             value_to_metric: rule.value_to_metric,
         };
         let steps = [steps, &[step]].concat();
-        let index = self.all.len();
-        let mut node = Node {
-            limit: rule.limit.is_some().then_some(index),
-            next: Level::default(),
-        };
         if let Some(limit) = rule.limit {
+            let index = self.all.len();
+            node.limits.push(index);
             self.all.push(Limit {
                 index,
                 path: path.clone(),
-                rate: checked_rate(&limit)?,
+                rate,
                 replaces: checked_replaces(&limit)?,
                 name: limit.name,
                 shadow_mode: rule.shadow_mode,
@@ -127,7 +118,28 @@ impl<M> Limits<M> {
         for rule in rule.rules {
             self.add_rule(&mut node.next, rule, &path, &steps)?;
         }
-        level.nodes.insert(composite, node);
+        Ok(())
+    }
+
+    /// Checks that a rule which stands again adds a window. Windows of one length would share a counter.
+    fn check_repetition(
+        &self,
+        earlier: &Node,
+        is_prefix: bool,
+        rate: Option<Rate>,
+        path: &str,
+    ) -> Result<(), Problem> {
+        let differs = |&index: &usize| {
+            let rates = self.all[index].rate.zip(rate);
+            rates.is_some_and(|(old, new)| old.window_seconds() != new.window_seconds())
+        };
+        let adds_window = !earlier.limits.is_empty() && earlier.limits.iter().all(differs);
+        if !adds_window || earlier.is_prefix != is_prefix {
+            return Err(Problem::DuplicateComposite(path.into()));
+        }
+        if earlier.limits.len() == MAX_WINDOWS {
+            return Err(Problem::TooManyWindows(path.into(), MAX_WINDOWS));
+        }
         Ok(())
     }
 
@@ -143,70 +155,89 @@ impl<M> Limits<M> {
         self.domains.len()
     }
 
-    /// Returns the limit of each descriptor of a checked request, or `None` if its domain is unknown.
+    /// Returns the request with the canonical text of each address that a prefix matches; `None` if it
+    /// has that already. Another spelling must neither get a new counter nor avoid an exact rule.
     #[must_use]
-    pub fn select(&self, request: &Request) -> Option<Vec<Selection<'_, M>>> {
+    pub fn respelled(&self, request: &Request) -> Option<Request> {
+        if !self.has_prefixes {
+            return None;
+        }
         let first = self.domains.get(&request.domain)?;
         let mut composite = String::with_capacity(USUAL_COMPOSITE_BYTES);
-        let selections = request.descriptors.iter().map(|descriptor| {
+        let mut respelled = None;
+        for (index, descriptor) in request.descriptors.iter().enumerate() {
+            if let Some(entries) = first.respelled(&descriptor.entries, &mut composite) {
+                respelled.get_or_insert_with(|| request.clone()).descriptors[index].entries =
+                    entries;
+            }
+        }
+        respelled
+    }
+
+    /// Returns at least one status for each descriptor of a checked request, in its order; `None` if its
+    /// domain is unknown.
+    #[must_use]
+    pub fn select(&self, request: &Request) -> Option<Vec<Status<'_, M>>> {
+        let first = self.domains.get(&request.domain)?;
+        let mut composite = String::with_capacity(USUAL_COMPOSITE_BYTES);
+        let mut statuses = Vec::with_capacity(request.descriptors.len());
+        for (index, descriptor) in request.descriptors.iter().enumerate() {
+            let mut add = |selection| statuses.push(Status::new(index, selection));
             if let Some(rate) = descriptor.limit.and_then(super::Override::rate) {
-                return Selection::Override(rate);
+                add(Selection::Override(rate));
+                continue;
             }
             match first.find(&descriptor.entries, &mut composite) {
-                Some(index) => Selection::Configured(&self.all[index]),
-                None => Selection::Nothing,
+                Ok([]) | Err(_) => add(Selection::Nothing),
+                Ok(limits) => {
+                    for &limit in limits {
+                        add(Selection::Configured(&self.all[limit]));
+                    }
+                }
             }
-        });
-        let mut selections: Vec<_> = selections.collect();
-        answer::drop_replaced(&mut selections);
-        Some(selections)
-    }
-}
-
-impl Level {
-    /// Returns the limit of the rule that matches the last entry. There is no backtracking.
-    fn find(&self, entries: &[Entry], composite: &mut String) -> Option<usize> {
-        let (mut level, mut limit) = (self, None);
-        for entry in entries {
-            composite.clear();
-            entry.write_composite(composite);
-            let by_pattern = || {
-                let mut patterns = level.patterns.iter();
-                let pattern = patterns.find(|pattern| matches(pattern, composite))?;
-                level.nodes.get(pattern)
-            };
-            let node = level.nodes.get(composite).or_else(by_pattern);
-            let node = node.or_else(|| level.nodes.get(&entry.key))?;
-            (level, limit) = (&node.next, node.limit);
         }
-        limit
+        answer::drop_replaced(&mut statuses);
+        Some(statuses)
     }
-}
 
-/// Returns true if the whole text matches a pattern with at least one `*`.
-fn matches(pattern: &str, text: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let (Some(first), Some(last)) = (parts.next(), parts.next_back()) else {
-        return false;
-    };
-    let middle = text.strip_prefix(first);
-    let middle = middle.and_then(|rest| rest.strip_suffix(last));
-    let rest = middle
-        .and_then(|middle| parts.try_fold(middle, |rest, part| Some(rest.split_once(part)?.1)));
-    rest.is_some()
+    /// Returns the number of leading entries that rules match; `None` if the domain is unknown.
+    #[must_use]
+    pub fn matched_entries(&self, domain: &str, entries: &[Entry]) -> Option<usize> {
+        let found = self.domains.get(domain)?.find(entries, &mut String::new());
+        Some(found.err().unwrap_or(entries.len()))
+    }
 }
 
 fn checked_rate(limit: &LimitRule) -> Result<Option<Rate>, DocumentError> {
-    let unit = &limit.unit;
-    match (Unit::from_name(&unit.text), limit.unlimited) {
-        (None, true) => Ok(None),
-        (Some(_), true) => Err(unit.error(Problem::UnlimitedWithUnit)),
-        (None, false) => Err(unit.error(Problem::InvalidUnit(unit.text.clone()))),
-        (Some(unit), false) => Ok(Some(Rate {
+    let rate = match (Unit::from_name(&limit.unit.text), limit.unlimited) {
+        (None, true) if limit.burst.is_some() => Err(Problem::UnlimitedWith("burst")),
+        (None, true) if limit.unit_multiplier.is_some() => {
+            Err(Problem::UnlimitedWith("unit_multiplier"))
+        }
+        (None, true) => return Ok(None),
+        (Some(_), true) => Err(Problem::UnlimitedWithUnit),
+        (None, false) => Err(Problem::InvalidUnit(limit.unit.text.clone())),
+        (Some(unit), false) => countable(Rate {
             requests: limit.requests_per_unit,
             unit,
-            multiplier: None,
-        })),
+            multiplier: limit.unit_multiplier.filter(|units| units.get() > 1),
+            burst: limit.burst,
+        }),
+    };
+    rate.map(Some).map_err(|problem| limit.unit.error(problem))
+}
+
+/// Returns the rate if a counter can enforce it.
+fn countable(rate: Rate) -> Result<Rate, Problem> {
+    let max_seconds = MAX_YEARS * Unit::Year.seconds();
+    if rate.burst.is_some() && rate.requests == 0 {
+        Err(Problem::BurstWithoutRate)
+    } else if rate.window_seconds().get() > max_seconds {
+        Err(Problem::WindowTooLong(MAX_YEARS))
+    } else if rate.lifetime().as_secs() > max_seconds {
+        Err(Problem::RefillTooLong(MAX_YEARS))
+    } else {
+        Ok(rate)
     }
 }
 
@@ -217,30 +248,4 @@ fn checked_replaces(limit: &LimitRule) -> Result<Vec<String>, DocumentError> {
         other => Ok(other.into()),
     });
     names.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stars_match_any_text() {
-        for (pattern, text, expected) in [
-            ("*", "", true),
-            ("a*", "a", true),
-            ("a*", "abc", true),
-            ("a*", "ba", false),
-            ("*a", "ab", false),
-            ("a*a", "a", false),
-            ("a*a", "aa", true),
-            ("a**b", "ab", true),
-            ("a*b*c", "a-b-c", true),
-            ("a*b*c*d", "a-c-b-d", false),
-            ("a*bc*c", "abc", false),
-            ("a*b*b*c", "abc", false),
-            ("ä*ö", "äüö", true),
-        ] {
-            assert_eq!(matches(pattern, text), expected, "{pattern} {text}");
-        }
-    }
 }

@@ -3,7 +3,7 @@
 //! A file means what it means to the reference server. Where that server silently ignores a part of it,
 //! the result is a warning.
 
-use std::rc::Rc;
+use std::{num::NonZeroU32, rc::Rc};
 
 use prost_types::{Struct, value::Kind};
 use weir_gate_core::descriptors::{Document, LimitRule, Located, Position, Rule};
@@ -33,17 +33,28 @@ const DESCRIPTOR: Place = Place {
         "value_to_metric",
         "share_threshold",
         "metadata",
+        "match",
     ],
 };
 const LIMIT: Place = Place {
     name: "`rate_limit`",
-    keys: &["unit", "requests_per_unit", "unlimited", "name", "replaces"],
+    keys: &[
+        "unit",
+        "requests_per_unit",
+        "unlimited",
+        "name",
+        "replaces",
+        "unit_multiplier",
+        "burst",
+    ],
 };
 const REPLACED: Place = Place {
     name: "an entry of `replaces`",
     keys: &["name"],
 };
 const PLACES: [Place; 4] = [DOCUMENT, DESCRIPTOR, LIMIT, REPLACED];
+/// Weir's own keys. No file of the reference server has them, so one in the wrong place is an error.
+const ADDED_KEYS: [&str; 3] = ["match", "unit_multiplier", "burst"];
 
 /// Reads the text of a file.
 pub(super) fn parse(text: &str, warnings: &mut Vec<Remark>) -> Result<Document<Struct>, Remark> {
@@ -79,6 +90,7 @@ fn rule(node: &Node, warnings: &mut Vec<Remark>) -> Result<Rule<Struct>, Remark>
         match key {
             "key" => rule.key = text_of(node)?,
             "value" => rule.value = text_of(node)?.text,
+            "match" => rule.is_prefix = is_prefix(node)?,
             "rate_limit" if node.is_null() => limits.clear(),
             "rate_limit" => limits.push(node),
             "descriptors" => rule.rules = rules(node, warnings)?,
@@ -114,6 +126,8 @@ fn limit(
             match key {
                 "unit" => limit.unit = text_of(node)?,
                 "requests_per_unit" => requests = number(node)?,
+                "unit_multiplier" => limit.unit_multiplier = positive_number(node)?,
+                "burst" => limit.burst = positive_number(node)?,
                 "unlimited" => limit.unlimited = flag(node)?,
                 "name" => limit.name = text_of(node)?.text,
                 _ => {
@@ -153,7 +167,11 @@ fn fields<'a>(
         }
         let mut warn = |message| warnings.push(remark(&field.key, message));
         if !place.keys.contains(&key) {
-            warn(format!("`{key}` has no effect here; move it to {home}"));
+            let message = format!("`{key}` has no effect here; move it to {home}");
+            if ADDED_KEYS.contains(&key) {
+                return Err(remark(&field.key, message));
+            }
+            warn(message);
             continue;
         }
         if !written.contains(&key) {
@@ -269,6 +287,23 @@ fn number(node: &Node) -> Result<Option<u32>, Remark> {
         },
         Value::Scalar(_, Scalar::Null) => Ok(None),
         _ => Err(wrong_type(node, expected)),
+    }
+}
+
+fn positive_number(node: &Node) -> Result<Option<NonZeroU32>, Remark> {
+    let expected = "a whole number from 1 to 4294967295, without quotes or separators";
+    match number(node) {
+        Ok(Some(0)) | Err(_) => Err(wrong_type(node, expected)),
+        Ok(number) => Ok(number.and_then(NonZeroU32::new)),
+    }
+}
+
+/// Reads the value of `match`.
+fn is_prefix(node: &Node) -> Result<bool, Remark> {
+    match &node.value {
+        Value::Scalar(text, Scalar::Text) if text == "prefix" => Ok(true),
+        Value::Scalar(_, Scalar::Null) => Ok(false),
+        _ => Err(wrong_type(node, "`prefix`, or no `match` at all")),
     }
 }
 

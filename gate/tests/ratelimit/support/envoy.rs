@@ -28,6 +28,8 @@ pub(crate) struct EnvoyConfig {
     pub later_filters: Vec<Value>,
     /// The cluster of the servers, which Envoy uses in turn.
     pub cluster: Value,
+    /// The format of a line of the access log, if there is one.
+    pub access_log: Option<&'static str>,
 }
 
 /// Returns an action that makes the entry `key` of the header `x-KEY`.
@@ -73,6 +75,7 @@ impl EnvoyConfig {
             }),
             later_filters: Vec::new(),
             cluster,
+            access_log: None,
         }
     }
 
@@ -89,6 +92,7 @@ impl EnvoyConfig {
         let mut command = Command::new(PROGRAM);
         let options = "--disable-hot-restart --concurrency 1 --log-level warn --config-path";
         command.args(options.split(' ')).arg(path);
+        command.args(["--file-flush-interval-msec", "50"]);
         let mut process = Process::spawn(&mut command, &directory.path().join("envoy.log"));
         until("Envoy is ready", async || {
             assert_eq!(process.exit_status(), None, "Envoy has ended");
@@ -99,7 +103,7 @@ impl EnvoyConfig {
         Envoy {
             address,
             admin,
-            _process: process,
+            process,
             _directory: directory,
         }
     }
@@ -109,6 +113,13 @@ impl EnvoyConfig {
         let name = "envoy.filters.http.ratelimit";
         filters.insert(0, json!({ "name": name, "typed_config": self.filter }));
         let mut listeners = vec![listener("edge", address, filters, &self.routes)];
+        if let Some(format) = self.access_log {
+            let manager = &mut listeners[0]["filter_chains"][0]["filters"][0]["typed_config"];
+            manager["access_log"] = json!([{ "name": "log", "typed_config": {
+                "@type": format!("{TYPES}.access_loggers.stream.v3.StderrAccessLog"),
+                "log_format": { "text_format_source": { "inline_string": format } },
+            }}]);
+        }
         let mut clusters = vec![self.cluster];
         for name in UPSTREAMS {
             let address = free_address();
@@ -166,11 +177,22 @@ pub(crate) struct Envoy {
     /// The address for clients.
     pub address: SocketAddr,
     admin: SocketAddr,
-    _process: Process,
+    process: Process,
     _directory: TempDir,
 }
 
 impl Envoy {
+    /// Waits for a line of the log that begins with this text, and returns its rest.
+    pub(crate) async fn logged(&self, start: &str) -> String {
+        let find = || {
+            let log = self.process.log();
+            let mut lines = log.split_inclusive('\n');
+            lines.find_map(|line| Some(line.strip_prefix(start)?.strip_suffix('\n')?.to_owned()))
+        };
+        until(&format!("Envoy logs {start}"), async || find().is_some()).await;
+        find().unwrap()
+    }
+
     pub(crate) async fn send(&self, path: &str, headers: &[(&str, &str)]) -> Reply {
         http(self.address, path, headers, "").await.unwrap()
     }

@@ -1,5 +1,7 @@
 //! Matching, modes, counting, errors, headers and metadata, over gRPC and JSON.
 
+mod additions;
+
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
@@ -11,6 +13,7 @@ use weir_gate::ratelimit::wire::ratelimit::{
 
 use super::support::{EnvoyConfig, Server, http, in_one_window, limits, request};
 
+const MONTH: i32 = 5;
 const YEAR: i32 = 6;
 const MINUTE: i32 = 2;
 
@@ -198,6 +201,7 @@ async fn hits_are_added_before_the_comparison() {
         (0, Some(0), false, "ok: ok 0/10"),
         (0, Some(5), false, "over: over 0/10"),
         (0, Some(0), false, "over: over 0/10"),
+        (0, Some(0), true, "ok: ok 0/10"),
         (0, Some(1), true, "ok: ok 0/10"),
         (6, None, true, "ok: ok 2/10"),
         (0, Some(u64::MAX), true, "ok: ok 10/10"),
@@ -252,7 +256,7 @@ async fn windows_start_at_the_epoch() {
         (MINUTE, Some(10), 600),
         (3, None, 3_600),
         (4, None, days(1)),
-        (5, None, days(30)),
+        (MONTH, None, days(30)),
         (YEAR, None, days(365)),
         (7, None, days(7)),
     ] {
@@ -403,6 +407,9 @@ async fn metadata_has_the_request_and_the_limits_that_passed() {
             { "entries": [], "limit": "requests_per_unit:5 unit:DAY", "hitsAddend": 0 },
         ],
         "metadata": { "m": { "x": 1, "l": [true, null, 1.5], "z": "3" }, "first": "a" },
+        "overLimits": [
+            { "descriptor": 0, "path": "edge.over", "requestsPerUnit": 0, "unit": "YEAR", "shadowMode": false },
+        ],
     });
     assert_eq!((status, &answer["dynamicMetadata"]), (429, &expected));
 }
@@ -432,5 +439,140 @@ async fn json_has_the_form_of_protocol_buffers() {
         }
         let expected = json!({ "overallCode": code, "statuses": [first, { "code": "OK" }] });
         assert_eq!(answer, (status, expected));
+    }
+}
+
+/// Returns the status and the dynamic metadata of the response to a [`request`].
+async fn metadata(server: &Server, descriptors: &str) -> (u16, Value) {
+    let descriptors = descriptors.split(' ').map(|entries| {
+        let entries = entries.split(',').filter_map(|entry| entry.split_once('='));
+        let entries: Value = entries
+            .map(|(key, value)| json!({ "key": key, "value": value }))
+            .collect();
+        json!({ "entries": entries })
+    });
+    let request = json!({ "domain": "edge", "descriptors": descriptors.collect::<Value>() });
+    let (status, mut answer) = json_answer(server, &request).await;
+    (status, answer["dynamicMetadata"].take())
+}
+
+#[tokio::test]
+async fn one_quota_uses_up_the_group_of_its_backend_and_model() {
+    let file = limits(
+        "- {key: backend_name, <9>, descriptors: [{key: model_name_override, quota_mode: true, <99>,
+           metadata: {open: true}, descriptors: [{key: user, quota_mode: true, <1>},
+           {key: trial, quota_mode: true, shadow_mode: true, <0>}]}]}",
+    );
+    let server = Server::new(&file).with("RESPONSE_DYNAMIC_METADATA", true);
+    let server = server.start().await;
+    let group = |model| {
+        let both = format!("backend_name=b,model_name_override={model}");
+        format!("{both} {both},user=1 {both},trial=1")
+    };
+    let backend = |model| json!({ "backend_name": "b", "model_name_override": model });
+    for (models, status, passed) in [
+        (["y", "x"], 200, json!([backend("y"), backend("x")])),
+        (["x", "z"], 200, json!([backend("z")])),
+        (["y", "z"], 429, Value::Null),
+    ] {
+        let (found, fields) = metadata(&server, &models.map(group).join(" ")).await;
+        assert_eq!((found, &fields["passedBackends"]), (status, &passed));
+        assert_eq!(fields["metadata"].is_null(), passed.is_null());
+    }
+    let (_, without_quota) = metadata(&server, "backend_name=b").await;
+    assert_eq!(without_quota.get("passedBackends"), None);
+}
+
+#[tokio::test]
+async fn metadata_names_each_window_that_was_over_in_global_shadow_mode() {
+    let file = limits("- {key: k, <1, name: a>}\n- {key: k, <3, unit_multiplier: 2, burst: 1>}");
+    let server = Server::new(&file).with("RESPONSE_DYNAMIC_METADATA", true);
+    let server = server.with("SHADOW_MODE", true).start().await;
+    assert_eq!(metadata(&server, "k=1").await.1.get("overLimits"), None);
+    let (status, fields) = metadata(&server, "k=2 k=1").await;
+    let expected = json!([
+        { "descriptor": 1, "path": "edge.k", "name": "a", "requestsPerUnit": 1, "unit": "YEAR", "shadowMode": true },
+        { "descriptor": 1, "path": "edge.k", "requestsPerUnit": 3, "unit": "YEAR", "unitMultiplier": 2, "burst": 1,
+          "shadowMode": true },
+    ]);
+    assert_eq!((status, &fields["overLimits"]), (200, &expected));
+}
+
+#[tokio::test]
+async fn single_months_can_follow_the_calendar() {
+    const DAY: u64 = 86_400;
+    let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let file = limits("- {key: k, rate_limit: {unit: month, requests_per_unit: 1}}");
+    let server = Server::new(&file).with("USE_CALENDAR_MONTH_RATE_LIMIT", true);
+    let server = server.start().await;
+    for (request, follows_calendar) in [
+        (request("k=1"), true),
+        (overridden("k=2", MONTH, Some(1)), true),
+        (overridden("k=3", MONTH, Some(2)), false),
+    ] {
+        let end = |time: u64| match follows_calendar {
+            true => weir_model::time::month_of(time / DAY).1 * DAY,
+            false => (time + 1).next_multiple_of(60 * DAY),
+        };
+        let before = now();
+        let response = server.ask(request).await.unwrap();
+        let reset = response.statuses[0].duration_until_reset.unwrap().seconds;
+        assert!((before..=now()).any(|time| end(time) - time == reset.cast_unsigned()));
+    }
+}
+
+#[tokio::test]
+async fn headers_describe_the_tightest_limit_of_each_unit() {
+    let file = limits(
+        "- {key: a, <9>}
+         - {key: b, rate_limit: {unit: second, requests_per_unit: 7}}
+         - {key: b, <5>}
+         - {key: b, <8, unit_multiplier: 2>}",
+    );
+    let server = Server::new(&file).with("LIMIT_PER_UNIT_HEADERS_ENABLED", true);
+    let server = server.start().await;
+    let response = server.ask(request("a=1 none=1 b=1 a=2")).await.unwrap();
+    let headers = response.response_headers_to_add.iter();
+    let headers = headers.map(|one| format!("{}={}", one.key, one.value));
+    let expected = [
+        "RateLimit-Limit-Years=5",
+        "RateLimit-Remaining-Years=4",
+        "RateLimit-Limit-Seconds=7",
+        "RateLimit-Remaining-Seconds=6",
+        "RateLimit-Limit-2-Years=8",
+        "RateLimit-Remaining-2-Years=7",
+    ];
+    assert_eq!(headers.collect::<Vec<_>>(), expected);
+    assert_eq!(response.request_headers_to_add, []);
+}
+
+#[tokio::test]
+async fn the_debug_log_explains_each_descriptor() {
+    let file = limits(&format!("{MODES}\n- {{key: inner}}"));
+    let server = Server::new(&file).with("LOG_LEVEL", "debug").start().await;
+    let known = overridden(
+        "nine=a zero=a one=a,typo=b inner=a named=a vip=a own=a",
+        YEAR,
+        None,
+    );
+    let mut unknown = request("k=");
+    unknown.domain = "other\n".to_owned();
+    unknown.descriptors[0].entries[0].value = "two\nlines".into();
+    for request in [known, unknown] {
+        server.ask(request).await.unwrap();
+    }
+    let log = server.log();
+    for words in [
+        r#"OVER_LIMIT for domain "edge"; descriptor (nine="a") hits=1: limit [edge.nine: unit=YEAR"#,
+        "] has 8 left;",
+        "] is over;",
+        r#"nothing matches entry 2 (typo="b");"#,
+        "the match of its last entry has no `rate_limit`;",
+        "] is replaced;",
+        "edge.vip is unlimited;",
+        "override [unit=YEAR requests_per_unit=1] has 0 left",
+        r#""other\n"; descriptor (k="two\nlines") hits=1: no limit, because the domain is unknown"#,
+    ] {
+        assert!(log.contains(words), "{words} is not in {log}");
     }
 }

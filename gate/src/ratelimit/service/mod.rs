@@ -1,5 +1,9 @@
 //! The decision about a request, the limits in force, and the health that follows from them.
 
+mod charging;
+mod explanation;
+mod headers;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError, RwLock},
@@ -7,9 +11,10 @@ use std::{
 
 use prost_types::Struct;
 use tokio::sync::watch;
-use tracing::{error, info, warn};
-use weir_gate_core::descriptors::{self, Count, Request, RequestError, Selection, Status};
+use tracing::{debug, error, info, warn};
+use weir_gate_core::descriptors::{Decision, Rate, Request, RequestError, Selection, Status};
 
+use self::explanation::Explanation;
 use super::{
     arms::{self, Arms},
     load_error::LoadError,
@@ -18,16 +23,10 @@ use super::{
         counters::{HitCounters, Metrics},
         snapshot::{Event, Snapshot},
     },
-    options::{HeaderNames, Options},
-    wire::{
-        self, Limits,
-        ratelimit::{HeaderValue, RateLimitResponse},
-    },
+    options::Options,
+    wire::{self, Limits, ratelimit::RateLimitResponse},
 };
-use crate::{
-    counting::{Charge, Counting, Limit, Verdict},
-    experiments::Live,
-};
+use crate::{counting::Counting, experiments::Live};
 
 /// Maximum number of paths that [`Service::paths`] adds as examples.
 const MAX_EXAMPLES: usize = 20;
@@ -86,9 +85,13 @@ impl Service {
     /// Puts new limits in force. Counters continue.
     pub fn load(&self, limits: Limits) {
         let domains = limits.domains();
-        let paths = limits.all().iter().map(|limit| limit.path.as_str());
-        let counters = self.metrics.of_limits(paths);
+        let dots = self.options.metric_dots;
+        let paths = Vec::from_iter(limits.all().iter().map(|limit| limit.metric_path(dots)));
+        let counters = self.metrics.of_limits(paths.iter().map(String::as_str));
         let count = counters.len();
+        let rates = limits.all().iter().filter_map(|limit| limit.rate);
+        self.counting
+            .warn_if_volatile(rates.map(Rate::lifetime).max().unwrap_or_default());
         let experiments = self
             .experiments
             .lock()
@@ -150,85 +153,91 @@ impl Service {
         let in_force = request
             .check()
             .and_then(|()| self.in_force().ok_or(RequestError::NoConfiguration))
-            .inspect_err(|_| self.metrics.count(Event::ServiceError))?;
-        let mut selections = in_force.limits.select(request).unwrap_or_else(|| {
+            .inspect_err(|error| {
+                debug!("error for domain {:?}: {error}", request.domain);
+                self.metrics.count(Event::ServiceError);
+            })?;
+        let InForce {
+            limits,
+            counters,
+            arms,
+        } = &*in_force;
+        let respelled = limits.respelled(request);
+        let request = respelled.as_ref().unwrap_or(request);
+        let mut statuses = limits.select(request).unwrap_or_else(|| {
             self.metrics.count_unknown_domain(&request.domain);
-            let descriptors = request.descriptors.iter();
-            descriptors.map(|_| Selection::Nothing).collect()
+            let indices = 0..request.descriptors.len();
+            indices
+                .map(|index| Status::new(index, Selection::Nothing))
+                .collect()
         });
-        let arms = &in_force.arms;
-        let enrolment = (!arms.is_empty()).then(|| arms.select(request, &mut selections));
-        let statuses = self.count(request, selections, &in_force.counters).await;
-        let answer = self.answer(request, &statuses);
+        let enrolment = (!arms.is_empty()).then(|| arms.select(request, &mut statuses));
+        charging::count(&self.counting, &self.options, request, &mut statuses).await;
+        let decision = &Decision::new(request, &statuses, self.options.quota_mode);
+        self.record_hits(request, decision, counters);
+        let answer = self.answer(request, decision);
         if let Some(enrolment) = enrolment {
             arms::count(enrolment, answer.overall_code == wire::code(true));
         }
+        let explanation = Explanation {
+            limits,
+            request,
+            decision,
+        };
+        debug!("{} for {explanation}", answer.overall_code().as_str_name());
         Ok(answer)
     }
 
-    async fn count<'a>(
+    /// Adds the hits of each descriptor to its metrics.
+    fn record_hits(
         &self,
         request: &Request,
-        selections: Vec<Selection<'a, Struct>>,
+        decision: &Decision<'_, Struct>,
         counters: &[Arc<HitCounters>],
-    ) -> Vec<Status<'a, Struct>> {
-        let domain = request.domain.as_str();
-        let pairs = selections.iter().zip(&request.descriptors);
-        let charges = pairs.filter_map(|(selection, descriptor)| {
-            let rate = selection.rate()?;
-            let name = selection.limit().map_or(domain, |limit| &limit.path);
-            let values = selection.counter(domain, &descriptor.entries);
-            let limit = Limit::Window {
-                seconds: rate.window_seconds(),
-                quota: rate.requests,
+    ) {
+        for (descriptor, windows) in request.descriptors.iter().zip(decision.descriptors()) {
+            let status = windows.tightest();
+            let Some(count) = status.count else {
+                continue;
             };
-            let key = self.counting.key(name, values);
-            Some(Charge::new(key, limit, request.hits(descriptor)))
-        });
-        let charges: Vec<Charge> = charges.collect();
-        let outcomes = self.counting.charge(&charges, self.options.mode).await;
-        let mut outcomes = outcomes.into_iter();
-        let pairs = selections.into_iter().zip(&request.descriptors);
-        let statuses = pairs.map(|(selection, descriptor)| {
-            let outcome = selection.rate().and_then(|_| outcomes.next());
-            let count = outcome.map(|outcome| Count {
-                is_over: outcome.verdict != Verdict::Within,
-                before: outcome.before,
-                after: outcome.after,
-                reset: outcome.reset,
+            let hits = windows.hits(request.hits(descriptor), self.options.near_limit_ratio);
+            let mut counted = windows.all().iter().filter(|window| window.count.is_some());
+            let name = counted.find_map(|window| {
+                window.selection.metric_name(
+                    &request.domain,
+                    &descriptor.entries,
+                    self.options.metric_dots,
+                )
             });
-            let status = Status { selection, count };
-            if let Some(outcome) = outcome {
-                let hits = status.hits(request.hits(descriptor), self.options.near_limit_ratio);
-                let name = status.selection.metric_name(domain, &descriptor.entries);
-                let named = name.and_then(|name| self.metrics.of_request(&name));
-                let configured = status.selection.limit();
-                let configured = configured.map(|limit| &*counters[limit.index]);
-                let counters = named.as_deref().or(configured);
-                let counters = counters.unwrap_or_else(|| self.metrics.of_others());
-                counters.add(hits, outcome.verdict == Verdict::OverCached);
-            }
-            status
-        });
-        statuses.collect()
+            let named = name.and_then(|name| self.metrics.of_request(&name));
+            let configured = status.selection.limit();
+            let configured = configured.map(|limit| &*counters[limit.index]);
+            let counters = named.as_deref().or(configured);
+            let counters = counters.unwrap_or_else(|| self.metrics.of_others());
+            counters.add(hits, count.is_cached);
+        }
     }
 
-    fn answer(&self, request: &Request, statuses: &[Status<'_, Struct>]) -> RateLimitResponse {
+    fn answer(&self, request: &Request, decision: &Decision<'_, Struct>) -> RateLimitResponse {
         let options = &self.options;
-        let is_over = descriptors::is_over(statuses, options.quota_mode);
+        let is_over = decision.is_over();
         if is_over && options.shadow_mode {
             self.metrics.count(Event::GlobalShadowMode);
         }
-        let headers = options.headers.as_ref();
-        let headers = headers
-            .and_then(|names| names.of(descriptors::tightest(statuses, options.quota_mode)?));
+        let mut statuses = Vec::with_capacity(request.descriptors.len());
+        statuses.extend(
+            decision
+                .descriptors()
+                .map(|windows| wire::status(windows.tightest())),
+        );
         RateLimitResponse {
             overall_code: wire::code(is_over && !options.shadow_mode),
-            statuses: statuses.iter().map(wire::status).collect(),
-            response_headers_to_add: headers.unwrap_or_default(),
+            statuses,
+            response_headers_to_add: headers::for_client(options, decision),
+            request_headers_to_add: headers::for_upstream(options, decision),
             dynamic_metadata: options
                 .dynamic_metadata
-                .then(|| metadata::dynamic(request, statuses)),
+                .then(|| metadata::dynamic(request, decision, options.shadow_mode)),
         }
     }
 
@@ -284,19 +293,5 @@ impl Service {
     /// Fails all further health checks. Requests are still answered.
     pub(super) fn announce_stop(&self) {
         self.health.send_modify(|health| health.is_stopping = true);
-    }
-}
-
-impl HeaderNames {
-    fn of(&self, status: &Status<'_, Struct>) -> Option<Vec<HeaderValue>> {
-        let header = |name: &String, value: u64| HeaderValue {
-            key: name.clone(),
-            value: value.to_string(),
-        };
-        Some(vec![
-            header(&self.limit, status.selection.rate()?.requests.into()),
-            header(&self.remaining, status.remaining().into()),
-            header(&self.reset, status.reset_seconds()?),
-        ])
     }
 }
