@@ -156,3 +156,33 @@ fn rate(changed: &DescriptorRate) -> Option<Rate> {
         burst: None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ratelimit::files::Loaded;
+
+    #[test]
+    fn an_arm_changes_the_window_of_its_unit_and_keeps_the_burst() {
+        let file = "{domain: d, descriptors: [
+            {key: k, rate_limit: {unit: second, requests_per_unit: 1, burst: 9}},
+            {key: k, rate_limit: {unit: day, requests_per_unit: 1}}]}";
+        let loaded = Loaded::default().add("f", file.as_bytes(), false).unwrap();
+        let windows = Vec::from_iter(loaded.limits.all());
+        for (unit, requests, place, capacity) in [
+            (descriptors::Unit::Day, 5, 1, 5),
+            (descriptors::Unit::Hour, 5, 0, 9),
+            (descriptors::Unit::Second, 0, 0, 0),
+        ] {
+            let rate = Rate {
+                requests,
+                unit,
+                multiplier: None,
+                burst: None,
+            };
+            assert_eq!(changed_window(&windows, rate), place);
+            let changed = windows[place].with_rate(rate);
+            assert_eq!(changed.rate.unwrap().capacity(), capacity);
+        }
+    }
+}

@@ -85,22 +85,23 @@ pub(super) fn read(variables: &Variables) -> Result<Options> {
     })
 }
 
-/// Reads the variables that name three headers. Returns the names if the variable `switch` is true.
+/// Reads the variables that name three headers, if the variable `switch` is true.
 fn header_names(
     variables: &Variables,
     switch: &str,
     [limit, remaining, reset]: [&str; 3],
 ) -> Result<Option<HeaderNames>> {
-    let header = |name, default: &str| {
-        let header = variables.parsed(name, "the name of a header", |text| {
-            HeaderName::try_from(text).is_ok().then(|| text.to_owned())
-        });
-        Ok(header?.unwrap_or_else(|| default.to_owned()))
-    };
-    let names = HeaderNames {
-        limit: header(limit, "RateLimit-Limit")?,
-        remaining: header(remaining, "RateLimit-Remaining")?,
-        reset: header(reset, "RateLimit-Reset")?,
-    };
-    Ok(variables.flag(switch, false)?.then_some(names))
+    variables.when(variables.flag(switch, false)?, |variables| {
+        let header = |name, default: &str| {
+            let header = variables.parsed(name, "the name of a header", |text| {
+                HeaderName::try_from(text).is_ok().then(|| text.to_owned())
+            });
+            Ok(header?.unwrap_or_else(|| default.to_owned()))
+        };
+        Ok(HeaderNames {
+            limit: header(limit, "RateLimit-Limit")?,
+            remaining: header(remaining, "RateLimit-Remaining")?,
+            reset: header(reset, "RateLimit-Reset")?,
+        })
+    })
 }

@@ -10,7 +10,10 @@ use std::{
 
 use weir_gate_core::descriptors::Position;
 
-use super::{document, yaml::Remark};
+use super::{
+    document,
+    yaml::{self, Remark},
+};
 use crate::ratelimit::load_error::LoadError;
 use crate::ratelimit::wire::Limits;
 
@@ -129,7 +132,8 @@ impl Loaded {
         };
         let mut warnings = Vec::new();
         let text = decoded(bytes).map_err(located)?;
-        let document = document::parse(&text, &mut warnings);
+        let document = yaml::parse(&text, &mut warnings)
+            .and_then(|root| document::parse(root.as_deref(), &mut warnings));
         let document = document.map_err(|error| located(with_invisible_cause(error, &text)))?;
         let added = self.limits.add(document, merges);
         self.limits = added.map_err(|error| LoadError::of_document(name, &error))?;

@@ -8,7 +8,7 @@ use std::{num::NonZeroU32, rc::Rc};
 use prost_types::{Struct, value::Kind};
 use weir_gate_core::descriptors::{Document, LimitRule, Located, Position, Rule};
 
-use super::yaml::{self, Field, Node, Remark, Scalar, Value};
+use super::yaml::{Field, Node, Remark, Scalar, Value};
 
 /// A kind of map.
 struct Place {
@@ -56,16 +56,19 @@ const PLACES: [Place; 4] = [DOCUMENT, DESCRIPTOR, LIMIT, REPLACED];
 /// Weir's own keys. No file of the reference server has them, so one in the wrong place is an error.
 const ADDED_KEYS: [&str; 3] = ["match", "unit_multiplier", "burst"];
 
-/// Reads the text of a file.
-pub(super) fn parse(text: &str, warnings: &mut Vec<Remark>) -> Result<Document<Struct>, Remark> {
+/// Reads the YAML of a file, which is `None` if the file is empty.
+pub(super) fn parse(
+    root: Option<&Node>,
+    warnings: &mut Vec<Remark>,
+) -> Result<Document<Struct>, Remark> {
     let mut document = Document {
         domain: missing(Position { line: 1, column: 1 }),
         rules: Vec::new(),
     };
-    let Some(root) = yaml::parse(text, warnings)? else {
+    let Some(root) = root else {
         return Ok(document);
     };
-    for (key, node) in fields(&root, &DOCUMENT, warnings)? {
+    for (key, node) in fields(root, &DOCUMENT, warnings)? {
         match key {
             "domain" => document.domain = text_of(node)?,
             _ => document.rules = rules(node, warnings)?,
