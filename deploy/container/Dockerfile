@@ -84,7 +84,8 @@ USER 65532:65532
 EXPOSE 8080 8081
 HEALTHCHECK --interval=10s --timeout=5s --start-period=1m \
   CMD case $HOST in *:*) HOST="[$HOST]" ;; esac; curl -fsSg --noproxy '*' "http://${HOST:-127.0.0.1}:${PORT:-8080}/healthcheck" || exit 1
-# The reference server's image has no entry point either, so its users name the program as their command.
+COPY deploy/container/ratelimit-entry /usr/bin/
+ENTRYPOINT ["/usr/bin/ratelimit-entry"]
 CMD ["/bin/ratelimit"]
 COPY --from=builder /programs/ratelimit /usr/bin/
 

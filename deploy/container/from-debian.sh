@@ -93,7 +93,7 @@ done
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/weir-images.XXXXXX")
 trap 'wait; rm -rf --one-file-system "$scratch"' EXIT
 install -D --strip -t "$scratch/context/programs" "${programs[@]/#/$binaries/}"
-install -D -t "$scratch/context/deploy/container" "$here/weir-health"
+install -D -t "$scratch/context/deploy/container" "$here/weir-health" "$here/ratelimit-entry"
 
 for stage in "${!images[@]}"; do
     if ! has_base "$stage" && [[ ! -d $scratch/minimal ]]; then

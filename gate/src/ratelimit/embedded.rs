@@ -73,11 +73,11 @@ impl Embedded {
     }
 }
 
-const fn directory(path: PathBuf) -> Directory {
+fn directory(path: PathBuf) -> Directory {
     Directory {
         path,
         // Editors keep copies there.
         ignores_dot_files: true,
-        merges_domains: false,
+        ..Directory::default()
     }
 }

@@ -9,7 +9,7 @@ use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::{
     files, grpc,
@@ -83,7 +83,11 @@ fn stop_signal() -> io::Result<impl Future<Output = ()>> {
 }
 
 async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
-    let counting = Counting::start(settings.counting.clone()).await?;
+    let mut stop = pin!(stop);
+    let counting = tokio::select! {
+        () = &mut stop => return Ok(()),
+        started = Counting::start(settings.counting.clone()) => started?,
+    };
     let service = Arc::new(Service::new(settings.options.clone(), counting.clone()));
     let mut source = JoinSet::new();
     match settings.source.clone() {
@@ -106,9 +110,8 @@ async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(),
 async fn serve_ports(
     settings: &Settings,
     service: &Arc<Service>,
-    stop: impl Future<Output = ()>,
+    mut stop: impl Future<Output = ()> + Unpin,
 ) -> Result<(), ServeError> {
-    let mut stop = pin!(stop);
     let mut health = service.watch_health();
     tokio::select! {
         () = &mut stop => return Ok(()),
@@ -169,12 +172,17 @@ async fn open_ports(
             path: path.as_str().into(),
             in_milliseconds: *in_milliseconds,
         };
-        serve(open("Prometheus", address).await?, pages);
+        match open("Prometheus", address).await {
+            Ok(listener) => serve(listener, pages),
+            Err(error) => error!("{error}; serving without these metrics"),
+        }
     }
     // Servers on one host may share the default, and the service works without these pages.
-    match open("debugging", &settings.debug).await {
-        Ok(listener) => serve(listener, Pages::Debug),
-        Err(error) => warn!("{error}"),
+    if let Some(address) = &settings.debug {
+        match open("debugging", address).await {
+            Ok(listener) => serve(listener, Pages::Debug),
+            Err(error) => warn!("{error}"),
+        }
     }
     serve(open("HTTP", &settings.http).await?, Pages::Public);
     Ok(ports)

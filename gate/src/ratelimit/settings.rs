@@ -26,8 +26,8 @@ pub struct Settings {
     pub grpc: Grpc,
     /// The address for `/healthcheck` and `/json`.
     pub http: Address,
-    /// The address for `/rlconfig` and `/stats`.
-    pub debug: Address,
+    /// The address for `/rlconfig` and `/stats`, unless they are off.
+    pub debug: Option<Address>,
     /// The receiver of metrics.
     pub sink: Option<Sink>,
     /// The time from failing health checks to closing the ports, in which Envoy finds other servers.
@@ -76,7 +76,7 @@ pub enum Source {
     Files {
         /// Their directory.
         directory: Directory,
-        /// A symbolic link whose change loads them again; `None` follows every change of a file.
+        /// A path that may be a symbolic link to a release. Files then wait for its next target.
         link: Option<PathBuf>,
     },
     /// An xDS server.
@@ -87,7 +87,7 @@ pub enum Source {
 #[derive(Clone, Debug)]
 pub struct Xds {
     /// The server.
-    pub address: Address,
+    pub address: XdsAddress,
     /// The certificates, and the name that the server's certificate must have.
     pub tls: Option<(NamedServers, String)>,
     /// The name of this node.
@@ -104,6 +104,24 @@ pub struct Xds {
     pub connect_retry: Duration,
     /// The pauses after streams that ended.
     pub backoff: Backoff,
+}
+
+/// The address of an xDS server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum XdsAddress {
+    /// A host and a port.
+    Tcp(Address),
+    /// A Unix socket. An abstract name begins with a zero byte.
+    Unix(PathBuf),
+}
+
+impl fmt::Display for XdsAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => address.fmt(f),
+            Self::Unix(path) => write!(f, "unix:{}", path.to_string_lossy().replace('\0', "@")),
+        }
+    }
 }
 
 /// Pauses that double with each failure.

@@ -56,6 +56,14 @@ impl Variables {
         self.known.borrow().clone()
     }
 
+    /// Returns the names and values of the variables that are set, but were not read.
+    pub(super) fn unread(&self) -> impl Iterator<Item = (&str, &str)> {
+        let names = self
+            .names()
+            .filter(|name| !self.known.borrow().contains(*name));
+        names.map(|name| (name, self.values[name].as_str()))
+    }
+
     /// Keeps a warning until the log has started.
     pub(super) fn warn(&self, warning: impl Into<String>) {
         self.warnings.borrow_mut().push(warning.into());
@@ -138,11 +146,44 @@ impl Variables {
     /// Returns a number that is not negative.
     pub(super) fn factor(&self, name: &str, default: f64) -> Result<f64> {
         let expected = format!("a number such as {default}");
-        let factor = self.parsed(name, &expected, |text| {
-            let factor = text.parse().ok();
-            factor.filter(|factor: &f64| factor.is_finite() && *factor >= 0.0)
-        });
-        Ok(factor?.unwrap_or(default))
+        let factor = self.parsed(name, &expected, |text| text.parse().ok())?;
+        let factor = factor.unwrap_or(default);
+        if factor.is_finite() && factor >= 0.0 {
+            return Ok(factor);
+        }
+        self.warn(format!(
+            "{name}={factor}: expected {expected}; using that default"
+        ));
+        Ok(default)
+    }
+
+    /// Turns an error into a warning, for a value with which the reference server starts.
+    pub(super) fn or_warn<T>(&self, read: Result<T>, consequence: &str) -> Option<T> {
+        read.inspect_err(|error| self.warn(format!("{error}; {consequence}")))
+            .ok()
+    }
+
+    /// Reads a duration with `read`. If that refuses a duration that Go accepts, such as a negative
+    /// one, the result is a warning and the default.
+    pub(super) fn any_duration(
+        &self,
+        name: &str,
+        default: Duration,
+        read: fn(&Self, &str, Duration) -> Result<Duration>,
+    ) -> Result<Duration> {
+        let read = read(self, name, default);
+        let text = self.text(name).unwrap_or_default();
+        if go_duration(text.strip_prefix('-').unwrap_or(text)).is_none() {
+            return read;
+        }
+        Ok(self.or_warn(read, "using the default").unwrap_or(default))
+    }
+
+    /// Returns a name that a certificate must have.
+    pub(super) fn certified_name(&self, name: &str) -> Result<Option<String>> {
+        self.parsed(name, "a host name or an IP address", |text| {
+            weir_tls::is_certifiable(text).then(|| text.to_owned())
+        })
     }
 
     pub(super) fn duration(&self, name: &str, default: Duration) -> Result<Duration> {
@@ -161,19 +202,18 @@ impl Variables {
     /// Returns the address in the variables `{prefix}HOST` and `{prefix}PORT`.
     pub(super) fn address(&self, prefix: &str, host: &str, default_port: u16) -> Result<Address> {
         let host = self.text(&format!("{prefix}HOST")).unwrap_or(host);
-        let port = self.parsed(&format!("{prefix}PORT"), "a port from 1 to 65535", port)?;
-        Ok(address(host, port.unwrap_or(default_port)))
+        let port = self.parsed(
+            &format!("{prefix}PORT"),
+            "a port from 0 to 65535",
+            forms::port,
+        )?;
+        Ok(forms::address(host, port.unwrap_or(default_port)))
     }
 
     /// Returns the address in a variable of the form `HOST:PORT` or `:PORT`.
     pub(super) fn host_and_port(&self, name: &str, host: &str, number: u16) -> Result<Address> {
-        let found = self.parsed(name, "HOST:PORT", |text| {
-            let text = text.strip_prefix("dns:///").unwrap_or(text);
-            let (given, number) = text.rsplit_once(':')?;
-            let host = if given.is_empty() { host } else { given };
-            (!host.contains('/')).then_some(address(host, port(number)?))
-        });
-        Ok(found?.unwrap_or_else(|| address(host, number)))
+        let found = self.parsed(name, "HOST:PORT", |text| forms::host_and_port(text, host));
+        Ok(found?.unwrap_or_else(|| forms::address(host, number)))
     }
 
     /// Returns the entries of a list with commas.
@@ -194,14 +234,4 @@ impl Variables {
         });
         pairs.collect()
     }
-}
-
-fn port(text: &str) -> Option<u16> {
-    let port = u16::try_from(forms::integer(text)?).ok();
-    port.filter(|port| *port != 0)
-}
-
-fn address(host: &str, port: u16) -> Address {
-    let host = host.trim().trim_matches(['[', ']']).to_owned();
-    Address { host, port }
 }

@@ -5,7 +5,7 @@ use std::{error::Error, io, sync::Arc, time::Duration};
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use prost_types::{Any, Struct};
-use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
+use tokio::{net::UnixStream, sync::mpsc, task::spawn_blocking, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Code, Request,
@@ -15,8 +15,9 @@ use tracing::{info, warn};
 
 use super::{
     load_error::LoadError,
+    reminder::{self, Reminder},
     service::Service,
-    settings::{Backoff, Xds},
+    settings::{Backoff, Xds, XdsAddress},
     wire::{
         self, Limits,
         discovery::{
@@ -38,13 +39,24 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 /// Follows the server for ever. While it cannot be reached, the last limits stay in force.
 pub(super) async fn follow(settings: Xds, service: Arc<Service>) {
-    let settings = Arc::new(settings);
+    let cause = format!("the xDS server {} has sent no valid ones", settings.address);
+    let reminders = async {
+        let mut reminder = Reminder::new();
+        while !service.has_limits() {
+            reminder.remind(&cause);
+            sleep(reminder::FIRST_PAUSE).await;
+        }
+    };
+    tokio::join!(reminders, stay_subscribed(Arc::new(settings), &service));
+}
+
+async fn stay_subscribed(settings: Arc<Xds>, service: &Arc<Service>) {
     let server = &settings.address;
     let mut failures = 0;
     loop {
         let pause = match connect(settings.clone()).await {
             Ok(channel) => {
-                let ended = subscribe(channel, &settings, &service, &mut failures).await;
+                let ended = subscribe(channel, &settings, service, &mut failures).await;
                 let reason = ended.err().map(|error| weir_tls::explain(&*error));
                 warn!(%server, reason, "the stream of the xDS server ended");
                 failures += 1;
@@ -61,20 +73,29 @@ pub(super) async fn follow(settings: Xds, service: Arc<Service>) {
 }
 
 async fn connect(settings: Arc<Xds>) -> Result<Channel, Failure> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", settings.address))?
+    let authority = match &settings.address {
+        XdsAddress::Tcp(address) => address.to_string(),
+        XdsAddress::Unix(_) => "localhost".to_owned(),
+    };
+    let endpoint = Endpoint::from_shared(format!("http://{authority}"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(PING_INTERVAL);
     let endpoint = match settings.tls {
-        Some(_) => endpoint.origin(format!("https://{}", settings.address).parse()?),
+        Some(_) => endpoint.origin(format!("https://{authority}").parse()?),
         None => endpoint,
     };
     let connector = tower::service_fn(move |_| {
         let settings = settings.clone();
         async move {
-            let stream = weir_tls::dial(&settings.address.host, settings.address.port).await?;
+            let stream: Stream = match &settings.address {
+                XdsAddress::Tcp(address) => {
+                    Box::new(weir_tls::dial(&address.host, address.port).await?)
+                }
+                XdsAddress::Unix(path) => Box::new(UnixStream::connect(path).await?),
+            };
             let stream: Stream = match &settings.tls {
                 Some((tls, name)) => Box::new(tls.secure(name, stream).await?),
-                None => Box::new(stream),
+                None => stream,
             };
             io::Result::Ok(TokioIo::new(stream))
         }

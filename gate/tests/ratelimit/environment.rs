@@ -16,7 +16,11 @@ fn read(variables: &str) -> Result<Environment, VariableError> {
 #[test]
 fn defaults_are_those_of_the_reference_server() {
     let settings = read("PORT=").unwrap().settings;
-    let addresses = [&settings.http, &settings.grpc.address, &settings.debug];
+    let addresses = [
+        &settings.http,
+        &settings.grpc.address,
+        &settings.debug.unwrap(),
+    ];
     let expected = ["0.0.0.0:8080", "0.0.0.0:8081", "127.0.0.1:6070"];
     assert_eq!(addresses.map(ToString::to_string), expected);
     let hours = |hours: u64| Duration::from_secs(hours * 3_600);
@@ -63,15 +67,13 @@ fn defaults_are_those_of_the_reference_server() {
 fn bad_variables_are_named() {
     #[rustfmt::skip]
     let cases = [
-        ("GRPC_PORT=0", "GRPC_PORT=0: expected a port from 1 to 65535"),
-        ("DEBUG_PORT=65536", "DEBUG_PORT=65536: expected a port"),
+        ("GRPC_PORT=65536", "GRPC_PORT=65536: expected a port from 0 to 65535"),
         ("SHADOW_MODE=yes", "SHADOW_MODE=yes: expected true or false"),
         ("NEAR_LIMIT_RATIO=80%", "NEAR_LIMIT_RATIO=80%: expected a number such as 0.8"),
         ("GRPC_MAX_CONNECTION_AGE=1d", "GRPC_MAX_CONNECTION_AGE=1d: expected a duration"),
         ("STATS_FLUSH_INTERVAL=0s", "STATS_FLUSH_INTERVAL=0s: expected a duration above zero"),
         ("LOG_LEVEL=loud", "LOG_LEVEL=loud: expected trace"),
-        ("LOG_FORMAT=xml", "LOG_FORMAT=xml: expected text or json"),
-        ("LIMIT_RESET_HEADER=a:b", "LIMIT_RESET_HEADER=a:b: expected the name of a header"),
+        ("LIMIT_RESPONSE_HEADERS_ENABLED=1 LIMIT_RESET_HEADER=a:b", "LIMIT_RESET_HEADER=a:b: expected the name of a header"),
         ("EXTRA_TAGS=a:1,b", "EXTRA_TAGS: entry 2: expected NAME:VALUE"),
         ("CONFIG_TYPE=etcd", "CONFIG_TYPE=etcd: expected FILE or GRPC_XDS_SOTW"),
         ("CONFIG_TYPE=GRPC_XDS_SOTW CONFIG_GRPC_XDS_SERVER_URL=http://a:1", "CONFIG_GRPC_XDS_SERVER_URL=http://a:1: expected HOST:PORT"),
@@ -96,7 +98,7 @@ async fn a_bad_variable_ends_the_program_with_status_2() {
         (
             "PORT",
             "http",
-            "PORT=http: expected a port from 1 to 65535\n",
+            "PORT=http: expected a port from 0 to 65535\n",
         ),
         (
             "WEIR_PEERS",
@@ -131,17 +133,46 @@ async fn variables_without_effect_are_logged_once_without_values() {
 }
 
 #[test]
-fn misspelt_and_useless_variables_of_weir_get_a_warning() {
+fn misspelt_and_useless_variables_get_a_warning() {
     let warnings = |variables| read(variables).unwrap().warnings.join("\n");
     for (variables, expected) in [
         ("WEIR_PEER=a:1", "WEIR_PEER; did you mean WEIR_PEERS?"),
         ("weir_max_keys=9", "did you mean WEIR_MAX_KEYS?"),
+        ("RUNTIME_WATCHROOT=0", "did you mean RUNTIME_WATCH_ROOT?"),
+        ("GRPC_SERVER_PORT=1", "unknown variable GRPC_SERVER_PORT"),
+        ("LIMIT_COLOUR=blue", "unknown variable LIMIT_COLOUR"),
+        ("", "set DEBUG_HOST=0.0.0.0 if probes"),
         ("WEIR_COLOUR=blue", "WEIR_COLOUR; it has no effect"),
         ("WEIR_PEERS_LISTEN=127.0.0.1:1", "without WEIR_PEERS"),
     ] {
         assert!(warnings(variables).contains(expected), "{variables}");
     }
     let usual = "WEIR_PEERS=a:1 WEIR_PEERS_LISTEN=127.0.0.1:1 WEIR_ADDRESS=unix:/a \
+                 DEBUG_HOST=::1 HOSTNAME=a USER=b DD_SITE=c PROMETHEUS_PATH=/off GRPC_CLIENT_TLS_SAN=off \
+                 GRPC_SERVER_TLS_KEY=off CONFIG_GRPC_XDS_CLIENT_TLS_KEY=off REDIS_SERVICE_PORT_DB=1 \
+                 PROMETHEUS_PORT=tcp://192.0.2.1:9090 \
                  WEIR_PEERS_SERVICE_HOST=192.0.2.1 WEIR_PEERS_PORT_7947_TCP=tcp://192.0.2.1:7947";
     assert_eq!(warnings(usual), "");
+    assert_eq!(read(usual).unwrap().without_effect, [""; 0]);
+}
+
+#[test]
+fn values_with_which_the_reference_server_starts_get_at_most_a_warning() {
+    for (variables, words) in [
+        ("DEBUG_PORT=0 PORT=0 GRPC_PORT=0 STATSD_PORT=0", ""),
+        ("GRPC_UDS=@limits GRPC_PORT=-1", ""),
+        ("DEBUG_PORT=-1", "stays closed"),
+        ("DEBUG_PORT=8080", "stays closed"),
+        ("LOG_FORMAT=logfmt", "using text"),
+        ("NEAR_LIMIT_RATIO=-1", "default"),
+        ("GRPC_MAX_CONNECTION_AGE_GRACE=-1s", "default"),
+        ("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL=0", "default"),
+        ("XDS_CLIENT_MAX_MSG_SIZE_IN_BYTES=-1", "default"),
+        ("CONFIG_GRPC_XDS_NODE_METADATA=a=1,b:2", "entry 2"),
+    ] {
+        let all = format!("CONFIG_TYPE=GRPC_XDS_SOTW DEBUG_HOST=::1 {variables}");
+        let warnings = read(&all).expect(variables).warnings.join("\n");
+        assert!(warnings.contains(words), "{variables}: {warnings}");
+        assert_eq!(warnings.is_empty(), words.is_empty(), "{warnings}");
+    }
 }

@@ -57,7 +57,7 @@ fn errors_have_their_place_and_the_words_of_the_reference_server() {
         (number("4294967296"), "4:35", UNREADABLE),
         ("domain: d\nDescriptors: []".to_owned(), "2:1", "unknown key 'Descriptors'"),
         (file("key: k\n  ratelimit: {}"), "4:3", "unknown key 'ratelimit'"),
-        (with_limit("{unit: day, burst: 1}"), "4:27", "unknown key 'burst'"),
+        (with_limit("{unit: day, bursts: 1}"), "4:27", "unknown key 'bursts'"),
         (file("1: k"), "3:3", "key is not of type string"),
         (file("on: k"), "3:3", "key is not of type string"),
         (file("text"), "3:3", "list of type other than map"),
@@ -234,8 +234,11 @@ fn depth_and_aliases_are_bounded() {
         (chain(12, 10), "aliases"),
         (metadata("    b: &b [*b]".to_owned()), "alias"),
     ] {
-        let error = load(text).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        // The comment selects the syntax of libyaml.
+        for text in [text.replace("domain: d", "domain: 'd'#"), text] {
+            let error = load(text).unwrap_err().to_string();
+            assert!(error.contains(words), "{error}");
+        }
     }
     let children: String = (0..100).map(|n| format!("{{key: k{n}}},")).collect();
     let long = "k".repeat(1 << 20);
@@ -248,7 +251,7 @@ fn depth_and_aliases_are_bounded() {
     );
 }
 
-fn write(directory: &Path, name: &str, text: &str) {
+pub(super) fn write(directory: &Path, name: &str, text: &str) {
     let path = directory.join(name);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, text).unwrap();
@@ -270,7 +273,7 @@ fn all_files_below_the_directory_count_once() {
         let directory = Directory {
             path: path.to_owned(),
             ignores_dot_files,
-            merges_domains: false,
+            ..Directory::default()
         };
         directory.load().map(|loaded| loaded.limits.domains())
     };
@@ -345,4 +348,71 @@ fn the_check_has_the_options_of_the_reference_tool() {
     let result: Value = serde_json::from_str(&check("-config_dir limits --json").1).unwrap();
     assert_eq!(result["ok"], false);
     assert_eq!(result["errors"][0]["column"], 9);
+}
+
+#[test]
+fn the_forms_of_libyaml_and_of_the_standard_are_read() {
+    for (lines, path) in [
+        ("metadata: {a: [1,\n2],\nb: 3\n}", "d.k"),
+        ("value: 'north\nwest'", "d.k_north west"),
+        ("value: 'v'#remark", "d.k_v"),
+        ("metadata: {a: &a v}#\n  value: *a", "d.k_v"),
+        ("metadata: {}#\n  value: !!str 1.0", "d.k_1.0"),
+        ("metadata: {}#\n  value: |\n    v", "d.k_v"),
+        ("metadata: {host: ::1}", "d.k"),
+    ] {
+        let text = with_limit("{unlimited: true}") + "  " + lines;
+        assert_eq!(load(&text).expect(&text).limits.all()[0].path, path);
+    }
+    let error = load(file("key: 'k'#\n- key: a: b")).unwrap_err();
+    assert_eq!(error.place(), "f:4:9");
+    assert!(load(file("key: 'k'#\n- {key: !a, b}")).is_err());
+}
+
+#[test]
+fn a_loose_form_does_not_change_the_meaning_of_the_other_lines() {
+    let parts = [
+        " ", "\n", "\n  ", "'", "\"", "\\", "#", "[", "}", ",", "&a ", "*a", "- ", "ü", "0",
+    ];
+    let mut compared = 0;
+    for seed in 0..3_000 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut text = with_limit("{unit: day, requests_per_unit: 12}\n  value: \"a b\"");
+        let place = random.usize("domain: d\nd".len()..=text.len());
+        for _ in 0..=seed % 3 {
+            text.insert_str(place, random.choice(parts).unwrap());
+        }
+        let loose = load(text.replace("domain: d", "domain: 'd'#"));
+        if let (Ok(plain), Ok(loose)) = (load(&text), loose) {
+            assert_eq!(listing(&plain), listing(&loose), "seed {seed}: {text}");
+            compared += 1;
+        }
+    }
+    assert!(compared > 100, "{compared}");
+}
+
+#[test]
+fn the_number_and_the_total_size_of_files_are_bounded() {
+    for (files, bytes, words) in [(10_001, 0, "10000 files"), (33, 8 << 20, "256 MiB")] {
+        let root = tempfile::tempdir().unwrap();
+        for number in 0..files {
+            let file = fs::File::create(root.path().join(number.to_string()));
+            file.unwrap().set_len(bytes).unwrap();
+        }
+        let directory = Directory {
+            path: root.path().to_owned(),
+            ..Directory::default()
+        };
+        assert!(directory.load().unwrap_err().message.contains(words));
+    }
+}
+
+#[test]
+fn aliases_are_bounded_over_all_files() {
+    let (long, aliases) = ("x".repeat(1 << 16), "*a,".repeat(1_000));
+    let text = format!("domain: d\nmetadata: [&a {long}, {aliases}]");
+    let add = |loaded: Loaded, name| loaded.add(name, text.as_bytes(), true);
+    let error = "a b c d e".split(' ').try_fold(Loaded::default(), add);
+    let error = error.unwrap_err().to_string();
+    assert!(error.starts_with("e: with their aliases"), "{error}");
 }

@@ -5,6 +5,7 @@ mod decisions;
 mod deploy;
 mod environment;
 mod files;
+mod layouts;
 mod metrics;
 mod operation;
 mod peers;

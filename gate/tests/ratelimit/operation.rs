@@ -4,6 +4,7 @@ use std::{
     fs,
     net::TcpListener,
     os::unix::{fs::symlink, net::UnixListener},
+    process::Command,
     sync::atomic::{AtomicBool, Ordering},
 };
 
@@ -19,7 +20,9 @@ use weir_gate::ratelimit::wire::health::{
     HealthCheckRequest, ServingStatus, health_client::HealthClient,
 };
 
-use super::support::{DEADLINE, EnvoyConfig, Server, http, limits, request, until};
+use super::support::{
+    DEADLINE, EnvoyConfig, PROGRAM, Process, Server, free_address, http, limits, request, until,
+};
 
 const LOADED: &str = "ratelimit.service.config_load_success";
 const REFUSED: &str = "ratelimit.service.config_load_error";
@@ -248,4 +251,27 @@ async fn twenty_changes_of_the_file_cause_no_error_and_keep_counters() {
     tokio::join!(changes, traffic);
     assert_eq!((envoy.errors().await, server.metric(REFUSED).await), (0, 0));
     assert_eq!(remaining(&server, "k20=v").await, 19);
+}
+
+#[tokio::test]
+async fn arguments_and_a_busy_port_for_metrics_do_not_prevent_the_start() {
+    let address = free_address();
+    let _taken = TcpListener::bind(address).unwrap();
+    let server = Server::new(&limits("- {key: k, <9>}"))
+        .with("USE_PROMETHEUS", true)
+        .with("PROMETHEUS_ADDR", address);
+    let mut command = Command::new(PROGRAM);
+    command
+        .env_clear()
+        .envs(&server.variables)
+        .args(["/bin/ratelimit", "-auth=s3cret"]);
+    let process = Process::spawn(&mut command, &server.directory().join("log"));
+    until("it serves", async || process.log().contains("serving\n")).await;
+    assert_eq!(remaining(&server, "k=v").await, 8);
+    let log = process.log();
+    assert!(
+        log.contains(r#"ignored: ["/bin/ratelimit", "-auth"]"#),
+        "{log}"
+    );
+    assert!(log.contains("cannot listen for Prometheus"), "{log}");
 }

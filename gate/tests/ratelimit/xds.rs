@@ -7,11 +7,11 @@ use prost::Message as _;
 use prost_types::Any;
 use tokio::{
     io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, UnixListener},
     sync::mpsc,
     time::timeout,
 };
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream, UnixListenerStream};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 use weir_gate::ratelimit::wire::discovery::{
     DiscoveryRequest, DiscoveryResponse, RateLimitConfig, RateLimitDescriptor, RateLimitPolicy,
@@ -303,4 +303,25 @@ async fn all_fields_arrive_over_mutual_tls() {
     );
     let hits = "ratelimit.service.rate_limit.edge.a_v.b_2.total_hits";
     assert_eq!(server.metric(hits).await, 1);
+}
+
+#[tokio::test]
+async fn the_xds_server_may_have_a_unix_socket() {
+    for (scheme, mark) in [("unix://", ""), ("unix-abstract:", "\0")] {
+        let server = like_envoy_gateway(free_address());
+        let path = server.directory().join("xds").display().to_string();
+        let incoming =
+            UnixListenerStream::new(UnixListener::bind(format!("{mark}{path}")).unwrap());
+        let (sender, mut subscribers) = mpsc::channel(1);
+        let service = AggregatedDiscoveryServiceServer::new(ControlPlane(sender));
+        tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(service, incoming));
+        let mut server = server.with("CONFIG_GRPC_XDS_SERVER_URL", format!("{scheme}{path}"));
+        server.spawn();
+        let (mut stream, _) = accept(&mut subscribers).await;
+        until("the lack of limits is logged", async || {
+            server.log().contains("has sent no valid ones")
+        })
+        .await;
+        stream.send_accepted("1", vec![tenants(2)]).await;
+    }
 }

@@ -10,7 +10,7 @@ pub(crate) const NAME: &str = "ratelimit_config_check";
 
 /// Envoy's rate limit service, and a check of its limits files
 ///
-/// Without arguments `ratelimit` serves, and takes its settings from the environment. With arguments, or
+/// `ratelimit` serves, takes its settings from the environment, and ignores arguments. With `-config_dir`, or
 /// under the name `ratelimit_config_check`, it checks files. One dash before an option is enough.
 #[derive(Debug, Parser)]
 #[command(
@@ -39,6 +39,12 @@ struct Arguments {
     json: bool,
 }
 
+/// Returns true for an option that asks for the check, the help or the version.
+pub(crate) fn is_selected_by(option: &str) -> bool {
+    let name = option.strip_prefix("--").or(option.strip_prefix('-'));
+    matches!(name, Some("config_dir" | "help" | "h" | "version" | "V"))
+}
+
 /// Checks the files that the arguments name.
 pub(crate) fn run() -> ExitCode {
     let arguments = Arguments::parse_from(env::args_os().map(with_two_dashes));
@@ -46,6 +52,7 @@ pub(crate) fn run() -> ExitCode {
         path: arguments.directory,
         ignores_dot_files: arguments.ignores_dot_files,
         merges_domains: arguments.merges_domains,
+        ..Directory::default()
     };
     let (loaded, error) = match directory.load() {
         Ok(loaded) => (loaded, None),

@@ -5,6 +5,7 @@ mod check;
 
 use std::{
     env,
+    ffi::OsStr,
     fmt::Display,
     io::{self, Write as _},
     path::Path,
@@ -30,7 +31,9 @@ const WRONG_USAGE: u8 = 2;
 fn main() -> ExitCode {
     let mut arguments = env::args_os();
     let program = arguments.next().unwrap_or_default();
-    if Path::new(&program).ends_with(check::NAME) || arguments.len() > 0 {
+    let arguments: Vec<String> = arguments.map(|argument| without_value(&argument)).collect();
+    let is_check = arguments.iter().any(|name| check::is_selected_by(name));
+    if Path::new(&program).ends_with(check::NAME) || is_check {
         sigpipe::reset();
         return check::run();
     }
@@ -39,6 +42,12 @@ fn main() -> ExitCode {
         Err(error) => return fail(WRONG_USAGE, error),
     };
     environment.logs.start();
+    if !arguments.is_empty() {
+        warn!(
+            "these arguments are ignored: {arguments:?}; settings come from variables, and \
+             `-config_dir DIR` checks files"
+        );
+    }
     if !environment.without_effect.is_empty() {
         let names = environment.without_effect.join(", ");
         warn!("these variables have no effect and can be removed: {names}");
@@ -57,6 +66,12 @@ fn main() -> ExitCode {
         }
         Err(error) => fail(FAILED, error),
     }
+}
+
+/// Returns the part of an argument before `=`. The rest may be a secret.
+fn without_value(argument: &OsStr) -> String {
+    let text = argument.to_string_lossy();
+    text.split('=').next().unwrap_or_default().to_owned()
 }
 
 fn fail(status: u8, message: impl Display) -> ExitCode {

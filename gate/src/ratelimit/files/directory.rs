@@ -1,17 +1,16 @@
 //! The files of a directory, read and decoded.
 
 use std::{
-    collections::HashSet,
-    fs::{self, File, Metadata},
+    fs::File,
     io::{self, Read as _},
-    os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use weir_gate_core::descriptors::Position;
 
 use super::{
     document,
+    listing::{Listed, Listing},
     yaml::{self, Remark},
 };
 use crate::ratelimit::load_error::LoadError;
@@ -19,16 +18,21 @@ use crate::ratelimit::wire::Limits;
 
 /// Maximum size of a file. A larger one is refused.
 const MAX_FILE_BYTES: u64 = 8 << 20;
-/// Maximum number of files and directories. A directory with more is refused.
-const MAX_ENTRIES: usize = 10_000;
+/// Maximum size of all files together, both on disk and with their aliases expanded. More is refused.
+const MAX_TOTAL_BYTES: u64 = 256 << 20;
 /// Maximum number of warnings about one file. Further ones are dropped.
 const MAX_WARNINGS: usize = 20;
 
 /// A directory of limits files.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Directory {
     /// Its path. All files below it count, whatever their extension.
     pub path: PathBuf,
+    /// Also read the paths beside it that begin with its name and a dot, such as `config.yaml` and
+    /// `config.d/` beside `config`. The directory itself may then be absent.
+    pub includes_siblings: bool,
+    /// Warn about a path that cannot be opened and load the others, unless it has limits in force.
+    pub skips_unreadable: bool,
     /// Skip files and directories whose names begin with a dot.
     pub ignores_dot_files: bool,
     /// Merge files with the same domain.
@@ -42,15 +46,10 @@ pub struct Loaded {
     pub limits: Limits,
     /// The warnings.
     pub warnings: Vec<LoadError>,
-}
-
-/// A file, with properties that change with its content.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Listed {
-    path: PathBuf,
-    inode: u64,
-    length: u64,
-    changed: (i64, i64),
+    /// The files that were read.
+    pub(super) paths: Vec<PathBuf>,
+    /// Their size with all aliases expanded.
+    expanded_bytes: u64,
 }
 
 impl Directory {
@@ -60,62 +59,48 @@ impl Directory {
     ///
     /// The first problem.
     pub fn load(&self) -> Result<Loaded, LoadError> {
-        let mut files = self.list()?.into_iter();
-        files.try_fold(Loaded::default(), |loaded, Listed { path, .. }| {
-            let bytes = read(&path).map_err(|error| LoadError::new(path.display(), error))?;
-            loaded.add(&path.display().to_string(), &bytes, self.merges_domains)
-        })
+        self.reload(&[])
     }
 
-    pub(super) fn list(&self) -> Result<Vec<Listed>, LoadError> {
-        let mut files = Vec::new();
-        let mut directories = vec![self.path.clone()];
-        // Links may lead to a file twice, or in a circle.
-        let mut seen = HashSet::new();
-        while let Some(directory) = directories.pop() {
-            let unreadable = |error| LoadError::new(directory.display(), error);
-            for (path, found) in self.entries(&directory).map_err(unreadable)? {
-                if !seen.insert((found.dev(), found.ino())) {
-                    continue;
+    /// Reads all files, to replace the limits of the files `in_force`.
+    pub(super) fn reload(&self, in_force: &[PathBuf]) -> Result<Loaded, LoadError> {
+        let Listing {
+            files,
+            mut unreadable,
+            ..
+        } = Listing::of(self)?;
+        // A file that is too large by itself gets an error with its name.
+        let lengths = files.iter().map(|file| file.length.min(MAX_FILE_BYTES));
+        if lengths.sum::<u64>() > MAX_TOTAL_BYTES {
+            let most = MAX_TOTAL_BYTES >> 20;
+            let message =
+                format!("the files have more than {most} MiB; keep only limits files here");
+            return Err(LoadError::new(self.path.display(), message));
+        }
+        let mut loaded = Loaded::default();
+        for Listed { path, .. } in files {
+            match File::open(&path) {
+                Ok(file) => {
+                    let bytes =
+                        read(file).map_err(|error| LoadError::new(path.display(), error))?;
+                    loaded =
+                        loaded.add(&path.display().to_string(), &bytes, self.merges_domains)?;
+                    loaded.paths.push(path);
                 }
-                if seen.len() > MAX_ENTRIES {
-                    let message = format!("more than {MAX_ENTRIES} files and directories");
-                    return Err(LoadError::new(self.path.display(), message));
-                }
-                if found.is_dir() {
-                    directories.push(path);
-                } else if found.is_file() {
-                    files.push(Listed {
-                        path,
-                        inode: found.ino(),
-                        length: found.len(),
-                        changed: (found.ctime(), found.ctime_nsec()),
-                    });
-                }
+                Err(error) => unreadable.push((path, error.to_string())),
             }
         }
-        files.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(files)
-    }
-
-    /// Returns the entries of one directory by name. Links are followed, and broken ones skipped.
-    fn entries(&self, directory: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
-        // Kubernetes keeps the old and the new version of a config map under names with two dots.
-        let ignored: &[u8] = if self.ignores_dot_files { b"." } else { b".." };
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            if entry.file_name().as_encoded_bytes().starts_with(ignored) {
-                continue;
+        for (path, reason) in unreadable {
+            let is_lost = |file: &PathBuf| file.starts_with(&path) || loaded.paths.is_empty();
+            if !self.skips_unreadable || in_force.iter().any(is_lost) {
+                return Err(LoadError::new(path.display(), reason));
             }
-            match fs::metadata(entry.path()) {
-                Ok(found) => entries.push((entry.path(), found)),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
+            let message = format!("{reason}; no limits are loaded from this path");
+            loaded
+                .warnings
+                .push(LoadError::new(path.display(), message));
         }
-        entries.sort_by(|a, b| a.0.cmp(&b.0));
-        Ok(entries)
+        Ok(loaded)
     }
 }
 
@@ -132,9 +117,16 @@ impl Loaded {
         };
         let mut warnings = Vec::new();
         let text = decoded(bytes).map_err(located)?;
-        let document = yaml::parse(&text, &mut warnings)
-            .and_then(|root| document::parse(root.as_deref(), &mut warnings));
-        let document = document.map_err(|error| located(with_invisible_cause(error, &text)))?;
+        let explained = |error| located(with_invisible_cause(error, &text));
+        let root = yaml::parse(&text, &mut warnings).map_err(explained)?;
+        self.expanded_bytes += root.as_ref().map_or(0, |root| root.expanded_bytes as u64);
+        if self.expanded_bytes > MAX_TOTAL_BYTES {
+            let most = MAX_TOTAL_BYTES >> 20;
+            let message =
+                format!("with their aliases expanded, all files take more than {most} MiB");
+            return Err(LoadError::new(name, message));
+        }
+        let document = document::parse(root.as_deref(), &mut warnings).map_err(explained)?;
         let added = self.limits.add(document, merges);
         self.limits = added.map_err(|error| LoadError::of_document(name, &error))?;
         let warnings = warnings.into_iter().take(MAX_WARNINGS);
@@ -143,9 +135,9 @@ impl Loaded {
     }
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+fn read(file: File) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let mut file = File::open(path)?.take(MAX_FILE_BYTES + 1);
+    let mut file = file.take(MAX_FILE_BYTES + 1);
     if file.read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
         let most = MAX_FILE_BYTES >> 20;
         let message = format!("larger than {most} MiB; split it and set MERGE_DOMAIN_CONFIG=true");

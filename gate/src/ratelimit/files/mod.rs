@@ -2,6 +2,8 @@
 
 pub(super) mod directory;
 mod document;
+mod listing;
+mod syntax;
 pub(super) mod watch;
 mod yaml;
 

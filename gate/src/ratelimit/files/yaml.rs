@@ -1,11 +1,11 @@
 //! YAML as a bounded tree with positions. Plain scalars have their meaning of YAML 1.1, as in the
 //! reference server: `yes` is a boolean, and `010` is eight.
 
-use std::{collections::HashMap, rc::Rc};
+use std::{cmp::max_by_key, collections::HashMap, rc::Rc};
 
-use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput, Tag};
 use weir_gate_core::descriptors::Position;
 
+use super::syntax::{self, Event, Kind};
 use crate::ratelimit::forms;
 
 /// Maximum depth of lists and maps, also through aliases. A deeper file is refused.
@@ -34,7 +34,7 @@ impl Remark {
 pub(super) struct Node {
     pub position: Position,
     pub value: Value,
-    expanded_bytes: usize,
+    pub expanded_bytes: usize,
     height: usize,
 }
 
@@ -83,71 +83,78 @@ impl Node {
 
 /// Parses the first document, if there is one. Like the reference server, it ignores further ones.
 pub(super) fn parse(text: &str, warnings: &mut Vec<Remark>) -> Result<Option<Rc<Node>>, Remark> {
-    let mut reader = Reader {
-        parser: Parser::new_from_str(text),
-        anchors: HashMap::new(),
-    };
-    let root = reader.node(0)?;
-    if root.is_some() {
-        let mut rest = std::iter::from_fn(|| reader.node(0).transpose());
-        let position = rest.find_map(|next| match next {
-            Ok(node) => (!node.is_null()).then_some(node.position),
-            Err(error) => Some(error.position),
-        });
-        let message = "only the first YAML document counts; move the rest to a file of its own";
-        warnings.extend(position.map(|position| Remark {
-            position,
-            message: message.to_owned(),
-        }));
+    let mut standard = Reader::new(syntax::standard(text));
+    match standard.document(warnings) {
+        Err(first) if standard.has_syntax_error => {
+            let second = Reader::new(syntax::libyaml(text)).document(warnings);
+            // The earlier error is about a form that the other syntax allows.
+            second.map_err(|second| max_by_key(second, first, |error| error.position.line))
+        }
+        result => result,
     }
-    Ok(root)
 }
 
 struct Reader<'a> {
-    parser: Parser<'a, StrInput<'a>>,
-    anchors: HashMap<usize, Rc<Node>>,
+    events: Box<dyn Iterator<Item = Result<Event, Remark>> + 'a>,
+    anchors: HashMap<String, Rc<Node>>,
+    has_syntax_error: bool,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn new(events: impl Iterator<Item = Result<Event, Remark>> + 'a) -> Self {
+        Self {
+            events: Box::new(events),
+            anchors: HashMap::new(),
+            has_syntax_error: false,
+        }
+    }
+
+    fn document(&mut self, warnings: &mut Vec<Remark>) -> Result<Option<Rc<Node>>, Remark> {
+        let root = self.node(0)?;
+        if root.is_some() {
+            let mut rest = std::iter::from_fn(|| self.node(0).transpose());
+            let position = rest.find_map(|next| match next {
+                Ok(node) => (!node.is_null()).then_some(node.position),
+                Err(error) => Some(error.position),
+            });
+            let message = "only the first YAML document counts; move the rest to a file of its own";
+            warnings.extend(position.map(|position| Remark {
+                position,
+                message: message.to_owned(),
+            }));
+        }
+        Ok(root)
+    }
+
     /// Returns the next node, or `None` at the end of a list, a map or the text.
     fn node(&mut self, depth: usize) -> Result<Option<Rc<Node>>, Remark> {
-        loop {
-            let Some(next) = self.parser.next() else {
-                return Ok(None);
-            };
-            let (event, span) =
-                next.map_err(|error| Remark::unreadable(position(*error.marker()), error.info()))?;
-            let position = position(span.start);
-            let (node, anchor) = match event {
-                Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => return Ok(None),
-                Event::Alias(anchor) => {
-                    let found = self.anchors.get(&anchor).cloned().map(Some);
-                    let reason = "an anchor contains its own alias";
-                    return found.ok_or_else(|| Remark::unreadable(position, reason));
-                }
-                Event::Scalar(text, style, anchor, tag) => {
-                    let meaning = meaning(&text, style, tag.as_deref());
-                    let node = Node {
-                        position,
-                        expanded_bytes: NODE_BYTES + text.len(),
-                        height: 0,
-                        value: Value::Scalar(text.into_owned(), meaning),
-                    };
-                    (node, anchor)
-                }
-                Event::SequenceStart(anchor, _) => {
-                    let list = |items| Ok(Value::List(items));
-                    (self.collection(position, depth, list)?, anchor)
-                }
-                Event::MappingStart(anchor, _) => (self.collection(position, depth, map)?, anchor),
-                _ => continue,
-            };
-            let node = Rc::new(node);
-            if anchor != 0 {
-                self.anchors.insert(anchor, node.clone());
+        let Some(next) = self.events.next() else {
+            return Ok(None);
+        };
+        let event = next.inspect_err(|_| self.has_syntax_error = true)?;
+        let position = event.position;
+        let scalar = |meaning, text: String| Node {
+            position,
+            expanded_bytes: NODE_BYTES + text.len(),
+            height: 0,
+            value: Value::Scalar(text, meaning),
+        };
+        let node = Rc::new(match event.kind {
+            Kind::End => return Ok(None),
+            Kind::Alias(anchor) => {
+                let found = self.anchors.get(&anchor).cloned().map(Some);
+                let reason = "an alias must stand after the end of its anchor's value";
+                return found.ok_or_else(|| Remark::unreadable(position, reason));
             }
-            return Ok(Some(node));
+            Kind::Plain(text) => scalar(meaning(&text), text),
+            Kind::Text(text) => scalar(Scalar::Text, text),
+            Kind::List => self.collection(position, depth, |items| Ok(Value::List(items)))?,
+            Kind::Map => self.collection(position, depth, map)?,
+        });
+        if let Some(anchor) = event.anchor {
+            self.anchors.insert(anchor, node.clone());
         }
+        Ok(Some(node))
     }
 
     fn collection(
@@ -186,13 +193,6 @@ impl Reader<'_> {
     }
 }
 
-fn position(marker: Marker) -> Position {
-    Position {
-        line: marker.line(),
-        column: marker.col() + 1,
-    }
-}
-
 /// Makes a map of alternating keys and values.
 fn map(children: Vec<Rc<Node>>) -> Result<Value, Remark> {
     let mut fields = Vec::new();
@@ -225,13 +225,8 @@ fn map(children: Vec<Rc<Node>>) -> Result<Value, Remark> {
     Ok(Value::Map(fields))
 }
 
-fn meaning(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Scalar {
-    let is_resolved = match tag {
-        Some(tag) => tag.is_yaml_core_schema() && tag.suffix != "str",
-        None => style == ScalarStyle::Plain,
-    };
+fn meaning(text: &str) -> Scalar {
     match text {
-        _ if !is_resolved => Scalar::Text,
         "" | "~" | "null" | "Null" | "NULL" => Scalar::Null,
         "y" | "Y" | "yes" | "Yes" | "YES" | "true" | "True" | "TRUE" | "on" | "On" | "ON" => {
             Scalar::Boolean(true)
