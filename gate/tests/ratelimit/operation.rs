@@ -275,3 +275,20 @@ async fn arguments_and_a_busy_port_for_metrics_do_not_prevent_the_start() {
     );
     assert!(log.contains("cannot listen for Prometheus"), "{log}");
 }
+
+#[test]
+fn the_command_of_a_container_is_a_program_or_arguments_for_the_server() {
+    let script = include_str!("../../../deploy/container/ratelimit-entry");
+    let script = script.replace("/bin/ratelimit", "echo server");
+    for (command, expected) in [
+        (&[][..], "server\n"),
+        (&["-config_dir", "a  b"], "server -config_dir a  b\n"),
+        (&["/etc"], "server /etc\n"),
+        (&["/bin/echo", "-x"], "-x\n"),
+        (&["sh", "-c", "echo shell"], "shell\n"),
+    ] {
+        let mut shell = Command::new("bash");
+        let output = shell.args(["-c", &script, "entry"]).args(command).output();
+        assert_eq!(output.unwrap().stdout, expected.as_bytes(), "{command:?}");
+    }
+}
