@@ -1,21 +1,41 @@
-//! Compiles the messages of Envoy and of gRPC's health service.
+//! Compiles the messages of Envoy, and of gRPC's services for health and reflection.
 
-use std::error::Error;
+use std::{env, error::Error, fs, path::PathBuf};
 
 const ROOT: &str = "proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
-    // Weir serves the first two without tonic. Tests play the server of the third.
-    for (file, has_server) in [
-        ("ratelimit.proto", false),
-        ("health.proto", false),
-        ("discovery.proto", true),
+    // Weir serves the first three without tonic. Tests play the server of the last.
+    for (file, has_client, has_server) in [
+        ("ratelimit.proto", true, false),
+        ("health.proto", true, false),
+        ("reflection.proto", false, false),
+        ("discovery.proto", true, true),
     ] {
         tonic_prost_build::configure()
             .build_transport(false)
+            .build_client(has_client)
             .build_server(has_server)
             .compile_fds(protox::compile([file], [ROOT])?)?;
     }
-    Ok(())
+    write_schema()
+}
+
+/// Writes the descriptors that reflection serves.
+fn write_schema() -> Result<(), Box<dyn Error>> {
+    let output = PathBuf::from(env::var("OUT_DIR")?);
+    let alpha = fs::read_to_string(format!("{ROOT}/reflection.proto"))?
+        .replace("grpc.reflection.v1;", "grpc.reflection.v1alpha;");
+    fs::write(output.join("reflection_alpha.proto"), alpha)?;
+    let schema = protox::Compiler::new([ROOT.as_ref(), output.as_path()])?
+        .include_imports(true)
+        .open_files([
+            "ratelimit.proto",
+            "health.proto",
+            "reflection.proto",
+            "reflection_alpha.proto",
+        ])?
+        .encode_file_descriptor_set();
+    Ok(fs::write(output.join("schema.bin"), schema)?)
 }

@@ -9,6 +9,7 @@ mod layouts;
 mod metrics;
 mod operation;
 mod peers;
+mod reflection;
 pub(crate) mod support;
 mod tls;
 mod xds;

@@ -1,7 +1,10 @@
-//! The gRPC port: the rate limit service and the health service, directly on HTTP/2.
+//! The gRPC port: the rate limit service, health and reflection, directly on HTTP/2.
 //!
 //! One task runs a connection and all its calls. It reads every request that has arrived before it
 //! answers, so that the answers leave in one write.
+
+mod reflection;
+mod schema;
 
 use std::{
     future::poll_fn,
@@ -186,6 +189,10 @@ async fn call(
             }
             Err(status) => Err(status),
         },
+        reflection::V1 | reflection::V1_ALPHA => {
+            let _ = Box::pin(reflection::serve(body, respond, service, closing)).await;
+            return;
+        }
         _ => Err(Status::unimplemented("unknown service or method")),
     };
     let _ = match answer {
@@ -258,9 +265,14 @@ fn health_message(status: ServingStatus) -> Bytes {
 
 /// Reads the only message of a request.
 async fn receive<M: Message + Default>(mut body: Body<'_>) -> Result<M, Status> {
-    let mut bytes = timeout(READ_TIMEOUT, body.read())
+    let bytes = timeout(READ_TIMEOUT, body.read())
         .await
         .map_err(|_| Status::deadline_exceeded("the request is incomplete"))??;
+    unframed(bytes)
+}
+
+/// Decodes one message behind its prefix.
+fn unframed<M: Message + Default>(mut bytes: Bytes) -> Result<M, Status> {
     match (bytes.try_get_u8(), bytes.try_get_u32()) {
         (Ok(0), Ok(length)) if length as usize == bytes.len() => {
             M::decode(bytes).map_err(|error| Status::internal(error.to_string()))
