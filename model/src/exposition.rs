@@ -49,6 +49,9 @@ pub struct HistogramFamily<'e> {
     bounds: &'e [f64],
 }
 
+/// A family of summaries.
+pub struct SummaryFamily<'e>(Family<'e>);
+
 impl Exposition {
     /// Returns an empty text in which families with a unit get the `# UNIT` line of OpenMetrics. That line is
     /// a comment in this format.
@@ -86,6 +89,11 @@ impl Exposition {
             family: self.begin(name, "histogram", help),
             bounds,
         }
+    }
+
+    /// Begins a family of summaries.
+    pub fn summary<'e>(&'e mut self, name: &'e str, help: &str) -> SummaryFamily<'e> {
+        SummaryFamily(self.begin(name, "summary", help))
     }
 
     /// Returns the text.
@@ -165,6 +173,25 @@ impl HistogramFamily<'_> {
         }
         self.family.line("_sum", labels, None, &sum);
         self.family.line("_count", labels, None, &total);
+    }
+}
+
+impl SummaryFamily<'_> {
+    /// Adds one summary: each quantile with its value, and the number and the sum of all observed values.
+    pub fn sample(
+        &mut self,
+        labels: &[(&str, &str)],
+        quantiles: impl Iterator<Item = (f64, f64)>,
+        count: u64,
+        sum: f64,
+    ) {
+        for (quantile, value) in quantiles {
+            let quantile = quantile.to_string();
+            self.0
+                .sample(&[labels, &[("quantile", &quantile)]].concat(), value);
+        }
+        self.0.line("_sum", labels, None, &sum);
+        self.0.line("_count", labels, None, &count);
     }
 }
 

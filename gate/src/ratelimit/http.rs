@@ -8,7 +8,8 @@ use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use super::{
-    grpc::MAX_REQUEST_BYTES, json, metrics::prometheus, service::Service, wire::ratelimit::Code,
+    grpc::MAX_REQUEST_BYTES, json, metrics::settings::Prometheus, service::Service,
+    wire::ratelimit::Code,
 };
 use crate::serving::{
     listen::{Closing, Listener},
@@ -27,10 +28,7 @@ const DEBUG_PAGES: &str = "/rlconfig: the limits in force\n/stats: all metrics\n
 pub(super) enum Pages {
     Public,
     Debug,
-    Prometheus {
-        path: Arc<str>,
-        in_milliseconds: bool,
-    },
+    Prometheus(Arc<Prometheus>),
 }
 
 /// Serves until `closing`, and then until all requests are answered.
@@ -42,7 +40,7 @@ pub(super) async fn serve(
 ) {
     let most = match pages {
         Pages::Public => MAX_CLIENTS,
-        Pages::Debug | Pages::Prometheus { .. } => MAX_READERS,
+        Pages::Debug | Pages::Prometheus(_) => MAX_READERS,
     };
     let answer = move |request| {
         let (pages, service) = (pages.clone(), service.clone());
@@ -64,15 +62,9 @@ async fn answer(request: Request<Incoming>, pages: &Pages, service: &Arc<Service
         (Pages::Debug, "/") => response(StatusCode::OK, TEXT, DEBUG_PAGES),
         (Pages::Debug, "/rlconfig") => long_page(service, TEXT, Service::listing).await,
         (Pages::Debug, "/stats") => long_page(service, TEXT, stats).await,
-        (
-            &Pages::Prometheus {
-                ref path,
-                in_milliseconds,
-            },
-            asked,
-        ) if asked == &**path => {
-            let page =
-                move |service: &Service| prometheus::format(&service.snapshot(), in_milliseconds);
+        (Pages::Prometheus(prometheus), path) if path == prometheus.path => {
+            let prometheus = prometheus.clone();
+            let page = move |service: &Service| prometheus.page(&service.snapshot());
             long_page(service, PROMETHEUS_TEXT, page).await
         }
         _ => response(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),

@@ -31,7 +31,7 @@ pub(crate) use embedded::Embedded;
 pub(crate) use environment::LISTEN_WITHOUT_PEERS;
 pub use environment::{Environment, GateEnvironment, from_environment, gate_from_environment};
 pub use load_error::LoadError;
-pub use metrics::settings::{Sink, Statsd};
+pub use metrics::settings::{Prometheus, Sink, Statsd};
 pub use options::{HeaderNames, Options};
 pub use server::{ServeError, run};
 pub use service::Service;

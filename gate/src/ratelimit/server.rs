@@ -162,17 +162,9 @@ async fn open_ports(
             closing.clone(),
         ));
     };
-    if let Some(Sink::Prometheus {
-        address,
-        path,
-        in_milliseconds,
-    }) = &settings.sink
-    {
-        let pages = Pages::Prometheus {
-            path: path.as_str().into(),
-            in_milliseconds: *in_milliseconds,
-        };
-        match open("Prometheus", address).await {
+    if let Some(Sink::Prometheus(prometheus)) = &settings.sink {
+        let pages = Pages::Prometheus(prometheus.clone());
+        match open("Prometheus", &prometheus.address).await {
             Ok(listener) => serve(listener, pages),
             Err(error) => error!("{error}; serving without these metrics"),
         }

@@ -56,11 +56,21 @@ fn defaults_are_those_of_the_reference_server() {
         ([3, 10, 60], 0.5)
     );
     let sink = |variables| read(variables).unwrap().settings.sink;
-    let Some(Sink::Prometheus { address, path, .. }) = sink("USE_STATSD=f USE_PROMETHEUS=t") else {
+    let Some(Sink::Prometheus(page)) = sink("USE_STATSD=f USE_PROMETHEUS=t") else {
         panic!("Prometheus was chosen");
     };
-    assert_eq!(format!("{address}{path}"), "0.0.0.0:9090/metrics");
-    assert_eq!(sink("DISABLE_STATS=1 USE_PROMETHEUS=1"), None);
+    assert_eq!(
+        format!("{}{}", page.address, page.path),
+        "0.0.0.0:9090/metrics"
+    );
+    assert!(sink("DISABLE_STATS=1 USE_PROMETHEUS=1").is_none());
+    for variables in [
+        "STATSD_PORT=70000",
+        "USE_STATSD=f USE_PROMETHEUS=t PROMETHEUS_ADDR=9090",
+    ] {
+        let warnings = read(variables).unwrap().warnings.concat();
+        assert!(warnings.contains("serving without metrics"), "{warnings}");
+    }
 }
 
 #[test]

@@ -109,6 +109,36 @@ async fn names_show_values_as_the_file_says() {
 }
 
 #[tokio::test]
+async fn negative_hits_have_a_counter_of_their_own() {
+    let server = Server::new(&limits("- {key: k, <9>}")).start().await;
+    hit(&server, "k=v", 2).await;
+    let mut refund = request("k=v");
+    refund.descriptors[0].hits_addend = Some(7);
+    refund.descriptors[0].is_negative_hits = true;
+    server.ask(refund).await.unwrap();
+    for (kind, expected) in [("total_negative_hits", 7), ("total_hits", 2)] {
+        let name = format!("{PREFIX}.edge.k.{kind}");
+        assert_eq!(server.metric(&name).await, expected, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn dots_in_keys_and_values_can_be_replaced() {
+    let file = limits(
+        "- {key: a.b, value: c.d, descriptors: [{key: e, <9>}]}
+         - {key: f.g, detailed_metric: true, <1>}",
+    );
+    let server = Server::new(&file).with("SANITIZE_DESCRIPTOR_METRIC_DOTS", true);
+    let server = server.start().await;
+    // The last two share a name, but not a counter.
+    hit(&server, "a.b=c.d,e=1 f.g=h.i f.g=h_i", 1).await;
+    for (key, expected) in [("a_b_c_d.e", 1), ("f_g_h_i", 2)] {
+        let name = format!("{PREFIX}.edge.{key}.within_limit");
+        assert_eq!(server.metric(&name).await, expected, "{key}");
+    }
+}
+
+#[tokio::test]
 async fn keys_beyond_the_bound_are_refused() {
     let server = Server::new(&limits("- {key: k, <9>}")).with("WEIR_MAX_KEYS", 10);
     let server = server.start().await;
@@ -145,6 +175,7 @@ async fn prometheus_has_the_series_of_the_reference_server() {
             r#"rate_limit_near_limit{domain="edge",key1="a",key2="b"} 0"#,
             r#"rate_limit_shadow_mode{domain="edge",key1="k"} 0"#,
             r#"rate_limit_over_limit{domain="edge",key1="k_\"\\"} 1"#,
+            r#"rate_limit_total_negative_hits{domain="edge",key1="k"} 0"#,
             r#"should_rate_limit_error{err_type="service_error"} 1"#,
             r#"total_requests{grpc_method="ShouldRateLimit"} 2"#,
             r#"response_time_seconds_bucket{grpc_method="ShouldRateLimit",le="+Inf"} 2"#,
@@ -171,12 +202,61 @@ async fn prometheus_has_the_series_of_the_reference_server() {
     }
 }
 
+/// Returns the page for Prometheus after two hits, and the log.
+async fn mapped_page(mapping: Option<&str>) -> (String, String) {
+    let address = free_address();
+    let server = Server::new(&limits("- {key: k, <9>}"));
+    let path = server.directory().join("names.yaml");
+    if let Some(mapping) = mapping {
+        std::fs::write(&path, mapping).unwrap();
+    }
+    let server = server
+        .with("USE_PROMETHEUS", true)
+        .with("PROMETHEUS_ADDR", address)
+        .with("PROMETHEUS_MAPPER_YAML", path.display());
+    let server = server.start().await;
+    hit(&server, "k=v", 2).await;
+    let page = http(address, "/metrics", &[], "").await.unwrap().body;
+    (page, server.log())
+}
+
+#[tokio::test]
+async fn a_mapping_file_renames_and_drops_all_metrics_except_weirs_own() {
+    let mapping = "mappings:
+- {match: '(', match_type: regex, name: broken}
+- {match: ., match_type: regex, action: drop, name: rest}
+- {match: 'ratelimit.*.*.*.*.within_limit', name: '${3}_admitted', labels: {limit: $4}}";
+    let (page, log) = mapped_page(Some(mapping)).await;
+    let samples = page.lines().filter(|line| !line.starts_with('#'));
+    let (own, renamed): (Vec<_>, Vec<_>) = samples.partition(|line| line.starts_with("weir_"));
+    assert_eq!(renamed, [r#"edge_admitted{limit="k"} 2"#]);
+    assert!(own.contains(&"weir_keys 1"), "{page}");
+    assert!(log.contains("names.yaml:2:11: cannot use the"), "{log}");
+}
+
+#[tokio::test]
+async fn an_unusable_mapping_file_leaves_the_usual_names() {
+    let large = "#".repeat(5 << 20);
+    for (mapping, cause) in [
+        (None, "cannot read"),
+        (Some("mappings: 1"), "expected a list"),
+        (Some(&*large), "larger than"),
+    ] {
+        let (page, log) = mapped_page(mapping).await;
+        let series = r#"rate_limit_total_hits{domain="edge",key1="k"} 2"#;
+        assert!(page.contains(series), "{page}");
+        assert!(log.contains(cause) && log.contains("usual names"), "{log}");
+    }
+}
+
 fn sending_to(address: SocketAddr, sink: &str, interval: &str) -> Server {
-    Server::new(&limits("- {key: k, <9>}"))
-        .with(sink, true)
-        .with_address("STATSD_", address)
-        .with("STATS_FLUSH_INTERVAL", interval)
-        .with("EXTRA_TAGS", "zone:a,app:edge")
+    Server::new(&limits(
+        "- {key: k, <9>}\n- {key: d, detailed_metric: true, <9>}",
+    ))
+    .with(sink, true)
+    .with_address("STATSD_", address)
+    .with("STATS_FLUSH_INTERVAL", interval)
+    .with("EXTRA_TAGS", "zone:a,app:edge")
 }
 
 #[tokio::test]
@@ -208,16 +288,72 @@ async fn statsd_gets_every_increment_once_even_if_it_starts_late() {
     assert_eq!(rates.map(f64::recip).sum::<f64>(), 2.0, "{text}");
 }
 
+/// Waits for these lines over UDP, in the last flush of a server with two hits. Returns its log.
+async fn expect_datagrams(sink: &str, variables: &[(&str, &str)], lines: &[String]) -> String {
+    let agent = UdpSocket::bind((free_address().ip(), 0)).await.unwrap();
+    let mut server = sending_to(agent.local_addr().unwrap(), sink, "1h");
+    for (name, value) in variables {
+        server = server.with(name, value);
+    }
+    let mut server = server.start().await;
+    let mut request = request("k=v d=");
+    request.descriptors[1].entries[0].value = "x,forged:1|c\n".into();
+    request.hits_addend = 2;
+    server.ask(request).await.unwrap();
+    server.signal(Signal::SIGTERM);
+    let mut text = String::new();
+    let mut datagram = [0; 1_432];
+    for line in lines {
+        while !text.lines().any(|found| found == line) {
+            let length = timeout(DEADLINE, agent.recv(&mut datagram)).await;
+            let length = length.unwrap_or_else(|_| panic!("{line} is not in {text}"));
+            text += str::from_utf8(&datagram[..length.unwrap()]).unwrap();
+        }
+    }
+    server.log()
+}
+
+#[tokio::test]
+async fn statsd_can_use_udp() {
+    let variables = [("STATSD_PROTOCOL", "udp4"), ("DD_ENV", "unused")];
+    let line = format!("{PREFIX}.edge.k.total_hits.__app=edge.__zone=a:2|c");
+    expect_datagrams("USE_STATSD", &variables, &[line]).await;
+}
+
 #[tokio::test]
 async fn dogstatsd_gets_tags_and_a_last_flush() {
-    let agent = UdpSocket::bind((free_address().ip(), 0)).await.unwrap();
-    let server = sending_to(agent.local_addr().unwrap(), "USE_DOG_STATSD", "1h");
-    let mut server = server.start().await;
-    hit(&server, "k=v", 2).await;
-    server.signal(Signal::SIGTERM);
-    let mut datagram = [0; 1_432];
-    let length = timeout(DEADLINE, agent.recv(&mut datagram)).await.unwrap();
-    let text = str::from_utf8(&datagram[..length.unwrap()]).unwrap();
-    let line = format!("{PREFIX}.edge.k.total_hits:2|c|#app:edge,zone:a\n");
-    assert!(text.contains(&line), "{text}");
+    let variables = [
+        ("DD_ENTITY_ID", "7"),
+        ("DD_ENV", "test"),
+        ("DD_SERVICE", "limits"),
+        ("DD_VERSION", "1.2.3.4"),
+        ("STATSD_PROTOCOL", "tcp"),
+    ];
+    let tags = "dd.internal.entity_id:7,env:test,service:limits,version:1.2.3.4,app:edge,zone:a";
+    let line = format!("{PREFIX}.edge.k.total_hits:2|c|#{tags}");
+    expect_datagrams("USE_DOG_STATSD", &variables, &[line]).await;
+}
+
+#[tokio::test]
+async fn the_first_usable_mogrifier_that_matches_renames_a_metric() {
+    let variables = [
+        ("USE_DOG_STATSD_MOGRIFIERS", "BAD,NONE,hits,ALL"),
+        ("DOG_STATSD_MOGRIFIER_BAD_PATTERN", "("),
+        ("DOG_STATSD_MOGRIFIER_BAD_NAME", "bad"),
+        ("DOG_STATSD_MOGRIFIER_HITS_PATTERN", r"(edge)\.(.*)\.total"),
+        ("DOG_STATSD_MOGRIFIER_HITS_NAME", "$1_hits"),
+        ("DOG_STATSD_MOGRIFIER_HITS_TAGS", "limit:$2"),
+        ("DOG_STATSD_MOGRIFIER_ALL_PATTERN", "edge.*"),
+        ("DOG_STATSD_MOGRIFIER_ALL_NAME", "$0"),
+    ];
+    let lines = [
+        "edge_hits:2|c|#app:edge,zone:a,limit:k",
+        "edge_hits:2|c|#app:edge,zone:a,limit:d_x_forged_1_c_",
+        "edge.k.within_limit:2|c|#app:edge,zone:a",
+        "ratelimit_server.ShouldRateLimit.total_requests:1|c|#app:edge,zone:a",
+    ];
+    let log = expect_datagrams("USE_DOG_STATSD", &variables, &lines.map(str::to_owned)).await;
+    assert!(log.contains("the mogrifier BAD is skipped"), "{log}");
+    assert!(log.contains("NONE_PATTERN is missing"), "{log}");
+    assert!(!log.contains("unknown variable"), "{log}");
 }

@@ -5,6 +5,6 @@ mod document;
 mod listing;
 mod syntax;
 pub(super) mod watch;
-mod yaml;
+pub(super) mod yaml;
 
 pub use directory::{Directory, Loaded};

@@ -17,7 +17,7 @@ const NODE_BYTES: usize = 32;
 
 /// A remark about a place in a file.
 #[derive(Debug)]
-pub(super) struct Remark {
+pub(in crate::ratelimit) struct Remark {
     pub position: Position,
     pub message: String,
 }
@@ -31,7 +31,7 @@ impl Remark {
 }
 
 #[derive(Debug)]
-pub(super) struct Node {
+pub(in crate::ratelimit) struct Node {
     pub position: Position,
     pub value: Value,
     pub expanded_bytes: usize,
@@ -39,7 +39,7 @@ pub(super) struct Node {
 }
 
 #[derive(Debug)]
-pub(super) enum Value {
+pub(in crate::ratelimit) enum Value {
     /// A scalar as it was written, and its meaning.
     Scalar(String, Scalar),
     List(Vec<Rc<Node>>),
@@ -48,7 +48,7 @@ pub(super) enum Value {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Field {
+pub(in crate::ratelimit) struct Field {
     pub key: Rc<Node>,
     pub value: Rc<Node>,
     /// True if it comes from `<<`.
@@ -56,7 +56,7 @@ pub(super) struct Field {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Scalar {
+pub(in crate::ratelimit) enum Scalar {
     Null,
     Boolean(bool),
     Integer(i64),
@@ -65,12 +65,12 @@ pub(super) enum Scalar {
 }
 
 impl Node {
-    pub(super) const fn is_null(&self) -> bool {
+    pub(in crate::ratelimit) const fn is_null(&self) -> bool {
         matches!(self.value, Value::Scalar(_, Scalar::Null))
     }
 
     /// Describes the node for messages.
-    pub(super) fn described(&self) -> String {
+    pub(in crate::ratelimit) fn described(&self) -> String {
         match &self.value {
             Value::Scalar(_, Scalar::Null) => "nothing".to_owned(),
             Value::Scalar(text, Scalar::Text) => format!("the text {text:.80?}"),
@@ -82,7 +82,10 @@ impl Node {
 }
 
 /// Parses the first document, if there is one. Like the reference server, it ignores further ones.
-pub(super) fn parse(text: &str, warnings: &mut Vec<Remark>) -> Result<Option<Rc<Node>>, Remark> {
+pub(in crate::ratelimit) fn parse(
+    text: &str,
+    warnings: &mut Vec<Remark>,
+) -> Result<Option<Rc<Node>>, Remark> {
     let mut standard = Reader::new(syntax::standard(text));
     match standard.document(warnings) {
         Err(first) if standard.has_syntax_error => {

@@ -14,7 +14,8 @@ use weir_gate_core::descriptors::Hits;
 
 use super::{
     names,
-    snapshot::{EVENTS, Event, HIT_NAMES, Snapshot, TIME_BOUNDS, TIME_BUCKETS, Times},
+    snapshot::{EVENTS, Event, HIT_NAMES, Snapshot},
+    times::TimeCounters,
 };
 use crate::counting::Metric;
 
@@ -44,6 +45,7 @@ impl HitCounters {
             hits.over,
             cached,
             hits.shadow,
+            hits.negative,
         ];
         for (counter, hits) in self.0.iter().zip(all) {
             if hits != 0 {
@@ -97,8 +99,7 @@ pub(crate) struct Metrics {
     unknown_domains: Named<AtomicU64>,
     other_unknown_domains: AtomicU64,
     events: [AtomicU64; EVENTS],
-    /// The number of calls in each bucket, and their nanoseconds.
-    times: [[AtomicU64; 2]; TIME_BUCKETS],
+    times: TimeCounters,
 }
 
 impl Metrics {
@@ -145,21 +146,14 @@ impl Metrics {
 
     /// Counts a call over gRPC with its response time.
     pub(crate) fn count_call(&self, time: Duration) {
-        let nanoseconds = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        let bucket = TIME_BOUNDS.partition_point(|bound| bound * 1_000 < nanoseconds);
-        let [calls, sum] = &self.times[bucket];
-        calls.fetch_add(1, Relaxed);
-        sum.fetch_add(nanoseconds, Relaxed);
+        self.times.add(time);
     }
 
     pub(crate) fn snapshot(&self, counting: Vec<Metric>) -> Snapshot {
         let read = |counter: &AtomicU64| counter.load(Relaxed);
         let mut snapshot = Snapshot {
             events: self.events.each_ref().map(read),
-            times: self.times.each_ref().map(|[calls, sum]| Times {
-                calls: read(calls),
-                nanoseconds: read(sum),
-            }),
+            times: self.times.read(),
             counting,
             ..Snapshot::default()
         };
@@ -170,7 +164,7 @@ impl Metrics {
         for (name, counters) in [self.of_limits.all(), self.of_requests.all()].concat() {
             add_hits(&name, &counters);
         }
-        if read(&self.of_others.0[0]) != 0 {
+        if self.of_others.0.iter().any(|counter| read(counter) != 0) {
             add_hits(&format!("{OTHERS}.{OTHERS}"), &self.of_others);
         }
         let domains = self.unknown_domains.all();

@@ -1,12 +1,29 @@
-//! The dotted names of metrics, for statsd and the debug port.
+//! The dotted names of metrics, for statsd, mapping files and the debug port.
 
 use std::collections::BTreeMap;
 
 use super::snapshot::{Event, HIT_NAMES, Snapshot};
 use crate::counting::Metric;
 
-const SERVICE: &str = "ratelimit.service";
-pub(super) const METHOD: &str = "ratelimit_server.ShouldRateLimit";
+pub(super) const RESPONSE_TIME: &str = "ratelimit_server.ShouldRateLimit.response_time";
+pub(super) const DROPPED_NAMES: &str = "weir_metric_names_dropped_total";
+
+/// Returns the name of one of the [`HIT_NAMES`] of a limit.
+pub(super) fn of_hits(key: &str, kind: &str) -> String {
+    format!("ratelimit.service.rate_limit.{key}.{kind}")
+}
+
+pub(super) fn of_unknown_domain(domain: &str) -> String {
+    of_hits(domain, "domain_not_found")
+}
+
+/// Returns tags as the text that follows a name.
+pub(super) fn of_tags(tags: &[(String, String)]) -> String {
+    let tags = tags
+        .iter()
+        .map(|(name, value)| format!(".__{name}={}", value.replace('.', "_")));
+    tags.collect()
+}
 
 /// Replaces the separators of statsd, and the dots of IPv4 addresses, by `_`.
 pub(super) fn sanitized(name: &str) -> String {
@@ -45,29 +62,41 @@ impl Snapshot {
     pub(crate) fn counters(&self) -> BTreeMap<String, u64> {
         let mut counters = self.of_counting(true);
         for (key, hits) in &self.hits {
-            let names = HIT_NAMES.map(|kind| format!("{SERVICE}.rate_limit.{key}.{kind}"));
+            let names = HIT_NAMES.map(|kind| of_hits(key, kind));
             counters.extend(names.into_iter().zip(*hits));
         }
         for (domain, count) in &self.unknown_domains {
-            let name = format!("{SERVICE}.rate_limit.{domain}.domain_not_found");
-            counters.insert(name, *count);
+            counters.insert(of_unknown_domain(domain), *count);
         }
-        let events = [
-            ("config_load_success", Event::ConfigLoadSuccess),
-            ("config_load_error", Event::ConfigLoadError),
-            ("global_shadow_mode", Event::GlobalShadowMode),
-            ("call.should_rate_limit.service_error", Event::ServiceError),
-        ];
-        let events = events.map(|(name, event)| (format!("{SERVICE}.{name}"), self.event(event)));
-        counters.extend(events);
-        let dropped = self.event(Event::NameDropped);
-        counters.extend([
-            // Alerts of the reference server expect this name.
-            (format!("{SERVICE}.call.should_rate_limit.redis_error"), 0),
-            (format!("{METHOD}.total_requests"), self.calls()),
-            ("weir_metric_names_dropped_total".to_owned(), dropped),
-        ]);
+        counters.extend(
+            self.of_service()
+                .map(|(name, value)| (name.to_owned(), value)),
+        );
+        counters.insert(DROPPED_NAMES.to_owned(), self.event(Event::NameDropped));
         counters
+    }
+
+    /// Returns the reference server's counters that belong to no domain.
+    pub(super) fn of_service(&self) -> [(&'static str, u64); 6] {
+        let loaded = self.event(Event::ConfigLoadSuccess);
+        let refused = self.event(Event::ConfigLoadError);
+        let shadowed = self.event(Event::GlobalShadowMode);
+        let failed = self.event(Event::ServiceError);
+        [
+            ("ratelimit.service.config_load_success", loaded),
+            ("ratelimit.service.config_load_error", refused),
+            ("ratelimit.service.global_shadow_mode", shadowed),
+            (
+                "ratelimit.service.call.should_rate_limit.service_error",
+                failed,
+            ),
+            // Alerts of the reference server expect this name.
+            ("ratelimit.service.call.should_rate_limit.redis_error", 0),
+            (
+                "ratelimit_server.ShouldRateLimit.total_requests",
+                self.calls(),
+            ),
+        ]
     }
 
     /// Returns all gauges by name.

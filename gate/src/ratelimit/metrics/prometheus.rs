@@ -4,30 +4,42 @@ use std::collections::BTreeMap;
 
 use weir_model::exposition::{Exposition, Kind};
 
-use super::snapshot::{CACHED_HITS, Event, HIT_NAMES, Snapshot, TIME_BOUNDS};
+use super::{
+    names::DROPPED_NAMES,
+    snapshot::{CACHED_HITS, Event, HIT_NAMES, Snapshot},
+    times::USUAL_BOUNDS,
+};
 use crate::counting;
 
 const METHOD: (&str, &str) = ("grpc_method", "ShouldRateLimit");
-const RESPONSE_TIME: &str = "ratelimit_service_response_time_seconds";
-
-/// Returns a page with only these metrics.
-pub(crate) fn format(snapshot: &Snapshot, in_milliseconds: bool) -> String {
-    let mut page = Exposition::default();
-    write(snapshot, in_milliseconds, &mut page);
-    page.into_text()
-}
+pub(super) const RESPONSE_TIME: &str = "ratelimit_service_response_time_seconds";
+pub(super) const UNKNOWN_DOMAINS: &str = "ratelimit_service_rate_limit_domain_not_found";
 
 /// Appends all metrics. `in_milliseconds` changes the unit of response times, but not their name.
 pub(crate) fn write(snapshot: &Snapshot, in_milliseconds: bool, page: &mut Exposition) {
     hits(snapshot, page);
-    let name = "ratelimit_service_rate_limit_domain_not_found";
-    let mut unknown = page.family(name, Kind::Counter, "Requests for an unknown domain.");
+    let help = "Requests for an unknown domain.";
+    let mut unknown = page.family(UNKNOWN_DOMAINS, Kind::Counter, help);
     for (domain, count) in &snapshot.unknown_domains {
         unknown.sample(&[("domain", domain)], count);
     }
     events(snapshot, page);
     times(snapshot, if in_milliseconds { 1e3 } else { 1e6 }, page);
+    write_own(snapshot, page);
+}
+
+/// Appends the metrics that the reference server does not have.
+pub(super) fn write_own(snapshot: &Snapshot, page: &mut Exposition) {
+    let help = "Descriptors and domains that got no metric of their own, because of a bound.";
+    let mut dropped = page.family(DROPPED_NAMES, Kind::Counter, help);
+    dropped.sample(&[], snapshot.event(Event::NameDropped));
     counting::write_metrics(&snapshot.counting, page);
+}
+
+/// Returns the names that [`write_own`] uses.
+pub(super) fn own_names(snapshot: &Snapshot) -> impl Iterator<Item = &str> {
+    let names = snapshot.counting.iter().map(|metric| metric.name);
+    names.chain([DROPPED_NAMES])
 }
 
 fn hits(snapshot: &Snapshot, page: &mut Exposition) {
@@ -68,11 +80,6 @@ fn events(snapshot: &Snapshot, page: &mut Exposition) {
             Event::GlobalShadowMode,
             "Answers that SHADOW_MODE turned to OK.",
         ),
-        (
-            "weir_metric_names_dropped_total",
-            Event::NameDropped,
-            "Descriptors and domains that got no metric of their own, because of a bound.",
-        ),
     ] {
         let mut family = page.family(name, Kind::Counter, help);
         family.sample(&[], snapshot.event(event));
@@ -88,11 +95,10 @@ fn times(snapshot: &Snapshot, microseconds_per_unit: f64, page: &mut Exposition)
     let name = "ratelimit_service_total_requests";
     let mut calls = page.family(name, Kind::Counter, "Calls over gRPC.");
     calls.sample(&[METHOD], snapshot.calls());
-    let bounds = TIME_BOUNDS.map(|bound| bound as f64 / microseconds_per_unit);
-    let counts = snapshot.times.map(|times| times.calls);
-    let sums = snapshot
-        .times
-        .map(|times| times.nanoseconds as f64 / 1e3 / microseconds_per_unit);
+    let bounds = USUAL_BOUNDS.map(|bound| bound as f64 / microseconds_per_unit);
+    let buckets = snapshot.times.grouped(USUAL_BOUNDS);
+    let counts: Vec<u64> = buckets.iter().map(|bucket| bucket.calls).collect();
+    let sum = snapshot.times.total().milliseconds() * 1e3 / microseconds_per_unit;
     let mut durations = page.histogram(RESPONSE_TIME, "Duration of calls over gRPC.", &bounds);
-    durations.sample(&[METHOD], &counts, sums.iter().sum());
+    durations.sample(&[METHOD], &counts, sum);
 }

@@ -1,4 +1,4 @@
-//! Sends metrics to statsd over TCP, or to DogStatsD over UDP, as the reference server does.
+//! Sends metrics to statsd or DogStatsD, as the reference server does.
 
 use std::{
     collections::BTreeMap,
@@ -17,11 +17,12 @@ use tokio::{
 use tracing::warn;
 
 use super::{
-    names::{METHOD, sanitized},
-    snapshot::{Snapshot, TIME_BUCKETS, Times},
+    names::RESPONSE_TIME,
+    settings::{Statsd, Transport},
+    snapshot::Snapshot,
+    times::{Times, USUAL_BOUNDS},
 };
-use crate::ratelimit::service::Service;
-use crate::ratelimit::{metrics::settings::Statsd, settings::Address};
+use crate::ratelimit::{service::Service, settings::Address};
 
 /// Time limit for one flush. Its increments are then sent with the next one.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -54,7 +55,7 @@ pub(crate) async fn run(settings: Statsd, service: Arc<Service>, stop: impl Futu
             Err(error) if !has_failed => warn!(
                 address = %settings.address,
                 %error,
-                "cannot send metrics; correct STATSD_HOST and STATSD_PORT, or turn the sink off"
+                "cannot send metrics; correct STATSD_HOST, STATSD_PORT and STATSD_PROTOCOL, or turn the sink off"
             ),
             Err(_) => {}
         }
@@ -66,13 +67,12 @@ pub(crate) async fn run(settings: Statsd, service: Arc<Service>, stop: impl Futu
 #[derive(Default)]
 struct Sent {
     counters: BTreeMap<String, u64>,
-    times: [Times; TIME_BUCKETS],
+    times: Times,
 }
 
 /// Returns the lines for all changes since `sent`, and the values that they bring it to.
 fn lines(settings: &Statsd, snapshot: &Snapshot, sent: &Sent) -> (Vec<String>, Sent) {
-    let (infix, suffix) = tags(settings);
-    let line = |name: &str, value: String| format!("{name}{infix}:{value}{suffix}\n");
+    let line = |name: &str, value: String| settings.dialect.line(name, &value);
     let mut lines = Vec::new();
     let counters = snapshot.counters();
     for (name, value) in &counters {
@@ -87,31 +87,15 @@ fn lines(settings: &Statsd, snapshot: &Snapshot, sent: &Sent) -> (Vec<String>, S
         lines.push(line(&name, format!("{value}|g")));
     }
     // One sample, the mean, stands for all calls of a bucket.
-    for (now, before) in snapshot.times.iter().zip(&sent.times) {
-        let calls = (now.calls - before.calls) as f64;
-        if calls > 0.0 {
-            let mean = now.nanoseconds.wrapping_sub(before.nanoseconds) as f64 / calls / 1e6;
-            let value = format!("{mean:.3}|ms|@{}", calls.recip());
-            lines.push(line(&format!("{METHOD}.response_time"), value));
+    for bucket in snapshot.times.since(&sent.times).grouped(USUAL_BOUNDS) {
+        if bucket.calls > 0 {
+            let mean = bucket.mean_milliseconds();
+            let rate = (bucket.calls as f64).recip();
+            lines.push(line(RESPONSE_TIME, format!("{mean:.3}|ms|@{rate}")));
         }
     }
-    let times = snapshot.times;
+    let times = snapshot.times.clone();
     (lines, Sent { counters, times })
-}
-
-/// Returns the tags as text behind a name, and as text at the end of a line.
-fn tags(settings: &Statsd) -> (String, String) {
-    let tags = settings.tags.iter();
-    let tags = tags.map(|(name, value)| (sanitized(name), sanitized(value)));
-    if !settings.is_datadog {
-        let tags = tags.map(|(name, value)| format!(".__{name}={}", value.replace('.', "_")));
-        return (tags.collect(), String::new());
-    }
-    let tags = tags.enumerate().map(|(index, (name, value))| {
-        let separator = if index == 0 { "|#" } else { "," };
-        format!("{separator}{name}:{value}")
-    });
-    (String::new(), tags.collect())
 }
 
 async fn flush(
@@ -120,8 +104,8 @@ async fn flush(
     lines: &[String],
 ) -> io::Result<()> {
     let Address { host, port } = &settings.address;
-    if settings.is_datadog {
-        return send_datagrams(&settings.address, lines).await;
+    if let Transport::Udp { prefers_ipv6 } = settings.transport {
+        return send_datagrams(&settings.address, prefers_ipv6, lines).await;
     }
     // statsd sends nothing, so anything to read is the end of the connection.
     let is_open = |stream: &TcpStream| {
@@ -137,10 +121,9 @@ async fn flush(
     Ok(())
 }
 
-async fn send_datagrams(address: &Address, lines: &[String]) -> io::Result<()> {
-    // UDP cannot tell which address listens. Agents listen on IPv4 by default.
+async fn send_datagrams(address: &Address, prefers_ipv6: bool, lines: &[String]) -> io::Result<()> {
     let found = lookup_host((address.host.as_str(), address.port)).await?;
-    let target = found.min_by_key(SocketAddr::is_ipv6);
+    let target = found.min_by_key(|address| address.is_ipv6() != prefers_ipv6);
     let target = target.ok_or(io::ErrorKind::AddrNotAvailable)?;
     let any: IpAddr = match target {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
