@@ -21,6 +21,8 @@ const WITHOUT_EFFECT: [&str; 9] = [
 const OF_COMMAND: [&str; 4] = ["WEIR_ADDRESS", "WEIR_CA", "WEIR_CERTIFICATE", "WEIR_KEY"];
 /// The first word of Datadog's variables, most of which are meant for other programs.
 const OF_DATADOG: &str = "DD";
+/// The beginning of the variables of mogrifiers, whose names the user completes.
+const OF_MOGRIFIERS: &str = "DOG_STATSD_";
 
 /// Returns the names of the reference server's variables that are set, but that Weir does not need.
 pub(super) fn without_effect(variables: &Variables) -> Vec<String> {
@@ -33,7 +35,11 @@ pub(super) fn without_effect(variables: &Variables) -> Vec<String> {
 pub(super) fn warnings(variables: &Variables) -> Vec<String> {
     let known = variables.known();
     let known = known.iter().map(String::as_str).chain(OF_COMMAND);
-    let words = known.clone().chain(WITHOUT_EFFECT).filter_map(first_word);
+    let words = known
+        .clone()
+        .chain(WITHOUT_EFFECT)
+        .chain([OF_MOGRIFIERS])
+        .filter_map(first_word);
     let words: Vec<&str> = words.filter(|word| *word != OF_DATADOG).collect();
     let unknown = unread(variables).filter(|name| {
         first_word(&name.to_ascii_uppercase()).is_some_and(|word| words.contains(&word))

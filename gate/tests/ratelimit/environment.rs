@@ -150,6 +150,7 @@ fn misspelt_and_useless_variables_get_a_warning() {
         ("weir_max_keys=9", "did you mean WEIR_MAX_KEYS?"),
         ("RUNTIME_WATCHROOT=0", "did you mean RUNTIME_WATCH_ROOT?"),
         ("GRPC_SERVER_PORT=1", "unknown variable GRPC_SERVER_PORT"),
+        ("DOG_STATSD_HOST=a", "unknown variable DOG_STATSD_HOST"),
         ("LIMIT_COLOUR=blue", "unknown variable LIMIT_COLOUR"),
         ("", "set DEBUG_HOST=0.0.0.0 if probes"),
         ("WEIR_COLOUR=blue", "WEIR_COLOUR; it has no effect"),
