@@ -8,6 +8,7 @@
 //! - [`oracle`] and [`checks`] are independent of the protocol. They check guarantee 1 at the receiver and the
 //!   invariants in every step; [`figures`] measures guarantees 2 and 3;
 //! - [`gates`] adds gates with request limits, their faults and their oracle;
+//! - [`peers`] simulates servers that share request counters without a fleet;
 //! - [`floods`] sends single packets to a limit that prefers known sources, and checks its guarantees;
 //! - [`mutation`] breaks rules on purpose, and [`mutations`] proves that the oracle finds each;
 //! - [`directed`] has scripted runs for broken rules that random faults seldom reveal;
@@ -46,6 +47,7 @@ pub mod mutation;
 pub mod mutations;
 pub mod network;
 pub mod oracle;
+pub mod peers;
 mod recovery;
 pub mod run;
 pub mod scenario;

@@ -9,6 +9,7 @@ use weir_sim::{
     load::Pattern,
     mutation::Defect,
     mutations::table,
+    peers::{Event, Network, Trial},
     run::{Outcome, Summary, play_all},
     settings::Settings,
     world::World,
@@ -20,6 +21,8 @@ use weir_sim::{
 const DEFAULT_KNOWN_SOURCES: u32 = 1_000_000;
 /// Largest rate of a limit that is flooded for an hour. Such a run has 360 million packets.
 const MAX_RATE_FOR_HOURS: u64 = 1_000;
+/// Longest run of servers without a fleet: an hour.
+const MAX_TICKS_OF_PEERS: u64 = 36_000;
 
 /// Faults to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -78,6 +81,9 @@ struct Sim {
     /// Flood a limit of this many packets/s that prefers known sources, and print what each class of sender keeps
     #[arg(long, value_name = "RATE", num_args = 0..=1, default_missing_value = "1000", value_parser = clap::value_parser!(u64).range(200..=100_000))]
     floods: Option<u64>,
+    /// Simulate rate limit servers without a fleet: 1 to 5 of them, with copies and files
+    #[arg(long, conflicts_with_all = ["nodes", "gates", "keys", "one_policy", "pattern", "broken", "mutations", "yardsticks", "floods", "digest"])]
+    peers: bool,
     /// Print a hash of all installed grants and admitted tokens. Builds that make the same decisions print
     /// the same hash
     #[arg(long)]
@@ -111,6 +117,9 @@ impl Sim {
         }
         if let Some(rate) = self.floods {
             return self.flood(rate);
+        }
+        if self.peers {
+            return self.play_peers();
         }
         if self.by_zookeeper {
             eprintln!("note: --by-zookeeper has no effect, since terms commit by votes");
@@ -193,6 +202,46 @@ impl Sim {
             command.push_str(broken);
         }
         command
+    }
+
+    /// Plays trials of servers without a fleet, and prints their sum.
+    fn play_peers(&self) -> Result<bool> {
+        if self.ticks > MAX_TICKS_OF_PEERS {
+            bail!(
+                "--peers judges the quotas of one day; choose at most {MAX_TICKS_OF_PEERS} ticks"
+            );
+        }
+        let choice: &[Event] = match self.faults {
+            FaultChoice::None => &Event::ORDERLY,
+            FaultChoice::All => &Event::ALL,
+        };
+        let runs = self.seeds;
+        let (mut events, mut customers, mut inexact, mut violations) = (0, 0, 0, 0);
+        for (done, seed) in (1..=runs).zip(self.seed..) {
+            let report = Trial::new(Network::new(seed, 3)).play(choice, self.ticks);
+            if let Some(violation) = &report.violation {
+                eprintln!("✗ seed {seed}: {violation}");
+                violations += 1;
+            } else if done.is_multiple_of(100) {
+                eprintln!("  {done} of {runs} runs");
+            }
+            if self.log || report.violation.is_some() {
+                eprintln!("  events, with their times in ms: {:?}", report.events);
+            }
+            events += report.events.len();
+            customers += report.customers;
+            inexact += report.inexact;
+        }
+        eprintln!(
+            "{runs} runs, {violations} violations; {events} events; {inexact} of {customers} customers got more or less than their quota"
+        );
+        if self.json {
+            let summary = serde_json::json!({
+                "runs": runs, "violations": violations, "events": events, "customers": customers, "inexact": inexact,
+            });
+            println!("{summary}");
+        }
+        Ok(violations == 0)
     }
 
     fn measure(&self) -> Result<bool> {

@@ -5,6 +5,7 @@ mod calm;
 mod floods;
 mod gates;
 mod keys;
+mod peers;
 mod recovery;
 mod regions;
 mod rough;

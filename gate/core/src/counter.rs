@@ -116,6 +116,8 @@ impl Counter {
             (Self::Bucket(one), Self::Bucket(other)) => {
                 Self::Bucket(one.raised(other, nanos(now.monotonic)))
             }
+            // The record of an unused key is an expired window, whatever the kind of its limit.
+            (Self::Bucket(_), Self::Window(_)) => self,
             _ if self.covers(other) => self,
             _ => other,
         }

@@ -11,7 +11,7 @@ use crate::{
     time::Time,
 };
 
-/// The counters of the partitions that a server owns or copies, and its debts to other owners.
+/// The counters of the partitions that a server owns, or copies in a fleet, and its debts to other owners.
 #[derive(Debug)]
 pub(crate) struct Counts {
     pub(crate) elastic: Table,

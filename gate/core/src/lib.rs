@@ -30,6 +30,7 @@ mod readiness;
 mod recent;
 pub mod routing;
 mod rules;
+mod shadows;
 mod slots;
 mod table;
 pub mod throttle;
@@ -43,7 +44,7 @@ pub use key::Key;
 pub use limit::{Charge, Limit, Outcome, Receipt, Verdict};
 pub use links::{Output, Ticket};
 pub use message::{
-    Answer, Ask, Block, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered,
+    Answer, Ask, Backup, Block, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered,
     Replication,
 };
 pub use owners::{Phase, Row};

@@ -72,6 +72,17 @@ impl Limit {
         self.window().is_some()
     }
 
+    /// Returns true if its window or period is longer than a minute. A key may then have been used up at other
+    /// servers long ago.
+    pub(crate) const fn is_lasting(self) -> bool {
+        match self {
+            Self::Window { seconds, .. }
+            | Self::Quota { seconds, .. }
+            | Self::Bucket { seconds, .. } => seconds.get() > 60,
+            Self::Slots { .. } => false,
+        }
+    }
+
     pub(crate) const fn is_slots(self) -> bool {
         matches!(self, Self::Slots { .. })
     }
@@ -96,6 +107,11 @@ impl Limit {
     /// Returns true if one such charge from each server fits the allowed excess.
     pub(crate) fn tolerates(self, hits: u64, servers: NonZeroU32) -> bool {
         hits <= self.base() / EXCESS_DIVISOR / NonZeroU64::from(servers)
+    }
+
+    /// Returns true if one hit from each server is more than the allowed excess of the whole capacity.
+    pub(crate) fn is_small(self, servers: NonZeroU32) -> bool {
+        self.capacity() / EXCESS_DIVISOR < u64::from(servers.get())
     }
 
     /// Returns the largest block for one server at a count: a fair part of half of what is left.

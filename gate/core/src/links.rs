@@ -9,14 +9,18 @@ use crate::{
     counter::Counter,
     key::Key,
     limit::Outcome,
-    message::{MAX_COUNTERS_PER_MESSAGE, Message, Record},
+    message::{Backup, MAX_COUNTERS_PER_MESSAGE, Message, Record},
     owners::{Phase, Row},
     peer::{Peer, Pending},
     slots::Slot,
+    table::Table,
+    time::Time,
 };
 
 /// Maximum number of servers that send one message. After that it has no owner.
 pub(crate) const MAX_HOPS: u8 = 3;
+/// Maximum number of counters in the whole copies that begin in one tick, so that links stay free for requests.
+pub(crate) const COPY_BUDGET: usize = 32_768;
 
 /// The number of a charge that waits for its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,6 +61,28 @@ impl Links {
         self.peers.contains_key(&gate)
     }
 
+    /// Returns true for this server, and for one with a link.
+    pub(crate) fn reaches(&self, gate: GateId) -> bool {
+        gate == self.me || self.has(gate)
+    }
+
+    pub(crate) fn is_silent(&self, gate: GateId, now: Duration) -> bool {
+        self.peers.get(&gate).is_none_or(|peer| peer.is_silent(now))
+    }
+
+    /// Returns true if a server has a link, and reads [`Message::Backup`].
+    pub(crate) fn keeps_copies(&self, gate: GateId) -> bool {
+        self.peers.get(&gate).is_some_and(|peer| !peer.lacks_copies)
+    }
+
+    /// Returns the other servers that read [`Message::Backup`].
+    pub(crate) fn with_copies(&self) -> impl Iterator<Item = GateId> {
+        self.peers
+            .keys()
+            .copied()
+            .filter(|&gate| self.keeps_copies(gate))
+    }
+
     /// Sends a message, if there is a link.
     pub(crate) fn send(&mut self, to: GateId, message: Message) {
         if self.has(to) {
@@ -95,6 +121,12 @@ impl Links {
         true
     }
 
+    /// Returns an open request, with the server that has it.
+    pub(crate) fn request(&mut self, id: u64) -> Option<(GateId, &mut Pending)> {
+        let mut peers = self.peers.iter_mut();
+        peers.find_map(|(&gate, peer)| Some((gate, peer.request(id)?)))
+    }
+
     /// Removes an open request. Returns it with the server that has it.
     pub(crate) fn remove_request(&mut self, id: u64) -> Option<(GateId, Pending)> {
         let mut peers = self.peers.iter_mut();
@@ -126,6 +158,24 @@ impl Links {
                 hand_over,
             },
         );
+    }
+
+    /// Sends a copy of a partition's counters, and returns their number.
+    pub(crate) fn send_copy(
+        &mut self,
+        to: GateId,
+        message: fn(Vec<Record>) -> Backup,
+        table: &Table,
+        partition: Partition,
+        now: Time,
+    ) -> usize {
+        let records: Vec<_> = (table.counters(partition))
+            .map(|(key, counter)| Record::elastic(key, Some(counter), now))
+            .collect();
+        for records in records.chunks(MAX_COUNTERS_PER_MESSAGE) {
+            self.send(to, Message::Backup(message(records.to_vec())));
+        }
+        records.len()
     }
 
     /// Sends slots that are in use. With `hops` at 0 the receiver stores them before it owns their partition.

@@ -12,6 +12,7 @@ use crate::{
     owners::{Phase, Row},
     slots::Slot,
     time::{Time, nanos},
+    window::Window,
 };
 
 /// Maximum number of counters in a message. A larger partition travels in several.
@@ -77,6 +78,23 @@ pub enum Message {
     },
     /// Counters that the owner lacks, in a fleet.
     Recovered(Recovered),
+    /// A message about copies, between servers without a leader.
+    Backup(Backup),
+}
+
+/// The content of [`Message::Backup`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Backup {
+    /// From an owner: counters that replace those of the backup.
+    Copy(Vec<Record>),
+    /// To an owner: counters that it may lack. They can only raise its own.
+    Raise(Vec<Record>),
+    /// From an owner, with each tick: the partitions of which the receiver has the copy, in ascending order.
+    Assign(Vec<Partition>),
+    /// A numbered request for all counts that the receiver has for the sender's partitions.
+    Flush(u64),
+    /// The reply, which follows those counts.
+    Flushed(u64),
 }
 
 /// The content of [`Message::Replication`].
@@ -169,6 +187,12 @@ impl Record {
         Self { key, counter, kind }
     }
 
+    /// Returns the record of an elastic limit. That of an unused key has expired, so that it cancels earlier ones.
+    pub(crate) fn elastic(key: Key, counter: Option<Counter>, now: Time) -> Self {
+        let counter = counter.unwrap_or(Counter::Window(Window::default()));
+        Self::new(key, counter, RecordKind::Elastic, now)
+    }
+
     /// Returns the record as of `unix`, if it was written at the time `written`.
     #[must_use]
     pub fn aged(mut self, written: Duration, unix: Duration) -> Self {
@@ -197,6 +221,8 @@ pub struct Ask {
     pub charge: Charge,
     /// True if the request was admitted already, so that its hits count in any case.
     pub is_admitted: bool,
+    /// True if the receiver is the key's backup. It reports its count, and changes nothing.
+    pub reads_copy: bool,
     /// The size of the block that the sender wants.
     pub wanted: u32,
     /// The number of the slot that the sender wants, for a limit of slots.

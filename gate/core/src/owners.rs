@@ -19,7 +19,7 @@ pub enum Phase {
 /// The owner of a partition. Of two rows the greater one holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Row {
-    /// A number that grows whenever an owner starts without the counters of the last one.
+    /// A number that grows whenever an owner starts without a hand-over from the last one.
     pub epoch: u64,
     /// The number of hand-overs in this epoch.
     pub moves: u64,
@@ -35,8 +35,8 @@ pub struct Row {
 pub(crate) struct Owners {
     rows: Vec<Option<Row>>,
     active: BTreeSet<GateId>,
-    /// The first active member in the order of each partition.
-    preferred: Vec<Option<GateId>>,
+    /// The first two active members in the order of each partition.
+    preferred: Vec<[Option<GateId>; 2]>,
 }
 
 impl Owners {
@@ -44,7 +44,7 @@ impl Owners {
         Self {
             rows: vec![None; PARTITIONS],
             active: BTreeSet::new(),
-            preferred: vec![None; PARTITIONS],
+            preferred: vec![[None; 2]; PARTITIONS],
         }
     }
 
@@ -57,7 +57,13 @@ impl Owners {
     }
 
     pub(crate) fn preferred(&self, partition: Partition) -> Option<GateId> {
-        self.preferred[partition.index()]
+        self.preferred[partition.index()][0]
+    }
+
+    /// Returns the first active member in a partition's order, other than this one.
+    pub(crate) fn first_except(&self, partition: Partition, member: GateId) -> Option<GateId> {
+        let mut order = self.preferred[partition.index()].into_iter().flatten();
+        order.find(|&other| other != member)
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = (Partition, Row)> {
@@ -74,8 +80,16 @@ impl Owners {
         if is_changed {
             for partition in Partition::all() {
                 let salt = mix(u64::from(partition.0) + 1);
-                let members = self.active.iter().copied();
-                self.preferred[partition.index()] = members.max_by_key(|one| mix(one.0 ^ salt));
+                let first_except = |skipped| {
+                    let members = self
+                        .active
+                        .iter()
+                        .copied()
+                        .filter(|&one| Some(one) != skipped);
+                    members.max_by_key(|one| mix(one.0 ^ salt))
+                };
+                let first = first_except(None);
+                self.preferred[partition.index()] = [first, first_except(first)];
             }
         }
         is_changed

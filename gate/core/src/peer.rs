@@ -26,6 +26,8 @@ pub(crate) enum Origin {
     Overdue { has_debt: bool },
     /// Another server sent the request under this number.
     Relay(GateId, u64),
+    /// The request reads a copy for the one with this number, whose owner is late.
+    Lookup(u64),
 }
 
 /// A request that was sent.
@@ -34,6 +36,19 @@ pub(crate) struct Pending {
     pub(crate) ask: Ask,
     pub(crate) origin: Origin,
     pub(crate) asked_at: Duration,
+    /// The count that the key's backup has reported.
+    pub(crate) copied_count: Option<u64>,
+}
+
+impl Pending {
+    pub(crate) const fn new(ask: Ask, origin: Origin, asked_at: Duration) -> Self {
+        Self {
+            ask,
+            origin,
+            asked_at,
+            copied_count: None,
+        }
+    }
 }
 
 /// A server with a link to this one.
@@ -46,6 +61,8 @@ pub(crate) struct Peer {
     has_sent_message: bool,
     /// True if the link leads through the nodes of both hosts.
     pub(crate) is_tunnelled: bool,
+    /// True if it runs a release that keeps no copies without a fleet.
+    pub(crate) lacks_copies: bool,
     /// True if its latest status has said that it has a lease.
     pub(crate) had_lease: bool,
     pending: BTreeMap<u64, Pending>,
@@ -81,6 +98,10 @@ impl Peer {
         self.overdue > 0
     }
 
+    pub(crate) fn has_sent_since(&self, time: Duration) -> bool {
+        self.received_at > time
+    }
+
     pub(crate) fn is_silent(&self, now: Duration) -> bool {
         now > self.received_at + MAX_SILENCE
     }
@@ -92,6 +113,11 @@ impl Peer {
     pub(crate) fn insert(&mut self, id: u64, pending: Pending) {
         self.overdue += usize::from(matches!(pending.origin, Origin::Overdue { .. }));
         self.pending.insert(id, pending);
+    }
+
+    /// Returns an open request. Its origin must stay as it is.
+    pub(crate) fn request(&mut self, id: u64) -> Option<&mut Pending> {
+        self.pending.get_mut(&id)
     }
 
     pub(crate) fn remove(&mut self, id: u64) -> Option<Pending> {

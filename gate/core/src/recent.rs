@@ -20,9 +20,6 @@ const MAX_KEYS: usize = 32_768;
 /// Number of keys below which a new key is kept until its window ends. The other half of the room is
 /// for keys that are in use now.
 const MAX_KEPT_KEYS: usize = MAX_KEYS / 2;
-/// The longest window in which a request is admitted in advance. Such an answer assumes an unused counter, and a
-/// longer window may have been used up at other servers long before.
-const MAX_ADVANCE_WINDOW_SECONDS: u64 = 60;
 /// Maximum time for which "over" is repeated. Negative hits at other servers apply after it.
 const MAX_OVER: Duration = Duration::from_secs(1);
 /// The lifetime of a block, from its request.
@@ -99,8 +96,8 @@ impl Recent {
             now.monotonic,
         );
         let hits = charge.hits.unsigned_abs();
-        let window = charge.limit.window();
-        let is_short = window.is_none_or(|seconds| seconds.get() <= MAX_ADVANCE_WINDOW_SECONDS);
+        // An answer in advance assumes an unused counter.
+        let is_short = !charge.limit.is_lasting();
         let is_advanced =
             is_short && entry.is_kept && charge.hits > 0 && charge.limit.tolerates(hits, servers);
         if matches!(slot, btree_map::Entry::Vacant(_)) {

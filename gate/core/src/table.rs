@@ -1,6 +1,10 @@
 //! The counters of a server, in bounded memory.
 
-use alloc::{collections::BTreeMap, vec, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec,
+    vec::Vec,
+};
 use core::{mem, time::Duration};
 
 use weir_model::partition::{PARTITIONS, Partition};
@@ -23,7 +27,7 @@ const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// grow, and its memory follows the number of keys.
 ///
 /// Invariants: `total` and `groups` count the stored keys, and `total` is at most twice `max_keys`,
-/// unless a file had more. No counter is removed before it has expired.
+/// unless a file had more. No counter is removed before it has expired, except one of a shadow limit.
 #[derive(Debug)]
 pub(crate) struct Table {
     shards: Vec<Shard>,
@@ -104,6 +108,10 @@ impl Table {
         !self.shards[partition.index()].counters.is_empty()
     }
 
+    pub(crate) fn has_keys_of(&self, group: usize) -> bool {
+        self.groups[group] > 0
+    }
+
     pub(crate) fn get(&self, key: Key) -> Option<Counter> {
         self.shards[key.partition().index()]
             .counters
@@ -129,10 +137,10 @@ impl Table {
         if let Some(stored) = stored {
             *stored = counter;
         } else if !counter.lifetime(now).is_zero() {
-            if !self.has_room(key) {
+            if !self.has_room(&charge) {
                 self.sweep(now);
             }
-            if !self.has_room(key) {
+            if !self.has_room(&charge) {
                 return Outcome::refusal(Verdict::TooManyKeys, charge, outcome.reset);
             }
             self.insert(key, counter, now);
@@ -153,7 +161,54 @@ impl Table {
     }
 
     pub(crate) fn clear(&mut self, partition: Partition) {
-        for key in mem::take(&mut self.shards[partition.index()].counters).into_keys() {
+        self.remove_shard(partition);
+    }
+
+    /// Removes the keys that some groups have in a partition, and returns them.
+    pub(crate) fn remove_groups(
+        &mut self,
+        partition: Partition,
+        groups: &BTreeSet<usize>,
+    ) -> Vec<Key> {
+        let counters = &mut self.shards[partition.index()].counters;
+        let removed = counters.extract_if(.., |key, _| groups.contains(&key.group()));
+        let keys: Vec<_> = removed.map(|(key, _)| key).collect();
+        self.uncount(keys.iter());
+        keys
+    }
+
+    /// Moves a partition's counters out of another table, and keeps the higher count of each key. Returns the number
+    /// of those that found no room.
+    pub(crate) fn absorb(&mut self, other: &mut Self, partition: Partition, now: Time) -> u64 {
+        if !other.has_counters(partition) {
+            return 0;
+        }
+        let shard = other.remove_shard(partition);
+        let total = self.total + shard.counters.len();
+        if self.has_counters(partition) || total > self.max_keys.saturating_mul(2) {
+            let raise = |(key, counter)| u64::from(!self.raise(key, counter, now));
+            return shard.counters.into_iter().map(raise).sum();
+        }
+        for key in shard.counters.keys() {
+            self.groups[key.group()] += 1;
+        }
+        self.total = total;
+        self.shards[partition.index()] = shard;
+        0
+    }
+
+    fn remove_shard(&mut self, partition: Partition) -> Shard {
+        let shard = &mut self.shards[partition.index()];
+        let removed = Shard {
+            counters: mem::take(&mut shard.counters),
+            ..*shard
+        };
+        self.uncount(removed.counters.keys());
+        removed
+    }
+
+    fn uncount<'k>(&mut self, keys: impl Iterator<Item = &'k Key>) {
+        for key in keys {
             self.groups[key.group()] -= 1;
             self.total -= 1;
         }
@@ -244,12 +299,13 @@ impl Table {
         }
     }
 
-    fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.total >= self.max_keys.saturating_mul(2)
     }
 
-    fn has_room(&self, key: Key) -> bool {
-        self.room(key).free > 0
+    /// Shadow limits leave half of the table free, also for the counters that other servers send.
+    fn has_room(&self, charge: &Charge) -> bool {
+        self.room(charge.key).free > 0 && !(charge.is_shadow && self.total >= self.max_keys)
     }
 
     fn insert(&mut self, key: Key, counter: Counter, now: Time) {

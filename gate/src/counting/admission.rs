@@ -168,8 +168,7 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         for (charge, outcome) in self.slots() {
-            (self.counting.hub())
-                .with_engine(|engine, now| engine.refund(charge, outcome.receipt, now));
+            self.counting.refund(charge, outcome);
         }
     }
 }

@@ -177,9 +177,14 @@ impl Counting {
     /// Returns the present values of all metrics.
     #[must_use]
     pub fn metrics(&self) -> Vec<Metric> {
-        let mut all = metrics::of(self.hub().statistics());
+        let statistics = self.hub().statistics();
+        let mut all = metrics::of(statistics);
         if self.0.membership.file.is_some() {
             all.extend(metrics::of_fleet(self.hub()));
+        } else {
+            all.extend(metrics::of_copies(statistics));
+            let keeper = self.0.membership.keeper.as_ref();
+            all.extend(keeper.map(|keeper| metrics::state_writable(!keeper.is_failing())));
         }
         all
     }
@@ -202,24 +207,34 @@ impl Counting {
         self.0.runtime.spawn(task);
     }
 
-    /// Asks all owners at once.
+    /// Asks all owners at once, and after half of the time the backups of those that are late.
     pub(crate) async fn charge_all(&self, charges: &[Charge], patience: Duration) -> Vec<Outcome> {
         let hub = self.hub();
-        let (mut outcomes, waiting) = hub.charge(charges);
+        let (mut outcomes, mut waiting) = hub.charge(charges);
         if waiting.is_empty() {
             return outcomes;
         }
-        let deadline = Instant::now() + patience;
-        for Waiting {
+        let mut deadline = Instant::now() + patience / 2;
+        let mut is_late = false;
+        let mut rest = waiting.as_mut_slice();
+        while let Some(Waiting {
             index,
             ticket,
-            mut outcome,
-        } in waiting
+            outcome,
+        }) = rest.first_mut()
         {
-            let decided = match timeout_at(deadline, &mut outcome).await {
+            let index = *index;
+            let decided = match timeout_at(deadline, &mut *outcome).await {
                 Ok(decided) => decided.ok(),
-                Err(_) => hub.give_up(ticket).or_else(|| outcome.try_recv().ok()),
+                Err(_) if is_late => hub.give_up(*ticket).or_else(|| outcome.try_recv().ok()),
+                Err(_) => {
+                    hub.consult_backups(rest);
+                    is_late = true;
+                    deadline = Instant::now() + patience / 2;
+                    continue;
+                }
             };
+            rest = &mut rest[1..];
             // The hub passes on an outcome for every ticket that was not given up.
             let refusal = || Outcome::refusal(Verdict::Over, charges[index], Duration::ZERO);
             outcomes.insert(index, decided.unwrap_or_else(refusal));

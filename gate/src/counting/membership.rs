@@ -22,7 +22,8 @@ use weir_model::partition::StoreId;
 use weir_tls::{Credentials, Security, TlsFiles};
 
 use super::{
-    disk::{alone::Keeper, orphans, store::Store, writer},
+    disk::{keeper::Keeper, orphans, store::Store, writer},
+    full_log,
     gap_log::GapLog,
     lease::LeaseClient,
     peers::{
@@ -45,6 +46,8 @@ const LINGER: Duration = TICK;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that a gate with a lease waits for links to all owners, before it counts as ready.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a starting server waits until the counters from all disks have reached their owners.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The engine with its background tasks. They end when it is dropped.
 pub(super) struct Membership {
@@ -56,8 +59,8 @@ pub(super) struct Membership {
     pub(super) is_removed: Arc<AtomicBool>,
     /// The file of counters, in a fleet.
     pub(super) file: Option<PathBuf>,
-    /// The thread that writes the counters of a gate alone.
-    keeper: Option<Keeper>,
+    /// The thread that writes the counters of a server without a fleet.
+    pub(super) keeper: Option<Keeper>,
     accepting: Option<AbortHandle>,
     _tasks: JoinSet<()>,
 }
@@ -81,23 +84,34 @@ impl Membership {
         let hub = Arc::new(Hub::new(me, Engine::new(me, settings.max_keys), None));
         let (mut tasks, mut accepting) = (JoinSet::new(), None);
         tasks.spawn(tick(hub.clone()));
+        tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
+        let directory = settings.directory.as_deref();
+        let keeper = directory.map(|directory| Keeper::start(directory, StoreId(me.0), &hub));
+        let links = Links::new(hub.clone(), greeting, settings.timeout);
         if !settings.peers.is_empty() {
             let names = Names::parse(&settings.peers)?;
-            let links = Links::new(hub.clone(), greeting, settings.timeout);
             let (shared, security) = (shared_listener(settings)?, security(settings)?);
-            let joining = listed::join(settings, names, shared, (links, security), &mut tasks);
+            let is_restarting = hub.statistics().keys_copied > 0;
+            let joining = listed::join(
+                settings,
+                names,
+                shared,
+                (links, security),
+                is_restarting,
+                &mut tasks,
+            );
             accepting = Some(joining.await?);
-        }
-        let directory = (settings.directory.as_deref()).filter(|_| settings.peers.is_empty());
-        if let Some(directory) = directory {
-            let links = Links::new(hub.clone(), greeting, settings.timeout);
+        } else if let Some(directory) = directory {
+            // A gate alone is exact, and a block in its file would stay spent.
+            hub.with_engine(|engine, _| engine.always_ask_owner());
             if let Err(error) = local::join(directory, links, &mut tasks).await {
                 let directory = directory.display();
                 warn!(%directory, %error, "cannot create the socket for reloads; a reload can lose counts");
             }
         }
         hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
-        let keeper = directory.map(|directory| Keeper::start(directory, StoreId(me.0), &hub));
+        hub.wait_until(SETTLE_TIMEOUT, |engine, _| engine.is_settled())
+            .await;
         Ok(Self {
             hub,
             seed: Arc::new(ArcSwap::from_pointee(seed)),
@@ -163,6 +177,7 @@ impl Membership {
         let (ready, is_ready) = watch::channel(false);
         let mut tasks = JoinSet::new();
         tasks.spawn(tick(hub.clone()));
+        tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
         tasks.spawn(client.run());
         tasks.spawn(orphans::follow(fleet.state_dir.clone(), own, hub.clone()));
         tasks.spawn(named::run(

@@ -41,6 +41,34 @@ const fn plain(name: &'static str, help: &'static str, value: u64) -> Metric {
     }
 }
 
+const fn without_backup(partitions: u64) -> Metric {
+    plain(
+        "weir_partitions_without_backup",
+        "Partitions of this server of which no other has a copy.",
+        partitions,
+    )
+}
+
+pub(super) fn state_writable(is_writable: bool) -> Metric {
+    plain(
+        "weir_state_writable",
+        "1 while the server can write its state directory. Strict limits need that.",
+        is_writable.into(),
+    )
+}
+
+/// Returns the further metrics of a server without a fleet.
+pub(super) const fn of_copies(statistics: Statistics) -> [Metric; 2] {
+    [
+        plain(
+            "weir_keys_copied",
+            "Copies of other servers' counters that this server stores.",
+            statistics.keys_copied,
+        ),
+        without_backup(statistics.partitions_without_backup),
+    ]
+}
+
 /// Returns the further metrics of a gate in a fleet.
 pub(super) fn of_fleet(hub: &Hub) -> Vec<Metric> {
     let writes = hub.writes();
@@ -51,9 +79,9 @@ pub(super) fn of_fleet(hub: &Hub) -> Vec<Metric> {
         };
         vec![
             plain("weir_gate_has_lease", "1 while the gate has a lease from the leader.", engine.has_lease(now).into()),
-            plain("weir_partitions_without_backup", "Partitions of this gate of which no other has a copy.", owned(|row| row.backup.is_none())),
+            without_backup(owned(|row| row.backup.is_none())),
             plain("weir_partitions_incomplete", "Partitions of this gate that lack counters, so that strict limits refuse.", owned(|row| !row.gaps.is_empty())),
-            plain("weir_state_writable", "1 while the gate can write its state directory. Strict limits need that.", engine.has_disk().into()),
+            state_writable(engine.has_disk()),
             plain("weir_state_writes_total", "Writes to the file of counters.", writes),
             plain("weir_strict_unavailable_total", "Requests that a strict limit refused for lack of an owner, a disk or its counters.", engine.statistics(now).unavailable),
         ]

@@ -2,6 +2,7 @@
 
 mod admission;
 mod disk;
+mod full_log;
 mod gap_log;
 mod handle;
 mod lease;

@@ -26,7 +26,7 @@ pub struct Settings {
     pub listener: Option<Arc<TcpListener>>,
     /// The fleet whose leader names the owners, in place of `peers` and `secret`.
     pub fleet: Option<FleetSettings>,
-    /// The directory in which a server with neither peers nor a fleet keeps its counters. Default: none.
+    /// The directory in which a server without a fleet keeps its counters. Default: none.
     pub directory: Option<PathBuf>,
     /// Files for mutual TLS. Without them the servers talk in plain text.
     pub tls: Option<PeerTlsFiles>,

@@ -10,6 +10,7 @@ mod metrics;
 mod operation;
 mod peers;
 mod reflection;
+mod state;
 pub(crate) mod support;
 mod tls;
 mod xds;

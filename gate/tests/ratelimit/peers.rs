@@ -8,9 +8,10 @@ use weir_gate::ratelimit::wire::ratelimit::{Code, RateLimitResponse};
 
 use super::support::{Server, free_address, in_one_window, request, until};
 
-const DAY_S: u64 = 86_400;
+pub(super) const DAY_S: u64 = 86_400;
+pub(super) const CUSTOMERS: usize = 100;
 /// Owners count every request of these limits, since each is below ten times the number of servers.
-const LIMITS: &str = "
+pub(super) const LIMITS: &str = "
 domain: edge
 descriptors:
 - {key: five, rate_limit: {unit: day, requests_per_unit: 5}}
@@ -18,7 +19,7 @@ descriptors:
 ";
 
 /// Prepares servers with one list. They wait long for owners, so that a busy machine changes no count.
-fn prepare(count: usize) -> Vec<Server> {
+pub(super) fn prepare(count: usize) -> Vec<Server> {
     let addresses: Vec<_> = (0..count).map(|_| free_address().to_string()).collect();
     let server = |_| {
         Server::new(LIMITS)
@@ -33,7 +34,17 @@ async fn start(servers: impl IntoIterator<Item = Server>) -> Vec<Server> {
     futures::future::join_all(servers.into_iter().map(Server::start)).await
 }
 
-async fn linked(servers: impl IntoIterator<Item = Server>) -> Vec<Server> {
+/// Stops all servers at once, in good order.
+pub(super) async fn stop(servers: &mut [Server]) {
+    for server in &mut *servers {
+        server.signal(Signal::SIGTERM);
+    }
+    for server in servers {
+        assert!(server.ended().await.success());
+    }
+}
+
+pub(super) async fn linked(servers: impl IntoIterator<Item = Server>) -> Vec<Server> {
     let servers = start(servers).await;
     wait_for_partitions(&servers).await;
     servers
@@ -52,7 +63,9 @@ async fn wait_for_partitions(servers: &[Server]) {
         // Partitions move one at a time, and the sum is also complete between two moves.
         mem::replace(&mut previous, owned.clone()) == owned
             && peers.iter().all(|&peers| peers + 1 == servers.len() as u64)
-            && owned.iter().all(|&owned| owned >= 32)
+            && owned
+                .iter()
+                .all(|&owned| owned >= 96 / servers.len() as u64)
             && owned.iter().sum::<u64>() == 256
     })
     .await;
@@ -99,15 +112,72 @@ async fn take_owner(servers: &mut Vec<Server>) -> Server {
     servers.remove(owner.unwrap())
 }
 
+/// Lets each customer ask for hits of its five a day, each at another server. Returns the number of admitted customers.
+pub(super) async fn spend(servers: &[Server], hits: u32) -> usize {
+    let asks = servers.iter().enumerate().map(async |(first, server)| {
+        let customers = (first..CUSTOMERS).step_by(servers.len());
+        let descriptors: Vec<_> = customers.map(|number| format!("five={number}")).collect();
+        let mut request = request(&descriptors.join(" "));
+        request.hits_addend = hits;
+        let statuses = server.ask(request).await.unwrap().statuses;
+        statuses
+            .iter()
+            .filter(|status| status.code() == Code::Ok)
+            .count()
+    });
+    futures::future::join_all(asks).await.iter().sum()
+}
+
+/// Asserts that each customer has exactly this number of hits left, and spends them.
+pub(super) async fn use_up(servers: &[Server], hits: u32) {
+    assert_eq!(spend(servers, hits).await, CUSTOMERS);
+    assert_eq!(spend(servers, 1).await, 0);
+}
+
+/// Lets each customer spend its first hits, and waits for their copies.
+async fn spend_first(servers: &[Server], hits: u32) {
+    assert_eq!(spend(servers, hits).await, CUSTOMERS);
+    until("each counter has a copy", async || {
+        metrics(servers, "weir_keys_copied")
+            .await
+            .iter()
+            .sum::<u64>()
+            >= CUSTOMERS as u64
+    })
+    .await;
+}
+
 #[tokio::test]
-async fn five_a_day_are_exact_and_a_killed_owner_costs_one_limit() {
+async fn five_a_day_stay_exact_when_a_server_is_killed() {
     in_one_window(DAY_S, async || {
         let mut servers = linked(prepare(3)).await;
-        assert_eq!(admitted(&servers, "five=a", 100).await, 5);
-        take_owner(&mut servers).await.signal(Signal::SIGKILL);
-        assert!(admitted(&servers, "five=a", 50).await <= 5);
+        spend_first(&servers, 3).await;
+        let mut killed = servers.remove(0);
+        killed.signal(Signal::SIGKILL);
+        killed.ended().await;
+        use_up(&servers, 2).await;
+        assert_eq!(admitted(&servers, "five=a", 50).await, 5);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn servers_that_list_only_the_first_one_find_each_other() {
+    in_one_window(DAY_S, async || {
+        let mut servers = linked(prepare(1)).await;
+        assert_eq!(spend(&servers, 2).await, CUSTOMERS);
+        let list = servers[0].variables["WEIR_PEERS"].clone();
+        let unlisted = |server: Server| {
+            server
+                .with("WEIR_PEERS", &list)
+                .with("WEIR_PEERS_LISTEN", free_address())
+        };
+        servers.extend(start(prepare(4).into_iter().map(unlisted)).await);
+        assert_eq!(spend(&servers, 1).await, CUSTOMERS);
         wait_for_partitions(&servers).await;
-        assert_eq!(admitted(&servers, "five=b", 50).await, 5);
+        let rest = servers.split_off(3);
+        stop(&mut servers).await;
+        use_up(&rest, 2).await;
     })
     .await;
 }
@@ -182,21 +252,19 @@ async fn a_rolling_restart_loses_no_count_and_refuses_nothing() {
 }
 
 #[tokio::test]
-async fn a_stopped_owner_delays_no_answer_and_its_counts_return() {
+async fn five_a_day_stay_exact_while_a_server_hangs_and_afterwards() {
     in_one_window(DAY_S, async || {
-        let hasty = |server: Server| server.with("WEIR_PEERS_TIMEOUT", "10ms");
+        let hasty = |server: Server| server.with("WEIR_PEERS_TIMEOUT", "2s");
         let mut servers = linked(prepare(3).into_iter().map(hasty)).await;
-        assert_eq!(admitted(&servers, "many=a", 1).await, 1);
-        let mut owner = take_owner(&mut servers).await;
-        owner.signal(Signal::SIGSTOP);
-        assert_eq!(admitted(&servers, "many=a", 4).await, 4);
+        spend_first(&servers, 2).await;
+        servers[2].signal(Signal::SIGSTOP);
+        assert_eq!(spend(&servers[..2], 1).await, CUSTOMERS);
+        wait_for_partitions(&servers[..2]).await;
+        assert_eq!(spend(&servers[..2], 1).await, CUSTOMERS);
+        servers[2].signal(Signal::SIGCONT);
+        use_up(&servers[2..], 1).await;
         wait_for_partitions(&servers).await;
-        owner.signal(Signal::SIGCONT);
-        servers.push(owner);
-        wait_for_partitions(&servers).await;
-        // A request that timed out counts twice if the owner reads it after the link was closed.
-        let has_all_counts = async || (9..=14).contains(&remaining(&servers[0], "many=a").await[0]);
-        until("the counts are added", has_all_counts).await;
+        assert_eq!(spend(&servers, 1).await, 0);
     })
     .await;
 }

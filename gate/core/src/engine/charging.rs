@@ -1,4 +1,4 @@
-//! The path of a charge: to this server's counters, to their owner, or to this server's share.
+//! The path of a charge: to this server's counters, or to their owner.
 
 use weir_bucket::mix;
 use weir_model::partition::GateId;
@@ -15,7 +15,7 @@ use crate::{
     peer::{Origin, Pending},
     recent::Plan,
     rules::Mutation,
-    slots::{RENEWAL_PERIOD, Slot},
+    slots::Slot,
     time::Time,
 };
 
@@ -32,7 +32,7 @@ pub enum Decision {
 /// The result of a request at a server that may own its key.
 enum Local {
     Answered(Answer),
-    /// The answer waits for its mark or its copy.
+    /// The answer waits for its mark, its copy, or the counts of other servers.
     Held,
     NotOwner,
 }
@@ -51,8 +51,7 @@ impl Engine {
         let mut advance = None;
         let is_lent = !charge.is_strict
             || (self.ownership.fleet()).is_some_and(|fleet| fleet.breaks(Mutation::StrictBlocks));
-        // The processes of a gate alone ask each other for every hit: a block in a file would stay spent.
-        if is_lent && !charge.limit.is_slots() && !self.changes.is_tracked() {
+        if is_lent && !charge.limit.is_slots() && self.uses_recent {
             let epoch = self.ownership.epoch(charge.key.partition());
             let with_receipt = |outcome| Outcome {
                 receipt: deciding::receipt(charge, outcome, epoch, now),
@@ -74,7 +73,7 @@ impl Engine {
             return advance.map_or(Decision::Later(Ticket(id)), Decision::Now);
         }
         self.recent.note(&pending, None, now.monotonic);
-        Decision::Now(self.decide_without_owner(pending.ask, now))
+        self.fall_back(id, pending.ask, now)
     }
 
     /// Counts hits of a request that was admitted before, also beyond the limit. For an elastic limit this cannot
@@ -87,32 +86,6 @@ impl Engine {
         }
         self.dispatch(id, pending, now);
         charge.is_strict.then_some(Ticket(id))
-    }
-
-    /// Decides a charge whose owner has not answered in time. Returns `None` if it is decided already.
-    pub fn give_up(&mut self, Ticket(id): Ticket, now: Time) -> Option<Outcome> {
-        let overdue = |has_debt| Origin::Overdue { has_debt };
-        if let Some(held) = self
-            .ownership
-            .fleet_mut()
-            .and_then(|fleet| fleet.held_request(id))
-        {
-            let (ask, origin) = (
-                held.ask,
-                core::mem::replace(&mut held.origin, overdue(false)),
-            );
-            return (origin == Origin::Caller).then(|| self.decide_without_owner(ask, now));
-        }
-        let (member, mut pending) = self.links.remove_request(id)?;
-        let mut outcome = None;
-        if pending.origin == Origin::Caller {
-            self.statistics.failed += 1;
-            let decided = *outcome.insert(self.decide_without_owner(pending.ask, now));
-            pending.origin =
-                overdue(decided.verdict == Verdict::Within && pending.ask.charge.hits > 0);
-        }
-        self.links.peers.get_mut(&member)?.insert(id, pending);
-        outcome
     }
 
     /// Returns this server's room for further keys of a charge's limit. Keys are spread evenly, so other owners have
@@ -156,10 +129,12 @@ impl Engine {
     }
 
     fn request(&mut self, charge: Charge, now: Time) -> (u64, Pending) {
+        self.notice_pause(now);
         self.last_id += 1;
         let mut ask = Ask {
             charge: charge.scoped(),
             is_admitted: false,
+            reads_copy: false,
             wanted: 0,
             slot: 0,
             hops: 0,
@@ -168,34 +143,21 @@ impl Engine {
             ask.charge = ask.charge.with_hits(charge.hits.clamp(0, 1));
             ask.slot = mix(self.links.me.0.wrapping_add(mix(self.last_id)));
         }
-        let (origin, asked_at) = (Origin::Caller, now.monotonic);
         (
             self.last_id,
-            Pending {
-                ask,
-                origin,
-                asked_at,
-            },
+            Pending::new(ask, Origin::Caller, now.monotonic),
         )
     }
 
     /// Handles another server's request.
     pub(super) fn relay(&mut self, from: GateId, id: u64, ask: Ask, now: Time) {
         self.last_id += 1;
-        let (origin, asked_at) = (Origin::Relay(from, id), now.monotonic);
-        self.dispatch(
-            self.last_id,
-            Pending {
-                ask,
-                origin,
-                asked_at,
-            },
-            now,
-        );
+        let pending = Pending::new(ask, Origin::Relay(from, id), now.monotonic);
+        self.dispatch(self.last_id, pending, now);
     }
 
     /// Counts the outcome for a caller in the statistics, and returns it.
-    fn noted(&mut self, outcome: Outcome) -> Outcome {
+    pub(super) fn noted(&mut self, outcome: Outcome) -> Outcome {
         self.statistics.keys_refused += u64::from(outcome.verdict == Verdict::TooManyKeys);
         self.statistics.unavailable += u64::from(outcome.verdict == Verdict::Unavailable);
         outcome
@@ -204,6 +166,14 @@ impl Engine {
     fn decide_as_owner(&mut self, id: u64, pending: Pending, now: Time) -> Local {
         let ask @ Ask { charge, .. } = pending.ask;
         let partition = charge.key.partition();
+        if let Some(members) = self.ownership.members_mut()
+            && members.barrier.is_closed_for(partition)
+        {
+            return match members.barrier.hold(id, pending) {
+                true => Local::Held,
+                false => Local::NotOwner,
+            };
+        }
         if !self.owns(partition, now) {
             return Local::NotOwner;
         }
@@ -215,15 +185,7 @@ impl Engine {
                 ..self.counts.slots.grant(charge, ask.slot, now.monotonic)
             })
         } else if !charge.is_strict {
-            self.note_change(charge.key);
-            let servers = self.ownership.servers(&self.links);
-            return Local::Answered(deciding::answer(
-                &mut self.counts.elastic,
-                ask,
-                epoch,
-                servers,
-                now,
-            ));
+            return Local::Answered(self.decide_elastic(ask, epoch, now));
         } else if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.decide_strict(
                 id,
@@ -237,6 +199,22 @@ impl Engine {
         outcome.map_or(Local::Held, |outcome| {
             Local::Answered(Answer { outcome, block })
         })
+    }
+
+    fn decide_elastic(&mut self, ask: Ask, epoch: u64, now: Time) -> Answer {
+        let charge = &ask.charge;
+        self.shadows.note(charge);
+        if self.counts.elastic.is_full() && !charge.is_shadow {
+            for key in self.shadows.evict(&mut self.counts.elastic) {
+                self.note_change(key, now);
+            }
+        }
+        let servers = self.ownership.servers(&self.links);
+        let answer = deciding::answer(&mut self.counts.elastic, ask, epoch, servers, now);
+        if answer.outcome.verdict != Verdict::TooManyKeys {
+            self.note_change(charge.key, now);
+        }
+        answer
     }
 
     fn ask_owner(&mut self, id: u64, pending: Pending, now: Time) -> bool {
@@ -266,28 +244,31 @@ impl Engine {
         now: Time,
     ) {
         let charge = pending.ask.charge;
-        let admitted = answer
+        let counted = answer
             .map(|answer| answer.outcome)
-            .filter(|outcome| outcome.verdict == Verdict::Within);
+            .filter(|outcome| outcome.verdict == Verdict::Within || charge.limit.counts_refusals());
         match (pending.origin, answer) {
             (Origin::Relay(to, id), _) => {
                 return self.links.send(to, Message::Answer { id, answer });
             }
+            _ if pending.ask.reads_copy => return self.complete_lookup(id, pending, answer, now),
             (Origin::Caller, _) => {
-                let outcome = match answer {
-                    Some(answer) => self.noted(answer.outcome),
-                    None => self.decide_without_owner(pending.ask, now),
+                let decision = match answer {
+                    Some(answer) => Decision::Now(self.noted(answer.outcome)),
+                    None => self.fall_back(id, pending.ask, now),
                 };
-                self.links
-                    .outputs
-                    .push(Output::Decided(Ticket(id), outcome));
+                if let Decision::Now(outcome) = decision {
+                    self.links
+                        .outputs
+                        .push(Output::Decided(Ticket(id), outcome));
+                }
             }
             (Origin::Advance, None) => {
                 self.counts.debts.charge(charge, Excess::Counted, now);
             }
             // The owner has counted the hits after all.
             (Origin::Overdue { has_debt: true }, Some(_)) if !charge.limit.is_slots() => {
-                if admitted.is_some() || charge.limit.counts_refusals() {
+                if counted.is_some() {
                     (self.counts.debts).charge(
                         charge.with_hits(-charge.hits),
                         Excess::Counted,
@@ -295,16 +276,14 @@ impl Engine {
                     );
                 }
             }
-            // The owner has admitted a request that this server has refused.
-            (Origin::Overdue { has_debt: false }, _)
-                if !charge.limit.counts_refusals() && !pending.ask.is_admitted =>
-            {
-                if let (Some(outcome), Ok(tokens)) = (admitted, u32::try_from(charge.hits)) {
+            // The owner has counted a request that this server has refused without it.
+            (Origin::Overdue { has_debt: false }, _) if !pending.ask.is_admitted => {
+                if let (Some(outcome), Ok(tokens)) = (counted, u32::try_from(charge.hits)) {
                     let receipt = outcome.receipt;
                     self.give_back(charge.with_hits(0), Block { tokens, receipt }, 0, now);
                 }
             }
-            (Origin::Advance | Origin::Overdue { .. }, _) => {}
+            (Origin::Advance | Origin::Overdue { .. } | Origin::Lookup(_), _) => {}
         }
         if let Some((charge, block)) = self.recent.note(&pending, answer, now.monotonic) {
             self.give_back(charge, block, 0, now);
@@ -338,67 +317,13 @@ impl Engine {
         if !charge.is_strict {
             let epoch = self.ownership.epoch(charge.key.partition());
             deciding::refund(&mut self.counts.elastic, charge, block, epoch, now);
-            self.note_change(charge.key);
+            self.note_change(charge.key, now);
         } else if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.refund_strict(
                 charge,
                 block,
                 EngineState::new(&mut self.counts, &mut self.links, now),
             );
-        }
-    }
-
-    /// Decides by this server's share of the limit. A strict limit refuses, since its owner may still admit.
-    fn decide_without_owner(&mut self, ask: Ask, now: Time) -> Outcome {
-        if ask.charge.is_strict {
-            return self.noted(Outcome::unavailable(ask.charge));
-        }
-        self.statistics.without_owner += 1;
-        let charge = ask.charge.with_hits(ask.charge.hits);
-        let share = Charge {
-            limit: charge.limit.share(self.ownership.servers(&self.links)),
-            ..charge
-        };
-        let epoch = Receipt::WITHOUT_OWNER;
-        if charge.limit.is_slots() {
-            let position = ask.slot;
-            let outcome = Outcome::at(share, self.held_slots.count(charge.key), RENEWAL_PERIOD);
-            return Outcome {
-                receipt: Receipt { epoch, position },
-                ..outcome
-            };
-        }
-        let outcome = self.charge_share(charge, share, now);
-        Outcome {
-            receipt: deciding::receipt(charge, outcome, epoch, now),
-            ..self.noted(outcome)
-        }
-    }
-
-    /// Charges this server's share, unless the limit is known to be used up. Admitted hits become a debt to the
-    /// next owner.
-    fn charge_share(&mut self, charge: Charge, share: Charge, now: Time) -> Outcome {
-        let read = charge.with_hits(0);
-        let debt = self.counts.debts.charge(read, Excess::Dropped, now);
-        let copy = self.counts.elastic.read(read, now);
-        let known = copy
-            .after
-            .max(self.recent.least_count(charge, now.monotonic));
-        let outcome = Outcome::at(
-            charge,
-            known.saturating_add(debt.after),
-            debt.reset.max(copy.reset),
-        );
-        if outcome.verdict == Verdict::Over || charge.hits <= 0 {
-            return outcome;
-        }
-        let mut result = self.shares.charge(share, Excess::Dropped, now);
-        if result.verdict == Verdict::Within {
-            result = self.counts.debts.charge(charge, Excess::Counted, now);
-        }
-        match result.verdict {
-            Verdict::Within => outcome,
-            verdict => Outcome::refusal(verdict, charge, result.reset),
         }
     }
 }

@@ -1,8 +1,11 @@
-//! One server's part of the shared counters: its state and inputs (`state.rs`), and the path of a charge
-//! (`charging.rs`).
+//! One server's part of the shared counters: its state and inputs (`state.rs`), the path of a charge
+//! (`charging.rs`), and decisions without an owner (`fallback.rs`). Without a leader it also receives copies
+//! (`copying.rs`), and notes changes for its file (`changes.rs`).
 
 mod changes;
 mod charging;
+mod copying;
+mod fallback;
 mod ownership;
 mod state;
 

@@ -9,8 +9,8 @@ use crate::{fleet::Fleet, links::Links, members::Members, owners::Phase};
 
 #[derive(Debug)]
 pub(super) enum Ownership {
-    /// By rendezvous order among the servers that reach each other, without leases and copies.
-    Members(Members),
+    /// By rendezvous order among the servers that reach each other, without leases.
+    Members(Box<Members>),
     /// By the table of a fleet's leader.
     Fleet(Box<Fleet>),
 }
@@ -21,6 +21,12 @@ impl Ownership {
             Self::Members(members) => members.owns(partition),
             Self::Fleet(fleet) => fleet.owns(partition, now),
         }
+    }
+
+    /// Returns true while a partition's requests wait for the counts and rows of other servers.
+    pub(super) fn is_closed_for(&self, partition: Partition) -> bool {
+        self.members()
+            .is_some_and(|members| members.barrier.is_closed_for(partition))
     }
 
     /// Returns the epoch of a partition, whoever owns it.
@@ -51,9 +57,23 @@ impl Ownership {
 
     pub(super) fn phase(&self) -> Phase {
         match self {
-            Self::Members(members) => members.phase,
+            Self::Members(members) => members.phase(),
             Self::Fleet(fleet) if fleet.phase == GatePhase::Serving => Phase::Active,
             Self::Fleet(_) => Phase::Leaving,
+        }
+    }
+
+    pub(super) fn members(&self) -> Option<&Members> {
+        match self {
+            Self::Members(members) => Some(members),
+            Self::Fleet(_) => None,
+        }
+    }
+
+    pub(super) fn members_mut(&mut self) -> Option<&mut Members> {
+        match self {
+            Self::Members(members) => Some(members),
+            Self::Fleet(_) => None,
         }
     }
 

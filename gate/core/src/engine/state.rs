@@ -24,6 +24,7 @@ use crate::{
     readiness::{Handicap, Readiness},
     recent::Recent,
     rules::Mutation,
+    shadows::Shadows,
     slots::{HeldSlots, RENEWAL_PERIOD, Slot},
     table::Table,
     time::Time,
@@ -36,8 +37,12 @@ pub struct Statistics {
     pub partitions: u64,
     /// Other servers with a link to this one.
     pub peers: u64,
-    /// Stored counters, copies and debts included.
+    /// Stored counters and debts. In a fleet they include the copies.
     pub keys: u64,
+    /// Copies of other servers' counters, without a leader.
+    pub keys_copied: u64,
+    /// Partitions of this server of which no other has a copy, without a leader.
+    pub partitions_without_backup: u64,
     /// Charges that the bound of keys refused, and received counters that found no room.
     pub keys_refused: u64,
     /// Charges of this server's own clients.
@@ -65,7 +70,10 @@ pub struct Engine {
     pub(super) changes: Changes,
     /// The use of this server's shares, by decisions without an owner.
     pub(super) shares: Table,
+    pub(super) shadows: Shadows,
     pub(super) recent: Recent,
+    /// False if the owner decides every request.
+    pub(super) uses_recent: bool,
     pub(super) held_slots: HeldSlots,
     pub(super) last_id: u64,
     pub(super) statistics: Statistics,
@@ -77,14 +85,16 @@ impl Engine {
     #[must_use]
     pub fn new(me: GateId, max_keys: usize) -> Self {
         Self {
-            ownership: Ownership::Members(Members::new(me)),
+            ownership: Ownership::Members(Box::new(Members::new(me, max_keys))),
             links: Links::new(me),
             reach: Reach::default(),
             readiness: Readiness::default(),
             counts: Counts::new(max_keys),
             changes: Changes::default(),
             shares: Table::new(max_keys),
+            shadows: Shadows::new(),
             recent: Recent::default(),
+            uses_recent: true,
             held_slots: HeldSlots::default(),
             last_id: 0,
             statistics: Statistics::default(),
@@ -114,18 +124,26 @@ impl Engine {
         engine
     }
 
+    /// Makes this engine ask the owner for every request, so that no count includes lent tokens.
+    pub const fn always_ask_owner(&mut self) {
+        self.uses_recent = false;
+    }
+
     /// Handles a message from a server with a link.
     pub fn receive(&mut self, from: GateId, message: Message, now: Time) {
+        self.notice_pause(now);
         let Some(peer) = self.links.peers.get_mut(&from) else {
             return;
         };
         peer.note_message(now.monotonic);
         match (message, &mut self.ownership) {
+            (Message::Ask { id, ask }, _) if ask.reads_copy => self.read_copy(from, id, ask, now),
             (Message::Ask { id, ask }, _) => self.relay(from, id, ask, now),
             (Message::Answer { id, answer }, _) => {
                 if let Some(pending) = peer.remove(id) {
                     match (pending.origin, answer) {
                         (Origin::Overdue { .. }, _) => {}
+                        _ if pending.ask.reads_copy => {}
                         (_, Some(_)) => self.statistics.answered += 1,
                         (_, None) => self.statistics.not_owner += 1,
                     }
@@ -154,7 +172,7 @@ impl Engine {
                 },
                 Ownership::Members(members),
             ) => {
-                members.accept_hand_over(partition, row, &mut self.links);
+                members.accept_hand_over(from, partition, row, &mut self.links);
                 self.add_counters(counters, now);
                 self.settle_owners(now);
             }
@@ -181,14 +199,26 @@ impl Engine {
                     EngineState::new(&mut self.counts, &mut self.links, now),
                 );
             }
+            (Message::Backup(message), _) => self.accept_backup(from, message, now),
             (Message::Replication { .. } | Message::Recovered(_), _) => {}
         }
     }
 
     /// Adds a link to another server. An earlier link to it counts as broken.
     pub fn link(&mut self, member: GateId, now: Time) {
+        self.add_link(member, Peer::new(now.monotonic), now);
+    }
+
+    /// Adds a link to a server of a release that keeps no copies without a fleet.
+    pub fn link_without_copies(&mut self, member: GateId, now: Time) {
+        let mut peer = Peer::new(now.monotonic);
+        peer.lacks_copies = true;
+        self.add_link(member, peer, now);
+    }
+
+    fn add_link(&mut self, member: GateId, peer: Peer, now: Time) {
         self.unlink(member, now);
-        self.links.peers.insert(member, Peer::new(now.monotonic));
+        self.links.peers.insert(member, peer);
         match &mut self.ownership {
             Ownership::Members(members) => members.link(member, &mut self.links),
             Ownership::Fleet(fleet) => {
@@ -220,11 +250,12 @@ impl Engine {
 
     /// Removes a broken link. The server's open requests go to the next owners.
     pub fn unlink(&mut self, member: GateId, now: Time) {
+        self.notice_pause(now);
         let Some(peer) = self.links.peers.remove(&member) else {
             return;
         };
         match &mut self.ownership {
-            Ownership::Members(members) => members.unlink(member),
+            Ownership::Members(members) => members.unlink(member, &mut self.links),
             Ownership::Fleet(fleet) => fleet.unlink(
                 member,
                 EngineState::new(&mut self.counts, &mut self.links, now),
@@ -232,7 +263,7 @@ impl Engine {
         }
         self.settle_owners(now);
         for (id, pending) in peer.into_pending() {
-            if matches!(pending.origin, Origin::Overdue { .. }) {
+            if pending.ask.reads_copy || matches!(pending.origin, Origin::Overdue { .. }) {
                 self.complete(id, pending, None, now);
             } else {
                 self.statistics.failed += 1;
@@ -271,7 +302,7 @@ impl Engine {
                 && self.ownership.route(partition, &self.links).is_some()
         };
         let has_handed_over = match &self.ownership {
-            Ownership::Members(members) => members.has_left(),
+            Ownership::Members(members) => members.has_left() && members.is_settled(&self.links),
             Ownership::Fleet(fleet) => fleet.has_left(self.links.me, now.monotonic),
         };
         has_handed_over
@@ -281,6 +312,7 @@ impl Engine {
 
     /// Does the periodic work. Call it with each [`TICK`](crate::TICK).
     pub fn tick(&mut self, now: Time) {
+        self.notice_pause(now);
         let phase = self.ownership.phase();
         let blocks_until = match phase {
             Phase::Leaving => Duration::MAX,
@@ -297,6 +329,9 @@ impl Engine {
         let has_lease = self.has_lease(now);
         self.links.announce(phase, has_lease, &[]);
         self.readiness.tick(has_lease, &self.links, now.monotonic);
+        if let Some(members) = self.ownership.members_mut() {
+            members.tick(&self.counts.elastic, &mut self.links, now);
+        }
         self.settle_owners(now);
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.tick(EngineState::new(&mut self.counts, &mut self.links, now));
@@ -332,8 +367,14 @@ impl Engine {
             debts,
             ..
         } = &self.counts;
+        let members = self.ownership.members();
+        let owned = || Partition::all().filter(|&one| self.owns(one, now));
+        let lacks_backup =
+            |&one: &Partition| members.is_some_and(|members| members.backups.of(one).is_none());
         Statistics {
-            partitions: Partition::all().filter(|&one| self.owns(one, now)).count() as u64,
+            partitions: owned().count() as u64,
+            partitions_without_backup: owned().filter(lacks_backup).count() as u64,
+            keys_copied: members.map_or(0, |members| members.copies.table.len() as u64),
             peers: self.links.peers.len() as u64,
             keys: (elastic.len() + strict.len() + debts.len()) as u64,
             ..self.statistics
@@ -355,13 +396,28 @@ impl Engine {
         for table in [elastic, strict, debts, &self.shares] {
             table.check_invariants();
         }
+        if let Some(members) = self.ownership.members() {
+            members.check_invariants(elastic);
+        }
     }
 
     /// Takes and hands over partitions if there is no leader, and pays debts.
-    fn settle_owners(&mut self, now: Time) {
-        if let Ownership::Members(members) = &mut self.ownership {
-            members.settle(&mut self.counts, &mut self.links, now);
+    pub(super) fn settle_owners(&mut self, now: Time) {
+        if let Some(members) = self.ownership.members_mut() {
+            self.statistics.keys_refused += members.settle(&mut self.counts, &mut self.links, now);
         }
+        self.pay_debts(now);
+        if let Some(members) = self.ownership.members_mut() {
+            members.reply_to_flushes(&mut self.links);
+        }
+        while let Some(members) = self.ownership.members_mut()
+            && let Some((id, pending)) = members.barrier.release()
+        {
+            self.dispatch(id, pending, now);
+        }
+    }
+
+    fn pay_debts(&mut self, now: Time) {
         // About one full message in a call leaves the links free for requests.
         let mut paid = 0;
         for partition in Partition::all() {
@@ -369,14 +425,14 @@ impl Engine {
                 continue;
             }
             let to = self.ownership.route(partition, &self.links);
-            // An overdue answer may still cancel a debt.
+            // An overdue answer may still cancel a debt, and a silent server may never read it.
             let to = to.filter(|to| {
                 self.links
                     .peers
                     .get(to)
-                    .is_some_and(|peer| !peer.has_overdue())
+                    .is_some_and(|peer| !peer.has_overdue() && !peer.is_silent(now.monotonic))
             });
-            if to.is_some() || self.owns(partition, now) {
+            if to.is_some() || self.takes_debts(partition, now) {
                 let debts = self.counts.debts.take(partition, now);
                 paid += debts.len();
                 match to {
@@ -387,12 +443,18 @@ impl Engine {
         }
     }
 
+    /// Debts wait for the copies of other servers, since a higher count would swallow them.
+    fn takes_debts(&self, partition: Partition, now: Time) -> bool {
+        self.owns(partition, now) && !self.ownership.is_closed_for(partition)
+    }
+
     /// Adds counters from a message to this server's own. Those of other owners are debts.
     fn add_counters(&mut self, counters: Vec<(Key, Counter)>, now: Time) {
         for (key, counter) in counters {
-            let has_room = if self.owns(key.partition(), now) {
-                self.note_change(key);
-                self.counts.elastic.merge(key, counter, now)
+            let has_room = if self.takes_debts(key.partition(), now) {
+                let has_room = self.counts.elastic.merge(key, counter, now);
+                self.note_change(key, now);
+                has_room
             } else {
                 self.counts.debts.merge(key, counter, now)
             };
@@ -401,10 +463,15 @@ impl Engine {
     }
 
     /// Notes a changed counter of an elastic limit for the next copy or write.
-    pub(super) fn note_change(&mut self, key: Key) {
-        match self.ownership.fleet_mut() {
-            Some(fleet) => fleet.note_change(key),
-            None => self.changes.note(key),
+    pub(super) fn note_change(&mut self, key: Key, now: Time) {
+        match &mut self.ownership {
+            Ownership::Fleet(fleet) => fleet.note_change(key),
+            Ownership::Members(members) => {
+                members
+                    .backups
+                    .note_change(key, &self.counts.elastic, &mut self.links, now);
+                self.changes.note(key);
+            }
         }
     }
 

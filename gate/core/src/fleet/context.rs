@@ -7,9 +7,6 @@ use crate::{
     counts::Counts, limit::Outcome, links::Links, peer::Pending, rules::Rules, time::Time,
 };
 
-/// Maximum number of counters in the whole copies that begin in one tick, so that links stay free for requests.
-pub(super) const COPY_BUDGET: usize = 32_768;
-
 /// A request whose answer was held back, with its number and its outcome.
 pub(crate) type Released = (u64, Pending, Outcome);
 

@@ -13,7 +13,7 @@ use weir_model::{
 };
 
 use super::{
-    context::{COPY_BUDGET, Common, Context, Released},
+    context::{Common, Context, Released},
     journal::Journal,
     lease::Lease,
     role::Role,
@@ -23,7 +23,7 @@ use crate::{
     counts::Counts,
     key::Key,
     limit::{Charge, Outcome},
-    links::{Links, Output},
+    links::{COPY_BUDGET, Links, Output},
     message::{Block, Recovered, Replication},
     peer::Pending,
     rules::{Mutation, Rules},

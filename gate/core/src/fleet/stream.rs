@@ -154,8 +154,7 @@ impl Outgoing {
     }
 
     pub(super) fn is_silent(&self, links: &Links, now: Duration) -> bool {
-        let peer = links.peers.get(&self.channel.gate);
-        let is_cut = peer.is_none_or(|peer| peer.is_silent(now));
+        let is_cut = links.is_silent(self.channel.gate, now);
         // A new replica gets the time to open a link.
         (is_cut && self.awaited_from.is_some())
             || (self.waits_since).is_some_and(|since| now > since + MAX_UNCONFIRMED)

@@ -166,3 +166,30 @@ fn a_leaving_server_waits_for_one_that_is_joining() {
     engine.unlink(other, now);
     assert!(engine.has_left(now));
 }
+
+#[test]
+fn keys_of_shadow_limits_give_way_to_others() {
+    let mut engine = single(100);
+    let mut verdicts = |name: &str, expected| {
+        let charges = (0..100).map(|number| Charge {
+            is_shadow: name.starts_with("shadow"),
+            ..Charge::new(key(name, number), window(1, 60), 1)
+        });
+        for charge in charges {
+            assert_eq!(
+                decide(&mut engine, charge, at_ms(0)).verdict,
+                expected,
+                "{name}"
+            );
+        }
+    };
+    verdicts("shadow", Within);
+    verdicts("shadow too", TooManyKeys);
+    verdicts("first", Within);
+    verdicts("shadow", Over);
+    verdicts("second", Within);
+    verdicts("third", TooManyKeys);
+    verdicts("first", Over);
+    verdicts("second", Over);
+    engine.check_invariants();
+}

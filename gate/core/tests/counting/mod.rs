@@ -1,10 +1,8 @@
-//! Tests of the engine: one server, properties, and seeded simulations of several servers.
+//! Tests of the engine: one server, and properties. The simulator has those of several servers.
 
 mod alone;
 mod gateway;
-mod network;
 mod properties;
-mod simulation;
 mod strict;
 
 use std::{

@@ -14,6 +14,7 @@ fn ask(engine: &mut Engine, charge: Charge, wanted: u32, now: Time) -> (u64, Opt
     let ask = Ask {
         charge,
         is_admitted: false,
+        reads_copy: false,
         wanted,
         slot: 0,
         hops: 1,

@@ -1,7 +1,7 @@
 //! The file in which a gate keeps marks and quotas.
 
-pub(crate) mod alone;
 mod format;
+pub(crate) mod keeper;
 pub(crate) mod orphans;
 pub(crate) mod store;
 #[cfg(test)]

@@ -118,8 +118,30 @@ impl Store {
         }
     }
 
-    /// Returns once the records are on the disk.
+    /// Returns true if most of the file is outdated.
+    pub(super) const fn is_long(&self) -> bool {
+        self.length
+            > self
+                .compacted_length
+                .saturating_mul(2)
+                .saturating_add(COMPACTION_SLACK_BYTES)
+    }
+
+    /// Notes that the file has about one record for each key.
+    pub(super) const fn mark_compact(&mut self) {
+        self.compacted_length = self.length;
+    }
+
+    /// Returns once the records are on the disk. A long file is compacted first.
     pub(crate) fn write(&mut self, records: &[Record], unix: Duration) -> io::Result<()> {
+        if self.is_long() {
+            self.length = OUTDATED;
+        }
+        self.append(records, unix)
+    }
+
+    /// Returns once the records are on the disk, however long the file is.
+    pub(super) fn append(&mut self, records: &[Record], unix: Duration) -> io::Result<()> {
         if let Some(reason) = &self.unreadable {
             return Err(io::Error::other(reason.clone()));
         }
@@ -144,9 +166,8 @@ impl Store {
     fn open_at_length(&mut self, unix: Duration) -> io::Result<File> {
         let path = self.path();
         let open = || File::options().write(true).open(&path);
-        let is_long = self.length > 2 * self.compacted_length + COMPACTION_SLACK_BYTES;
         match open() {
-            Ok(file) if !is_long && file.metadata()?.len() >= self.length => {
+            Ok(file) if file.metadata()?.len() >= self.length => {
                 if file.metadata()?.len() > self.length {
                     file.set_len(self.length)?;
                 }

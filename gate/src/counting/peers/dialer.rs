@@ -1,26 +1,28 @@
-//! Keeps a link to every address of the list.
+//! Keeps a link to every address of the list, and to every server that the others name.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use futures::future::join_all;
-use tokio::time::sleep;
-use weir_gate_core::GateId;
+use tokio::time::{Instant, sleep, timeout};
+use weir_gate_core::{GateId, PARTITIONS, TICK};
 use weir_tls::Security;
 
 use super::{addresses::Names, failures::Failures, link::Links};
 
 /// The pause before names are resolved again, and addresses without a link are tried again.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which a server is tried after its last link has ended. It outlasts the caches of name servers.
+const MEMORY: Duration = Duration::from_secs(300);
+/// Maximum number of remembered servers. At this bound those without a link are forgotten.
+const MAX_REMEMBERED: usize = 2 * PARTITIONS;
 
 /// Opens links. It closes none: a stopping server leaves the list before it has handed over.
 pub(super) struct Dialer {
     links: Links,
     security: Security,
     results: BTreeMap<SocketAddr, Attempts>,
+    /// The address of each known server, and the time at which it last had a link to any other.
+    remembered: BTreeMap<GateId, (SocketAddr, Instant)>,
 }
 
 /// The attempts to reach one address.
@@ -32,12 +34,12 @@ struct Attempts {
 }
 
 impl Dialer {
-    pub(super) fn new(links: Links, security: Security) -> Self {
-        let results = BTreeMap::new();
+    pub(super) const fn new(links: Links, security: Security) -> Self {
         Self {
             links,
             security,
-            results,
+            results: BTreeMap::new(),
+            remembered: BTreeMap::new(),
         }
     }
 
@@ -47,26 +49,86 @@ impl Dialer {
         members.filter(|&member| member != self.links.hub().me())
     }
 
-    pub(super) async fn run(mut self, mut names: Names) {
+    /// Returns true if the last attempt has reached a server at this address, which may be this one.
+    pub(super) fn has_reached(&self, address: &SocketAddr) -> bool {
+        self.results
+            .get(address)
+            .is_some_and(|attempts| attempts.member.is_some())
+    }
+
+    pub(super) async fn run(mut self, mut names: Names, mut listed: Vec<SocketAddr>) {
+        let mut resolved_at = Instant::now();
         loop {
-            sleep(ROUND_INTERVAL).await;
-            self.dial_missing(&names.resolve().await).await;
+            let _ = timeout(ROUND_INTERVAL, self.links.hub().redial.notified()).await;
+            // A lost link does not wait for a name server.
+            self.dial_missing(&listed).await;
+            if resolved_at.elapsed() >= ROUND_INTERVAL {
+                let resolved = names.resolve().await;
+                if resolved.iter().any(|address| !listed.contains(address)) {
+                    self.links.hub().redial.notify_one();
+                }
+                (listed, resolved_at) = (resolved, Instant::now());
+            }
+            sleep(TICK).await;
         }
     }
 
-    /// Tries all addresses without a link at once. Each reason of a failure is logged once.
-    pub(super) async fn dial_missing(&mut self, addresses: &[SocketAddr]) {
-        let addresses: BTreeSet<_> = addresses.iter().copied().collect();
+    /// Tries all listed addresses and all known servers without a link at once.
+    pub(super) async fn dial_missing(&mut self, listed: &[SocketAddr]) {
+        let mut targets = self.known_without_link();
         self.results
-            .retain(|address, _| addresses.contains(address));
-        let missing = addresses
-            .into_iter()
-            .filter(|address| !self.is_linked(address));
-        let attempts = join_all(missing.map(|address| self.dial(address))).await;
-        for (address, result) in attempts {
+            .retain(|address, _| listed.contains(address) || targets.contains_key(address));
+        for address in listed {
+            targets.remove(address);
+            if !self.is_linked(address) {
+                targets.insert(*address, None);
+            }
+        }
+        self.dial_all(targets).await;
+    }
+
+    /// Tries the servers without a link that the others have named.
+    pub(super) async fn dial_named(&mut self) {
+        let targets = self.known_without_link();
+        self.dial_all(targets).await;
+    }
+
+    /// Returns the latest server of each address, unless it has a link.
+    fn known_without_link(&mut self) -> BTreeMap<SocketAddr, Option<GateId>> {
+        let hub = self.links.hub();
+        let present = hub.members();
+        let has_room = self.remembered.len() + present.len() <= MAX_REMEMBERED;
+        self.remembered.retain(|_, (address, seen_at)| {
+            has_room
+                && seen_at.elapsed() < MEMORY
+                && !present.values().any(|other| other == address)
+        });
+        for (member, address) in present.into_iter().take(MAX_REMEMBERED) {
+            self.remembered.insert(member, (address, Instant::now()));
+        }
+        let missing = self
+            .remembered
+            .iter()
+            .filter(|&(&member, _)| !hub.is_linked(member));
+        missing
+            .map(|(&member, &(address, _))| (address, Some(member)))
+            .collect()
+    }
+
+    /// Dials addresses, each with the server that has to be there. Each reason of a failure is logged once.
+    async fn dial_all(&mut self, targets: BTreeMap<SocketAddr, Option<GateId>>) {
+        let dials = targets
+            .iter()
+            .map(|(&address, &expected)| self.dial(address, expected));
+        let results = join_all(dials).await;
+        let present = self.links.hub().members();
+        for ((address, expected), result) in targets.into_iter().zip(results) {
             let attempts = self.results.entry(address).or_default();
             attempts.member = result.as_ref().ok().copied();
-            attempts.failures.note(address, result.err());
+            // A server that has left the list and all others needs no warning.
+            if expected.is_none_or(|member| present.contains_key(&member)) {
+                attempts.failures.note(address, result.err());
+            }
         }
     }
 
@@ -76,10 +138,8 @@ impl Dialer {
         member.is_some_and(|member| member == hub.me() || hub.is_linked(member))
     }
 
-    async fn dial(&self, address: SocketAddr) -> (SocketAddr, Result<GateId, String>) {
-        (
-            address,
-            self.links.dial(address, None, &self.security).await,
-        )
+    async fn dial(&self, address: SocketAddr, expected: Option<GateId>) -> Result<GateId, String> {
+        let links = self.links.expecting(expected);
+        links.dial(address, None, &self.security).await
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     sync::{self, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
@@ -13,10 +14,10 @@ use tokio::{
 };
 use tracing::warn;
 use weir_gate_core::{
-    Charge, Decision, Engine, GateId, Message, Outcome, Output, Record, Statistics, Ticket, Time,
-    crowding::Room,
+    Charge, Decision, Engine, GateId, Message, Outcome, Output, PARTITIONS, Record, Statistics,
+    Ticket, Time, crowding::Room,
 };
-use weir_proto::gate::v1::{Frame, Level, Levels, frame::Kind};
+use weir_proto::gate::v1::{Frame, Level, Levels, Members, frame::Kind};
 
 use super::wire;
 
@@ -38,12 +39,24 @@ pub(super) struct LinkId {
     number: u64,
 }
 
+/// The server at the other end of a link.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Partner {
+    pub(super) member: GateId,
+    /// True if it is in no fleet, and its release keeps copies and shares its members.
+    pub(super) keeps_copies: bool,
+    /// The address at which other servers can reach it, if that is known.
+    pub(super) address: Option<SocketAddr>,
+}
+
 /// Connects the engine to tasks. Its outputs are queued under the lock, which keeps their order.
 pub(crate) struct Hub {
     me: GateId,
     state: Mutex<State>,
     /// Wakes the task that reports to the node.
     pub(crate) report: Notify,
+    /// Wakes the task that opens links, when one has ended or another server has named its members.
+    pub(super) redial: Notify,
 }
 
 /// Invariant: the engine has a link to exactly the members in `links`.
@@ -60,8 +73,11 @@ struct State {
 
 struct Link {
     number: u64,
+    partner: Partner,
     is_tunnelled: bool,
     frames: mpsc::Sender<Frame>,
+    /// The servers with a link to that one; at most [`PARTITIONS`].
+    members: Vec<(GateId, SocketAddr)>,
     /// The server's latest levels, and the time of their arrival.
     levels: (Vec<Level>, Duration),
 }
@@ -90,8 +106,12 @@ impl Hub {
             write_count: 0,
             is_closed: false,
         });
-        let report = Notify::new();
-        Self { me, state, report }
+        Self {
+            me,
+            state,
+            report: Notify::new(),
+            redial: Notify::new(),
+        }
     }
 
     pub(crate) const fn me(&self) -> GateId {
@@ -118,6 +138,15 @@ impl Hub {
             let ticket = state.engine.charge_afterwards(charge, now)?;
             Some(state.wait_for(0, ticket))
         })
+    }
+
+    /// Asks the backups for the counts of those charges that are still open.
+    pub(crate) fn consult_backups(&self, waiting: &[Waiting]) {
+        self.with_engine(|engine, now| {
+            for charge in waiting {
+                engine.consult_backup(charge.ticket, now);
+            }
+        });
     }
 
     /// Decides a charge without its owner. Returns `None` if its outcome was passed on meanwhile.
@@ -193,14 +222,34 @@ impl Hub {
         recent.flat_map(|(levels, _)| levels).copied().collect()
     }
 
+    pub(super) fn receive_members(&self, link: LinkId, list: Members) {
+        let members = (list.addresses.into_iter())
+            .filter_map(|(member, address)| Some((GateId(member), address.parse().ok()?)));
+        if let Some(link) = self.lock().links.get_mut(&link.member) {
+            link.members = members.take(PARTITIONS).collect();
+            self.redial.notify_one();
+        }
+    }
+
+    /// Returns the other servers with a link to this one or to one of its partners, as far as they have an address.
+    pub(super) fn members(&self) -> BTreeMap<GateId, SocketAddr> {
+        let state = self.lock();
+        let named = state.links.values().flat_map(|link| &link.members).copied();
+        named
+            .chain(state.addresses())
+            .filter(|&(member, _)| member != self.me)
+            .collect()
+    }
+
     /// Adds a link. If the member has one already, the server with the lower number keeps the old
     /// link, and the other server follows its choice. Only a direct link replaces a tunnel.
     pub(super) fn link(
         &self,
-        member: GateId,
+        partner: Partner,
         is_tunnelled: bool,
         frames: mpsc::Sender<Frame>,
     ) -> Option<LinkId> {
+        let member = partner.member;
         self.change(|state, now| {
             let is_kept = |old: &Link| is_tunnelled || !old.is_tunnelled;
             if state.is_closed
@@ -217,15 +266,21 @@ impl Hub {
                 member,
                 Link {
                     number,
+                    partner,
                     is_tunnelled,
                     frames,
+                    members: Vec::new(),
                     levels,
                 },
             );
+            // A starting server waits for the rows, so it has the members by then.
+            state.publish_members();
             if is_tunnelled {
                 state.engine.link_by_tunnel(member, now);
-            } else {
+            } else if partner.keeps_copies {
                 state.engine.link(member, now);
+            } else {
+                state.engine.link_without_copies(member, now);
             }
             Some(LinkId { member, number })
         })
@@ -247,7 +302,9 @@ impl Hub {
             if state.is_in_use(link) {
                 state.unlink(link.member, now);
             }
+            state.publish_members();
         });
+        self.redial.notify_one();
     }
 
     /// Ends all links, and accepts no new ones.
@@ -284,6 +341,23 @@ impl State {
             index,
             ticket,
             outcome,
+        }
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = (GateId, SocketAddr)> {
+        (self.links.iter()).filter_map(|(&member, link)| Some((member, link.partner.address?)))
+    }
+
+    /// Tells all servers without a fleet about each other. A full link loses the list.
+    fn publish_members(&self) {
+        for link in self.links.values().filter(|link| link.partner.keeps_copies) {
+            let addresses = self
+                .addresses()
+                .map(|(member, address)| (member.0, address.to_string()));
+            let kind = Some(Kind::Members(Members {
+                addresses: addresses.collect(),
+            }));
+            let _ = link.frames.try_send(Frame { kind });
         }
     }
 

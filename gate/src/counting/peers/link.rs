@@ -32,7 +32,7 @@ use weir_proto::{
 use weir_tls::{Bounds, Expected, Security, explain};
 
 use super::{
-    hub::{Hub, LinkId},
+    hub::{Hub, LinkId, Partner},
     tunnel, wire,
 };
 
@@ -52,6 +52,8 @@ const WINDOW_BYTES: u32 = 4 * MAX_MESSAGE_BYTES as u32;
 /// The window of a connection, whose one stream stays within [`WINDOW_BYTES`]. h2 ends a connection if
 /// its unread frames, at up to 256 bytes each, exceed half of it. After a pause thousands arrive at once.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * WINDOW_BYTES;
+/// The reason for refusing a link to a server that the caller has not expected.
+const OTHER_SERVER: &str = "another server has this address now";
 
 /// The content of a server's `Hello`.
 #[derive(Clone, Copy)]
@@ -88,6 +90,10 @@ pub(crate) struct Links {
     hub: Arc<Hub>,
     greeting: Greeting,
     max_silence: Duration,
+    /// The address of a listed server's own port.
+    listening: Option<SocketAddr>,
+    /// The only server to which this value opens a link.
+    expected: Option<GateId>,
 }
 
 impl Links {
@@ -97,6 +103,21 @@ impl Links {
             hub,
             greeting,
             max_silence,
+            listening: None,
+            expected: None,
+        }
+    }
+
+    /// Returns links on which this server names its address, so that the others can pass it on.
+    pub(super) fn listening_on(self, listening: Option<SocketAddr>) -> Self {
+        Self { listening, ..self }
+    }
+
+    /// Returns links that open only to this server, if one is given. Its address may belong to a stranger by now.
+    pub(super) fn expecting(&self, expected: Option<GateId>) -> Self {
+        Self {
+            expected,
+            ..self.clone()
         }
     }
 
@@ -222,10 +243,14 @@ impl Links {
             greeted.await.map_err(|status: Status| reason(&status))
         };
         let opened = timeout(DIAL_TIMEOUT, opened).await;
-        let (member, inbound) =
+        let (mut partner, inbound) =
             opened.map_err(|_| format!("no answer within {DIAL_TIMEOUT:?}"))??;
-        tokio::spawn(self.clone().run(member, way, frames, inbound));
-        Ok(member)
+        if self.expected.is_some_and(|member| member != partner.member) {
+            return Err(OTHER_SERVER.to_owned());
+        }
+        partner.address = way.address;
+        tokio::spawn(self.clone().run(partner, way, frames, inbound));
+        Ok(partner.member)
     }
 
     /// Returns the queue of a new link, with this server's greeting in it.
@@ -235,6 +260,12 @@ impl Links {
             member: self.greeting.number,
             seed_check: self.greeting.seed_check,
             is_tunnelled: way.is_tunnelled,
+            keeps_copies: !self.greeting.is_in_fleet,
+            address: self
+                .listening
+                .map(|address| address.to_string())
+                .unwrap_or_default(),
+            expected: self.expected.map(|member| member.0),
         }));
         // The new queue has room.
         let _ = frames.try_send(Frame { kind });
@@ -246,12 +277,21 @@ impl Links {
         &self,
         inbound: &mut Streaming<Frame>,
         certified: Option<NodeId>,
-    ) -> Result<(GateId, bool), Status> {
+    ) -> Result<(Partner, bool), Status> {
         let first = timeout(self.max_silence, inbound.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no Hello arrived"))??;
         match first.and_then(|frame| frame.kind) {
+            Some(Kind::Hello(Hello {
+                expected: Some(number),
+                ..
+            })) if number != self.greeting.number => Err(Status::not_found(OTHER_SERVER)),
             Some(Kind::Hello(hello)) if hello.seed_check == self.greeting.seed_check => {
-                Ok((gate_id(hello.member, certified), hello.is_tunnelled))
+                let partner = Partner {
+                    member: gate_id(hello.member, certified),
+                    keeps_copies: hello.keeps_copies,
+                    address: hello.address.parse().ok(),
+                };
+                Ok((partner, hello.is_tunnelled))
             }
             Some(Kind::Hello(_)) => Err(Status::failed_precondition(
                 "the servers have different secrets; set the same WEIR_PEERS_SECRET on all that are in no fleet",
@@ -263,23 +303,23 @@ impl Links {
     /// Uses a link until it ends.
     async fn run(
         self,
-        member: GateId,
+        partner: Partner,
         way: Way,
         frames: mpsc::Sender<Frame>,
         mut inbound: Streaming<Frame>,
     ) {
-        if member == self.hub.me() {
+        if partner.member == self.hub.me() {
             return;
         }
         let mut first = None;
-        if member < self.hub.me() {
+        if partner.member < self.hub.me() {
             // That server chooses the link: it sends a frame on it, or closes it.
             let Ok(Ok(Some(frame))) = timeout(self.max_silence, inbound.message()).await else {
                 return;
             };
             first = Some(Ok(frame));
         }
-        let Some(link) = self.hub.link(member, way.is_tunnelled, frames) else {
+        let Some(link) = self.hub.link(partner, way.is_tunnelled, frames) else {
             return;
         };
         let address = way.address.map(tracing::field::display);
@@ -317,13 +357,15 @@ impl Links {
                         return Ok(());
                     };
                     silent_checks = 0;
-                    if let Some(Kind::Levels(list)) = frame.kind {
-                        self.hub.receive_levels(link, list.levels);
-                        continue;
-                    }
-                    let message = wire::decode(frame).map_err(|error| error.to_string())?;
-                    if message.is_some_and(|message| !self.hub.receive(link, message)) {
-                        return Ok(());
+                    match frame.kind {
+                        Some(Kind::Levels(list)) => self.hub.receive_levels(link, list.levels),
+                        Some(Kind::Members(list)) => self.hub.receive_members(link, list),
+                        _ => {
+                            let message = wire::decode(frame).map_err(|error| error.to_string())?;
+                            if message.is_some_and(|message| !self.hub.receive(link, message)) {
+                                return Ok(());
+                            }
+                        }
                     }
                 }
                 _ = checks.tick() => silent_checks += 1,
@@ -347,13 +389,18 @@ impl Peers for Links {
             .filter(|_| self.greeting.is_in_fleet)
             .and_then(|peer| peer.identity?.gate);
         let mut inbound = request.into_inner();
-        let (member, is_tunnelled) = self.read_hello(&mut inbound, certified).await?;
+        let (mut partner, is_tunnelled) = self.read_hello(&mut inbound, certified).await?;
+        if let (Some(listening), Some(source)) = (&mut partner.address, address)
+            && listening.ip().is_unspecified()
+        {
+            listening.set_ip(source.ip().to_canonical());
+        }
         let way = Way {
             address,
             is_tunnelled,
         };
         let (frames, outbound) = self.outbound(way);
-        tokio::spawn(self.clone().run(member, way, frames, inbound));
+        tokio::spawn(self.clone().run(partner, way, frames, inbound));
         Ok(Response::new(outbound.map(Ok)))
     }
 }

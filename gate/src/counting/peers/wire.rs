@@ -6,13 +6,13 @@ use std::{
 };
 
 use weir_gate_core::{
-    Answer, Ask, Block, Charge, GateId, Key, Limit, Message, Outcome, Partition, Phase, Receipt,
-    Recovered, Replication, Row, Slot, Verdict,
+    Answer, Ask, Backup, Block, Charge, GateId, Key, Limit, Message, Outcome, Partition, Phase,
+    Receipt, Recovered, Replication, Row, Slot, Verdict,
 };
 use weir_model::partition::StoreId;
 use weir_proto::{
     WireError,
-    gate::v1::{self, Frame, frame::Kind, replication::Content},
+    gate::v1::{self, Frame, backup, frame::Kind, replication::Content},
     partitions::{decode_partition, decode_version, encode_version},
 };
 
@@ -40,6 +40,7 @@ pub(super) fn encode(message: Message) -> Frame {
             id,
             charge: Some(encode_charge(ask.charge)),
             is_admitted: ask.is_admitted,
+            reads_copy: ask.reads_copy,
             wanted: ask.wanted,
             slot: ask.slot,
             hops: ask.hops.into(),
@@ -77,6 +78,9 @@ pub(super) fn encode(message: Message) -> Frame {
             since: encode_version(since),
             content: Some(encode_replication(content)),
         }),
+        Message::Backup(content) => Kind::Backup(v1::Backup {
+            content: Some(encode_backup(content)),
+        }),
         Message::Recovered(part) => Kind::Recovered(v1::Recovered {
             partition: part.partition.0.into(),
             store: part.store.0,
@@ -91,7 +95,7 @@ pub(super) fn encode(message: Message) -> Frame {
 /// Returns the message in a frame; `None` for a kind of a later release.
 pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
     Ok(Some(match frame.kind {
-        None | Some(Kind::Hello(_) | Kind::Levels(_)) => return Ok(None),
+        None | Some(Kind::Hello(_) | Kind::Levels(_) | Kind::Members(_)) => return Ok(None),
         Some(Kind::Status(status)) => Message::Status {
             has_lease: status.has_lease,
             phase: match status.phase() {
@@ -110,6 +114,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
             ask: Ask {
                 charge: decode_charge(ask.charge)?,
                 is_admitted: ask.is_admitted,
+                reads_copy: ask.reads_copy,
                 wanted: ask.wanted,
                 slot: ask.slot,
                 hops: byte(ask.hops, "Ask.hops")?,
@@ -146,6 +151,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
                 content: decode_replication(content)?,
             }
         }
+        Some(Kind::Backup(message)) => return message.content.map(decode_backup).transpose(),
         Some(Kind::Recovered(part)) => Message::Recovered(Recovered {
             partition: decode_partition(part.partition)?,
             store: StoreId(part.store),
@@ -153,6 +159,34 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
             is_last: part.is_last,
             records: decode_records(part.records)?,
         }),
+    }))
+}
+
+fn encode_backup(content: Backup) -> backup::Content {
+    let copy = |records: &[_]| v1::Copy {
+        sequence: 0,
+        records: encode_records(records),
+    };
+    match content {
+        Backup::Copy(records) => backup::Content::Copy(copy(&records)),
+        Backup::Raise(records) => backup::Content::Raise(copy(&records)),
+        Backup::Assign(partitions) => {
+            backup::Content::Assign(partitions.iter().map(|one| one.0).collect())
+        }
+        Backup::Flush(number) => backup::Content::Flush(number),
+        Backup::Flushed(number) => backup::Content::Flushed(number),
+    }
+}
+
+fn decode_backup(content: backup::Content) -> Result<Message, WireError> {
+    Ok(Message::Backup(match content {
+        backup::Content::Copy(copy) => Backup::Copy(decode_records(copy.records)?),
+        backup::Content::Raise(copy) => Backup::Raise(decode_records(copy.records)?),
+        backup::Content::Assign(bytes) => {
+            Backup::Assign(bytes.into_iter().map(Partition).collect())
+        }
+        backup::Content::Flush(number) => Backup::Flush(number),
+        backup::Content::Flushed(number) => Backup::Flushed(number),
     }))
 }
 

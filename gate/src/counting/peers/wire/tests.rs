@@ -40,6 +40,7 @@ fn messages_survive_the_wire() {
     let ask = Ask {
         charge: charge(Limit::Window { seconds, quota: 8 }),
         is_admitted: true,
+        reads_copy: true,
         wanted: 9,
         slot: 10,
         hops: 2,
@@ -86,6 +87,11 @@ fn messages_survive_the_wire() {
             }],
             hops: 1,
         },
+        Message::Backup(Backup::Copy(records.clone())),
+        Message::Backup(Backup::Assign(vec![Partition(0), Partition(255)])),
+        Message::Backup(Backup::Raise(records.clone())),
+        Message::Backup(Backup::Flush(1)),
+        Message::Backup(Backup::Flushed(2)),
         replication(Replication::Subscribe),
         replication(Replication::Copy {
             sequence: 5,

@@ -1,8 +1,24 @@
-//! Several servers under load and faults. Each test prints its seeds, so a failure shows the last one.
+//! Servers without a fleet, under load and faults. Each test prints its seeds, so a failure shows the last one.
 
-use weir_gate_core::{Charge, GateId, Phase, Verdict};
+use weir_gate_core::{Charge, GateId, Limit, Phase, Verdict};
+use weir_sim::peers::{Event, Network, Trial, hit};
 
-use super::{DAY_S, at_ms, bucket, hit, network::Network, window};
+const DAY_S: u64 = 86_400;
+
+fn window(quota: u32, seconds: u64) -> Limit {
+    Limit::Window {
+        seconds: seconds.try_into().unwrap(),
+        quota,
+    }
+}
+
+fn bucket(tokens_per_second: u32, burst: u32) -> Limit {
+    Limit::Bucket {
+        seconds: 1.try_into().unwrap(),
+        tokens: tokens_per_second.try_into().unwrap(),
+        burst,
+    }
+}
 
 fn networks(seeds: u64, servers: usize) -> impl Iterator<Item = (u64, Network)> {
     (0..seeds).map(move |seed| {
@@ -22,10 +38,70 @@ fn offer(network: &mut Network, to: &[GateId], charge: Charge, per_s: u64, ms: u
     }
 }
 
-fn others(network: &Network, member: GateId) -> Vec<GateId> {
-    let mut others = network.members();
-    others.retain(|&other| other != member);
-    others
+#[test]
+fn orderly_events_leave_each_quota_exact() {
+    for (_, network) in networks(4, 3) {
+        let report = Trial::new(network).play(&Event::ORDERLY, 300);
+        assert_eq!((report.violation, report.inexact), (None, 0));
+    }
+}
+
+#[test]
+fn failures_stay_within_their_bounds() {
+    let mut unplayed = Event::ALL.to_vec();
+    for (_, network) in networks(10, 3) {
+        let report = Trial::new(network).play(&Event::ALL, 400);
+        assert_eq!(report.violation, None, "{:?}", report.events);
+        unplayed.retain(|event| report.events.iter().all(|(_, played)| played != event));
+    }
+    assert_eq!(unplayed, []);
+}
+
+/// Returns three servers that act as those of a release without copies.
+fn without_copies(seed: u64) -> Network {
+    let mut network = Network::new(seed, 0);
+    network.keeps_copies = false;
+    for _ in 0..3 {
+        let member = network.start();
+        network.run(10);
+        network.enter(member, Phase::Active);
+    }
+    network
+}
+
+#[test]
+fn the_bounds_detect_servers_without_copies() {
+    for event in [Event::Kill, Event::Hang] {
+        let report = Trial::new(without_copies(1)).play(&[event], 60);
+        assert!(report.violation.unwrap().contains("a customer"));
+    }
+}
+
+#[test]
+fn a_former_backup_drops_its_copy_and_a_lowered_count_reaches_the_present_one() {
+    for (_, mut network) in networks(5, 2) {
+        let caller = network.members()[0];
+        let charges: Vec<_> = (0..200).map(|key| hit(key, window(5, DAY_S))).collect();
+        for &charge in &charges {
+            network.charge(caller, charge.with_hits(4));
+        }
+        let new = network.start();
+        network.run(200);
+        network.enter(new, Phase::Active);
+        network.run(12_000);
+        assert_eq!(network.sum(|statistics| statistics.keys_copied), 200);
+        for &charge in &charges {
+            network.charge(caller, charge.with_hits(-3));
+        }
+        network.run(200);
+        network.kill(new);
+        network.run(20);
+        assert!(
+            charges
+                .iter()
+                .all(|&charge| network.count(caller, charge) == 1)
+        );
+    }
 }
 
 #[test]
@@ -33,7 +109,7 @@ fn partitions_are_spread_over_the_servers() {
     for (_, network) in networks(20, 3) {
         assert!(network.has_one_owner_for_each_partition());
         for member in network.members() {
-            let partitions = network.engine(member).statistics(at_ms(0)).partitions;
+            let partitions = network.statistics(member).partitions;
             assert!((55..=115).contains(&partitions), "{partitions}");
         }
     }
@@ -135,11 +211,11 @@ fn over_is_repeated_for_a_second_and_for_the_same_numbers() {
         let charge = hit(seed, window(1, DAY_S));
         network.charge(network.members()[0], charge);
         network.run(10);
-        let caller = others(&network, network.owner())[0];
+        let caller = network.others(network.owner())[0];
         let mut verdict = |charge, pause_ms| {
             network.charge(caller, charge);
             network.run(pause_ms);
-            network.outcomes.pop().unwrap().verdict
+            network.outcomes.pop().unwrap().1.verdict
         };
         assert_eq!(verdict(charge, 999), Verdict::Over);
         assert_eq!(verdict(charge, 1), Verdict::OverCached);
@@ -158,7 +234,7 @@ fn a_killed_owner_costs_one_limit_at_most() {
         network.charge(all[0], charge);
         network.run(10);
         let (owner, before_ms) = (network.owner(), network.random(20));
-        let callers = others(&network, owner);
+        let callers = network.others(owner);
         offer(&mut network, &callers, charge, 1_000, before_ms);
         network.kill(owner);
         offer(&mut network, &callers, charge, 50, 2_000);
@@ -176,34 +252,38 @@ fn a_killed_owner_costs_one_limit_at_most() {
 #[test]
 fn without_an_owner_each_server_admits_its_share_and_pays_afterwards() {
     for (seed, mut network) in networks(40, 3) {
-        let (all, charge) = (network.members(), hit(seed, window(27, DAY_S)));
+        let (all, charge) = (network.members(), hit(seed, window(29, DAY_S)));
         network.charge(all[0], charge);
-        network.run(10);
+        network.run(110);
         let owner = network.owner();
-        let callers = others(&network, owner);
+        let callers = network.others(owner);
         network.freeze(owner, true);
         // Some of the requests time out, and later ones are not sent any more.
         offer(&mut network, &callers, charge, 10, 1_000);
-        let waited = network.waited;
+        let failed = network.sum(|statistics| statistics.failed);
         offer(&mut network, &callers, charge, 100, 1_000);
+        network.run(20);
         assert_eq!(network.admitted(), 1 + 2 * 9);
-        assert!(network.waited <= waited + 4);
-        let count = if seed % 2 == 0 {
+        assert!(network.sum(|statistics| statistics.failed) <= failed + 4);
+        if seed % 2 == 0 {
             network.kill(owner);
-            2 * 9
         } else {
             network.freeze(owner, false);
-            1 + 2 * 9
-        };
+        }
         network.run(300);
-        assert_eq!(network.count(callers[0], charge), count);
+        assert_eq!(network.count(callers[0], charge), 1 + 2 * 9);
     }
 }
 
 #[test]
 fn a_rolling_restart_loses_no_count_and_refuses_nothing() {
     const KEYS: u64 = 500;
-    for (_, mut network) in networks(20, 3) {
+    for (seed, mut network) in networks(30, 3) {
+        // Some runs are upgrades from a release without copies, and some go back to one.
+        if seed % 3 == 1 {
+            network = without_copies(seed);
+        }
+        network.keeps_copies = seed % 3 != 2;
         let mut sent = 0;
         // Each request counts at its owner, and the last one for each key uses the quota up.
         let charge = |number| hit(number % KEYS, window(20, DAY_S));
@@ -217,10 +297,10 @@ fn a_rolling_restart_loses_no_count_and_refuses_nothing() {
             sent
         };
         for old in network.members() {
-            let rest = others(&network, old);
+            let rest = network.others(old);
             load(&mut network, &rest, 20);
             network.enter(old, Phase::Leaving);
-            while !network.engine(old).has_left(at_ms(0)) {
+            while !network.has_left(old) {
                 load(&mut network, &rest, 1);
             }
             load(&mut network, &rest, 100);
@@ -249,7 +329,7 @@ fn unused_tokens_return_after_a_hand_over() {
         offer(&mut network, &all, charge, 1_000, 300);
         let owner = network.owner();
         network.enter(owner, Phase::Leaving);
-        let callers = others(&network, owner);
+        let callers = network.others(owner);
         offer(&mut network, &callers, charge, 1_000, 50);
         network.run(1_000);
         network.kill(owner);
@@ -272,17 +352,18 @@ fn a_bucket_keeps_its_level_in_a_hand_over() {
 }
 
 #[test]
-fn a_divided_network_admits_the_limit_on_each_side_and_adds_the_counts_later() {
+fn a_divided_network_admits_the_limit_on_each_side_and_keeps_the_higher_count() {
     for (seed, mut network) in networks(20, 2) {
         let (all, charge) = (network.members(), hit(seed, window(5, DAY_S)));
         network.cut(all[0], all[1]);
         network.run(10);
-        offer(&mut network, &all, charge, 1_000, 100);
+        offer(&mut network, &all[..1], charge, 1_000, 40);
+        offer(&mut network, &all[1..], charge, 1_000, 60);
         assert_eq!(network.admitted(), 10);
         network.link(all[0], all[1]);
         network.run(2_000);
         assert!(network.has_one_owner_for_each_partition());
-        assert_eq!(network.count(all[0], charge), 100);
+        assert_eq!(network.count(all[0], charge), 60);
     }
 }
 
@@ -293,10 +374,10 @@ fn after_random_faults_each_request_is_answered_and_counting_is_exact_again() {
         for round in 0..20 {
             let all = network.members();
             let one = network.pick(&all);
-            let rest = others(&network, one);
+            let rest = network.others(one);
             let (other, fault) = (network.pick(&rest), network.random(4));
             match fault {
-                0 => network.kill(one),
+                0 => drop(network.kill(one)),
                 1 => network.enter(one, Phase::Leaving),
                 2 => network.freeze(one, true),
                 _ => network.cut(one, other),

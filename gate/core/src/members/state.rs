@@ -1,0 +1,431 @@
+//! The movement of partitions between servers without a leader.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::time::Duration;
+
+use weir_model::partition::{GateId, Partition};
+
+use super::{backups::Backups, barrier::Barrier, copies::Copies};
+use crate::{
+    counter::Counter,
+    counts::Counts,
+    key::Key,
+    links::{COPY_BUDGET, Links},
+    message::{Backup, Message},
+    owners::{Owners, Phase, Row},
+    table::Table,
+    time::Time,
+};
+
+/// One server's view of who counts each partition.
+///
+/// An old owner sends a partition's counters before any request that it passes on, and links keep the
+/// order. So a hand-over needs no pause and loses no count.
+///
+/// Invariant: after [`Self::settle`], the counters of a partition are in `Counts::elastic` if this server owns it,
+/// and in `copies` otherwise.
+#[derive(Debug)]
+pub(crate) struct Members {
+    me: GateId,
+    phase: Phase,
+    owners: Owners,
+    /// The servers with a link that are not active yet. They are about to take partitions.
+    joining: BTreeSet<GateId>,
+    /// The hand-over that is not confirmed yet. One at a time leaves the link free for requests.
+    moving: Option<(Partition, Row)>,
+    /// The partitions whose links broke during the hand-over. This server takes them back.
+    interrupted: BTreeSet<Partition>,
+    pub(crate) backups: Backups,
+    pub(crate) copies: Copies,
+    pub(crate) barrier: Barrier,
+    /// The [`Backup::Flush`] of each server that waits for a reply.
+    flushes: BTreeMap<GateId, u64>,
+    /// The part of [`COPY_BUDGET`] that is left in this tick.
+    copy_budget: usize,
+}
+
+impl Members {
+    pub(crate) fn new(me: GateId, max_keys: usize) -> Self {
+        Self {
+            me,
+            phase: Phase::Joining,
+            owners: Owners::new(),
+            joining: BTreeSet::new(),
+            moving: None,
+            interrupted: BTreeSet::new(),
+            backups: Backups::new(),
+            copies: Copies::new(max_keys),
+            barrier: Barrier::default(),
+            flushes: BTreeMap::new(),
+            copy_budget: COPY_BUDGET,
+        }
+    }
+
+    /// Returns the phase for the other servers. One that they have given up joins anew, so that it receives no
+    /// partition before it can count.
+    pub(crate) fn phase(&self) -> Phase {
+        match self.phase {
+            Phase::Active if self.barrier.is_rejoining() => Phase::Joining,
+            phase => phase,
+        }
+    }
+
+    /// Sends all rows on a new link.
+    pub(crate) fn link(&mut self, member: GateId, links: &mut Links) {
+        self.joining.insert(member);
+        let (phase, rows) = (self.phase(), self.owners.rows().collect());
+        links.send(
+            member,
+            Message::Status {
+                phase,
+                rows,
+                has_lease: false,
+            },
+        );
+        self.barrier.link(member, links);
+    }
+
+    pub(crate) fn unlink(&mut self, member: GateId, links: &mut Links) {
+        self.joining.remove(&member);
+        self.owners.set_active(member, false);
+        self.backups.unlink(member);
+        self.barrier.unlink(member);
+        self.flushes.remove(&member);
+        if let Some((partition, _)) = self.moving.take_if(|(_, row)| row.owner == member) {
+            self.interrupted.insert(partition);
+        }
+        // The server's last rows may not have reached those that have to take its partitions.
+        let rows = self.owners.rows().filter(|(partition, row)| {
+            row.owner == member && !self.interrupted.contains(partition)
+        });
+        links.announce(self.phase(), false, &rows.collect::<Vec<_>>());
+    }
+
+    pub(crate) fn enter(&mut self, phase: Phase) {
+        self.phase = phase;
+        self.owners.set_active(self.me, phase == Phase::Active);
+    }
+
+    /// Returns true if no other server can take a partition of this one, now or when it has joined.
+    pub(crate) fn has_left(&self) -> bool {
+        let awaits_taker = !self.joining.is_empty() && Partition::all().any(|one| self.owns(one));
+        self.phase == Phase::Leaving
+            && self.moving.is_none()
+            && self.next_move().is_none()
+            && !awaits_taker
+    }
+
+    /// Stores another server's status. Returns true if partitions may have to move.
+    pub(crate) fn accept_status(
+        &mut self,
+        from: GateId,
+        phase: Phase,
+        rows: &[(Partition, Row)],
+    ) -> bool {
+        for &(partition, row) in rows {
+            // Only a hand-over brings the counters, so no row makes this server an owner.
+            if row.owner != self.me && Some(row) > self.owners.row(partition) {
+                if row.moves == 0 || row.epoch != self.epoch(partition) {
+                    self.copies.mark_unsent(partition);
+                }
+                self.interrupted.remove(&partition);
+                self.owners.accept(partition, row);
+            }
+            self.moving
+                .take_if(|(moved, sent)| *moved == partition && row >= *sent);
+        }
+        if phase != Phase::Joining {
+            self.joining.remove(&from);
+        }
+        self.owners.set_active(from, phase == Phase::Active) || !rows.is_empty()
+    }
+
+    /// Becomes the owner of a partition whose counters have arrived. The last owner is its backup for now.
+    pub(crate) fn accept_hand_over(
+        &mut self,
+        from: GateId,
+        partition: Partition,
+        row: Row,
+        links: &mut Links,
+    ) {
+        let has_same_counts = links.keeps_copies(from)
+            && !self.owns(partition)
+            && !self.copies.unsent.contains(&partition);
+        self.backups.set(partition, has_same_counts.then_some(from));
+        self.owners.accept(partition, row);
+        // Another move makes this row greater than any that this server has received.
+        let row = self.owners.pass(partition, self.me);
+        links.announce(self.phase(), false, &[(partition, row)]);
+    }
+
+    /// Returns the epoch of a partition, whoever owns it.
+    pub(crate) fn epoch(&self, partition: Partition) -> u64 {
+        self.owners.row(partition).map_or(0, |row| row.epoch)
+    }
+
+    pub(crate) fn owns(&self, partition: Partition) -> bool {
+        self.owners.owner(partition) == Some(self.me)
+    }
+
+    /// Returns the owner of a partition if it is reachable, or else the member that has to take it.
+    fn responsible(&self, partition: Partition, links: &Links) -> Option<GateId> {
+        let owner = self.owners.owner(partition);
+        let owner = owner.filter(|&owner| links.reaches(owner));
+        owner.or(self.owners.preferred(partition))
+    }
+
+    /// Returns the other server that receives a partition's messages.
+    pub(crate) fn route(&self, partition: Partition, links: &Links) -> Option<GateId> {
+        self.responsible(partition, links)
+            .filter(|&member| member != self.me)
+    }
+
+    /// Returns a partition of this server that belongs to another one.
+    fn next_move(&self) -> Option<(Partition, GateId)> {
+        let owned = Partition::all().filter(|&partition| self.owns(partition));
+        let mut preferred = owned.filter_map(|one| Some((one, self.owners.preferred(one)?)));
+        preferred.find(|&(_, member)| member != self.me)
+    }
+
+    /// Takes partitions without a reachable owner, sends the whole copies that are due, and starts the next hand-over.
+    /// Returns the number of counters that found no room.
+    pub(crate) fn settle(&mut self, counts: &mut Counts, links: &mut Links, now: Time) -> u64 {
+        if self.barrier.follows_pause() {
+            // An assignment may have waited in a link since the pause began.
+            Partition::all().for_each(|partition| self.copies.set_current(partition, false));
+        }
+        self.barrier.try_open(&self.owners, links, now.monotonic);
+        if !self.barrier.follows_pause() {
+            self.take_orphans(counts, links, now.monotonic);
+        }
+        let lost = Partition::all()
+            .map(|partition| self.place_counters(partition, counts, links, now))
+            .sum();
+        self.send_to_owners(links, now);
+        if self.barrier.is_open() {
+            self.start_hand_over(counts, links, now);
+            self.start_backups(&counts.elastic, links, now);
+        }
+        lost
+    }
+
+    /// Panics if an invariant is broken.
+    pub(crate) fn check_invariants(&self, owned: &Table) {
+        self.copies.table.check_invariants();
+        for partition in Partition::all() {
+            let wrong = if self.owns(partition) {
+                &self.copies.table
+            } else {
+                owned
+            };
+            assert!(
+                !wrong.has_counters(partition),
+                "{partition:?} has counters in the wrong table"
+            );
+        }
+    }
+
+    fn take_orphans(&mut self, counts: &mut Counts, links: &mut Links, now: Duration) {
+        let mut taken = Vec::new();
+        for partition in Partition::all() {
+            let is_due = self.interrupted.remove(&partition)
+                || self.responsible(partition, links) == Some(self.me);
+            if is_due && !self.owns(partition) {
+                if self.owners.row(partition).is_some() {
+                    counts.slots.await_renewals(partition, now);
+                }
+                taken.push((partition, self.owners.take(partition, self.me)));
+            }
+        }
+        if !taken.is_empty() {
+            links.announce(self.phase(), false, &taken);
+            self.barrier
+                .close(taken.iter().map(|&(partition, _)| partition), links, now);
+        }
+    }
+
+    /// Moves the counters of a partition that this server has gained or lost to the right table. Returns the number
+    /// of those that found no room.
+    fn place_counters(
+        &mut self,
+        partition: Partition,
+        counts: &mut Counts,
+        links: &Links,
+        now: Time,
+    ) -> u64 {
+        if self.owns(partition) {
+            self.copies.unsent.remove(&partition);
+            if self.barrier.is_open() {
+                self.copies.set_current(partition, false);
+            }
+            return counts
+                .elastic
+                .absorb(&mut self.copies.table, partition, now);
+        }
+        self.backups.set(partition, None);
+        if !counts.elastic.has_counters(partition) {
+            return 0;
+        }
+        if self
+            .route(partition, links)
+            .is_some_and(|owner| !links.keeps_copies(owner))
+        {
+            // That owner has begun at zero, so all these counts are debts.
+            let counters = counts.elastic.take(partition, now).into_iter();
+            return counters
+                .map(|(key, counter)| u64::from(!counts.debts.merge(key, counter, now)))
+                .sum();
+        }
+        self.copies.unsent.insert(partition);
+        self.copies
+            .table
+            .absorb(&mut counts.elastic, partition, now)
+    }
+
+    /// Makes the next owner the backup, and then passes the partition to it. This server keeps a copy.
+    fn start_hand_over(&mut self, counts: &mut Counts, links: &mut Links, now: Time) {
+        let Some((partition, to)) = self.next_move().filter(|_| self.moving.is_none()) else {
+            return;
+        };
+        self.backups.send_changes(&counts.elastic, links, now);
+        let mut counters = Vec::new();
+        if !links.keeps_copies(to) {
+            counters = counts.elastic.take(partition, now);
+        } else if self.backups.of(partition) != Some(to) {
+            links.send_copy(to, Backup::Copy, &counts.elastic, partition, now);
+        }
+        self.backups.set(partition, None);
+        self.copies
+            .table
+            .absorb(&mut counts.elastic, partition, now);
+        self.copies.set_current(partition, links.keeps_copies(to));
+        let row = self.owners.pass(partition, to);
+        self.moving = Some((partition, row));
+        links.send_slots(to, &counts.slots.take(partition), 0);
+        links.send_counters(to, counters, Some((partition, row)));
+    }
+}
+
+/// The flow of copies.
+impl Members {
+    /// Sends the changes of the last tick.
+    pub(crate) fn tick(&mut self, owned: &Table, links: &mut Links, now: Time) {
+        self.copy_budget = COPY_BUDGET;
+        self.backups.send_changes(owned, links, now);
+        self.backups.announce(links);
+        self.copies.table.sweep(now);
+    }
+
+    /// Returns the server that should have a partition's copy: the first in its order that is not the owner.
+    pub(crate) fn backup(&self, partition: Partition, links: &Links) -> Option<GateId> {
+        let owner = self.owners.owner(partition)?;
+        let backup = self.owners.first_except(partition, owner)?;
+        let takes_part = |member| !links.has(member) || links.keeps_copies(member);
+        (takes_part(owner) && takes_part(backup)).then_some(backup)
+    }
+
+    /// Returns true if this server's counts of a partition lack at most the last tick.
+    pub(crate) fn has_current_counts(&self, partition: Partition) -> bool {
+        let is_counting = self.owns(partition) && !self.barrier.is_closed_for(partition);
+        is_counting || (self.copies.is_current(partition) && !self.barrier.follows_pause())
+    }
+
+    /// Returns the number of servers that decide a partition's requests while its owner does not.
+    pub(crate) fn stand_ins(&self, partition: Partition, links: &Links) -> u64 {
+        let is_linked = self
+            .owners
+            .owner(partition)
+            .is_some_and(|owner| links.has(owner));
+        links.peers.len() as u64 + u64::from(!is_linked)
+    }
+
+    /// Returns true if no counts are on their way between this server and an owner.
+    pub(crate) fn is_settled(&self, links: &Links) -> bool {
+        self.barrier.is_open() && self.next_unsent(links).is_none()
+    }
+
+    /// Stores a counter of another owner. `from` is the sender of a [`Backup::Copy`]. Returns false if there is no room.
+    pub(crate) fn store_copy(
+        &mut self,
+        from: Option<GateId>,
+        key: Key,
+        counter: Counter,
+        now: Time,
+    ) -> bool {
+        let is_from_owner = from.is_some() && from == self.owners.owner(key.partition());
+        self.copies.store(key, counter, is_from_owner, now)
+    }
+
+    /// Handles [`Backup::Assign`]. Returns the keys of the copies that it has dropped.
+    pub(crate) fn accept_assignment(
+        &mut self,
+        from: GateId,
+        assigned: &[Partition],
+        now: Duration,
+    ) -> Vec<Key> {
+        let mut dropped = Vec::new();
+        for partition in Partition::all().filter(|&one| self.owners.owner(one) == Some(from)) {
+            if assigned.binary_search(&partition).is_ok() {
+                self.copies.set_current(partition, true);
+            } else if self.copies.dismiss(partition, now) && dropped.len() < COPY_BUDGET {
+                dropped.extend(self.copies.table.counters(partition).map(|(key, _)| key));
+                self.copies.table.clear(partition);
+            }
+        }
+        dropped
+    }
+
+    pub(crate) fn accept_flush(&mut self, from: GateId, number: u64) {
+        self.flushes.insert(from, number);
+    }
+
+    /// Replies to the flushes of the servers that have all counts of this one.
+    pub(crate) fn reply_to_flushes(&mut self, links: &mut Links) {
+        let is_served = |&member: &GateId, _: &mut u64| {
+            let mut unsent = self.copies.unsent.iter();
+            unsent.all(|&partition| self.owners.owner(partition) != Some(member))
+        };
+        for (member, number) in self.flushes.extract_if(.., is_served) {
+            links.send(member, Message::Backup(Backup::Flushed(number)));
+        }
+    }
+
+    fn next_unsent(&self, links: &Links) -> Option<(Partition, GateId)> {
+        let unsent = self.copies.unsent.iter();
+        let mut owners = unsent.filter_map(|&one| Some((one, self.owners.owner(one)?)));
+        owners.find(|&(_, owner)| links.keeps_copies(owner))
+    }
+
+    fn send_to_owners(&mut self, links: &mut Links, now: Time) {
+        while self.copy_budget > 0
+            && let Some((partition, owner)) = self.next_unsent(links)
+        {
+            let sent = links.send_copy(owner, Backup::Raise, &self.copies.table, partition, now);
+            self.copy_budget = self.copy_budget.saturating_sub(sent);
+            self.copies.unsent.remove(&partition);
+        }
+    }
+
+    /// Sends all counters to new backups. An earlier backup receives the changes until then.
+    fn start_backups(&mut self, owned: &Table, links: &mut Links, now: Time) {
+        let mut has_started = false;
+        for partition in Partition::all() {
+            if self.copy_budget > 0
+                && self.owns(partition)
+                && let Some(backup) = self.backup(partition, links)
+                && self.backups.of(partition) != Some(backup)
+            {
+                let sent = links.send_copy(backup, Backup::Copy, owned, partition, now);
+                self.copy_budget = self.copy_budget.saturating_sub(sent);
+                self.backups.set(partition, Some(backup));
+                has_started = true;
+            }
+        }
+        if has_started {
+            self.backups.announce(links);
+        }
+    }
+}

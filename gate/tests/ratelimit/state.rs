@@ -1,0 +1,90 @@
+//! Counters in a state directory, and the bound of keys.
+
+use std::{fs, path::PathBuf};
+
+use super::{
+    peers::{CUSTOMERS, DAY_S, LIMITS, linked, prepare, spend, stop, use_up},
+    support::{Server, in_one_window, request, until},
+};
+
+fn with_state(server: Server) -> Server {
+    let directory = server.directory().join("state");
+    server.with("WEIR_STATE_DIR", directory.display())
+}
+
+fn files(server: &Server) -> Vec<PathBuf> {
+    let entries = fs::read_dir(server.directory().join("state")).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    paths
+        .filter(|path| path.is_file() && path.extension().is_none())
+        .collect()
+}
+
+async fn logs(server: &Server, text: &str) {
+    until(text, async || server.log().contains(text)).await;
+}
+
+#[tokio::test]
+async fn quotas_outlast_a_restart_of_all_servers_in_any_order() {
+    in_one_window(DAY_S, async || {
+        let mut servers = linked(prepare(3).into_iter().map(with_state)).await;
+        assert_eq!(spend(&servers, 1).await, CUSTOMERS);
+        stop(&mut servers).await;
+        let mut servers = linked(servers).await;
+        for first in 0..servers.len() {
+            assert_eq!(spend(&servers[first..], 1).await, CUSTOMERS);
+            stop(&mut servers[first..=first]).await;
+        }
+        use_up(&linked(servers).await, 1).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_long_file_is_replaced_and_keeps_its_counts_through_a_kill() {
+    in_one_window(DAY_S, async || {
+        let servers = linked([with_state(Server::new(LIMITS))]).await;
+        let server = &servers[0];
+        logs(server, "keeping the counters on disk").await;
+        let first = files(server).remove(0);
+        assert_eq!(spend(&servers, 3).await, CUSTOMERS);
+        for batch in 0..40 {
+            let keys: Vec<_> = (0..1_000)
+                .map(|key| format!("many={batch}.{key}"))
+                .collect();
+            server.ask(request(&keys.join(" "))).await.unwrap();
+        }
+        until("the first file is deleted", async || !first.exists()).await;
+        use_up(&linked(servers).await, 2).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_damaged_file_or_an_unusable_directory_is_logged_and_stops_no_server() {
+    in_one_window(DAY_S, async || {
+        let mut servers = linked(prepare(2).into_iter().map(with_state)).await;
+        assert_eq!(spend(&servers, 1).await, CUSTOMERS);
+        stop(&mut servers).await;
+        fs::write(&files(&servers[0])[0], "no counters").unwrap();
+        let obstacle = servers[1].directory().join("state");
+        fs::remove_dir_all(&obstacle).unwrap();
+        fs::write(&obstacle, "a file in place of the directory").unwrap();
+        let servers = linked(servers).await;
+        logs(&servers[0], "it is not a file of counters").await;
+        logs(&servers[1], "counting in memory").await;
+        assert_eq!(servers[1].metric("weir_state_writable").await, 0);
+        use_up(&servers, 5).await;
+        fs::remove_file(obstacle).unwrap();
+        servers[1].metric_reaches("weir_state_writable", 1).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_log_names_the_variables_for_a_missing_directory_and_a_full_table() {
+    let servers = linked([Server::new(LIMITS).with("WEIR_MAX_KEYS", 10)]).await;
+    logs(&servers[0], "set WEIR_STATE_DIR").await;
+    assert_eq!(spend(&servers, 1).await, 10);
+    logs(&servers[0], "raise WEIR_MAX_KEYS").await;
+}
