@@ -30,49 +30,61 @@ pub(crate) fn commit(arguments: &[OsString]) -> Option<OsString> {
     None
 }
 
-/// Returns the daemon of a commit, which is built once. It has its own target directory, because cargo would
-/// confuse its sources with those of the workspace. With `needs_gate`, the gate lies beside it if the commit has one.
+/// Returns the daemon of a commit. With `needs_gate`, the gate lies beside it if the commit has one.
 pub(crate) fn daemon(commit: impl AsRef<OsStr>, needs_gate: bool) -> Result<PathBuf> {
-    let commit = commit.as_ref();
     let id = full_id(commit)?;
-    let directory = shell::beside("against")?;
-    let daemon = directory.join(format!("weir-node-{id}"));
-    fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-    // Another run may build another commit at the same time. The lock is released when its process exits.
-    let lock = File::create(directory.join("lock"))?;
-    lock.lock()?;
     let mut git = shell::command("git");
     let gate = shell::output(git.args(["ls-tree", "--name-only", &id, "gate"]))?;
     let mut programs = vec!["weir-node"];
     programs.extend((needs_gate && !gate.is_empty()).then_some("weir-gate"));
+    let packages: Vec<_> = programs
+        .iter()
+        .flat_map(|program| ["--package", program])
+        .collect();
+    build(&id, &packages, "debug", &programs)
+}
+
+/// Returns the optimised rate limit service of a commit.
+pub(crate) fn ratelimit(commit: impl AsRef<OsStr>) -> Result<PathBuf> {
+    let arguments = ["--release", "--package", "weir-gate", "--bin", "ratelimit"];
+    build(&full_id(commit)?, &arguments, "release", &["ratelimit"])
+}
+
+/// Builds programs of a commit once, and returns the first. They have their own target directory, because cargo
+/// would confuse their sources with those of the workspace.
+fn build(id: &str, arguments: &[&str], profile: &str, programs: &[&str]) -> Result<PathBuf> {
+    let directory = shell::beside("against")?;
+    fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
+    // Another run may build another commit at the same time. The lock is released when its process exits.
+    let lock = File::create(directory.join("lock"))?;
+    lock.lock()?;
     let path_of = |program: &str| directory.join(format!("{program}-{id}"));
     if programs.iter().all(|program| path_of(program).is_file()) {
-        return Ok(daemon);
+        return Ok(path_of(programs[0]));
     }
     let begun = std::time::Instant::now();
     // An earlier run may have been killed at any point.
     let sources = shell::emptied(directory.join("source"))?;
     let archive = directory.join("source.tar");
     let mut git = shell::command("git");
-    shell::run(git.args(["archive", "--output"]).arg(&archive).arg(&id))?;
+    shell::run(git.args(["archive", "--output"]).arg(&archive).arg(id))?;
     // Files get the time of unpacking (`-m`). Otherwise cargo would reuse an older build.
     let mut tar = Command::new("tar");
     shell::run(tar.arg("-xmf").arg(&archive).arg("-C").arg(&sources))?;
     let build = directory.join("build");
     let mut cargo = shell::cargo("build --target-dir");
     cargo.arg(&build).current_dir(&sources);
-    shell::run(cargo.args(programs.iter().flat_map(|program| ["--package", program])))?;
+    shell::run(cargo.args(arguments))?;
     for program in programs {
         let partial = directory.join("program.partial");
-        fs::copy(build.join("debug").join(program), &partial)?;
+        fs::copy(build.join(profile).join(program), &partial)?;
         fs::rename(&partial, path_of(program))?;
     }
     output::success(&format!(
-        "built {} ({:.1} s)",
-        commit.display(),
+        "built {id} ({:.1} s)",
         begun.elapsed().as_secs_f64()
     ));
-    Ok(daemon)
+    Ok(path_of(programs[0]))
 }
 
 /// Returns the full id of a commit. Fails if it does not exist.

@@ -187,6 +187,9 @@ pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
         .env("WEIR_THROTTLECRAB", tools.join("bin/throttlecrab-server"));
     // No registry has this rival.
     bench.envs(shell::find("limitador-server").map(|path| ("WEIR_LIMITADOR", path)));
+    if let Some(commit) = against::commit(arguments) {
+        bench.env("WEIR_FORMER_RATELIMIT", against::ratelimit(commit)?);
+    }
     build_with_bench("ratelimit", BENCH)?;
     replace(bench.args(arguments))
 }

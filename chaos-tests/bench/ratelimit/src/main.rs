@@ -3,6 +3,7 @@
 mod client;
 mod envoy;
 mod programs;
+mod quotas;
 mod scenarios;
 mod servers;
 mod speed;
@@ -23,7 +24,11 @@ use crate::{programs::Programs, speed::Report};
 #[command(name = "weir-ratelimit-bench", version)]
 struct Arguments {
     /// Parts to run
-    #[arg(long, value_delimiter = ',', default_value = "speed,envoy,memory")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "speed,envoy,quotas,memory"
+    )]
     parts: Vec<Part>,
     /// Seconds of each measurement of speed
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=60))]
@@ -41,6 +46,8 @@ enum Part {
     Speed,
     /// Three servers behind real Envoys: accuracy, killed owner, rolling restart; two minutes
     Envoy,
+    /// Daily quotas behind real Envoys, while a server is killed or hangs and while all restart; a minute
+    Quotas,
     /// Memory for a million keys
     Memory,
 }
@@ -73,7 +80,8 @@ async fn run(arguments: &Arguments) -> Result<bool> {
             Part::Envoy => report
                 .checks
                 .extend(scenarios::behind_envoys(programs).await?),
-            Part::Memory => report.checks.push(scenarios::memory(programs).await?),
+            Part::Quotas => report.checks.extend(quotas::run(programs).await?),
+            Part::Memory => report.checks.extend(scenarios::memory(programs).await?),
         }
     }
     if arguments.json {

@@ -8,6 +8,12 @@ pub(crate) struct Programs {
     /// The program `ratelimit`
     #[arg(long, env = "WEIR_RATELIMIT")]
     pub(crate) ratelimit: PathBuf,
+    /// Compare with the service of this commit, and upgrade from it
+    #[arg(long, value_name = "COMMIT", requires = "former")]
+    against: Option<String>,
+    /// The program `ratelimit` of that commit
+    #[arg(long, env = "WEIR_FORMER_RATELIMIT")]
+    pub(crate) former: Option<PathBuf>,
     /// The program `envoy`
     #[arg(long, env = "WEIR_ENVOY")]
     pub(crate) envoy: PathBuf,

@@ -1,12 +1,12 @@
 //! Accuracy, failures and memory, each with its bar.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
 use nix::sys::signal::Signal;
 use tokio::{time::sleep, try_join};
-use weir_bench_servers::Check;
+use weir_bench_servers::{Check, Process, wait_until};
 
 use crate::{
     client::paced,
@@ -18,7 +18,7 @@ use crate::{
 
 const SERVERS: usize = 3;
 const FAST: Limit = ("fast", "second", 500);
-const RARE: Limit = ("rare", "day", 5);
+pub(crate) const RARE: Limit = ("rare", "day", 5);
 /// A limit that is small enough for its owner to count every request.
 const EXACT: Limit = ("exact", "day", 25);
 const LIMITS: [Limit; 3] = [FAST, RARE, EXACT];
@@ -26,7 +26,7 @@ const LIMITS: [Limit; 3] = [FAST, RARE, EXACT];
 pub(crate) async fn behind_envoys(programs: &Programs) -> Result<Vec<Check>> {
     eprintln!("three servers behind Envoys, for two minutes");
     let mut checks = accuracy(programs).await?;
-    checks.extend(killed_owner(programs, "5 a day", RARE, (100, 50), (5.0, 10.0)).await?);
+    checks.extend(killed_owner(programs, "5 a day", RARE, (100, 50), (5.0, 5.0)).await?);
     // Ten seconds touch eleven windows.
     checks.extend(
         killed_owner(
@@ -38,27 +38,53 @@ pub(crate) async fn behind_envoys(programs: &Programs) -> Result<Vec<Check>> {
         )
         .await?,
     );
-    checks.extend(rolling_restart(programs).await?);
+    checks.extend(rolling_restart(programs, "restart", &programs.ratelimit).await?);
+    if let Some(former) = &programs.former {
+        checks.extend(rolling_restart(programs, "upgrade", former).await?);
+    }
     Ok(checks)
 }
 
-pub(crate) async fn memory(programs: &Programs) -> Result<Check> {
+pub(crate) async fn memory(programs: &Programs) -> Result<Vec<Check>> {
     const KEYS: usize = 1_000_000;
-    eprintln!("one server with a million keys");
+    eprintln!("a million keys on one server, and on three");
+    let peak = async |name: &str, servers: &Servers| {
+        let copies = if servers.processes.len() > 1 { KEYS } else { 0 };
+        let sum =
+            async |name| anyhow::Ok(servers.figures(name).await?.iter().sum::<u64>() as usize);
+        wait_until("all keys and their copies", async || {
+            Ok(sum("weir_keys").await? == KEYS && sum("weir_keys_copied").await? == copies)
+        })
+        .await?;
+        let peaks = servers.processes.iter().map(Process::peak_memory);
+        let bytes = peaks.collect::<Result<Vec<_>>>()?.into_iter().max();
+        anyhow::Ok(Check::new(
+            name,
+            bytes.context("no server")? as f64 / 1e6,
+            ..=100.0,
+        ))
+    };
     let servers = Servers::weir(&programs.ratelimit, 1, &[WIDE]).await?;
     flood(&servers, KEYS, |calls| calls < KEYS).await?;
-    let stored = servers.figures("weir_keys").await?;
-    ensure!(stored == [KEYS as u64], "the server stores {stored:?} keys");
-    let megabytes = servers.processes[0].peak_memory()? as f64 / 1e6;
-    Ok(Check::new(
-        "peak memory with a million keys, MB",
-        megabytes,
-        ..=100.0,
-    ))
+    let mut checks = vec![peak("peak memory with a million keys, MB", &servers).await?];
+    let mut servers = Servers::weir(&programs.ratelimit, SERVERS, &[WIDE]).await?;
+    servers.restart_with_state().await?;
+    // Each key is written three times, so that the files are replaced.
+    flood(&servers, KEYS, |calls| calls < 3 * KEYS).await?;
+    checks.push(
+        peak(
+            "… on each of three servers with state directories",
+            &servers,
+        )
+        .await?,
+    );
+    servers.restart_with_state().await?;
+    checks.push(peak("… after a restart of all three", &servers).await?);
+    Ok(checks)
 }
 
 /// Starts the servers, each with an Envoy of its own.
-async fn start(programs: &Programs) -> Result<(Servers, Vec<Envoy>)> {
+pub(crate) async fn start(programs: &Programs) -> Result<(Servers, Vec<Envoy>)> {
     let servers = Servers::weir(&programs.ratelimit, SERVERS, &LIMITS).await?;
     let mut envoys = Vec::new();
     for &port in &servers.grpc_ports {
@@ -87,7 +113,7 @@ async fn offer(
         .count() as f64)
 }
 
-async fn errors(envoys: &[Envoy]) -> Result<f64> {
+pub(crate) async fn errors(envoys: &[Envoy]) -> Result<f64> {
     Ok(try_join_all(envoys.iter().map(Envoy::errors))
         .await?
         .iter()
@@ -147,12 +173,13 @@ async fn killed_owner(
     ])
 }
 
-/// Restarts each server under a load that uses up the quota of every key exactly.
-async fn rolling_restart(programs: &Programs) -> Result<[Check; 3]> {
+/// Replaces each server of the program `first` under a load that uses up the quota of every key exactly.
+async fn rolling_restart(programs: &Programs, name: &str, first: &Path) -> Result<[Check; 3]> {
     const KEYS: usize = 800;
     const REQUESTS: usize = KEYS * EXACT.2 as usize;
     const PAUSE: Duration = Duration::from_secs(2);
-    let mut servers = Servers::weir(&programs.ratelimit, SERVERS, &LIMITS).await?;
+    let mut servers = Servers::weir(first, SERVERS, &LIMITS).await?;
+    servers.upgrade_to(&programs.ratelimit);
     let envoys = [Envoy::start(&programs.envoy, &servers.grpc_ports, &LIMITS).await?];
     let restarts = async {
         for index in 0..SERVERS {
@@ -167,7 +194,7 @@ async fn rolling_restart(programs: &Programs) -> Result<[Check; 3]> {
     let beyond = offer(&envoys, EXACT, KEYS, (KEYS, 1_000)).await?;
     Ok([
         Check::none(
-            "rolling restart at 1,000/s: refused below the limit",
+            format!("rolling {name} at 1,000/s: refused below the limit"),
             REQUESTS as f64 - admitted,
         ),
         Check::none("… keys that lost a count", beyond),

@@ -3,6 +3,8 @@
 use std::{fs, path::Path, process::Command};
 
 use anyhow::Result;
+use futures::future::try_join_all;
+use nix::sys::signal::Signal;
 use prost::Message;
 use tempfile::TempDir;
 use weir_bench_servers::{Process, command, free_ports, wait_until};
@@ -89,7 +91,7 @@ pub(crate) struct Servers {
     pub(crate) method: &'static str,
     commands: Vec<Command>,
     debug_ports: Vec<u16>,
-    _files: TempDir,
+    files: TempDir,
 }
 
 impl Servers {
@@ -174,7 +176,7 @@ impl Servers {
             method,
             commands,
             debug_ports: Vec::new(),
-            _files: files,
+            files,
         })
     }
 
@@ -185,9 +187,41 @@ impl Servers {
         self.wait_for_partitions().await
     }
 
+    /// Chooses the program with which the servers start from now on.
+    pub(crate) fn upgrade_to(&mut self, program: &Path) {
+        for old in &mut self.commands {
+            let mut new = command(program);
+            new.envs(
+                old.get_envs()
+                    .filter_map(|(name, value)| Some((name, value?))),
+            );
+            *old = new;
+        }
+    }
+
+    /// Stops all of Weir's servers at once, and starts each with a state directory of its own.
+    pub(crate) async fn restart_with_state(&mut self) -> Result<()> {
+        try_join_all(
+            self.processes
+                .iter_mut()
+                .map(|process| process.end(Signal::SIGTERM)),
+        )
+        .await?;
+        let starts = self
+            .commands
+            .iter_mut()
+            .zip(&self.grpc_ports)
+            .map(|(command, &port)| {
+                let directory = self.files.path().join(format!("state-{port}"));
+                Process::start(command.env("WEIR_STATE_DIR", directory), port)
+            });
+        self.processes = try_join_all(starts).await?;
+        self.wait_for_partitions().await
+    }
+
     /// Returns a metric of each of Weir's servers.
     pub(crate) async fn figures(&self, name: &str) -> Result<Vec<u64>> {
-        futures::future::try_join_all(self.debug_ports.iter().map(|&port| figure(port, name))).await
+        try_join_all(self.debug_ports.iter().map(|&port| figure(port, name))).await
     }
 
     /// Waits until each server has partitions, and none of them moves any more.

@@ -33,6 +33,8 @@ const KEY_STEP: usize = 7_919;
 const WEIR: &str = "weir";
 /// Three linked servers, of which one receives all calls: two of three keys need a hop.
 const WEIR_LINKED: &str = "weir-3-servers";
+/// The same, of the commit in `--against`.
+const FORMER_LINKED: &str = "former-3-servers";
 const THROTTLECRAB: &str = "throttlecrab-server";
 const LIMITADOR: &str = "limitador-server";
 
@@ -85,6 +87,9 @@ pub(crate) async fn run(programs: &Programs, time: Duration, report: &mut Report
                 Servers::weir(&programs.ratelimit, 3, &[WIDE]).await?,
             ),
         ];
+        if let Some(program) = &programs.former {
+            all.push((FORMER_LINKED, Servers::weir(program, 3, &[WIDE]).await?));
+        }
         if let Some(program) = &programs.throttlecrab {
             all.push((THROTTLECRAB, Servers::throttlecrab(program).await?));
         }
@@ -204,6 +209,14 @@ fn judge(report: &mut Report) {
         ),
         Check::new("p99 with one hop, ms", p99_ms, ..=2.0),
     ]);
+    for (now, former) in rows(WEIR_LINKED).zip(rows(FORMER_LINKED)) {
+        let name = format!(
+            "CPU time of three servers ÷ the other commit's; keys: {}",
+            now.keys
+        );
+        let ratio = now.cpu_us_per_decision / former.cpu_us_per_decision;
+        report.checks.push(Check::new(name, ratio, ..=1.1));
+    }
     for rival in [THROTTLECRAB, LIMITADOR] {
         let ratios = rows(rival).zip(rows(WEIR));
         let ratios =

@@ -64,11 +64,16 @@ impl Process {
 
     /// Sends a signal, and waits for the end of the process.
     pub async fn end(&mut self, signal: Signal) -> Result<()> {
-        kill(self.pid(), signal)?;
+        self.signal(signal)?;
         wait_until("the end of a server", async || {
             Ok(self.child.try_wait()?.is_some())
         })
         .await
+    }
+
+    /// Sends a signal, and does not wait.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill(self.pid(), signal)?)
     }
 
     /// Returns the CPU time of all its threads, including the kernel's work for them.
