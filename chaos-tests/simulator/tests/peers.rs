@@ -7,15 +7,15 @@ const DAY_S: u64 = 86_400;
 
 fn window(quota: u32, seconds: u64) -> Limit {
     Limit::Window {
-        seconds: seconds.try_into().unwrap(),
+        seconds: seconds.try_into().expect("it is not zero"),
         quota,
     }
 }
 
 fn bucket(tokens_per_second: u32, burst: u32) -> Limit {
     Limit::Bucket {
-        seconds: 1.try_into().unwrap(),
-        tokens: tokens_per_second.try_into().unwrap(),
+        seconds: 1.try_into().expect("it is not zero"),
+        tokens: tokens_per_second.try_into().expect("it is not zero"),
         burst,
     }
 }

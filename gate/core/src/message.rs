@@ -95,6 +95,10 @@ pub enum Backup {
     Flush(u64),
     /// The reply, which follows those counts.
     Flushed(u64),
+    /// From a stopping server: a request for the copy of a partition.
+    Fetch(Partition),
+    /// The reply, which follows that copy.
+    Fetched,
 }
 
 /// The content of [`Message::Replication`].

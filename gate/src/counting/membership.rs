@@ -42,6 +42,8 @@ const DEFAULT_PORT: u16 = 7947;
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time in which a stopping server still passes on requests that were on their way to it.
 const LINGER: Duration = TICK;
+/// Maximum time for the requests that have arrived meanwhile, such as those of other stopping servers for copies.
+const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time that a stopping gate waits for its last write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that a gate with a lease waits for links to all owners, before it counts as ready.
@@ -222,7 +224,8 @@ impl Membership {
             warn!("the other servers did not take all counters in time");
         } else if hub.statistics().peers > 0 {
             sleep(LINGER).await;
-            hub.wait_until(LINGER, Engine::has_left).await;
+            hub.wait_until(LAST_REQUESTS_TIMEOUT, Engine::has_left)
+                .await;
         }
         if let Some(keeper) = &self.keeper
             && timeout(LEAVE_TIMEOUT, keeper.finish()).await.is_err()

@@ -41,6 +41,19 @@ async fn quotas_outlast_a_restart_of_all_servers_in_any_order() {
 }
 
 #[tokio::test]
+async fn a_server_that_returns_alone_has_the_counts_of_all() {
+    in_one_window(DAY_S, async || {
+        let mut servers = linked(prepare(4).into_iter().map(with_state)).await;
+        logs(&servers[0], "keeping the counters on disk").await;
+        assert_eq!(spend(&servers, 3).await, CUSTOMERS);
+        stop(&mut servers[..1]).await;
+        servers.truncate(1);
+        use_up(&linked(servers).await, 2).await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_long_file_is_replaced_and_keeps_its_counts_through_a_kill() {
     in_one_window(DAY_S, async || {
         let servers = linked([with_state(Server::new(LIMITS))]).await;

@@ -136,7 +136,11 @@ impl Trial {
                 while !self.serving.is_empty() {
                     self.stop(at_once);
                 }
-                self.start(count);
+                // The server that has stopped last has every count, so it can serve alone.
+                let early = self.network.random(2) as usize;
+                self.start(early);
+                self.run_up_to(1_000);
+                self.start(count - early);
             }
             Event::Kill => self.kill(),
             Event::Hang => {
@@ -200,6 +204,7 @@ impl Trial {
         for member in leaving {
             self.run_until(|network| network.has_left(member));
             self.run(TICK_MS);
+            self.run_until(|network| network.has_left(member));
             self.files.push(self.network.stop(member));
         }
     }

@@ -21,6 +21,10 @@ pub(super) enum Changes {
 }
 
 impl Changes {
+    pub(super) const fn is_tracked(&self) -> bool {
+        !matches!(self, Self::Untracked)
+    }
+
     pub(super) fn note(&mut self, key: Key) {
         match self {
             Self::Some(keys) if keys.len() >= MAX_NOTED => *self = Self::All,

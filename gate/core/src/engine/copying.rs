@@ -4,7 +4,7 @@ use weir_model::partition::GateId;
 
 use super::state::Engine;
 use crate::{
-    message::{Backup, Record},
+    message::{Backup, Message, Record},
     time::Time,
 };
 
@@ -26,6 +26,19 @@ impl Engine {
                 for dropped in members.accept_assignment(from, &partitions, now.monotonic) {
                     self.changes.note(dropped);
                 }
+            }
+            Backup::Fetch(partition) => {
+                members.snapshot.note_request(now.monotonic);
+                // One of both is empty. A partition that has just moved on is among the copies.
+                for table in [&self.counts.elastic, &members.copies.table] {
+                    self.links
+                        .send_copy(from, Backup::Copy, table, partition, now);
+                }
+                self.links.send(from, Message::Backup(Backup::Fetched));
+            }
+            Backup::Fetched => {
+                members.snapshot.accept_reply(from);
+                self.settle_owners(now);
             }
             Backup::Flush(number) => {
                 members.accept_flush(from, number);

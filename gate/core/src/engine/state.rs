@@ -282,7 +282,7 @@ impl Engine {
     /// without a row starts empty. A gate of a fleet is active from the start.
     pub fn enter(&mut self, phase: Phase, now: Time) {
         match &mut self.ownership {
-            Ownership::Members(members) => members.enter(phase),
+            Ownership::Members(members) => members.enter(phase, self.changes.is_tracked()),
             Ownership::Fleet(fleet)
                 if phase == Phase::Leaving && fleet.phase == GatePhase::Serving =>
             {
@@ -302,7 +302,7 @@ impl Engine {
                 && self.ownership.route(partition, &self.links).is_some()
         };
         let has_handed_over = match &self.ownership {
-            Ownership::Members(members) => members.has_left() && members.is_settled(&self.links),
+            Ownership::Members(members) => members.has_left(&self.links, now.monotonic),
             Ownership::Fleet(fleet) => fleet.has_left(self.links.me, now.monotonic),
         };
         has_handed_over

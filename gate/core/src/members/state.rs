@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use weir_model::partition::{GateId, Partition};
 
-use super::{backups::Backups, barrier::Barrier, copies::Copies};
+use super::{backups::Backups, barrier::Barrier, copies::Copies, snapshot::Snapshot};
 use crate::{
     counter::Counter,
     counts::Counts,
@@ -41,6 +41,7 @@ pub(crate) struct Members {
     pub(crate) backups: Backups,
     pub(crate) copies: Copies,
     pub(crate) barrier: Barrier,
+    pub(crate) snapshot: Snapshot,
     /// The [`Backup::Flush`] of each server that waits for a reply.
     flushes: BTreeMap<GateId, u64>,
     /// The part of [`COPY_BUDGET`] that is left in this tick.
@@ -59,6 +60,7 @@ impl Members {
             backups: Backups::new(),
             copies: Copies::new(max_keys),
             barrier: Barrier::default(),
+            snapshot: Snapshot::default(),
             flushes: BTreeMap::new(),
             copy_budget: COPY_BUDGET,
         }
@@ -93,6 +95,7 @@ impl Members {
         self.owners.set_active(member, false);
         self.backups.unlink(member);
         self.barrier.unlink(member);
+        self.snapshot.unlink(member);
         self.flushes.remove(&member);
         if let Some((partition, _)) = self.moving.take_if(|(_, row)| row.owner == member) {
             self.interrupted.insert(partition);
@@ -104,18 +107,25 @@ impl Members {
         links.announce(self.phase(), false, &rows.collect::<Vec<_>>());
     }
 
-    pub(crate) fn enter(&mut self, phase: Phase) {
+    pub(crate) fn enter(&mut self, phase: Phase, has_file: bool) {
+        if phase == Phase::Leaving && has_file {
+            let missing = Partition::all().filter(|&one| !self.has_current_counts(one));
+            self.snapshot.begin(missing.collect());
+        }
         self.phase = phase;
         self.owners.set_active(self.me, phase == Phase::Active);
     }
 
-    /// Returns true if no other server can take a partition of this one, now or when it has joined.
-    pub(crate) fn has_left(&self) -> bool {
+    /// Returns true if no other server can take a partition of this one, now or when it has joined, and no
+    /// counts are on their way.
+    pub(crate) fn has_left(&self, links: &Links, now: Duration) -> bool {
         let awaits_taker = !self.joining.is_empty() && Partition::all().any(|one| self.owns(one));
         self.phase == Phase::Leaving
             && self.moving.is_none()
             && self.next_move().is_none()
             && !awaits_taker
+            && self.is_settled(links)
+            && self.snapshot.is_over(now)
     }
 
     /// Stores another server's status. Returns true if partitions may have to move.
@@ -205,6 +215,8 @@ impl Members {
             .map(|partition| self.place_counters(partition, counts, links, now))
             .sum();
         self.send_to_owners(links, now);
+        let keys = counts.elastic.len() + self.copies.table.len();
+        self.snapshot.ask_next(keys, &self.owners, links);
         if self.barrier.is_open() {
             self.start_hand_over(counts, links, now);
             self.start_backups(&counts.elastic, links, now);
@@ -418,6 +430,7 @@ impl Members {
                 && let Some(backup) = self.backup(partition, links)
                 && self.backups.of(partition) != Some(backup)
             {
+                self.backups.send_changes(owned, links, now);
                 let sent = links.send_copy(backup, Backup::Copy, owned, partition, now);
                 self.copy_budget = self.copy_budget.saturating_sub(sent);
                 self.backups.set(partition, Some(backup));

@@ -175,6 +175,8 @@ fn encode_backup(content: Backup) -> backup::Content {
         }
         Backup::Flush(number) => backup::Content::Flush(number),
         Backup::Flushed(number) => backup::Content::Flushed(number),
+        Backup::Fetch(partition) => backup::Content::Fetch(partition.0.into()),
+        Backup::Fetched => backup::Content::Fetched(true),
     }
 }
 
@@ -187,6 +189,8 @@ fn decode_backup(content: backup::Content) -> Result<Message, WireError> {
         }
         backup::Content::Flush(number) => Backup::Flush(number),
         backup::Content::Flushed(number) => Backup::Flushed(number),
+        backup::Content::Fetch(partition) => Backup::Fetch(decode_partition(partition)?),
+        backup::Content::Fetched(_) => Backup::Fetched,
     }))
 }
 

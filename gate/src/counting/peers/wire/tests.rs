@@ -92,6 +92,8 @@ fn messages_survive_the_wire() {
         Message::Backup(Backup::Raise(records.clone())),
         Message::Backup(Backup::Flush(1)),
         Message::Backup(Backup::Flushed(2)),
+        Message::Backup(Backup::Fetch(Partition(3))),
+        Message::Backup(Backup::Fetched),
         replication(Replication::Subscribe),
         replication(Replication::Copy {
             sequence: 5,
