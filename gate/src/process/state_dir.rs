@@ -1,4 +1,4 @@
-//! The directory in which a gate alone keeps its counters.
+//! The directory in which a gate without a fleet keeps its counters.
 
 use std::{
     ffi::OsString,
