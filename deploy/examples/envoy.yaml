@@ -18,7 +18,7 @@ static_resources:
       timeout: 1s
       unhealthy_threshold: 2
       healthy_threshold: 1
-    common_lb_config: {healthy_panic_threshold: {value: 0}}
+    common_lb_config: {healthy_panic_threshold: {value: 0}, update_merge_window: 0s}
     load_assignment:
       cluster_name: ratelimit
       endpoints:

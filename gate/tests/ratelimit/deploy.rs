@@ -10,6 +10,10 @@ use super::support::{PROGRAM, Server, free_address, http, in_one_window, limits,
 const DOCUMENT: &str = include_str!("../../../docs/ratelimit.md");
 const METRICS: &str = include_str!("../../../docs/ratelimit-metrics.md");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes/ratelimit.yaml");
+const MANIFEST_WITH_VOLUMES: &str =
+    include_str!("../../../deploy/kubernetes/ratelimit-with-volumes.yaml");
+const ENVOY_DOCUMENT: &str = include_str!("../../../docs/ratelimit-envoy.md");
+const ENVOY_EXAMPLE: &str = include_str!("../../../deploy/examples/envoy.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboards/ratelimit.json");
 
 /// Returns the texts between each `before` and the next `after`.
@@ -60,14 +64,24 @@ async fn the_commands_of_the_document_print_what_it_shows() {
 }
 
 #[test]
-fn the_manifest_has_valid_variables_and_limits() {
-    assert_eq!(Parser::new_from_str(MANIFEST).find_map(Result::err), None);
-    let variables = between(MANIFEST, "- { name: ", " }").into_iter();
+fn the_manifests_have_valid_variables_and_limits() {
+    check_manifest(MANIFEST);
+    check_manifest(MANIFEST_WITH_VOLUMES);
+}
+
+fn check_manifest(manifest: &str) {
+    assert_eq!(Parser::new_from_str(manifest).find_map(Result::err), None);
+    let variables = between(manifest, "- { name: ", " }").into_iter();
     let variables = variables.filter_map(|entry| entry.split_once(", value: "));
     let variables = variables.map(|(name, value)| (name.into(), value.trim_matches('"').into()));
     let environment = from_environment(variables).unwrap();
     assert_eq!(environment.without_effect, [""; 0]);
     assert_eq!(environment.settings.counting.peers, ["weir-peers:7947"]);
+    let volume = between(manifest, "name: state, mountPath: ", " }").pop();
+    assert_eq!(
+        environment.settings.counting.directory,
+        volume.map(Into::into)
+    );
     let Source::Files {
         directory,
         link: None,
@@ -75,12 +89,27 @@ fn the_manifest_has_valid_variables_and_limits() {
     else {
         panic!("a config map needs RUNTIME_WATCH_ROOT=false");
     };
-    assert_eq!(directory.path, *between(MANIFEST, "mountPath: ", ",")[0]);
-    let file = between(MANIFEST, "edge.yaml: |\n", "---")[0];
+    assert_eq!(directory.path, *between(manifest, "mountPath: ", ",")[0]);
+    let file = between(manifest, "edge.yaml: |\n", "---")[0];
     let loaded = Loaded::default()
         .add("edge.yaml", file.as_bytes(), false)
         .unwrap();
     assert_eq!((loaded.limits.all().len(), loaded.warnings.len()), (1, 0));
+}
+
+/// No test runs Istio, but the Kubernetes test runs the example.
+#[test]
+fn the_patches_for_istio_have_the_settings_of_the_example() {
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let example = words(ENVOY_EXAMPLE).replace(".default.svc", ".ratelimit.svc");
+    let filter = between(ENVOY_DOCUMENT, "# envoy-filter.yaml\n", "```")[0];
+    assert_eq!(Parser::new_from_str(filter).find_map(Result::err), None);
+    let patches: Vec<&str> = filter.split("- applyTo:").skip(1).collect();
+    assert_eq!(patches.len(), 3);
+    for patch in patches {
+        let (_, value) = patch.split_once("value:\n").unwrap();
+        assert!(example.contains(&words(value)), "{value}");
+    }
 }
 
 #[tokio::test]
@@ -89,7 +118,8 @@ async fn the_dashboard_and_the_document_name_existing_metrics() {
     let server = Server::new(&limits("- {key: k, <1>}"))
         .with("USE_PROMETHEUS", true)
         .with("PROMETHEUS_ADDR", address);
-    let server = server.start().await;
+    let state = server.directory().join("state");
+    let server = server.with("WEIR_STATE_DIR", state.display()).start().await;
     let mut unknown = request("k=v");
     unknown.domain = "unknown".to_owned();
     server.ask(unknown).await.unwrap();
