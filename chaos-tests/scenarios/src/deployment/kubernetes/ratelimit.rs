@@ -68,10 +68,10 @@ pub(super) fn test(
         progress::step(name, || {
             let mut customers = new_customers(QUOTA)?;
             let failures = event.run(terminal, &mut customers)?;
-            for failure in failures.iter().take(MAX_SHOWN) {
-                progress::note(&format!("{failure:#}"));
-            }
             if event.is_seamless() {
+                for failure in failures.iter().take(MAX_SHOWN) {
+                    progress::note(&format!("{failure:#}"));
+                }
                 let failed = failures.len() as f64;
                 findings.push(Finding::new(
                     format!("{name}: failed"),
@@ -148,10 +148,13 @@ impl Event {
                 terminal.run("kubectl rollout status statefulset/ratelimit --timeout 5m")?;
                 wait_for_servers(terminal, 3)
             }),
-            Self::Restart => customers.spend_during(|| {
-                scale(terminal, 0)?;
-                scale(terminal, 3)
-            }),
+            Self::Restart => {
+                let failures = customers.spend_during(|| scale(terminal, 0))?;
+                scale(terminal, 3)?;
+                // Until then the servers are like a divided network, whose sides each admit the rest of a quota.
+                terminal.until("are_linked 3", "")?;
+                Ok(failures)
+            }
         }
     }
 }

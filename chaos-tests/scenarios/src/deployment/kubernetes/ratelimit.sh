@@ -32,6 +32,11 @@ has_servers() {
     [[ $(wc -w <<<"$pods") == "$1" && $pods == "$healthy" ]]
 }
 
+# Succeeds if each of $1 servers has a link to all others.
+are_linked() {
+    servers '{range .items[*]}{.status.podIP}:9090/metrics {end}' | xargs curl -sS | grep -cx "weir_peers_reachable $(($1 - 1))" | grep -x "$1"
+}
+
 # Succeeds if every server allows $1 requests a day.
 has_quota() {
     local addresses address call='{"domain": "edge", "descriptors": [{"entries": [{"key": "remote_address", "value": "probe"}]}]}'
