@@ -89,7 +89,10 @@ fn check_manifest(manifest: &str) {
     else {
         panic!("a config map needs RUNTIME_WATCH_ROOT=false");
     };
-    assert_eq!(directory.path, *between(manifest, "mountPath: ", ",")[0]);
+    assert_eq!(
+        directory.path,
+        *between(manifest, "limits, mountPath: ", ",")[0]
+    );
     let file = between(manifest, "edge.yaml: |\n", "---")[0];
     let loaded = Loaded::default()
         .add("edge.yaml", file.as_bytes(), false)
