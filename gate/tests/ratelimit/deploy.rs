@@ -129,6 +129,8 @@ async fn the_dashboard_and_the_document_name_existing_metrics() {
     let page = http(address, "/metrics", &[], "").await.unwrap().body;
     let series: Vec<&str> = page
         .lines()
+        // The name of a histogram stands alone only in this comment.
+        .map(|line| line.trim_start_matches("# TYPE "))
         .filter_map(|line| line.split([' ', '{']).next())
         .collect();
     for text in [DASHBOARD, METRICS] {
