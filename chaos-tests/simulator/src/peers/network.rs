@@ -196,7 +196,10 @@ impl Network {
     }
 
     pub(super) fn start_with(&mut self, file: File) -> GateId {
-        let records: Vec<_> = file.values().copied().collect();
+        let counters = file
+            .clone()
+            .into_values()
+            .map(|record| (record.key, record.counter));
         let (member, others) = (GateId(self.random(u64::MAX)), self.members());
         let server = Server {
             engine: Engine::new(member, 1_000_000),
@@ -207,7 +210,7 @@ impl Network {
             waiting: BTreeMap::new(),
         };
         self.servers.insert(member, server);
-        self.with(member, |server, now| server.engine.restore(&records, now));
+        self.with(member, |server, now| server.engine.restore(counters, now));
         for other in others {
             self.link(member, other);
         }

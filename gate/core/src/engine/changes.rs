@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use weir_model::partition::Partition;
 
 use super::state::Engine;
-use crate::{key::Key, message::Record, table::Table, time::Time};
+use crate::{counter::Counter, key::Key, message::Record, table::Table, time::Time};
 
 /// Maximum number of noted keys. Beyond it all keys count as changed.
 const MAX_NOTED: usize = 1 << 20;
@@ -58,8 +58,10 @@ impl Engine {
     }
 
     /// Raises counters to those in the file of an earlier process. Their owners receive them with the next ticks.
-    pub fn restore(&mut self, records: &[Record], now: Time) {
-        self.accept_records(None, records, now);
+    pub fn restore(&mut self, counters: impl Iterator<Item = (Key, Counter)>, now: Time) {
+        for (key, counter) in counters {
+            self.accept_counter(None, key, counter, now);
+        }
     }
 
     /// Returns the table with this server's elastic counters of a partition.

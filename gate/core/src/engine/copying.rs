@@ -4,6 +4,8 @@ use weir_model::partition::GateId;
 
 use super::state::Engine;
 use crate::{
+    counter::Counter,
+    key::Key,
     message::{Backup, Message, Record},
     time::Time,
 };
@@ -51,27 +53,31 @@ impl Engine {
         }
     }
 
-    /// Stores records. They can lower a count only if they come `from` its owner.
-    pub(super) fn accept_records(&mut self, from: Option<GateId>, records: &[Record], now: Time) {
-        for &Record { key, counter, .. } in records {
-            let counter = counter.imported(now);
-            let has_room = match self.ownership.members_mut() {
-                Some(members) if !members.owns(key.partition()) => {
-                    members.store_copy(from, key, counter, now)
-                }
-                _ if self
-                    .counts
-                    .elastic
-                    .get(key)
-                    .is_some_and(|own| own.raised(counter, now) == own) =>
-                {
-                    continue;
-                }
-                _ => self.counts.elastic.raise(key, counter, now),
-            };
-            self.statistics.keys_refused += u64::from(!has_room);
-            self.note_change(key, now);
+    fn accept_records(&mut self, from: Option<GateId>, records: &[Record], now: Time) {
+        for record in records {
+            self.accept_counter(from, record.key, record.counter, now);
         }
+    }
+
+    /// Stores a counter of a message or a file. It can lower a count only if it comes `from` its owner.
+    pub(super) fn accept_counter(
+        &mut self,
+        from: Option<GateId>,
+        key: Key,
+        counter: Counter,
+        now: Time,
+    ) {
+        let counter = counter.imported(now);
+        let is_as_high = |own: Counter| own.raised(counter, now) == own;
+        let has_room = match self.ownership.members_mut() {
+            Some(members) if !members.owns(key.partition()) => {
+                members.store_copy(from, key, counter, now)
+            }
+            _ if self.counts.elastic.get(key).is_some_and(is_as_high) => return,
+            _ => self.counts.elastic.raise(key, counter, now),
+        };
+        self.statistics.keys_refused += u64::from(!has_room);
+        self.note_change(key, now);
     }
 
     /// Holds requests back if this process has not run for a while. Call it before each input.

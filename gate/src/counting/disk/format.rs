@@ -8,7 +8,11 @@
 //! file that was cut short differs from one whose last write was interrupted. Releases that do not know this frame
 //! read it as a batch without records, and their own files lack it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io::{self, Read},
+    time::Duration,
+};
 
 use prost::Message as _;
 use thiserror::Error;
@@ -21,6 +25,8 @@ use crate::counting::records::{decode_records, encode_records};
 /// The start of a file, with the version of the format.
 pub(super) const HEADER: &[u8] = b"weir counters 1\n";
 const MARKER: [u8; 4] = *b"\xf7\xe1\x1e\xc0";
+/// The size of a frame's marker, length and checksum.
+const FRAME_HEAD_BYTES: u64 = 16;
 
 /// A file that may lack marks on which requests were admitted.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -80,56 +86,86 @@ fn frame_of(batch: &Batch) -> Vec<u8> {
 
 /// Reads a file as of the time `unix`.
 pub(super) fn read(bytes: &[u8], unix: Duration) -> Content {
-    let mut content = Content::default();
-    let Some(mut rest) = bytes.strip_prefix(HEADER) else {
-        let is_short = HEADER.starts_with(bytes);
-        content.damage = Some(if is_short {
-            Damage::Short(bytes.len())
-        } else {
-            Damage::Foreign
-        });
-        return content;
-    };
     let mut latest: BTreeMap<Key, Record> = BTreeMap::new();
-    while let Some((frame, after)) = split_frame(rest)
+    let scanned = scan(bytes, unix, |record| {
+        latest.insert(record.key, record);
+    });
+    let records = latest.into_values().filter(|one| !one.has_expired(unix));
+    Content {
+        records: records.collect(),
+        ..scanned.expect("reading from memory cannot fail")
+    }
+}
+
+/// Passes a file's records on in the order of their writes, and returns the rest of its content. It holds only one
+/// frame of an intact file in memory.
+pub(super) fn scan(
+    mut file: impl Read,
+    unix: Duration,
+    mut accept: impl FnMut(Record),
+) -> io::Result<Content> {
+    let mut content = Content::default();
+    let mut rest = Vec::new();
+    (&mut file)
+        .take(HEADER.len() as u64)
+        .read_to_end(&mut rest)?;
+    if rest != HEADER {
+        content.damage = Some(match HEADER.starts_with(&rest) {
+            true => Damage::Short(rest.len()),
+            false => Damage::Foreign,
+        });
+        return Ok(content);
+    }
+    let mut intact = HEADER.len();
+    while let Some(frame) = next_frame(&mut file, &mut rest)?
         && let Ok(batch) = Batch::decode(frame)
         && let Ok(records) = decode_records(batch.records)
         && let Ok(table) = batch.table.map(whole_table).transpose()
     {
         let written = Duration::from_nanos(batch.unix_ns);
         for record in records {
-            latest.insert(record.key, record.aged(written, unix));
+            accept(record.aged(written, unix));
         }
         content.stated_length = content.stated_length.or(batch.length);
         content.table = table.or(content.table);
-        rest = after;
+        intact += rest.len();
     }
-    let records = latest.into_values();
-    content.records = records.filter(|one| !one.has_expired(unix)).collect();
-    content.length = (bytes.len() - rest.len()) as u64;
-    content.damage = damage(bytes, rest, content.stated_length);
-    content
+    file.read_to_end(&mut rest)?;
+    content.length = intact as u64;
+    content.damage = damage(intact, &rest, content.stated_length);
+    Ok(content)
+}
+
+/// Replaces `bytes` with the next frame, and returns its content if it is intact.
+fn next_frame<'b>(file: &mut impl Read, bytes: &'b mut Vec<u8>) -> io::Result<Option<&'b [u8]>> {
+    bytes.clear();
+    file.take(FRAME_HEAD_BYTES).read_to_end(bytes)?;
+    if let Some(&length) = bytes.strip_prefix(&MARKER).and_then(<[u8]>::first_chunk) {
+        file.take(u32::from_le_bytes(length).into())
+            .read_to_end(bytes)?;
+    }
+    Ok(frame_content(bytes))
 }
 
 /// Returns the damage of a file that is intact up to `rest`, unless that is a write that has not finished.
-fn damage(bytes: &[u8], rest: &[u8], stated_length: Option<u64>) -> Option<Damage> {
-    let intact = bytes.len() - rest.len();
+fn damage(intact: usize, rest: &[u8], stated_length: Option<u64>) -> Option<Damage> {
+    let length = intact + rest.len();
     // Without a stated length, any part of the file may be a write that had finished.
-    let needed = stated_length.unwrap_or(bytes.len().max(HEADER.len() + 1) as u64);
-    if (bytes.len() as u64) < needed {
-        return Some(Damage::Short(bytes.len()));
+    let needed = stated_length.unwrap_or(length.max(HEADER.len() + 1) as u64);
+    if (length as u64) < needed {
+        return Some(Damage::Short(length));
     }
     // Each write is on the disk before the next begins, so only the last one can be torn.
-    let has_frame = (0..rest.len()).any(|start| split_frame(&rest[start..]).is_some());
+    let has_frame = (0..rest.len()).any(|start| frame_content(&rest[start..]).is_some());
     ((intact as u64) < needed || has_frame).then_some(Damage::At(intact))
 }
 
-/// Returns the content of the intact frame at the start, and the bytes after it.
-fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+/// Returns the content of the intact frame at the start.
+fn frame_content(bytes: &[u8]) -> Option<&[u8]> {
     let (length, rest) = bytes.strip_prefix(&MARKER)?.split_first_chunk()?;
     let (expected, rest) = rest.split_first_chunk()?;
-    let (content, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    (checksum(content) == *expected).then_some((content, rest))
+    let content = rest.get(..u32::from_le_bytes(*length) as usize)?;
+    (checksum(content) == *expected).then_some(content)
 }
 
 fn checksum(content: &[u8]) -> [u8; 8] {

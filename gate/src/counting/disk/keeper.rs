@@ -5,9 +5,10 @@
 //! partitions at a time, so that no second set of all counters is ever in memory.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
-    io, mem,
+    io::{self, BufReader},
+    mem,
     path::{Path, PathBuf},
     sync::{
         Arc, Weak,
@@ -25,7 +26,7 @@ use weir_model::partition::StoreId;
 
 use super::{
     format,
-    store::{Store, identities, open_locked, path_of, read_all},
+    store::{Store, identities, open_locked, path_of},
 };
 use crate::counting::peers::hub::{Hub, now};
 
@@ -34,7 +35,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// Maximum number of keys that are read from the engine at once, so that requests wait for about a millisecond.
 const MAX_KEYS_AT_ONCE: usize = 4_096;
 /// Maximum number of keys in one write. Further ones follow without a pause.
-const MAX_KEYS_PER_WRITE: usize = 32_768;
+const MAX_KEYS_PER_WRITE: usize = 16_384;
 
 /// The handle of the thread. The thread ends with it.
 pub(crate) struct Keeper {
@@ -126,9 +127,20 @@ impl Files {
         let Some(file) = open_locked(path)? else {
             return Ok(());
         };
-        let content = format::read(&read_all(&file)?, now().unix);
-        for chunk in content.records.chunks(MAX_KEYS_AT_ONCE) {
-            hub.with_engine(|engine, now| engine.restore(chunk, now));
+        let unix = now().unix;
+        let mut latest = BTreeMap::new();
+        let content = format::scan(BufReader::new(&file), unix, |record| {
+            match record.has_expired(unix) {
+                true => latest.remove(&record.key),
+                false => latest.insert(record.key, record.counter),
+            };
+        })?;
+        // The engine's trees grow into the memory that this one frees.
+        let mut counters = latest.into_iter();
+        while counters.len() > 0 {
+            hub.with_engine(|engine, now| {
+                engine.restore(counters.by_ref().take(MAX_KEYS_AT_ONCE), now)
+            });
         }
         if let Some(damage) = content.damage {
             warn!(file = %path.display(), "using only a part of the counters: {damage}");
