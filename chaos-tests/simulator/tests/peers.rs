@@ -197,6 +197,16 @@ fn old_and_new_servers_know_a_used_up_quota_after_its_partition_has_moved() {
 fn blocks_spare_most_hops_and_unused_tokens_return() {
     for (seed, mut network) in networks(10, 3) {
         let (all, charge) = (network.members(), hit(seed, window(1_000_000, DAY_S)));
+        // In one run, rare keys have taken the room for recent answers.
+        for rare in (100..30_000).filter(|_| seed == 0) {
+            for &member in &all {
+                network.charge(member, hit(rare, charge.limit));
+            }
+            network.run(u64::from(rare % 100 == 0));
+        }
+        network.run(20);
+        network.outcomes.clear();
+        network.waited = 0;
         offer(&mut network, &all, charge, 5_000, 2_000);
         network.run(500);
         assert_eq!(network.admitted(), 10_000);

@@ -20,6 +20,8 @@ const MAX_KEYS: usize = 32_768;
 /// Number of keys below which a new key is kept until its window ends. The other half of the room is
 /// for keys that are in use now.
 const MAX_KEPT_KEYS: usize = MAX_KEYS / 2;
+/// Number of keys that the [`Doorkeeper`] remembers.
+const DOORKEEPER_SLOTS: usize = 4_096;
 /// Maximum time for which "over" is repeated. Negative hits at other servers apply after it.
 const MAX_OVER: Duration = Duration::from_secs(1);
 /// The lifetime of a block, from its request.
@@ -54,7 +56,22 @@ pub(crate) struct Recent {
     /// The keys by the time at which their entries were to expire when last checked.
     expiries: BinaryHeap<Reverse<(Duration, Key)>>,
     borrowed: BTreeSet<Key>,
+    doorkeeper: Doorkeeper,
     ticks: u64,
+}
+
+/// The latest keys without an entry. Among many keys most come only once in the life of an entry, so only a second
+/// request creates one (the doorkeeper of Einziger, Friedman and Manes, "TinyLFU", 2017).
+#[derive(Debug, Default)]
+struct Doorkeeper(Vec<u32>);
+
+impl Doorkeeper {
+    /// Notes a key, and returns true if it was noted shortly before. Keys are hashes, so their bits serve as they are.
+    fn has_seen(&mut self, Key([hash, _]): Key) -> bool {
+        self.0.resize(DOORKEEPER_SLOTS, 0);
+        let tag = (hash >> u32::BITS) as u32;
+        mem::replace(&mut self.0[hash as usize % DOORKEEPER_SLOTS], tag) == tag
+    }
 }
 
 #[derive(Debug)]
@@ -84,7 +101,12 @@ impl Recent {
             btree_map::Entry::Occupied(slot) if slot.get().expires_at > now.monotonic => {
                 return slot.into_mut().plan(charge, servers, tick, now.monotonic);
             }
-            btree_map::Entry::Vacant(_) if keys >= MAX_KEYS => return Plan::Ask { wanted: 0 },
+            btree_map::Entry::Vacant(_)
+                if keys >= MAX_KEYS
+                    || (keys >= MAX_KEPT_KEYS && !self.doorkeeper.has_seen(charge.key)) =>
+            {
+                return Plan::Ask { wanted: 0 };
+            }
             slot => slot,
         };
         let first = Counter::first_outcome(charge, now);
