@@ -1,6 +1,6 @@
 //! The servers under test, with their limits and messages.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::Result;
 use futures::future::try_join_all;
@@ -217,6 +217,10 @@ impl Servers {
             });
         self.processes = try_join_all(starts).await?;
         self.wait_for_partitions().await
+    }
+
+    pub(crate) fn cpu_time(&self) -> Result<Duration> {
+        self.processes.iter().map(Process::cpu_time).sum()
     }
 
     /// Returns a metric of each of Weir's servers.

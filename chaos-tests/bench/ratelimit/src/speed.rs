@@ -4,6 +4,7 @@ use std::{
     cell::Cell,
     collections::BTreeMap,
     fmt,
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -11,7 +12,7 @@ use anyhow::{Context as _, Result};
 use futures::{TryStreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use serde::Serialize;
 use tokio::time::timeout;
-use weir_bench_servers::{Check, Cpus, Process};
+use weir_bench_servers::{Check, Cpus};
 
 use crate::{
     client::{Connection, LAST_ANSWERS, paced},
@@ -33,8 +34,6 @@ const KEY_STEP: usize = 7_919;
 const WEIR: &str = "weir";
 /// Three linked servers, of which one receives all calls: two of three keys need a hop.
 const WEIR_LINKED: &str = "weir-3-servers";
-/// The same, of the commit in `--against`.
-const FORMER_LINKED: &str = "former-3-servers";
 const THROTTLECRAB: &str = "throttlecrab-server";
 const LIMITADOR: &str = "limitador-server";
 
@@ -87,9 +86,6 @@ pub(crate) async fn run(programs: &Programs, time: Duration, report: &mut Report
                 Servers::weir(&programs.ratelimit, 3, &[WIDE]).await?,
             ),
         ];
-        if let Some(program) = &programs.former {
-            all.push((FORMER_LINKED, Servers::weir(program, 3, &[WIDE]).await?));
-        }
         if let Some(program) = &programs.throttlecrab {
             all.push((THROTTLECRAB, Servers::throttlecrab(program).await?));
         }
@@ -115,7 +111,38 @@ pub(crate) async fn run(programs: &Programs, time: Duration, report: &mut Report
         report.rows.extend(rounds.iter().map(|rows| median(rows)));
     }
     judge(report);
+    if let Some(former) = &programs.former {
+        for keys in KEYS {
+            let ratio = cpu_ratio([&programs.ratelimit, former], keys, &cpus).await?;
+            let name = format!("CPU time of three servers ÷ the other commit's; keys: {keys}");
+            report.checks.push(Check::new(name, ratio, ..=1.1));
+        }
+    }
     Ok(())
+}
+
+/// Returns the CPU time of three servers of one program, divided by that of another, for the same calls. They take
+/// many short turns, so that the machine's changes of speed affect both alike.
+async fn cpu_ratio(programs: [&Path; 2], keys: usize, cpus: &Cpus) -> Result<f64> {
+    const TURNS: usize = 100;
+    const CALLS_PER_TURN: usize = 10_000;
+    cpus.pin(1)?;
+    let both = [
+        Servers::weir(programs[0], 3, &[WIDE]).await?,
+        Servers::weir(programs[1], 3, &[WIDE]).await?,
+    ];
+    cpus.pin(0)?;
+    for servers in &both {
+        flood(servers, keys, |calls| calls < keys).await?;
+    }
+    let before = [both[0].cpu_time()?, both[1].cpu_time()?];
+    for first in (0..TURNS).map(|turn| turn * CALLS_PER_TURN) {
+        for servers in &both {
+            flood_from(first, servers, keys, |calls| calls < CALLS_PER_TURN).await?;
+        }
+    }
+    let spent = |index: usize| anyhow::Ok(both[index].cpu_time()?.saturating_sub(before[index]));
+    Ok(spent(0)?.div_duration_f64(spent(1)?))
 }
 
 /// Keeps the full load on the first server while `goes_on` holds for the number of calls so far.
@@ -125,12 +152,22 @@ pub(crate) async fn flood(
     keys: usize,
     goes_on: impl Fn(usize) -> bool,
 ) -> Result<usize> {
+    flood_from(0, servers, keys, goes_on).await
+}
+
+/// Floods with the keys that follow those of `first` earlier calls.
+async fn flood_from(
+    first: usize,
+    servers: &Servers,
+    keys: usize,
+    goes_on: impl Fn(usize) -> bool,
+) -> Result<usize> {
     let open = |_| Connection::open(servers.grpc_ports[0], servers.method);
     let connections = try_join_all((0..CONNECTIONS).map(open)).await?;
     let calls = Cell::new(0);
     let caller = async |connection: &Connection| {
         while goes_on(calls.get()) {
-            let key = calls.replace(calls.get() + 1) * KEY_STEP % keys;
+            let key = (first + calls.replace(calls.get() + 1)) * KEY_STEP % keys;
             connection.call(&message(servers.method, key)).await?;
         }
         anyhow::Ok(())
@@ -156,10 +193,7 @@ async fn measure(
     keys: usize,
     time: Duration,
 ) -> Result<Row> {
-    let cpu_us = || {
-        let times = servers.processes.iter().map(Process::cpu_time);
-        anyhow::Ok(times.sum::<Result<Duration>>()?.as_secs_f64() * 1e6)
-    };
+    let cpu_us = || anyhow::Ok(servers.cpu_time()?.as_secs_f64() * 1e6);
     let (begun, before_us) = (Instant::now(), cpu_us()?);
     let calls = flood(servers, keys, |_| begun.elapsed() < time).await? as f64;
     let (elapsed, between_us) = (begun.elapsed(), cpu_us()?);
@@ -209,14 +243,6 @@ fn judge(report: &mut Report) {
         ),
         Check::new("p99 with one hop, ms", p99_ms, ..=2.0),
     ]);
-    for (now, former) in rows(WEIR_LINKED).zip(rows(FORMER_LINKED)) {
-        let name = format!(
-            "CPU time of three servers ÷ the other commit's; keys: {}",
-            now.keys
-        );
-        let ratio = now.cpu_us_per_decision / former.cpu_us_per_decision;
-        report.checks.push(Check::new(name, ratio, ..=1.1));
-    }
     for rival in [THROTTLECRAB, LIMITADOR] {
         let ratios = rows(rival).zip(rows(WEIR));
         let ratios =
