@@ -61,6 +61,10 @@ fn failures_stay_within_their_bounds() {
 fn without_copies(seed: u64) -> Network {
     let mut network = Network::new(seed, 0);
     network.keeps_copies = false;
+    with_three_servers(network)
+}
+
+fn with_three_servers(mut network: Network) -> Network {
     for _ in 0..3 {
         let member = network.start();
         network.run(10);
@@ -420,5 +424,53 @@ fn after_random_faults_each_request_is_answered_and_counting_is_exact_again() {
         assert_eq!(network.admitted() - admitted, 5);
         all.iter()
             .for_each(|&member| network.engine(member).check_invariants());
+    }
+}
+
+#[test]
+fn shadow_keys_give_way_to_the_counters_of_a_killed_server() {
+    let mut network = Network::new(1, 0);
+    network.max_keys = 150;
+    let mut network = with_three_servers(network);
+    network.run(2_000);
+    let all = network.members();
+    let in_group = |number, group| {
+        let mut charge = hit(number, window(5, DAY_S));
+        charge.key.0[1] = group;
+        Charge {
+            is_shadow: group == 0,
+            ..charge
+        }
+    };
+    let enforced = (0..500).map(|number| in_group(number, 1 + number % 2));
+    for charge in (0..1_000)
+        .map(|number| in_group(number, 0))
+        .chain(enforced.clone())
+    {
+        network.charge(all[0], charge);
+        network.run(1);
+    }
+    network.run(200);
+    network.kill(all[1]);
+    network.run(200);
+    for charge in enforced {
+        assert_eq!(network.count(all[0], charge), 1);
+    }
+}
+
+#[test]
+fn a_server_that_wakes_admits_only_the_tolerance_of_a_large_quota() {
+    for (seed, mut network) in networks(6, 3) {
+        let (all, charge) = (network.members(), hit(seed, window(1_000, DAY_S)));
+        network.freeze(all[0], true);
+        network.run(2_000);
+        for &other in &all[1..] {
+            network.cut(all[0], other);
+        }
+        offer(&mut network, &all[1..], charge, 1_000, 1_500);
+        network.freeze(all[0], false);
+        offer(&mut network, &all[..1], charge, 10_000, 100);
+        let admitted = network.admitted();
+        assert!((970..=1_100).contains(&admitted), "{admitted}");
     }
 }

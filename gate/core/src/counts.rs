@@ -6,6 +6,7 @@ use weir_model::partition::Partition;
 
 use crate::{
     message::{Record, RecordKind},
+    shadows::Shadows,
     slots::GrantedSlots,
     table::Table,
     time::Time,
@@ -19,6 +20,7 @@ pub(crate) struct Counts {
     /// Hits of elastic limits that were admitted without their owner, until it has received them.
     pub(crate) debts: Table,
     pub(crate) slots: GrantedSlots,
+    pub(crate) shadows: Shadows,
 }
 
 impl Counts {
@@ -28,6 +30,7 @@ impl Counts {
             strict: Table::strict(max_keys),
             debts: Table::new(max_keys),
             slots: GrantedSlots::new(),
+            shadows: Shadows::new(),
         }
     }
 

@@ -109,9 +109,9 @@ impl Limit {
         hits <= self.base() / EXCESS_DIVISOR / NonZeroU64::from(servers)
     }
 
-    /// Returns true if one hit from each server is more than the allowed excess of the whole capacity.
-    pub(crate) fn is_small(self, servers: NonZeroU32) -> bool {
-        self.capacity() / EXCESS_DIVISOR < u64::from(servers.get())
+    /// Returns one server's part of the allowed excess over the whole capacity. It is 0 for a limit such as 5 a day.
+    pub(crate) fn tolerance(self, servers: NonZeroU32) -> u64 {
+        self.capacity() / EXCESS_DIVISOR / NonZeroU64::from(servers)
     }
 
     /// Returns the largest block for one server at a count: a fair part of half of what is left.

@@ -2,12 +2,13 @@
 
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 
-use weir_model::partition::{PARTITIONS, Partition};
+use weir_model::partition::Partition;
 
 use crate::{
     key::{GROUPS, Key},
     limit::Charge,
     table::Table,
+    time::Time,
 };
 
 /// The groups of keys that only shadow limits have charged. A group that an enforced limit shares never gives way.
@@ -17,6 +18,8 @@ pub(crate) struct Shadows {
     is_enforced: Vec<bool>,
     /// The partition that gave way last.
     cursor: u8,
+    /// The removed keys of this tick, which copies and files still have.
+    evicted: Vec<Key>,
 }
 
 impl Shadows {
@@ -25,6 +28,7 @@ impl Shadows {
             groups: BTreeSet::new(),
             is_enforced: vec![false; GROUPS],
             cursor: 0,
+            evicted: Vec::new(),
         }
     }
 
@@ -40,16 +44,37 @@ impl Shadows {
         }
     }
 
-    /// Removes the shadow keys of the next partition that has some, and returns them.
-    pub(crate) fn evict(&mut self, table: &mut Table) -> Vec<Key> {
-        let has_keys = self.groups.iter().any(|&group| table.has_keys_of(group));
-        for _ in (0..PARTITIONS).take_while(|_| has_keys) {
+    /// Removes shadow keys, a partition at a time, until a table has room for `wanted` more keys or has none of them.
+    pub(crate) fn make_room(&mut self, table: &mut Table, wanted: usize) {
+        while table.free() < wanted && self.groups.iter().any(|&group| table.has_keys_of(group)) {
             self.cursor = self.cursor.wrapping_add(1);
-            let evicted = table.remove_groups(Partition(self.cursor), &self.groups);
-            if !evicted.is_empty() {
-                return evicted;
-            }
+            self.evict(table, Partition(self.cursor));
         }
-        Vec::new()
+    }
+
+    /// Moves a partition's counters to another table. Returns the number of those that found no room, although
+    /// shadow keys gave way.
+    pub(crate) fn transfer(
+        &mut self,
+        partition: Partition,
+        from: &mut Table,
+        to: &mut Table,
+        now: Time,
+    ) -> u64 {
+        if to.free() < from.len_of(partition) {
+            self.evict(from, partition);
+            self.make_room(to, from.len_of(partition));
+        }
+        to.absorb(from, partition, now)
+    }
+
+    /// Returns the keys that were removed since the last call.
+    pub(crate) fn take_evicted(&mut self) -> Vec<Key> {
+        core::mem::take(&mut self.evicted)
+    }
+
+    fn evict(&mut self, table: &mut Table, partition: Partition) {
+        self.evicted
+            .extend(table.remove_groups(partition, &self.groups));
     }
 }

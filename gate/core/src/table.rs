@@ -81,6 +81,15 @@ impl Table {
         self.total
     }
 
+    pub(crate) fn len_of(&self, partition: Partition) -> usize {
+        self.shards[partition.index()].counters.len()
+    }
+
+    /// Returns the number of further keys that the bound of all limits allows.
+    pub(crate) const fn free(&self) -> usize {
+        self.max_keys.saturating_mul(2).saturating_sub(self.total)
+    }
+
     /// Returns the room for further keys in the group of this one.
     pub(crate) fn room(&self, key: Key) -> Room {
         self.room_without(key, 0)
@@ -184,15 +193,14 @@ impl Table {
             return 0;
         }
         let shard = other.remove_shard(partition);
-        let total = self.total + shard.counters.len();
-        if self.has_counters(partition) || total > self.max_keys.saturating_mul(2) {
+        if self.has_counters(partition) || self.free() < shard.counters.len() {
             let raise = |(key, counter)| u64::from(!self.raise(key, counter, now));
             return shard.counters.into_iter().map(raise).sum();
         }
         for key in shard.counters.keys() {
             self.groups[key.group()] += 1;
         }
-        self.total = total;
+        self.total += shard.counters.len();
         self.shards[partition.index()] = shard;
         0
     }
@@ -230,7 +238,7 @@ impl Table {
     /// Replaces a counter. Only the bound of all keys applies, since the key is not new to the servers.
     /// Returns false if there is no room.
     pub(crate) fn put(&mut self, key: Key, counter: Counter, now: Time) -> bool {
-        let is_full = self.is_full();
+        let is_full = self.free() == 0;
         let lifetime = self.lifetime();
         match self.shards[key.partition().index()].counters.get_mut(&key) {
             Some(stored) => *stored = counter,
@@ -297,10 +305,6 @@ impl Table {
             true => Counter::strict_lifetime,
             false => Counter::lifetime,
         }
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.total >= self.max_keys.saturating_mul(2)
     }
 
     /// Shadow limits leave half of the table free, also for the counters that other servers send.

@@ -20,7 +20,7 @@ pub(super) async fn run(hub: Arc<Hub>, max_keys: usize) {
         if refused > 0 {
             warn!(
                 refused,
-                "no room for new keys, so they count as over their limits; raise WEIR_MAX_KEYS, which is {max_keys}"
+                "no room for new keys; shadow limits give way first, and then other limits refuse new keys; raise WEIR_MAX_KEYS, which is {max_keys}"
             );
             logged += refused;
             sleep(PAUSE).await;

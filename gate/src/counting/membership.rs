@@ -108,7 +108,7 @@ impl Membership {
             hub.with_engine(|engine, _| engine.always_ask_owner());
             if let Err(error) = local::join(directory, links, &mut tasks).await {
                 let directory = directory.display();
-                warn!(%directory, %error, "cannot create the socket for reloads; a reload can lose counts");
+                warn!(%directory, %error, "cannot create the socket for other processes with this directory; a gate's reload can lose counts");
             }
         }
         hub.with_engine(|engine, now| engine.enter(Phase::Active, now));

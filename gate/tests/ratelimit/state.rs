@@ -95,6 +95,26 @@ async fn a_damaged_file_or_an_unusable_directory_is_logged_and_stops_no_server()
 }
 
 #[tokio::test]
+async fn a_file_that_is_deleted_or_damaged_while_in_use_is_written_again() {
+    in_one_window(DAY_S, async || {
+        let mut servers = linked([with_state(Server::new(LIMITS))]).await;
+        assert_eq!(spend(&servers, 3).await, CUSTOMERS);
+        stop(&mut servers).await;
+        let mut servers = linked(servers).await;
+        logs(&servers[0], "keeping the counters on disk").await;
+        let file = files(&servers[0]).remove(0);
+        fs::remove_file(&file).unwrap();
+        until("the file is back", async || file.exists()).await;
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[100] ^= 1;
+        fs::write(&file, bytes).unwrap();
+        stop(&mut servers).await;
+        use_up(&linked(servers).await, 2).await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_log_names_the_variables_for_a_missing_directory_and_a_full_table() {
     let servers = linked([Server::new(LIMITS).with("WEIR_MAX_KEYS", 10)]).await;
     logs(&servers[0], "set WEIR_STATE_DIR").await;

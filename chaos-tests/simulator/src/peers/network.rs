@@ -100,6 +100,8 @@ pub struct Network {
     links: BTreeMap<(GateId, GateId), Queue>,
     /// False if new servers act as those of a release without copies.
     pub keeps_copies: bool,
+    /// The bound of keys of new servers.
+    pub max_keys: usize,
     /// The decisions so far, in their order.
     pub outcomes: Vec<(Key, Outcome)>,
     /// The number of charges that were not decided at once.
@@ -116,6 +118,7 @@ impl Network {
             servers: BTreeMap::new(),
             links: BTreeMap::new(),
             keeps_copies: true,
+            max_keys: 1_000_000,
             outcomes: Vec::new(),
             waited: 0,
         };
@@ -202,7 +205,7 @@ impl Network {
             .map(|record| (record.key, record.counter));
         let (member, others) = (GateId(self.random(u64::MAX)), self.members());
         let server = Server {
-            engine: Engine::new(member, 1_000_000),
+            engine: Engine::new(member, self.max_keys),
             uptime: Duration::from_secs(self.random(1_000)),
             is_frozen: false,
             keeps_copies: self.keeps_copies,

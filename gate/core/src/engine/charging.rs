@@ -203,11 +203,9 @@ impl Engine {
 
     fn decide_elastic(&mut self, ask: Ask, epoch: u64, now: Time) -> Answer {
         let charge = &ask.charge;
-        self.shadows.note(charge);
-        if self.counts.elastic.is_full() && !charge.is_shadow {
-            for key in self.shadows.evict(&mut self.counts.elastic) {
-                self.note_change(key, now);
-            }
+        self.counts.shadows.note(charge);
+        if !charge.is_shadow {
+            self.counts.shadows.make_room(&mut self.counts.elastic, 1);
         }
         let servers = self.ownership.servers(&self.links);
         let answer = deciding::answer(&mut self.counts.elastic, ask, epoch, servers, now);

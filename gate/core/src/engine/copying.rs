@@ -71,10 +71,14 @@ impl Engine {
         let is_as_high = |own: Counter| own.raised(counter, now) == own;
         let has_room = match self.ownership.members_mut() {
             Some(members) if !members.owns(key.partition()) => {
+                self.counts.shadows.make_room(&mut members.copies.table, 1);
                 members.store_copy(from, key, counter, now)
             }
             _ if self.counts.elastic.get(key).is_some_and(is_as_high) => return,
-            _ => self.counts.elastic.raise(key, counter, now),
+            _ => {
+                self.counts.shadows.make_room(&mut self.counts.elastic, 1);
+                self.counts.elastic.raise(key, counter, now)
+            }
         };
         self.statistics.keys_refused += u64::from(!has_room);
         self.note_change(key, now);

@@ -22,7 +22,8 @@ impl Engine {
         };
         // An owner that still sends is overloaded, and further messages would add to the load.
         let is_busy = self.links.peers[&owner].has_sent_since(asked_at);
-        if !ask.reads_copy && (!is_busy || self.needs_count(ask.charge)) {
+        let debt = self.counts.debts.read(ask.charge, now).before;
+        if !ask.reads_copy && (!is_busy || self.needs_count(ask.charge, debt)) {
             self.last_id += 1;
             self.ask_backup(self.last_id, ask, Origin::Lookup(id), now);
         }
@@ -221,11 +222,12 @@ impl Engine {
         }
         let has_copy = members.barrier.is_closed_for(partition)
             || members.backup(partition, &self.links).is_some();
-        !(has_copy && self.needs_count(charge))
+        !(has_copy && self.needs_count(charge, debt))
     }
 
-    /// Returns true for a limit such as 5 a day, which is never admitted on the guess that its key is unused.
-    fn needs_count(&self, charge: Charge) -> bool {
-        charge.limit.is_lasting() && charge.limit.is_small(self.ownership.servers(&self.links))
+    /// Returns true if a charge is too much to admit on the guess that its key is not used up.
+    fn needs_count(&self, charge: Charge, debt: u64) -> bool {
+        let tolerance = charge.limit.tolerance(self.ownership.servers(&self.links));
+        charge.limit.is_lasting() && debt.saturating_add_signed(charge.hits) > tolerance
     }
 }

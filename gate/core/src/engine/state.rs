@@ -24,7 +24,6 @@ use crate::{
     readiness::{Handicap, Readiness},
     recent::Recent,
     rules::Mutation,
-    shadows::Shadows,
     slots::{HeldSlots, RENEWAL_PERIOD, Slot},
     table::Table,
     time::Time,
@@ -70,7 +69,6 @@ pub struct Engine {
     pub(super) changes: Changes,
     /// The use of this server's shares, by decisions without an owner.
     pub(super) shares: Table,
-    pub(super) shadows: Shadows,
     pub(super) recent: Recent,
     /// False if the owner decides every request.
     pub(super) uses_recent: bool,
@@ -92,7 +90,7 @@ impl Engine {
             counts: Counts::new(max_keys),
             changes: Changes::default(),
             shares: Table::new(max_keys),
-            shadows: Shadows::new(),
+
             recent: Recent::default(),
             uses_recent: true,
             held_slots: HeldSlots::default(),
@@ -329,6 +327,9 @@ impl Engine {
         let has_lease = self.has_lease(now);
         self.links.announce(phase, has_lease, &[]);
         self.readiness.tick(has_lease, &self.links, now.monotonic);
+        for key in self.counts.shadows.take_evicted() {
+            self.note_change(key, now);
+        }
         if let Some(members) = self.ownership.members_mut() {
             members.tick(&self.counts.elastic, &mut self.links, now);
         }
@@ -452,6 +453,7 @@ impl Engine {
     fn add_counters(&mut self, counters: Vec<(Key, Counter)>, now: Time) {
         for (key, counter) in counters {
             let has_room = if self.takes_debts(key.partition(), now) {
+                self.counts.shadows.make_room(&mut self.counts.elastic, 1);
                 let has_room = self.counts.elastic.merge(key, counter, now);
                 self.note_change(key, now);
                 has_room

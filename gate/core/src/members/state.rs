@@ -273,9 +273,12 @@ impl Members {
             if self.barrier.is_open() {
                 self.copies.set_current(partition, false);
             }
-            return counts
-                .elastic
-                .absorb(&mut self.copies.table, partition, now);
+            return counts.shadows.transfer(
+                partition,
+                &mut self.copies.table,
+                &mut counts.elastic,
+                now,
+            );
         }
         self.backups.set(partition, None);
         if !counts.elastic.has_counters(partition) {
@@ -292,9 +295,9 @@ impl Members {
                 .sum();
         }
         self.copies.unsent.insert(partition);
-        self.copies
-            .table
-            .absorb(&mut counts.elastic, partition, now)
+        counts
+            .shadows
+            .transfer(partition, &mut counts.elastic, &mut self.copies.table, now)
     }
 
     /// Makes the next owner the backup, and then passes the partition to it. This server keeps a copy.
@@ -310,9 +313,9 @@ impl Members {
             links.send_copy(to, Backup::Copy, &counts.elastic, partition, now);
         }
         self.backups.set(partition, None);
-        self.copies
-            .table
-            .absorb(&mut counts.elastic, partition, now);
+        counts
+            .shadows
+            .transfer(partition, &mut counts.elastic, &mut self.copies.table, now);
         self.copies.set_current(partition, links.keeps_copies(to));
         let row = self.owners.pass(partition, to);
         self.moving = Some((partition, row));

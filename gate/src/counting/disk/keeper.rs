@@ -101,6 +101,9 @@ impl Files {
             let hub = hub.upgrade()?;
             if let Ok(done) = finish {
                 self.save(&hub);
+                // The file may have been damaged since its first writes.
+                self.start_next_file();
+                let _ = self.catch_up(&hub);
                 drop(self);
                 return done.send(()).ok();
             }
@@ -168,13 +171,11 @@ impl Files {
     }
 
     fn catch_up(&mut self, hub: &Hub) -> io::Result<()> {
-        if !self.backlog.is_empty() {
-            // Requests should not wait for a copy of counters that cannot be written.
+        if !self.backlog.is_empty() || !self.store.path().exists() {
+            // This restores a deleted file, and spares requests the wait for counters that cannot be written.
             self.store.append(&[], now().unix)?;
         } else if self.store.is_long() {
-            let next = Store::new(&self.directory, StoreId(self.store.id.0.wrapping_add(1)));
-            self.replaced = Some(mem::replace(&mut self.store, next));
-            self.backlog = Partition::all().collect();
+            self.start_next_file();
         }
         let is_new = !self.backlog.is_empty();
         loop {
@@ -196,6 +197,15 @@ impl Files {
             let _ = fs::remove_file(replaced.path());
         }
         Ok(())
+    }
+
+    /// Begins a file that will replace the present one, unless that is still incomplete.
+    fn start_next_file(&mut self) {
+        if self.backlog.is_empty() {
+            let next = Store::new(&self.directory, StoreId(self.store.id.0.wrapping_add(1)));
+            self.replaced = Some(mem::replace(&mut self.store, next));
+            self.backlog = Partition::all().collect();
+        }
     }
 
     /// Returns the changed keys, and those of the next partitions in the backlog.

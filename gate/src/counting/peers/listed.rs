@@ -21,6 +21,8 @@ use crate::counting::settings::{Settings, StartError};
 
 /// Maximum time that a starting server waits for the rows of the servers that it has reached.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a server without a link waits for others that its list lacks. They dial it once a second.
+const CALLER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The time in which an earlier process that shares the listener has to accept this one's link.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum time that a restarting server waits for a list that leads to any server. Name servers commonly cache
@@ -65,6 +67,11 @@ pub(crate) async fn join(
         listed = names.resolve().await;
         dialer.dial_missing(&listed).await;
     }
+    let time_left = CALLER_TIMEOUT.saturating_sub(begun.elapsed());
+    links
+        .hub()
+        .wait_until(time_left, |engine, now| engine.statistics(now).peers > 0)
+        .await;
     wait_for_rows(&dialer, links.hub()).await;
     dialer.dial_named().await;
     wait_for_rows(&dialer, links.hub()).await;
@@ -86,8 +93,13 @@ fn time_to_wait(dialer: &Dialer, listed: &[SocketAddr], hub: &Hub) -> Duration {
 }
 
 async fn wait_for_rows(dialer: &Dialer, hub: &Hub) {
+    let linked = hub
+        .members()
+        .into_keys()
+        .filter(|&member| hub.is_linked(member));
+    let members: Vec<_> = dialer.members().chain(linked).collect();
     hub.wait_until(JOIN_TIMEOUT, |engine, _| {
-        dialer.members().all(|member| engine.has_rows_of(member))
+        members.iter().all(|&member| engine.has_rows_of(member))
     })
     .await;
 }
