@@ -1,7 +1,7 @@
 //! Servers without a leader.
 //!
 //! - `state` moves partitions to the first server in their rendezvous order;
-//! - `backups` is the owner's side of the copies, and `copies` the side of the server that stores them;
+//! - `replication` routes the copies, with the owner's state in `backups` and the receiver's in `copies`;
 //! - `barrier` holds requests back while other servers may have higher counts;
 //! - `snapshot` completes the file of a server that stops.
 //!
@@ -11,6 +11,7 @@
 mod backups;
 mod barrier;
 mod copies;
+mod replication;
 mod snapshot;
 mod state;
 
