@@ -257,7 +257,7 @@ async fn five_a_day_stay_exact_while_a_server_hangs_and_afterwards() {
         let hasty = |server: Server| server.with("WEIR_PEERS_TIMEOUT", "2s");
         let mut servers = linked(prepare(3).into_iter().map(hasty)).await;
         spend_first(&servers, 2).await;
-        servers[2].signal(Signal::SIGSTOP);
+        servers[2].hang().await;
         assert_eq!(spend(&servers[..2], 1).await, CUSTOMERS);
         wait_for_partitions(&servers[..2]).await;
         assert_eq!(spend(&servers[..2], 1).await, CUSTOMERS);

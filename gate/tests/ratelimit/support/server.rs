@@ -122,6 +122,16 @@ impl Server {
         self.process().signal(signal);
     }
 
+    /// Stops the process with its connections open. Its threads run on until the first one has received the signal.
+    pub(crate) async fn hang(&mut self) {
+        self.signal(Signal::SIGSTOP);
+        let status = format!("/proc/{}/status", self.process().id());
+        until("the server has stopped", async || {
+            fs::read_to_string(&status).unwrap().contains("(stopped)")
+        })
+        .await;
+    }
+
     /// Waits for the end of the process.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         let process = self.process();
