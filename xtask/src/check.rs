@@ -182,6 +182,7 @@ fn compose() -> Result<Tally> {
 fn lab(program: &str, arguments: &[&str]) -> Result<Tally> {
     let mut lab = Command::new(shell::beside("debug")?.join(program));
     lab.env(programs::ALREADY_BUILT, "1");
+    lab.env("PATH", setup::search_path()?);
     command(lab.current_dir(shell::root()).args(arguments))
 }
 

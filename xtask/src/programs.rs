@@ -54,6 +54,7 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             build(&[])?;
             package::run(&package::Options { development: true })?;
             command.env(ALREADY_BUILT, "1");
+            command.env("PATH", setup::search_path()?);
         }
         ["idle" | "lists", ..] | ["chaos", "--scenario", "ban-figures", "--events", ..] => {
             build(&[program])?;
@@ -128,6 +129,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
             Need::Packager,
             Need::Documents,
             Need::Envoy,
+            Need::RedisClient,
         ],
         _ => &[Need::ZooKeeper],
     };
@@ -146,10 +148,14 @@ pub(crate) fn become_applications(arguments: impl Iterator<Item = OsString>) -> 
         Need::Kernel,
         Need::Debian,
         Need::Namespaces,
+        Need::BpfCompiler,
+        Need::ZooKeeper,
         Need::Applications,
+        Need::RedisClient,
     ])?;
-    build(&[TEST, "weir", "weir-gate"])?;
-    replace(Command::new(shell::beside("debug")?.join(TEST)).args(arguments))
+    build(&[TEST, "weir", "weir-gate", "weir-node"])?;
+    let mut test = Command::new(shell::beside("debug")?.join(TEST));
+    replace(test.env("PATH", setup::search_path()?).args(arguments))
 }
 
 /// Builds a program that needs only a Rust toolchain, and replaces this process with it. With `release` it is

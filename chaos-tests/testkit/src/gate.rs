@@ -14,6 +14,8 @@ use crate::{Process, program};
 #[derive(Debug)]
 pub struct GateLauncher {
     directory: PathBuf,
+    /// The program, unless it is the one that was built with the caller.
+    program: Option<PathBuf>,
     /// The keys of the host file, such as `http.listen`, with their values as TOML.
     settings: BTreeMap<String, String>,
     /// The gate's whole environment.
@@ -25,6 +27,7 @@ impl GateLauncher {
     pub fn new(directory: &Path, http: SocketAddr, admin: SocketAddr) -> Self {
         let mut launcher = Self {
             directory: directory.to_owned(),
+            program: None,
             settings: BTreeMap::new(),
             variables: BTreeMap::new(),
         };
@@ -57,6 +60,11 @@ impl GateLauncher {
         self.write_host_file();
     }
 
+    /// Chooses another build of the gate.
+    pub fn set_program(&mut self, program: &Path) {
+        self.program = Some(program.to_owned());
+    }
+
     /// Sets a variable of the environment.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.insert(name.to_owned(), value.to_owned());
@@ -64,7 +72,7 @@ impl GateLauncher {
 
     /// Returns the gate's command. The words of `wrapper`, if there are any, are a command that starts it.
     pub fn command(&self, wrapper: &[&str]) -> Command {
-        let gate = program("weir-gate");
+        let gate = self.program.clone().unwrap_or_else(|| program("weir-gate"));
         let gate = gate.to_str().expect("a path in UTF-8");
         let words = [wrapper, &[gate, "--json", "--config"]].concat();
         let mut command = Command::new(words[0]);

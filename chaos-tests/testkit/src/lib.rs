@@ -5,6 +5,7 @@
 
 mod command;
 mod ensemble;
+mod fleet;
 mod gate;
 pub mod http;
 mod nodes;
@@ -20,6 +21,7 @@ use zookeeper_client::{Acls, Client, CreateMode};
 
 pub use command::{Ran, closed_pipe, program};
 pub use ensemble::Ensemble;
+pub use fleet::{Fleet, Gate};
 pub use gate::GateLauncher;
 pub use nodes::Node;
 pub use process::Process;

@@ -32,6 +32,12 @@ pub(super) const COMPOSE: Environment = Environment {
     packages: "docker-compose=2",
     program: "docker-compose",
 };
+/// Debian 12 has only Redis 7.0.
+pub(super) const REDIS: Environment = Environment {
+    directory: "redis",
+    packages: "redis-server=8.8.0",
+    program: "redis-server",
+};
 
 impl Environment {
     /// Returns the packages that a need lacks, because neither the tools nor the user's `PATH` have them.
@@ -70,10 +76,12 @@ pub(super) fn is_available() -> bool {
     shell::find("micromamba").is_some()
 }
 
-/// Returns the user's `PATH`, followed by the directories of Helm and Kubernetes among the tools.
+/// Returns the user's `PATH`, followed by the directories of Helm, Kubernetes and Redis among the tools.
 pub(crate) fn search_path() -> Result<OsString> {
     let own = env::var_os("PATH").unwrap_or_default();
-    Ok(env::join_paths(
-        env::split_paths(&own).chain([HELM.programs(), KUBERNETES.programs()]),
-    )?)
+    Ok(env::join_paths(env::split_paths(&own).chain([
+        HELM.programs(),
+        KUBERNETES.programs(),
+        REDIS.programs(),
+    ]))?)
 }

@@ -47,6 +47,7 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
             Need::RivalProxies => drop(unpacked("haproxy", "usr/sbin/haproxy")?),
             Need::RivalLimiter => tools::throttlecrab().context("cannot install throttlecrab")?,
             Need::Compose if conda::is_available() => conda::COMPOSE.install()?,
+            Need::RedisClient if conda::is_available() => conda::REDIS.install()?,
             _ => {}
         }
     }

@@ -1,5 +1,7 @@
 //! Requirements of chores, and the Debian packages that meet them.
 
+use super::conda;
+
 /// A requirement of a chore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
@@ -47,6 +49,8 @@ pub(crate) enum Need {
     BanSources,
     /// The servers and clients that run behind a gate.
     Applications,
+    /// `redis-cli`, with the rest of Redis 8 if `micromamba` can install it.
+    RedisClient,
     /// HAProxy and `h2load`, for the benchmarks of the gateway.
     RivalProxies,
     /// `throttlecrab-server`, for the benchmark of the rate limit service.
@@ -76,6 +80,7 @@ impl Need {
         Self::Tests,
         Self::Envoy,
         Self::Proxies,
+        Self::RedisClient,
     ];
 
     /// The further needs of the test of `deploy/compose`.
@@ -110,6 +115,8 @@ impl Need {
             ("libopentracing-c-wrapper0", "/usr/lib/ARCH-linux-gnu/libopentracing-c-wrapper.so.0", "a library of HAProxy");
         match self {
             Self::Kernel | Self::Debian | Self::Helm => &[],
+            Self::RedisClient if conda::is_available() => &[],
+            Self::RedisClient => &[("redis-tools", "redis-cli", "a client of the gate")],
             Self::BpfCompiler => &[
                 ("rustc-web", "/usr/bin/rustc", "compiles kernel programs"),
                 BPF_CORE,

@@ -1,0 +1,135 @@
+//! Gates that applications can call, alone or in a fleet of three hosts on loopback.
+
+use std::{
+    fs,
+    net::{Ipv4Addr, SocketAddr},
+};
+
+use tempfile::TempDir;
+
+use crate::{
+    GateLauncher, Node, Options, Process, Ran, ZooKeeperServer, free_port, http, wait_until,
+};
+
+const HOSTS: usize = 3;
+const PARTITIONS: u64 = 256;
+
+/// A gate whose ports and state directory outlast its process.
+#[derive(Debug)]
+pub struct Gate {
+    /// The current process.
+    pub process: Process,
+    /// The port for calls in the Redis protocol.
+    pub redis: SocketAddr,
+    /// The port for calls over HTTP.
+    pub http: SocketAddr,
+    admin: SocketAddr,
+    launcher: GateLauncher,
+    _directory: TempDir,
+}
+
+impl Gate {
+    /// Starts a gate, and does not wait. `configure` names its requests file or its node.
+    pub fn start(configure: impl FnOnce(&mut GateLauncher)) -> Self {
+        let directory = TempDir::with_prefix("weir-gate-").expect("a directory");
+        let [proxy, admin, redis, http] = std::array::from_fn(|_| free_address());
+        let mut launcher = GateLauncher::new(directory.path(), proxy, admin);
+        launcher.set_text("api.redis", &redis.to_string());
+        launcher.set_text("api.http", &http.to_string());
+        configure(&mut launcher);
+        Self {
+            process: launcher.start(&[]),
+            redis,
+            http,
+            admin,
+            launcher,
+            _directory: directory,
+        }
+    }
+
+    /// Kills the gate if it runs, starts it again, and waits until it is ready.
+    pub fn restart(&mut self) {
+        self.process.kill();
+        self.process = self.launcher.start(&[]);
+        self.wait_until_ready();
+    }
+
+    /// Waits until the gate has a policy, and can count.
+    pub fn wait_until_ready(&mut self) {
+        wait_until("the gate is ready", || {
+            assert_eq!(self.process.exit_status(), None, "the gate has ended");
+            http::get(self.admin, "/readyz", "").is_ok_and(|response| response.status == 200)
+        });
+    }
+
+    /// Returns a metric that is a whole number. The gate must run.
+    pub fn metric(&self, name: &str) -> u64 {
+        let page = http::get(self.admin, "/metrics", "").expect("the gate's metrics");
+        let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
+        let found = page.body.lines().find_map(value);
+        found.unwrap_or_else(|| panic!("no {name} in:\n{page}"))
+    }
+}
+
+/// ZooKeeper, and three nodes with a gate each. All end when this is dropped.
+#[derive(Debug)]
+pub struct Fleet {
+    /// The gates, in the order of their nodes.
+    pub gates: [Gate; HOSTS],
+    /// The nodes.
+    pub nodes: [Node; HOSTS],
+    _zookeeper: ZooKeeperServer,
+}
+
+impl Fleet {
+    /// Starts a fleet with a requests file, and waits until it has settled. `configure` may add settings to
+    /// each gate.
+    pub fn start(requests: &str, configure: impl Fn(&mut GateLauncher)) -> Self {
+        let zookeeper = ZooKeeperServer::start(Options::default()).expect("ZooKeeper starts");
+        let nodes = Node::fleet(&zookeeper.connect_string());
+        apply(&nodes[0], requests);
+        let mut gates = nodes.each_ref().map(|node| {
+            Gate::start(|launcher| {
+                launcher.set_path("node.socket", &node.path("gate.sock"));
+                launcher.set_text("peers.listen", &free_address().to_string());
+                configure(launcher);
+            })
+        });
+        gates.iter_mut().for_each(Gate::wait_until_ready);
+        let fleet = Self {
+            gates,
+            nodes,
+            _zookeeper: zookeeper,
+        };
+        fleet.wait_until_settled();
+        fleet
+    }
+
+    /// Waits until the fleet can lose any gate without losing counts. All gates must run.
+    pub fn wait_until_settled(&self) {
+        wait_until("all partitions have an owner and a backup", || {
+            self.sum("weir_partitions_owned") == PARTITIONS
+                && self.sum("weir_partitions_without_backup") == 0
+                && self.sum("weir_partitions_incomplete") == 0
+        });
+    }
+
+    /// Returns the sum of a metric over all gates.
+    pub fn sum(&self, metric: &str) -> u64 {
+        self.gates.iter().map(|gate| gate.metric(metric)).sum()
+    }
+}
+
+fn apply(node: &Node, requests: &str) {
+    let file = node.path("edge.toml");
+    fs::write(&file, requests).expect("a requests file");
+    Ran::of(node.weir(&["check"]).arg(&file)).text();
+    // A new fleet may still be changing its leader.
+    wait_until("the requests file is applied", || {
+        Ran::of(node.weir(&["apply"]).arg(&file)).code == Some(0)
+    });
+}
+
+fn free_address() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, free_port().expect("a port")).into()
+}
