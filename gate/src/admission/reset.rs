@@ -102,6 +102,7 @@ impl Rules {
                 Some(text.trim_start().to_owned())
             }
             Per::Customer | Per::Address => network,
+            Per::User | Per::Attribute(_) => Some(text.to_owned()),
             _ if network.is_some() => network,
             _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
             Per::Host => part.encode(routing::host_name(trimmed).as_bytes()),
@@ -141,7 +142,12 @@ fn key_error(rule: &Rule) -> ResetError {
         Per::Customer => "AUTH/CUSTOMER",
         Per::Route => "ROUTE",
         Per::Host => "HOST",
-        Per::Path(_) | Per::Header(_) | Per::Cookie(_) | Per::Query(_) => "VALUE",
+        Per::Path(_)
+        | Per::Header(_)
+        | Per::Cookie(_)
+        | Per::Query(_)
+        | Per::User
+        | Per::Attribute(_) => "VALUE",
     });
     match forms.collect::<Vec<_>>().join(",") {
         form if form.is_empty() => ResetError::NoKeys(name),

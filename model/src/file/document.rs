@@ -111,6 +111,13 @@ impl<'t> Document<'t> {
         self.root.contains_key(key)
     }
 
+    /// Returns true if the document has `[key]` or `[[key]]`.
+    pub(super) fn has_table(&self, key: &str) -> bool {
+        self.root
+            .get(key)
+            .is_some_and(|value| value.get_ref().is_table() || value.get_ref().is_array())
+    }
+
     /// Returns the text with the replacements for the stored document.
     pub(super) fn rewritten(&self) -> RewriteResult {
         self.notes.rewrites.applied_to(self.notes.lines.text())

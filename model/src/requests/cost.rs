@@ -1,9 +1,9 @@
-//! Costs that a response states.
+//! Costs that a response or an application states.
 
 use alloc::{string::String, vec::Vec};
 use core::{fmt, num::NonZeroU32};
 
-/// A cost that is known only from the answer.
+/// A cost that is known only from the answer, or from the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnswerCost {
     /// The place of the number.
@@ -12,7 +12,7 @@ pub struct AnswerCost {
     pub reserve: Option<NonZeroU32>,
 }
 
-/// The place of the cost in a response.
+/// The place of the cost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CostSource {
     /// The input and output tokens, wherever the providers of language models state them.
@@ -20,6 +20,8 @@ pub enum CostSource {
     /// Alternatives, each a sum of paths such as `usage.total_tokens`. The first one whose paths all
     /// have a number counts. No list is empty.
     ResponseJson(Vec<Vec<String>>),
+    /// The field `tokens` of a call. Only in limits without routes.
+    Caller,
 }
 
 impl CostSource {
@@ -30,8 +32,11 @@ impl CostSource {
 /// Formats the source so that different sources have different texts.
 impl fmt::Display for CostSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::ResponseJson(sums) = self else {
-            return f.write_str(Self::MODEL_TOKENS);
+        let sums = match self {
+            Self::ModelTokens => return f.write_str(Self::MODEL_TOKENS),
+            // A file has no `cost` for it.
+            Self::Caller => return Ok(()),
+            Self::ResponseJson(sums) => sums,
         };
         let sums: Vec<_> = sums.iter().map(|paths| paths.join(" + ")).collect();
         match sums.as_slice() {

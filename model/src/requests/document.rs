@@ -7,6 +7,7 @@ use alloc::{
 };
 
 use super::{
+    action::Action,
     auth::Auth,
     limit::RequestLimit,
     route::{Handler, Route},
@@ -21,6 +22,8 @@ pub struct Requests {
     pub version: Version,
     /// The `[[route]]` entries. No two have the same host, path and method.
     pub routes: Vec<Route>,
+    /// The `[[action]]` entries.
+    pub actions: Vec<Action>,
     /// The `[[service]]` entries.
     pub services: Vec<Service>,
     /// The `[[auth]]` entries.

@@ -1,8 +1,9 @@
-//! The `requests` document: routes, services, authentication and request limits.
+//! The `requests` document: routes, actions, services, authentication and request limits.
 //!
 //! The types are plain data, checked and with all defaults filled in. Entries refer to each other
 //! by their position in [`Requests`].
 
+mod action;
 mod auth;
 mod change;
 mod cost;
@@ -13,6 +14,7 @@ mod route;
 mod service;
 mod version;
 
+pub use action::{Action, push_attribute};
 pub use auth::*;
 pub use change::{EntryChange, changes};
 pub use cost::*;

@@ -38,14 +38,15 @@ pub(crate) struct Tariff {
 }
 
 impl Tariff {
-    /// Returns `None` for a limit that counts requests.
+    /// Returns `None` for a limit that reads no cost from responses.
     pub(crate) fn new(limit: &RequestLimit) -> Option<Arc<Self>> {
         let source = limit.cost.as_ref()?.source.clone();
-        Some(Arc::new(Self::of(&limit.name, source)))
+        (source != CostSource::Caller).then(|| Arc::new(Self::of(&limit.name, source)))
     }
 
     pub(super) fn of(limit: &str, source: CostSource) -> Self {
         let (sums, paths) = match &source {
+            CostSource::Caller => (Vec::new(), Arc::new(Paths::new())),
             CostSource::ModelTokens => (Vec::new(), providers::paths()),
             CostSource::ResponseJson(sums) => {
                 let mut paths = Paths::new();

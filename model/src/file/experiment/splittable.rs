@@ -51,6 +51,20 @@ pub(super) fn check_request_change(
     both: [&Requests; 2],
 ) -> Result<(), String> {
     let is_possible = match (*table, change) {
+        ("action", _) => {
+            return Err(format!(
+                "experiments cannot change action \"{name}\", since calls have no arms; apply the change with --confirm-within"
+            ));
+        }
+        ("limit", _)
+            if request_limits(name, both)
+                .iter()
+                .any(|limit| limit.has_actions) =>
+        {
+            return Err(format!(
+                "experiments cannot change limit \"{name}\", since it has `actions` and calls have no arms; apply the change with --confirm-within"
+            ));
+        }
         ("limit", _) => {
             let is_shared = |one: &&RequestLimit| one.per.iter().all(|per| *per == Per::Route);
             if request_limits(name, both).iter().any(is_shared) {

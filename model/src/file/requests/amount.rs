@@ -31,6 +31,41 @@ pub(crate) enum Counted {
     Requests,
     /// A number in the answer.
     Cost,
+    /// The calls of actions, in a limit without routes.
+    Calls,
+    /// The tokens that calls state, in a limit without routes.
+    StatedTokens,
+}
+
+impl Counted {
+    /// Returns the thing that a limit without routes counts, which the unit of its rate or quota selects.
+    pub(super) fn by_calls(amount: &str) -> Self {
+        let amount = amount.to_ascii_lowercase();
+        match COST_WORDS.iter().any(|word| amount.contains(word)) {
+            true => Self::StatedTokens,
+            false => Self::Calls,
+        }
+    }
+
+    pub(super) const fn is_tokens(self) -> bool {
+        matches!(self, Self::Cost | Self::StatedTokens)
+    }
+
+    fn check_unit(self, name: &str, is_tokens: bool) -> Result<(), Diagnostic> {
+        let own = match (self, is_tokens) {
+            (Self::Requests, true) => {
+                return Err(Diagnostic::new(format!("a limit in {name} needs \"cost\""))
+                    .suggest("add `cost = { response_json = \"usage.total_tokens\" }`, or count requests"));
+            }
+            (Self::Calls, true) => "requests",
+            (Self::StatedTokens, false) => "tokens",
+            _ => return Ok(()),
+        };
+        Err(
+            Diagnostic::new(format!("this limit counts {own}, not {name}"))
+                .suggest(format!("write all its amounts in {own}")),
+        )
+    }
 }
 
 /// A rate of whole tokens in whole seconds.
@@ -60,14 +95,16 @@ impl Amount {
                 continue;
             };
             if name.is_empty() {
-                let advice = format!("write \"{} requests{period}\"", text.trim());
+                let unit = if counted == Counted::StatedTokens {
+                    "tokens"
+                } else {
+                    "requests"
+                };
+                let advice = format!("write \"{} {unit}{period}\"", text.trim());
                 return Err(quantity::without_unit(text).suggest(advice));
             }
-            if is_in(&COST_WORDS, name) && counted == Counted::Requests {
-                return Err(Diagnostic::new(format!("a limit in {name} needs \"cost\""))
-                    .suggest("add `cost = { response_json = \"usage.total_tokens\" }`, or count requests"));
-            }
             if is_in(&COST_WORDS, name) || is_in(&REQUEST_WORDS, name) {
+                counted.check_unit(name, is_in(&COST_WORDS, name))?;
                 return Ok(Self {
                     number: number.value,
                     factor,

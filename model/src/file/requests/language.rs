@@ -9,6 +9,15 @@ pub(super) const APPLICATIONS_LEVEL: u32 = 7;
 /// The lowest level with conditions of limits, costs of language models, and the keys of routes that came with them.
 pub(super) const CONDITIONS_LEVEL: u32 = 8;
 
+/// The lowest level with `[[action]]`.
+pub(super) const ACTIONS_LEVEL: u32 = 9;
+
+/// Maximum number of actions.
+pub(super) const MAX_ACTIONS: usize = 5_000;
+/// Maximum number of attributes of one action.
+pub(super) const MAX_ATTRIBUTES: usize = 8;
+/// Maximum length of an attribute's name.
+pub(super) const MAX_ATTRIBUTE_BYTES: usize = 64;
 /// Maximum number of routes.
 pub(super) const MAX_ROUTES: usize = 10_000;
 /// Maximum number of routes that differ only in their methods.
@@ -19,7 +28,7 @@ pub(super) const MAX_SERVICES: usize = 5_000;
 pub(super) const MAX_AUTHS: usize = 64;
 /// Maximum number of limits.
 pub(super) const MAX_LIMITS: usize = 5_000;
-/// Maximum number of limits that apply to one route. Each may cost a message for each request.
+/// Maximum number of limits that apply to one route or action. Each may cost a message for each request.
 pub(super) const MAX_LIMITS_PER_ROUTE: usize = 16;
 /// Maximum number of fixed endpoints of a service, of prefixes in `within` or `from`, and of plans of a limit.
 pub(super) const MAX_LONG_LIST: usize = 256;

@@ -4,6 +4,7 @@
 //! `root` reads the names of all entries first, so that an error in one entry causes none in those
 //! that refer to it. Each kind of entry has a file of its own, and `overlaps` compares routes.
 
+mod action;
 pub(super) mod amount;
 mod auth;
 mod cost;

@@ -3,8 +3,12 @@
 use std::vec::Vec;
 
 use super::{
+    action::Actions,
     auth,
-    language::{APPLICATIONS_LEVEL, MAX_AUTHS, MAX_LIMITS, MAX_ROUTES, MAX_SERVICES, Scope},
+    language::{
+        ACTIONS_LEVEL, APPLICATIONS_LEVEL, MAX_ACTIONS, MAX_AUTHS, MAX_LIMITS, MAX_ROUTES,
+        MAX_SERVICES, Scope,
+    },
     limit,
     names::Names,
     overlaps,
@@ -19,21 +23,29 @@ use crate::{
 /// Keys that only a requests file has, with a plural that people write by mistake. The host file of a gate has
 /// `[services]`, so only `[[services]]` is such a mistake.
 const OWN_KEYS: [&str; 4] = ["route", "routes", "service", "auth"];
+/// The same for tables. `action = "drop"` is a key of a packet limit, even if it is misplaced.
+const OWN_TABLES: [&str; 2] = ["action", "actions"];
 
 /// Returns true if a text is a requests file, valid or not, rather than a limits file.
 #[must_use]
 pub fn is_requests_file(text: &str) -> bool {
     // Most files need not be parsed.
-    if text
-        .lines()
-        .any(|line| line.starts_with("[[route]]") || line.starts_with("[[services]]"))
-    {
+    if text.lines().any(|line| {
+        ["[[route]]", "[[action]]", "[[services]]"]
+            .iter()
+            .any(|start| line.starts_with(start))
+    }) {
         return true;
     }
-    OWN_KEYS.iter().any(|key| text.contains(key)) && {
+    (OWN_KEYS.iter().any(|key| text.contains(key)) || text.lines().any(may_begin_action)) && {
         let document = Document::parse(text);
         OWN_KEYS.iter().any(|key| document.has(key))
+            || OWN_TABLES.iter().any(|key| document.has_table(key))
     }
+}
+
+fn may_begin_action(line: &str) -> bool {
+    line.contains("action") && line.contains('[')
 }
 
 /// Parses a requests file.
@@ -59,8 +71,18 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let auths = Names::read(&mut root, "auth", MAX_AUTHS);
     let services = Names::read(&mut root, "service", MAX_SERVICES);
     let routes = Names::read(&mut root, "route", MAX_ROUTES);
+    let actions = Names::read(&mut root, "action", MAX_ACTIONS).map(Actions::read);
+    if let Some(value) = root.optional("action") {
+        value.needs(ACTIONS_LEVEL, "`[[action]]`");
+    }
     let limits = Names::read(&mut root, "limit", MAX_LIMITS);
-    if root.is_whole() && routes.as_ref().is_some_and(|(names, _)| names.is_empty()) {
+    let lacks_routes =
+        root.is_whole() && routes.as_ref().is_some_and(|(names, _)| names.is_empty());
+    if lacks_routes
+        && actions
+            .as_ref()
+            .is_some_and(|actions| actions.entries.is_empty())
+    {
         root.warning(Diagnostic::new(
             "the file has no [[route]]: every request would get 404",
         ));
@@ -69,6 +91,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     root.finish();
     let ((auth_names, auths), (service_names, services)) = (auths?, services?);
     let ((route_names, routes), (_, limits)) = (routes?, limits?);
+    let mut actions = actions?;
 
     let auths: Vec<_> = auths
         .into_iter()
@@ -81,10 +104,11 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let reader = RouteReader::new(defaults?, &service_names, &auth_names, version);
     let mut routes: Vec<_> = routes.into_iter().map(|entry| reader.read(entry)).collect();
     let limits = limits.into_iter();
-    let limits = limits.map(|entry| limit::read(entry, &route_names, scope, version));
+    let limits = limits.map(|entry| limit::read(entry, &route_names, &actions, scope, version));
     let limits: Vec<_> = limits.collect();
     overlaps::check(&routes);
-    limit::attach(&mut routes, &limits)?;
+    limit::attach_to_routes(&mut routes, &limits)?;
+    limit::attach_to_actions(&mut actions.entries, &limits)?;
 
     let routes = routes
         .into_iter()
@@ -94,6 +118,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let requests = Requests {
         version,
         routes,
+        actions: actions.entries.into_iter().collect::<Option<_>>()?,
         services: services.into_iter().collect::<Option<_>>()?,
         auths: auths.into_iter().collect::<Option<_>>()?,
         limits: limits.collect::<Option<_>>()?,

@@ -12,11 +12,13 @@ use crate::{
     requests::{Allowance, AnswerCost, Conditions, RefusalTemplate, RequestLimit},
 };
 
-pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<20> {
+pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<21> {
     let RequestLimit {
         name: _,
         // `routes` is empty for a limit on all routes.
         is_for_all_routes: _,
+        has_routes,
+        has_actions: _,
         per,
         prefix,
         only,
@@ -50,7 +52,15 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str]) -> Settings<20> {
     };
     let promise = if *is_strict { "strict" } else { "elastic" };
     [
-        ("routes", list(routes)),
+        (
+            "routes",
+            if *has_routes {
+                list(routes)
+            } else {
+                "no route".to_string()
+            },
+        ),
+        ("actions", list(actions)),
         ("only", conditions(only)),
         ("except", conditions(except)),
         ("per", list(per)),
@@ -100,7 +110,7 @@ fn conditions(
     ordered.to_string()
 }
 
-fn sorted<T: Clone + Ord>(values: &[T]) -> Vec<T> {
+pub(super) fn sorted<T: Clone + Ord>(values: &[T]) -> Vec<T> {
     let mut values = values.to_vec();
     values.sort();
     values

@@ -17,13 +17,13 @@ use alloc::{
 use core::time::Duration;
 
 use self::{auth::auth, limit::limit, route::route, service::service};
-use super::document::Requests;
-use crate::change::{Change, differences};
+use super::{action::Action, document::Requests};
+use crate::change::{Change, differences, list};
 
 /// A change to one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryChange {
-    /// The name of its table: `auth`, `service`, `route` or `limit`; or `file` for the keys outside all tables.
+    /// The name of its table: `auth`, `service`, `route`, `action` or `limit`; or `file` for the keys outside all tables.
     pub table: &'static str,
     /// The name of the entry.
     pub name: String,
@@ -42,14 +42,18 @@ pub fn changes(before: &Requests, after: &Requests) -> Vec<EntryChange> {
     let auths = both.map(|all| all.auths.iter().map(|one| (&one.name, auth(one))));
     let services = both.map(|all| all.services.iter().map(|one| (&one.name, service(one))));
     let routes = both.map(|all| all.routes.iter().map(|one| (&one.name, route(one, all))));
+    let actions = both.map(|all| all.actions.iter().map(|one| (&one.name, action(one))));
     let limits = both.map(|all| {
-        let limits = all.limits.iter().zip(routes_of_limits(all));
-        limits.map(|(one, routes)| (&one.name, limit(one, &routes)))
+        let routes = names_by_limit(all, all.routes.iter().map(|one| (&one.name, &one.limits)));
+        let actions = names_by_limit(all, all.actions.iter().map(|one| (&one.name, &one.limits)));
+        let limits = all.limits.iter().zip(routes).zip(actions);
+        limits.map(|((one, routes), actions)| (&one.name, limit(one, &routes, &actions)))
     });
     let mut changes = Vec::from_iter(version_change(before, after));
     changes.extend(compare("auth", auths));
     changes.extend(compare("service", services));
     changes.extend(compare("route", routes));
+    changes.extend(compare("action", actions));
     changes.extend(compare("limit", limits));
     changes
 }
@@ -90,18 +94,31 @@ fn compare<'r, const N: usize>(
     changes.into_iter().map(entry).collect()
 }
 
-/// Returns the names of each limit's routes, sorted; none for a limit on all routes.
-fn routes_of_limits(requests: &Requests) -> Vec<Vec<&str>> {
+/// Returns the sorted names of the routes or actions of each limit; none for a limit on all routes.
+fn names_by_limit<'r>(
+    requests: &Requests,
+    entries: impl Iterator<Item = (&'r String, &'r Vec<usize>)>,
+) -> Vec<Vec<&'r str>> {
     let mut names = alloc::vec![Vec::new(); requests.limits.len()];
-    for route in &requests.routes {
-        for limit in &route.limits {
+    for (name, limits) in entries {
+        for limit in limits {
             if !requests.limits[*limit].is_for_all_routes {
-                names[*limit].push(route.name.as_str());
+                names[*limit].push(name.as_str());
             }
         }
     }
     names.iter_mut().for_each(|names| names.sort_unstable());
     names
+}
+
+fn action(
+    Action {
+        name: _,
+        attributes,
+        limits: _,
+    }: &Action,
+) -> Settings<1> {
+    [("attributes", list(&limit::sorted(attributes)))]
 }
 
 fn text(value: Option<impl ToString>) -> String {

@@ -31,8 +31,12 @@ const DAY_S: u64 = 86_400;
 pub struct RequestLimit {
     /// The name.
     pub name: String,
-    /// True if the file lists no `routes`. Such a limit per address also counts unknown paths.
+    /// True if the file lists neither `routes` nor `actions`. Such a limit per address also counts unknown paths.
     pub is_for_all_routes: bool,
+    /// False if the file lists `actions` and no `routes`.
+    pub has_routes: bool,
+    /// True if the file lists `actions`.
+    pub has_actions: bool,
     /// The parts of a counter's key, in the order of the file. Empty means one counter for all.
     pub per: Vec<Per>,
     /// The lengths by which addresses count.
@@ -68,7 +72,7 @@ impl RequestLimit {
         self.cost.is_some() || matches!(self.allowance, Allowance::Concurrent { .. })
     }
 
-    /// Returns true if the limit applies before authentication. Such a limit has no plans.
+    /// Returns true if the limit applies before authentication. On routes, such a limit has no plans.
     #[must_use]
     pub fn is_address_limit(&self) -> bool {
         matches!(self.per[..], [Per::Address])

@@ -23,7 +23,7 @@ pub enum Per {
     Address,
     /// The customer.
     Customer,
-    /// The route.
+    /// The route, or the action.
     Route,
     /// The host that the request names.
     Host,
@@ -35,13 +35,20 @@ pub enum Per {
     Cookie(String),
     /// The parameter of the query with this name.
     Query(String),
+    /// The user that a call names. Only in limits without routes.
+    User,
+    /// The attribute of a call with this name. Only in limits without routes.
+    Attribute(String),
 }
 
 impl Per {
     /// Returns true if the value is a part of the request, so that a client can make up new ones.
     #[must_use]
     pub const fn is_chosen_by_client(&self) -> bool {
-        !matches!(self, Self::Address | Self::Customer | Self::Route)
+        !matches!(
+            self,
+            Self::Address | Self::Customer | Self::Route | Self::User | Self::Attribute(_)
+        )
     }
 
     /// Returns true if the value may be a credential, so that only its hash is shown.
@@ -54,7 +61,7 @@ impl Per {
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
-            Self::Address | Self::Customer | Self::Route => "",
+            Self::Address | Self::Customer | Self::Route | Self::User | Self::Attribute(_) => "",
             Self::Host => "host:",
             Self::Path(_) => "path:",
             Self::Header(_) | Self::Cookie(_) | Self::Query(_) => "hash:",
@@ -80,7 +87,7 @@ impl Per {
 
     fn chosen_value(&self, request: &impl RequestFacts) -> Option<String> {
         match self {
-            Self::Address | Self::Customer | Self::Route => None,
+            Self::Address | Self::Customer | Self::Route | Self::User | Self::Attribute(_) => None,
             Self::Host => self.encode(request.host().as_bytes()),
             Self::Path(name) => self.encode(&request.variable(name)?),
             Self::Header(_) | Self::Cookie(_) | Self::Query(_) => request.hashed_value(self),
@@ -100,6 +107,8 @@ impl fmt::Display for Per {
             Self::Header(name) => write!(f, "header:{name}"),
             Self::Cookie(name) => write!(f, "cookie:{name}"),
             Self::Query(name) => write!(f, "query:{name}"),
+            Self::User => f.write_str("user"),
+            Self::Attribute(name) => f.write_str(name),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The keys of one `[[limit]]`.
 
+mod actions;
 mod conditions;
 mod per;
 mod reach;
@@ -14,8 +15,9 @@ use std::{
     vec::Vec,
 };
 
-pub(super) use self::routes::attach;
+pub(super) use self::{actions::attach as attach_to_actions, routes::attach as attach_to_routes};
 use super::{
+    action::Actions,
     amount::{self, Counted, Rate},
     cost,
     language::{CONDITIONS_LEVEL, MAX_LONG_LIST, Scope},
@@ -25,7 +27,9 @@ use super::{
 };
 use crate::{
     file::{Diagnostic, Severity, Table, Value, quantity},
-    requests::{Allowance, AnswerCost, ApiKey, Per, PrefixLengths, RequestLimit, Version},
+    requests::{
+        Allowance, AnswerCost, ApiKey, CostSource, Per, PrefixLengths, RequestLimit, Version,
+    },
 };
 
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
@@ -34,29 +38,38 @@ const LONGEST_TIME: Duration = Duration::from_secs(86_400);
 /// The excess that the counters keep, in percent.
 const KEPT_EXCESS_PERCENT: u64 = 10;
 
-/// A limit, its routes, and the values at which problems with them are reported.
+/// A limit, its routes and actions, and the values at which problems with them are reported.
 pub(super) struct LimitText<'d> {
     pub(super) limit: RequestLimit,
     /// The names in `routes`; `None` for all routes.
     routes: Option<BTreeSet<String>>,
+    /// The positions of the actions in `actions`.
+    actions: BTreeSet<usize>,
     keys: Keys<'d>,
 }
 
 pub(super) fn read<'d>(
     Entry { name, mut table }: Entry<'d>,
     route_names: &Names<'_>,
+    all_actions: &Actions<'_>,
     scope: Scope,
     version: Version,
 ) -> Option<LimitText<'d>> {
-    let routes = table.optional_as("routes", |value| {
-        let value = value.not_empty("remove \"routes\" to count all routes together")?;
-        conditions::routes(value, route_names)
-    });
     let keys = Keys::take(&mut table, version);
+    let routes = keys.routes(route_names);
+    let actions =
+        if_present(&keys.actions, |value| all_actions.find(value)).map(Option::unwrap_or_default);
+    if keys.routes.is_none() && keys.actions.is_none() && route_names.is_empty() && table.is_whole()
+    {
+        actions::warn_of_idle_limit(&table, &all_actions.entries);
+    }
     let numbers = keys.numbers(&table);
     let is_strict = keys.is_strict(scope);
     let cost = keys.cost();
-    let per = if_present(&keys.per, |value| per::parts(value, version));
+    let per = if_present(&keys.per, |value| {
+        let actions = all_actions.at(actions.as_ref()?)?;
+        per::parts(value, &actions, keys.has_routes(), version)
+    });
     let prefix = if_present(&keys.prefix, per::prefix);
     let only = if_present(&keys.only, |value| {
         conditions::read(value, route_names, version)
@@ -85,6 +98,8 @@ pub(super) fn read<'d>(
     let limit = RequestLimit {
         name: name?,
         is_for_all_routes: routes.is_none(),
+        has_routes: keys.has_routes(),
+        has_actions: keys.actions.is_some(),
         per: per?.unwrap_or_default(),
         prefix: prefix?.unwrap_or(PrefixLengths::CLIENT),
         only: only?.unwrap_or_default(),
@@ -104,6 +119,7 @@ pub(super) fn read<'d>(
     Some(LimitText {
         limit,
         routes,
+        actions: actions?,
         keys,
     })
 }
@@ -123,6 +139,8 @@ struct Keys<'d> {
     version: Version,
     /// `rate`, `quota` and `concurrent`, as far as they are present.
     kinds: Vec<Value<'d>>,
+    routes: Option<Value<'d>>,
+    actions: Option<Value<'d>>,
     per: Option<Value<'d>>,
     prefix: Option<Value<'d>>,
     only: Option<Value<'d>>,
@@ -144,6 +162,7 @@ type Plans = BTreeMap<String, Option<Allowance>>;
 
 impl<'d> Keys<'d> {
     fn take(table: &mut Table<'d>, version: Version) -> Self {
+        let [routes, actions] = ["routes", "actions"].map(|key| table.optional(key));
         let kinds = ["rate", "quota", "concurrent"].map(|key| table.optional(key));
         let mut newer = |key| {
             table
@@ -152,6 +171,8 @@ impl<'d> Keys<'d> {
         };
         Self {
             version,
+            routes,
+            actions,
             prefix: newer("prefix"),
             only: newer("only"),
             except: newer("except"),
@@ -171,10 +192,28 @@ impl<'d> Keys<'d> {
         }
     }
 
-    const fn counted(&self) -> Counted {
-        match self.cost {
-            Some(_) => Counted::Cost,
-            None => Counted::Requests,
+    const fn has_routes(&self) -> bool {
+        self.routes.is_some() || self.actions.is_none()
+    }
+
+    /// Returns the names of the routes. The inner `None` stands for all routes.
+    fn routes(&self, route_names: &Names<'_>) -> Option<Option<BTreeSet<String>>> {
+        let advice = match (&self.routes, &self.actions) {
+            (None, Some(_)) => return Some(Some(BTreeSet::new())),
+            (_, Some(_)) => "remove \"routes\" to count only the actions",
+            (_, None) => "remove \"routes\" to count all routes together",
+        };
+        if_present(&self.routes, |value| {
+            conditions::routes(value.not_empty(advice)?, route_names)
+        })
+    }
+
+    fn counted(&self) -> Counted {
+        match self.kinds.first() {
+            _ if self.cost.is_some() => Counted::Cost,
+            _ if self.has_routes() => Counted::Requests,
+            Some(kind) if kind.key() != "concurrent" => Counted::by_calls(kind.written()),
+            _ => Counted::Calls,
         }
     }
 
@@ -253,9 +292,10 @@ impl<'d> Keys<'d> {
         let burst = u32::try_from(u64::from(tokens.get()) / seconds)
             .ok()?
             .max(1);
-        let is_small = burst < written && (burst < REQUESTS_OF_A_PAGE || self.cost.is_some());
+        let is_small =
+            burst < written && (burst < REQUESTS_OF_A_PAGE || self.counted().is_tokens());
         if is_small && self.burst.is_none() && value.key() == "rate" {
-            let unit = if self.cost.is_some() {
+            let unit = if self.counted().is_tokens() {
                 "tokens"
             } else {
                 "requests"
@@ -286,10 +326,11 @@ impl<'d> Keys<'d> {
     }
 
     fn cost(&self) -> Option<Option<AnswerCost>> {
-        let Some(cost) = &self.cost else {
-            return Some(None);
+        let source = match &self.cost {
+            Some(cost) => cost::read(cost, self.version),
+            None if self.counted().is_tokens() => Some(CostSource::Caller),
+            None => return Some(None),
         };
-        let source = cost::read(cost, self.version);
         let reserve = self.reserve.as_ref();
         let reserve =
             reserve.map(|value| self.positive(value, "a reserve is taken for each request"));
@@ -330,6 +371,9 @@ impl<'d> Keys<'d> {
         let is_rate = matches!(limit.allowance, Allowance::Rate { .. });
         let is_concurrent = matches!(limit.allowance, Allowance::Concurrent { .. });
         let is_address = limit.is_address_limit();
+        // The address stands in for a value that a request lacks. A call must have all values.
+        let can_be_address =
+            |part: &Per| *part == Per::Address || limit.has_routes && *part != Per::Route;
         for (value, is_allowed, message) in [
             (
                 &self.burst,
@@ -343,7 +387,7 @@ impl<'d> Keys<'d> {
             ),
             (
                 &self.drop_for,
-                is_address,
+                is_address || !limit.has_routes,
                 "only limits per address can drop packets",
             ),
             (
@@ -353,7 +397,7 @@ impl<'d> Keys<'d> {
             ),
             (
                 &self.prefix,
-                limit.per.iter().any(|part| *part != Per::Route),
+                limit.per.iter().any(can_be_address),
                 "\"prefix\" needs a limit that counts addresses, as with `per = [\"address\"]`",
             ),
             (
@@ -363,7 +407,7 @@ impl<'d> Keys<'d> {
             ),
             (
                 &self.plans,
-                !is_address,
+                !is_address || !limit.has_routes,
                 "a limit per address applies before the plan is known",
             ),
             (
@@ -373,8 +417,11 @@ impl<'d> Keys<'d> {
             ),
             (
                 &self.reserve,
-                self.cost.is_some(),
-                "only a limit with \"cost\" has a reserve",
+                limit.cost.is_some(),
+                match limit.has_routes {
+                    true => "only a limit with \"cost\" has a reserve",
+                    false => "only a limit in tokens has a reserve",
+                },
             ),
             (
                 &self.excess,
@@ -394,29 +441,32 @@ impl<'d> Keys<'d> {
         if let Some(value) = self
             .drop_for
             .as_ref()
-            .filter(|_| limit.is_address_limit() && scope != Scope::Fleet)
+            .filter(|_| limit.has_routes && limit.is_address_limit() && scope != Scope::Fleet)
         {
             value.warning(Diagnostic::new(
                 "without a fleet no packets are dropped; offenders get 429",
             ));
         }
-        if let Some((cost, value)) = limit.cost.as_ref().zip(self.cost.as_ref()) {
-            match cost.reserve.zip(self.reserve.as_ref()) {
-                Some((reserve, value)) => check_reserve(limit, reserve.get(), value),
-                None if is_concurrent => {}
-                None => value.remark(
-                    if limit.is_strict {
-                        Severity::Warning
-                    } else {
-                        Severity::Note
-                    },
-                    Diagnostic::new(format!(
-                        "the cost is known only at the end, so answers in flight can exceed the {}",
-                        limit.allowance.key()
-                    ))
-                    .suggest("`reserve = \"4k tokens\"` takes that much before each request"),
-                ),
-            }
+        let reserve = limit.cost.as_ref().and_then(|cost| cost.reserve);
+        if let Some((reserve, value)) = reserve.zip(self.reserve.as_ref()) {
+            check_reserve(limit, reserve.get(), value);
+        } else if let Some(value) = self
+            .cost
+            .as_ref()
+            .filter(|_| limit.has_routes && !is_concurrent)
+        {
+            value.remark(
+                if limit.is_strict {
+                    Severity::Warning
+                } else {
+                    Severity::Note
+                },
+                Diagnostic::new(format!(
+                    "the cost is known only at the end, so answers in flight can exceed the {}",
+                    limit.allowance.key()
+                ))
+                .suggest("`reserve = \"4k tokens\"` takes that much before each request"),
+            );
         }
     }
 }

@@ -1,24 +1,30 @@
 //! The keys `per` and `prefix`.
 
 use core::ops::RangeInclusive;
-use std::{format, string::ToString, vec::Vec};
+use std::{
+    format,
+    string::{String, ToString},
+    vec::Vec,
+};
 
 use super::conditions::readable_header;
 use crate::{
     file::{
         Diagnostic, Value,
         requests::{
+            action,
             language::{CONDITIONS_LEVEL, MAX_LIST},
             web,
         },
         suggest::closest,
     },
-    requests::{Per, PrefixLengths, Version},
+    requests::{Action, Per, PrefixLengths, Version},
 };
 
 const KINDS: [&str; 8] = [
     "address", "customer", "route", "host", "header", "cookie", "query", "path",
 ];
+const KINDS_OF_CALLS: [&str; 4] = ["address", "customer", "user", "route"];
 /// The beginnings of variables in nginx, with their counterparts.
 const NGINX_VARIABLES: [(&str, &str); 3] = [
     ("$http_", "header"),
@@ -26,14 +32,82 @@ const NGINX_VARIABLES: [(&str, &str); 3] = [
     ("$arg_", "query"),
 ];
 
-pub(super) fn parts(value: &Value<'_>, version: Version) -> Option<Vec<Per>> {
+/// Reads `per` of a limit with these actions.
+pub(super) fn parts(
+    value: &Value<'_>,
+    actions: &[&Action],
+    has_routes: bool,
+    version: Version,
+) -> Option<Vec<Per>> {
     value.each(MAX_LIST, |element| {
-        let part = element.parsed(|text| part(text, version))?;
+        let part = element.parsed(|text| match actions {
+            [] => part(text, version),
+            _ => part_of_calls(text, actions, has_routes, version),
+        })?;
         if part.is_chosen_by_client() {
             element.needs(CONDITIONS_LEVEL, &format!("`{part}` in `per`"));
         }
         Some(part)
     })
+}
+
+/// Parses a part that the calls of all these actions have, and also requests if the limit has routes.
+fn part_of_calls(
+    text: &str,
+    actions: &[&Action],
+    has_routes: bool,
+    version: Version,
+) -> Result<Per, Diagnostic> {
+    let word = web::bounded(text)?.trim();
+    let declares = |action: &&Action| action.attributes.iter().any(|name| name == word);
+    let is_user = word.eq_ignore_ascii_case("user");
+    if !is_user && !actions.iter().any(declares) {
+        return match part(text, version) {
+            Ok(part) if part.is_chosen_by_client() => Err(Diagnostic::new(format!(
+                "\"{part}\" is a part of an HTTP request, so the calls of actions do not have it"
+            ))
+            .suggest("count calls by one of their `attributes`, in a limit without `routes`")),
+            Ok(part) => Ok(part),
+            Err(_) => Err(unknown_in_calls(word, actions)),
+        };
+    }
+    if has_routes {
+        return Err(Diagnostic::new(format!(
+            "only the calls of actions have \"{word}\", but this limit also has `routes`"
+        ))
+        .suggest("give the routes a limit of their own, or count by \"customer\" or \"address\""));
+    }
+    if is_user {
+        return Ok(Per::User);
+    }
+    match actions.iter().find(|action| !declares(action)) {
+        Some(Action { name, .. }) => Err(Diagnostic::new(format!(
+            "action \"{name}\" has no attribute \"{word}\""
+        ))
+        .suggest("add it to that action's `attributes`, since all actions of the limit need it")),
+        None => Ok(Per::Attribute(word.to_string())),
+    }
+}
+
+fn unknown_in_calls(word: &str, actions: &[&Action]) -> Diagnostic {
+    let attributes = actions.iter().take(1).flat_map(|action| &action.attributes);
+    let known: Vec<_> = attributes
+        .map(String::as_str)
+        .chain(KINDS_OF_CALLS)
+        .collect();
+    // People follow the pattern of `header:NAME`.
+    let name = word.rsplit([':', '.']).next().unwrap_or(word);
+    let advice = match (name, closest(name, known.iter().copied())) {
+        ("action", _) => "write \"route\", which stands for the action's name".to_string(),
+        ("ip", _) => "did you mean \"address\"?".to_string(),
+        (_, Some(meant)) => format!("did you mean \"{meant}\"?"),
+        _ if action::can_declare(word) => format!(
+            "add it to `attributes` of the [[action]]; known are {}",
+            known.join(", ")
+        ),
+        _ => format!("known are {}", known.join(", ")),
+    };
+    web::is_not(word, "a value to count by").suggest(advice)
 }
 
 fn part(text: &str, version: Version) -> Result<Per, Diagnostic> {

@@ -79,7 +79,7 @@ fn mismatch(limit: &RequestLimit, routes: &[&Route]) -> Option<(&'static str, &'
     };
     // Thousands of routes may have the same list from `[defaults]`.
     let lists: BTreeSet<_> = routes.iter().map(|route| &route.from).collect();
-    if limit.counts_unknown_paths() {
+    if limit.counts_unknown_paths() || limit.has_actions {
         None
     } else if routes.is_empty() {
         Some((
@@ -120,6 +120,8 @@ fn idle_exception(text: &LimitText<'_>, routes: &[&Route]) -> Option<(&'static s
         .filter(|names| !names.is_empty());
     if !overlap(&only.from, &except.from) {
         Some(("from", "it lies outside `only.from`"))
+    } else if !text.limit.has_routes {
+        None
     } else if !(except.methods.is_empty() || has_method(&only.methods) && routes_have_method()) {
         Some(("methods", "the limit gets no request with these methods"))
     } else if !except.routes.is_empty() && listed.any(|names| names.is_disjoint(&except.routes)) {
