@@ -2,6 +2,7 @@
 
 mod admin;
 pub mod admission;
+mod api;
 pub mod config;
 pub mod counting;
 pub mod experiments;

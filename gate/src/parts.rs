@@ -23,8 +23,8 @@ use crate::{
 pub(crate) struct RunningGate {
     pub counting: Counting,
     pub gateway: Gateway,
-    /// True if the gateway has a port.
-    serves_http: bool,
+    /// True if it has a port that serves routes or actions.
+    needs_document: bool,
     pub ratelimit: Option<Embedded>,
     is_stopping: AtomicBool,
     samples: Samples,
@@ -34,13 +34,13 @@ impl RunningGate {
     pub(crate) fn new(
         counting: Counting,
         gateway: Gateway,
-        serves_http: bool,
+        needs_document: bool,
         ratelimit: Option<Embedded>,
     ) -> Self {
         Self {
             gateway,
             counting,
-            serves_http,
+            needs_document,
             ratelimit,
             is_stopping: AtomicBool::new(false),
             samples: Samples::default(),
@@ -62,7 +62,7 @@ impl RunningGate {
                 "it has no lease from the fleet's leader",
             ),
             (
-                self.serves_http && self.gateway.policy_version().is_none(),
+                self.needs_document && self.gateway.policy_version().is_none(),
                 NO_DOCUMENT,
             ),
             (

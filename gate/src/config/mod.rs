@@ -4,4 +4,4 @@ mod read;
 mod settings;
 
 pub use read::check;
-pub use settings::{Config, DEFAULT_PATH, PEERS_PORT, Port, RateLimit, SocketAddress};
+pub use settings::{Api, Config, DEFAULT_PATH, PEERS_PORT, Port, RateLimit, SocketAddress};

@@ -13,8 +13,8 @@ use weir_model::{
 };
 
 use super::settings::{
-    Config, DEFAULT_ADMIN, DEFAULT_NODE_SOCKET, DEFAULT_STATE_DIR, PEERS_PORT, Port, RateLimit,
-    SocketAddress,
+    Api, Config, DEFAULT_ADMIN, DEFAULT_NODE_SOCKET, DEFAULT_STATE_DIR, PEERS_PORT, Port,
+    RateLimit, SocketAddress,
 };
 use crate::{counting::PeerTlsFiles, proxy};
 
@@ -59,13 +59,14 @@ fn read(mut root: Table<'_>) -> Config {
         members: Vec::new(),
         peers_tls: None,
         ratelimit: None,
+        api: Api::default(),
         admin: Port::Default(DEFAULT_ADMIN),
     };
     set(&mut config.proxy.workers, &mut root, "workers", |value| {
         value.integer(1..=MAX_WORKERS)?.try_into().ok()
     });
     type Reader = fn(&mut Table<'_>, &mut Config);
-    let tables: [(_, Reader); 10] = [
+    let tables: [(_, Reader); 11] = [
         ("http", http),
         ("https", https),
         ("client", client),
@@ -74,6 +75,7 @@ fn read(mut root: Table<'_>) -> Config {
         ("peers", peers),
         ("node", node),
         ("ratelimit", ratelimit),
+        ("api", api),
         ("log", log),
         ("admin", admin),
     ];
@@ -84,7 +86,7 @@ fn read(mut root: Table<'_>) -> Config {
             table.finish();
         }
     }
-    let elsewhere = ["defaults", "route", "service", "auth", "limit"];
+    let elsewhere = ["defaults", "route", "action", "service", "auth", "limit"];
     root.misplaced(&elsewhere.map(|key| (key, "the requests file")));
     root.finish();
     config
@@ -246,17 +248,59 @@ fn node(table: &mut Table<'_>, config: &mut Config) {
 
 fn ratelimit(table: &mut Table<'_>, config: &mut Config) {
     let listen = table.required("listen", "\"unix:/run/weir-gate/ratelimit.sock\"");
-    let listen = listen.and_then(|value| {
-        value.parsed(|text| match text.trim() {
-            path if path.starts_with("unix:") || path.starts_with('/') => {
-                socket_path(path).map(SocketAddress::Unix)
-            }
-            address => host::socket_address(address, 8081).map(SocketAddress::Tcp),
-        })
-    });
+    let listen = listen.and_then(|value| value.parsed(|text| port_or_socket(text, 8081)));
     let files = table.required("files", "\"/etc/weir/ratelimit\"");
     let both = listen.zip(files.and_then(absolute_path));
     config.ratelimit = both.map(|(listen, files)| RateLimit { listen, files });
+}
+
+fn api(table: &mut Table<'_>, config: &mut Config) {
+    let token_file = table.optional("token_file");
+    let has_token = token_file.is_some();
+    let api = &mut config.api;
+    api.token_file = token_file.and_then(absolute_path);
+    if let Some(value) = table.optional("redis") {
+        api.redis = value.parsed(|text| api_address(text, Api::USUAL_REDIS, has_token));
+    }
+    if let Some(value) = table.optional("http") {
+        api.http = value.parsed(|text| api_address(text, Api::USUAL_HTTP, has_token));
+        let is_any_port = matches!(api.http, Some(SocketAddress::Tcp(own)) if own.port() == 0);
+        if api.http.is_some() && api.http == api.redis && !is_any_port {
+            value.error(
+                Diagnostic::new("`http` has the same address as `redis`")
+                    .suggest("give each protocol its own address, or remove one of them"),
+            );
+        }
+    }
+}
+
+fn api_address(
+    text: &str,
+    usual: SocketAddr,
+    has_token: bool,
+) -> Result<SocketAddress, Diagnostic> {
+    let address = port_or_socket(text, usual.port()).map_err(|error| {
+        error.suggest(format!(
+            "write it like \"{usual}\" or \"unix:/run/weir-gate/api.sock\""
+        ))
+    })?;
+    if has_token || address.is_local() {
+        return Ok(address);
+    }
+    Err(Diagnostic::new(format!(
+        "{address} is not a loopback address, and without a token every caller could spend any customer's limits"
+    ))
+    .suggest(format!("add `token_file = \"/etc/weir/api-token\"` to [api], or write \"{usual}\"")))
+}
+
+/// Parses an address with a port, or the path of a Unix socket. Suggestions show the `usual` port.
+fn port_or_socket(text: &str, usual: u16) -> Result<SocketAddress, Diagnostic> {
+    match text.trim() {
+        path if path.starts_with("unix:") || path.starts_with('/') => {
+            socket_path(path).map(SocketAddress::Unix)
+        }
+        address => host::socket_address(address, usual).map(SocketAddress::Tcp),
+    }
 }
 
 /// Parses `/PATH`, `unix:/PATH` or `unix:///PATH`.

@@ -47,6 +47,8 @@ pub struct Config {
     pub peers_tls: Option<PeerTlsFiles>,
     /// Envoy's rate limit service.
     pub ratelimit: Option<RateLimit>,
+    /// The ports for applications.
+    pub api: Api,
     /// The address for metrics and health.
     pub admin: Port,
 }
@@ -69,6 +71,30 @@ pub struct RateLimit {
     pub files: PathBuf,
 }
 
+/// `[api]`. Without `token_file`, both addresses are local.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Api {
+    /// The address for clients of Redis.
+    pub redis: Option<SocketAddress>,
+    /// The address for clients of HTTP.
+    pub http: Option<SocketAddress>,
+    /// The file with the token that callers must send.
+    pub token_file: Option<PathBuf>,
+}
+
+impl Api {
+    /// The usual address for clients of Redis.
+    pub const USUAL_REDIS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9603);
+    /// The usual address for clients of HTTP.
+    pub const USUAL_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9602);
+
+    /// Returns true if it names an address.
+    #[must_use]
+    pub const fn has_port(&self) -> bool {
+        self.redis.is_some() || self.http.is_some()
+    }
+}
+
 /// The address of a port or of a Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SocketAddress {
@@ -76,6 +102,24 @@ pub enum SocketAddress {
     Tcp(SocketAddr),
     /// A Unix socket.
     Unix(PathBuf),
+}
+
+impl SocketAddress {
+    /// Returns true if only programs of this host can connect to it.
+    pub(super) const fn is_local(&self) -> bool {
+        match self {
+            Self::Tcp(address) => address.ip().to_canonical().is_loopback(),
+            Self::Unix(_) => true,
+        }
+    }
+
+    /// Returns the number of a port, unless the system is to choose it.
+    pub(crate) fn port(&self) -> Option<u16> {
+        match self {
+            Self::Tcp(address) => Some(address.port()).filter(|port| *port != 0),
+            Self::Unix(_) => None,
+        }
+    }
 }
 
 impl fmt::Display for SocketAddress {

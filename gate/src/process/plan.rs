@@ -12,6 +12,7 @@ use weir_tls::{Credentials, TlsFiles};
 
 use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
+    api::Token,
     config::{self, Config},
     node::keys_file,
     proxy::secrets,
@@ -24,7 +25,7 @@ const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST)
 /// The directory of the credentials of units. systemd hides them from the commands of `ExecReload`.
 const SYSTEMD_CREDENTIALS: &str = "/run/credentials";
 /// The warning for a gate that only counts for other gates.
-const NO_CLIENTS: &str = "the host file has no [http], [https] or [ratelimit], so the gate serves no clients; \
+const NO_CLIENTS: &str = "the host file has no [http], [https], [api] or [ratelimit], so the gate serves no clients; \
     add `listen = \"[::]:80\"` to a table [http]";
 
 /// The command line. It has priority over variables, and they have priority over the host file.
@@ -51,6 +52,8 @@ pub struct Plan {
     pub(super) environment: GateEnvironment,
     pub(super) requests: Option<RequestsFile>,
     pub(super) socket: Option<PathBuf>,
+    /// The content of `[api] token_file`.
+    pub(super) token: Option<Token>,
 }
 
 impl Plan {
@@ -99,16 +102,18 @@ impl Plan {
         let requests = config.requests.clone();
         let requests = requests.map(|path| RequestsFile::read(path, scope, problems));
         let is_broken = requests.as_ref().is_some_and(Option::is_none);
-        let plan = Self {
+        let mut plan = Self {
             config,
             environment,
             requests: requests.flatten(),
             socket: arguments.socket,
+            token: None,
         };
-        if !plan.serves_http() && plan.config.ratelimit.is_none() {
+        if !plan.serves_http() && !plan.config.api.has_port() && plan.config.ratelimit.is_none() {
             problems.push(format!("warning: {NO_CLIENTS}"));
         }
-        let errors = plan.errors_of_other_files(arguments.checks_all, problems);
+        let mut errors = plan.errors_of_other_files(arguments.checks_all, problems);
+        errors.extend(plan.read_token(arguments.checks_all, problems).err());
         let is_valid = errors.is_empty() && !is_broken;
         problems.extend(errors.iter().map(|error| format!("error: {error}")));
         is_valid.then_some(plan)
@@ -127,6 +132,29 @@ impl Plan {
 
     pub(super) fn serves_http(&self) -> bool {
         !self.config.http.is_empty() || !self.config.https.is_empty()
+    }
+
+    /// Returns true if the gate is not ready without a requests document. Gates with a list of members and no
+    /// requests file never get one, and still serve `CL.THROTTLE`.
+    pub(super) fn needs_document(&self) -> bool {
+        let has_source = self.is_in_fleet() || self.config.requests.is_some();
+        self.serves_http() || self.config.api.has_port() && has_source
+    }
+
+    fn read_token(&mut self, is_check: bool, problems: &mut Vec<String>) -> Result<(), String> {
+        let Some(path) = &self.config.api.token_file else {
+            return Ok(());
+        };
+        if is_check && path.starts_with(SYSTEMD_CREDENTIALS) && !path.exists() {
+            let shown = path.display();
+            problems.push(format!(
+                "warning: the token in {shown} was not checked, since only the running gate sees it"
+            ));
+            return Ok(());
+        }
+        let token = Token::read(path).map_err(|error| format!("`token_file` of [api]: {error}"))?;
+        self.token = Some(token);
+        Ok(())
     }
 
     fn errors_of_other_files(&self, checks_all: bool, problems: &mut Vec<String>) -> Vec<String> {

@@ -29,6 +29,10 @@ pub struct Addresses {
     pub https: Vec<SocketAddr>,
     /// For Envoy's rate limit service.
     pub ratelimit: Option<String>,
+    /// For applications with a client of Redis.
+    pub api_redis: Option<String>,
+    /// For applications with a client of HTTP.
+    pub api_http: Option<String>,
     /// For metrics and health.
     pub admin: Option<String>,
 }
@@ -38,6 +42,8 @@ pub(super) struct Ports {
     pub addresses: Addresses,
     pub proxy: proxy::Listeners,
     pub ratelimit: Option<Listener>,
+    pub api_redis: Option<Listener>,
+    pub api_http: Option<Listener>,
     pub admin: Option<Listener>,
     pub peers: Option<TcpListener>,
     /// Sockets from systemd that the host file does not name.
@@ -61,20 +67,26 @@ impl Ports {
             Port::Default(address) => open(address).inspect_err(|error| warn!("{error}")).ok(),
         };
         let peers = peers(plan, sockets)?;
+        let [api_redis, api_http] = api(plan, sockets)?;
         let spare = sockets.close_unused()?;
         for Socket { address, .. } in &spare {
             warn!(%address, "the host file does not name this socket from systemd; closing its connections");
         }
         let local = |all: &[TcpListener]| all.iter().flat_map(TcpListener::local_addr).collect();
+        let shown = |socket: &Socket| socket.address.to_string();
         Ok(Self {
             addresses: Addresses {
                 http: local(&http),
                 https: local(&https),
-                ratelimit: ratelimit.as_ref().map(|socket| socket.address.to_string()),
-                admin: admin.as_ref().map(|socket| socket.address.to_string()),
+                ratelimit: ratelimit.as_ref().map(shown),
+                api_redis: api_redis.as_ref().map(shown),
+                api_http: api_http.as_ref().map(shown),
+                admin: admin.as_ref().map(shown),
             },
             proxy: proxy::Listeners { http, https },
             ratelimit: ratelimit.map(listener).transpose()?,
+            api_redis: api_redis.map(listener).transpose()?,
+            api_http: api_http.map(listener).transpose()?,
             admin: admin.map(listener).transpose()?,
             peers,
             spare: spare.into_iter().map(listener).collect::<Result<_, _>>()?,
@@ -89,6 +101,25 @@ fn tcp(
 ) -> Result<TcpListener, StartError> {
     let socket = sockets.open(purpose, SocketAddress::Tcp(address))?;
     Ok(socket.descriptor.into())
+}
+
+/// Opens the sockets for applications: for Redis, and for HTTP.
+fn api(plan: &Plan, sockets: &mut Sockets) -> Result<[Option<Socket>; 2], StartError> {
+    let api = &plan.config.api;
+    let mut open = |purpose, address: Option<_>| {
+        address
+            .map(|address| sockets.open_for_group(purpose, address))
+            .transpose()
+    };
+    let redis = open(
+        "applications (`redis` in [api] of the host file)",
+        api.redis.clone(),
+    );
+    let http = open(
+        "applications (`http` in [api] of the host file)",
+        api.http.clone(),
+    );
+    Ok([redis?, http?])
 }
 
 /// Opens the port for other gates: the given one, else this gate's address among the members, else the

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     admin,
+    api::Api,
     counting::{Counting, FleetSettings},
     node::{self, endpoints, experiments, feed, keys_file, offenders},
     parts::RunningGate,
@@ -146,7 +147,7 @@ async fn start_parts(
         plan.socket_directories(),
         plan.config.secrets.clone(),
     );
-    let parts = RunningGate::new(counting, gateway.clone(), plan.serves_http(), ratelimit);
+    let parts = RunningGate::new(counting, gateway.clone(), plan.needs_document(), ratelimit);
     let parts = Arc::new(parts);
     let node_socket = plan.config.node_socket.clone();
     if plan.is_in_fleet() {
@@ -159,7 +160,7 @@ async fn start_parts(
     if let Some(file) = plan.requests.take() {
         tokio::spawn(keys_file::follow(file.keys_path(), gateway.clone()));
         file.follow(gateway);
-    } else if plan.serves_http() {
+    } else if plan.needs_document() {
         let state_dir = plan.config.state_dir.clone();
         let trusted = plan.config.proxy.trusted_proxies.clone();
         tokio::spawn(endpoints::follow(
@@ -312,6 +313,17 @@ impl Servers {
         if let Some((listener, service)) = ports.ratelimit.zip(parts.ratelimit.clone()) {
             let settings = plan.environment.grpc.clone();
             self.spawn(|closing| service.serve(listener, settings, closing));
+        }
+        let api = Api {
+            gateway: parts.gateway.clone(),
+            counting: parts.counting.clone(),
+            token: plan.token.clone(),
+        };
+        if let Some(listener) = ports.api_redis {
+            self.spawn(|closing| api.clone().serve_redis(listener, closing));
+        }
+        if let Some(listener) = ports.api_http {
+            self.spawn(|closing| api.serve_http(listener, closing));
         }
         for listener in ports.spare {
             self.spawn(|closing| Listener::serve(listener, 1, closing, |_| async {}));

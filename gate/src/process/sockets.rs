@@ -2,11 +2,15 @@
 //! new. Their addresses identify them.
 
 use std::{
-    fs, io,
+    fs::{self, Permissions},
+    io,
     net::{SocketAddr, TcpListener},
     os::{
         fd::OwnedFd,
-        unix::{fs::MetadataExt as _, net::UnixListener},
+        unix::{
+            fs::{MetadataExt as _, PermissionsExt as _},
+            net::UnixListener,
+        },
     },
 };
 
@@ -17,6 +21,9 @@ use crate::{
     config::SocketAddress,
     serving::listen::{bind_tcp, bind_unix},
 };
+
+/// The mode of a Unix socket that its user and its group may open.
+const USER_AND_GROUP: u32 = 0o660;
 
 /// A listening socket.
 pub(super) struct Socket {
@@ -90,13 +97,49 @@ impl Sockets {
             Some(index) => self.unused.remove(index),
             None => Socket::bind(&address).map_err(|source| StartError::Listen {
                 purpose,
-                advice: advice(&address, &source).unwrap_or_default(),
+                advice: self
+                    .overlap(&address)
+                    .or_else(|| advice(&address, &source))
+                    .unwrap_or_default(),
                 address,
                 source,
             })?,
         };
         self.used.push(socket.try_clone()?);
         Ok(socket)
+    }
+
+    /// Opens a socket like [`Sockets::open`]. A new Unix socket is for its user and its group, whatever the umask
+    /// is. An inherited one keeps the mode that systemd or an operator has given it.
+    pub(super) fn open_for_group(
+        &mut self,
+        purpose: &'static str,
+        address: SocketAddress,
+    ) -> Result<Socket, StartError> {
+        let is_new = !self.has(&address);
+        let socket = self.open(purpose, address)?;
+        if is_new && let SocketAddress::Unix(path) = &socket.address {
+            fs::set_permissions(path, Permissions::from_mode(USER_AND_GROUP))?;
+        }
+        Ok(socket)
+    }
+
+    /// Returns advice if an inherited socket has the same port on another address. Such a socket is never used
+    /// instead, since more hosts may reach it than the host file allows.
+    fn overlap(&self, wanted: &SocketAddress) -> Option<String> {
+        let port = wanted.port()?;
+        let socket = self
+            .unused
+            .iter()
+            .find(|one| one.address.port() == Some(port))?;
+        let own = &socket.address;
+        Some(if socket.is_from_systemd {
+            format!(
+                "; systemd has opened {own}, write the same address in the unit and in the host file"
+            )
+        } else {
+            format!("; the running gate listens on {own}, restart it to change the address")
+        })
     }
 
     /// Closes the inherited sockets that nothing uses. Those from systemd stay open, and are returned.

@@ -35,6 +35,10 @@ pub(crate) type Stream = Box<dyn Transport>;
 pub(crate) struct Closing(pub watch::Receiver<bool>);
 
 impl Closing {
+    pub(crate) fn has_begun(&self) -> bool {
+        *self.0.borrow()
+    }
+
     pub(crate) async fn begun(mut self) {
         // A dropped sender closes them as well.
         let _ = self.0.wait_for(|is_closing| *is_closing).await;
@@ -74,6 +78,8 @@ impl Listener {
         tokio::pin!(closing);
         loop {
             tokio::select! {
+                // Connections that arrive after the signal belong to the next process.
+                biased;
                 () = &mut closing => break,
                 Some(_) = connections.join_next() => {}
                 accepted = self.accept(), if connections.len() < most => match accepted {

@@ -1,4 +1,4 @@
-//! Ports for Envoy and for operators. The proxy has its own.
+//! Ports for Envoy, for applications and for operators. The proxy has its own.
 
 pub(crate) mod listen;
 pub(crate) mod pages;

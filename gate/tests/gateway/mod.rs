@@ -2,6 +2,7 @@
 
 mod admission;
 mod alone;
+mod api;
 mod fleet;
 mod host_file;
 mod operation;

@@ -92,6 +92,27 @@ impl Gate {
         self
     }
 
+    /// Adds both ports for applications. They keep their addresses in a reload, but not in a new start.
+    pub(crate) fn with_api(self) -> Self {
+        self.set_text("api.redis", "127.0.0.1:0")
+            .set_text("api.http", "127.0.0.1:0")
+    }
+
+    /// Returns the address for applications with a client of Redis.
+    pub(crate) fn api_redis(&self) -> SocketAddr {
+        self.announced("api_redis")
+    }
+
+    /// Returns the address for applications with a client of HTTP.
+    pub(crate) fn api_http(&self) -> SocketAddr {
+        self.announced("api_http")
+    }
+
+    fn announced(&self, key: &str) -> SocketAddr {
+        let line = self.announcements().pop().expect("the gate serves");
+        line[key].as_str().expect(key).parse().unwrap()
+    }
+
     /// Sets a variable.
     pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Self {
         self.launcher.set_variable(name, &value.to_string());

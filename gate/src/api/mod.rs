@@ -1,0 +1,50 @@
+//! The ports on which applications ask for decisions: one with the protocol of Redis, and one with HTTP.
+//!
+//! Both only translate. `admission` decides about each call, as it does for the requests of the proxy.
+
+mod http;
+mod redis;
+mod token;
+
+use std::time::Duration;
+
+pub(crate) use self::token::Token;
+use crate::{
+    counting::Counting,
+    proxy::Gateway,
+    serving::listen::{Closing, Listener},
+};
+
+/// Maximum number of connections on each port. Further ones wait.
+const MAX_CONNECTIONS: usize = 10_000;
+/// Maximum size of a command or a body. A larger one ends its connection.
+const MAX_CALL_BYTES: usize = 16 << 10;
+/// Time limit for an incomplete call, and for a client that reads no replies. Then the connection is closed.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The state that all connections of both ports share. Clones are cheap.
+#[derive(Clone)]
+pub(crate) struct Api {
+    pub gateway: Gateway,
+    pub counting: Counting,
+    /// The token that callers must send, if the host file names one.
+    pub token: Option<Token>,
+}
+
+impl Api {
+    /// Serves the protocol of Redis until `closing`, and then until all connections have ended.
+    pub(crate) async fn serve_redis(self, listener: Listener, closing: Closing) {
+        let serve = |stream| redis::connection(stream, self.clone(), closing.clone());
+        listener
+            .serve(MAX_CONNECTIONS, closing.clone(), serve)
+            .await;
+    }
+
+    /// Serves HTTP until `closing`, and then until all connections have ended.
+    pub(crate) async fn serve_http(self, listener: Listener, closing: Closing) {
+        let serve = |stream| http::connection(stream, self.clone(), closing.clone());
+        listener
+            .serve(MAX_CONNECTIONS, closing.clone(), serve)
+            .await;
+    }
+}
