@@ -129,10 +129,14 @@ impl Bucket {
         self.full_at_ns.saturating_sub(now_ns)
     }
 
-    /// Returns the time between two tokens, rounded up: by at most 0.1 % up to a million tokens/s.
     pub(crate) fn interval_ns(self, seconds: NonZeroU64) -> u64 {
-        nanos(Duration::from_secs(seconds.get())).div_ceil(self.tokens.get().into())
+        interval_ns(seconds, self.tokens)
     }
+}
+
+/// Returns the time between two tokens, rounded up: by at most 0.1 % up to a million tokens/s.
+pub(crate) fn interval_ns(seconds: NonZeroU64, tokens: NonZeroU32) -> u64 {
+    nanos(Duration::from_secs(seconds.get())).div_ceil(tokens.get().into())
 }
 
 fn with_cost(debt_ns: u64, hits: i64, interval_ns: u64) -> u64 {

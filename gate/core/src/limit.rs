@@ -5,7 +5,7 @@ use core::{
     time::Duration,
 };
 
-use crate::key::Key;
+use crate::{bucket::interval_ns, key::Key};
 
 /// An elastic limit may be exceeded by one part in this number.
 const EXCESS_DIVISOR: u64 = 10;
@@ -58,6 +58,20 @@ impl Limit {
             Self::Bucket { burst, .. } => burst.into(),
             Self::Slots { slots } => slots.into(),
         }
+    }
+
+    /// Returns the time in which a bucket regains some tokens; `None` for another kind of limit.
+    #[must_use]
+    pub fn refill_time(self, missing: u64) -> Option<Duration> {
+        let Self::Bucket {
+            seconds, tokens, ..
+        } = self
+        else {
+            return None;
+        };
+        Some(Duration::from_nanos(
+            interval_ns(seconds, tokens).saturating_mul(missing),
+        ))
     }
 
     /// Returns the length of its windows; `None` if it has none.
@@ -275,6 +289,29 @@ impl Outcome {
     #[must_use]
     pub fn unavailable(charge: Charge) -> Self {
         Self::refusal(Verdict::Unavailable, charge, Duration::from_secs(1))
+    }
+
+    /// Returns the outcome that a charge would have at the counter from which this outcome was read.
+    #[must_use]
+    pub fn projected(self, charge: Charge) -> Self {
+        let mut outcome = Self::at(charge, self.before, self.reset);
+        if let Some(until_full) = self.until_full(charge.limit) {
+            let refill_time = |tokens| charge.limit.refill_time(tokens).unwrap_or_default();
+            let burst = charge.limit.capacity();
+            outcome.reset = until_full.saturating_add(refill_time(charge.hits.unsigned_abs()));
+            if outcome.after > burst {
+                outcome.reset = outcome.reset.saturating_sub(refill_time(burst));
+            }
+        }
+        outcome
+    }
+
+    /// Returns the time until a bucket is full with the count `after`; `None` for another kind of limit.
+    #[must_use]
+    pub fn until_full(self, limit: Limit) -> Option<Duration> {
+        let burst = limit.capacity();
+        let omitted = limit.refill_time(if self.after > burst { burst } else { 0 })?;
+        Some(self.reset.saturating_add(omitted))
     }
 
     /// Returns false if the charge was decided without the key's owner.

@@ -8,13 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weir_gate_core::crowding::{self, Census};
+use weir_gate_core::crowding::Census;
 use weir_model::{
     prefix::Prefix,
-    requests::{Allowance, Per, RequestLimit},
+    requests::{Allowance, RequestLimit},
 };
 
-use super::{standing::window_seconds, subject::Subject};
+use super::{requester::Requester, standing::window_seconds};
 use crate::counting::{Charge, Limit, Outcome, Verdict};
 
 /// The time for which the table of an elastic limit counts as full after an owner has refused a key. That owner may
@@ -52,13 +52,13 @@ impl Crowd {
     pub(super) async fn displacing_network(
         &self,
         limit: &RequestLimit,
-        subject: &Subject<'_>,
+        requester: &impl Requester,
         own: Charge,
         timeout: Duration,
     ) -> Option<Prefix> {
-        let network = self.heavy_network(limit, subject, &own)?;
-        let outcome = subject
-            .counting
+        let network = self.heavy_network(limit, requester, &own)?;
+        let outcome = requester
+            .counting()
             .charge_all(&[own.with_hits(0)], timeout)
             .await[0];
         (outcome.before == 0 || outcome.verdict == Verdict::TooManyKeys).then_some(network)
@@ -69,24 +69,24 @@ impl Crowd {
     pub(super) fn note(
         &self,
         limit: &RequestLimit,
-        subject: &Subject<'_>,
+        requester: &impl Requester,
         charge: &Charge,
         outcome: &Outcome,
     ) {
         let is_news = match outcome.verdict {
             Verdict::Within => {
                 outcome.before == 0
-                    && (self.is_watched() || subject.counting.room(charge).is_half_used())
+                    && (self.is_watched() || requester.counting().room(charge).is_half_used())
             }
             verdict => verdict == Verdict::TooManyKeys,
         };
         if is_news && !matches!(charge.limit, Limit::Slots { .. }) {
-            self.record(limit, subject, outcome);
+            self.record(limit, requester, outcome);
         }
     }
 
     #[cold]
-    fn record(&self, limit: &RequestLimit, subject: &Subject<'_>, outcome: &Outcome) {
+    fn record(&self, limit: &RequestLimit, requester: &impl Requester, outcome: &Outcome) {
         // A client can keep the key of a bucket for as long as the whole bucket takes to refill.
         let lifetime = match limit.allowance {
             rate @ Allowance::Rate { .. } => {
@@ -99,7 +99,7 @@ impl Crowd {
         self.is_watched.store(true, Relaxed);
         state
             .census
-            .record(&networks(limit, subject), lifetime, now);
+            .record(&requester.networks(limit), lifetime, now);
         if outcome.verdict == Verdict::TooManyKeys && !limit.is_strict {
             state.full_until = now + FULL_PERIOD;
         }
@@ -108,10 +108,10 @@ impl Crowd {
     fn heavy_network(
         &self,
         limit: &RequestLimit,
-        subject: &Subject<'_>,
+        requester: &impl Requester,
         own: &Charge,
     ) -> Option<Prefix> {
-        let mut room = subject.counting.room(own);
+        let mut room = requester.counting().room(own);
         let now = self.epoch.elapsed();
         let mut state = self.lock();
         // A limit in shadow mode leaves the second half of the room to those that are enforced.
@@ -123,7 +123,7 @@ impl Crowd {
         }
         state
             .census
-            .heavy_network(&networks(limit, subject), room, now)
+            .heavy_network(&requester.networks(limit), room, now)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -134,15 +134,4 @@ impl Crowd {
 /// Returns true if the clients of a heavy network would share a counter of this limit.
 pub(super) fn can_share(limit: &RequestLimit) -> bool {
     !(limit.is_strict || limit.is_shadow || limit.per.is_empty())
-}
-
-/// Returns the networks that answer for a request's key; none if the client cannot make up other keys.
-fn networks(limit: &RequestLimit, subject: &Subject<'_>) -> Vec<Prefix> {
-    let has_chosen_values = limit.per.iter().any(Per::is_chosen_by_client);
-    let has_address = limit.per.contains(&Per::Address)
-        || subject.identity.is_none() && limit.per.contains(&Per::Customer);
-    if !has_chosen_values && !has_address {
-        return Vec::new();
-    }
-    crowding::networks(subject.address, limit.prefix, has_chosen_values)
 }

@@ -11,12 +11,13 @@ use super::{
     figures::Event,
     limit::{RouteRule, Rule},
     refusal::Refusal,
+    requester::Requester,
     subject::Subject,
 };
 use crate::counting::{Charge, Outcome, Verdict};
 
 /// The `Retry-After` for a client whose network gets no further keys of a strict limit.
-const DISPLACED_RETRY_AFTER: Duration = Duration::from_secs(60);
+pub(super) const DISPLACED_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// One limit of a step.
 pub(super) struct Item {
@@ -48,8 +49,7 @@ impl Item {
         };
         if !limit.is_shadow {
             rule.check_values(subject)?;
-        } else if limit.is_strict && !subject.counting.is_ready() {
-            // A strict charge would make the whole step unavailable.
+        } else if rule.is_suspended(subject.counting) {
             return Ok(None);
         }
         let charge = rule.charge(
@@ -66,15 +66,18 @@ impl Item {
         let charge = meter
             .as_mut()
             .map_or(charge, |meter| meter.with_prompt(charge));
-        let item = Self {
+        Ok(Some((Self::of(rule, allowance, meter), charge)))
+    }
+
+    pub(super) fn of(rule: &Arc<Rule>, allowance: Allowance, meter: Option<Meter>) -> Self {
+        Self {
             rule: rule.clone(),
             allowance,
             meter,
             cost: None,
             is_shared: false,
             is_refunded: false,
-        };
-        Ok(Some((item, charge)))
+        }
     }
 
     /// Moves a charge to the counter of the client's network, if that network gets no further keys. A strict limit
@@ -83,12 +86,12 @@ impl Item {
     pub(super) async fn share_if_displaced(
         &mut self,
         charge: &mut Charge,
-        subject: &Subject<'_>,
+        requester: &impl Requester,
         timeout: Duration,
     ) -> Result<(), Refusal> {
         let Rule { limit, crowd, .. } = &*self.rule;
         let Some(network) = crowd
-            .displacing_network(limit, subject, *charge, timeout)
+            .displacing_network(limit, requester, *charge, timeout)
             .await
         else {
             return Ok(());
@@ -107,8 +110,8 @@ impl Item {
             ));
         }
         *charge = self.rule.shared_charge(
-            subject.counting,
-            &limit.shared_key(subject, network),
+            requester.counting(),
+            &requester.shared_key(limit, network),
             *charge,
         );
         self.is_shared = true;
@@ -117,9 +120,14 @@ impl Item {
     }
 
     /// Passes an outcome to the limit's crowd. Returns true if it is a refusal that a shared counter could avoid.
-    pub(super) fn note(&self, subject: &Subject<'_>, charge: &Charge, outcome: &Outcome) -> bool {
+    pub(super) fn note(
+        &self,
+        requester: &impl Requester,
+        charge: &Charge,
+        outcome: &Outcome,
+    ) -> bool {
         let Rule { limit, crowd, .. } = &*self.rule;
-        crowd.note(limit, subject, charge, outcome);
+        crowd.note(limit, requester, charge, outcome);
         outcome.verdict == Verdict::TooManyKeys && !self.is_shared && can_share(limit)
     }
 
@@ -133,8 +141,6 @@ impl Item {
 
     /// Returns true if an admitted request has taken tokens that have not returned yet.
     pub(super) fn delays(&self, outcome: &Outcome) -> bool {
-        self.rule.limit.wait.is_some()
-            && !self.is_shadow()
-            && outcome.after > self.allowance.capacity().into()
+        !self.is_shadow() && self.rule.delay(self.allowance, outcome).is_some()
     }
 }

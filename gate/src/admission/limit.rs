@@ -11,17 +11,17 @@ use super::{
     figures::Counters,
     refusal::{Refusal, RefusalContent},
     shared::Admission,
-    standing::whole_seconds,
+    standing::{Standing, whole_seconds},
     subject::Subject,
 };
 use crate::{
-    counting::{Charge, Counting, Limit},
+    counting::{Charge, Counting, Limit, Outcome, Verdict},
     experiments::{Condition, Scope},
 };
 
 /// The first value in the keys of these limits. No domain of the rate limit service is empty, so the
 /// two share no counter.
-const KEY_SPACE: &str = "";
+pub(crate) const KEY_SPACE: &str = "";
 
 /// A limit with its figures.
 pub(super) struct Rule {
@@ -71,6 +71,11 @@ impl Rule {
         self.limit.allowance_for(subject.plan)
     }
 
+    /// Returns true while a strict limit in shadow mode counts nothing, since it would make the whole step unavailable.
+    pub(super) fn is_suspended(&self, counting: &Counting) -> bool {
+        self.limit.is_shadow && self.limit.is_strict && !counting.is_ready()
+    }
+
     /// Returns a charge for the counter that a network shares. These counters have room beside the limit's own, and
     /// keys are hashed onto a fixed number of them, so that they leave room for other limits.
     pub(super) fn shared_charge(&self, counting: &Counting, key: &str, own: Charge) -> Charge {
@@ -81,6 +86,33 @@ impl Rule {
             [KEY_SPACE, &self.key_name, &slot.to_string()],
         );
         Charge { key, ..own }
+    }
+
+    /// Returns the state of a counter after an outcome, with its hits or without them.
+    pub(super) fn standing(
+        &self,
+        allowance: Allowance,
+        outcome: &Outcome,
+        is_counted: bool,
+    ) -> Standing<'_> {
+        Standing {
+            limit: &self.name,
+            allowance,
+            is_in_tokens: self.limit.cost.is_some(),
+            refuses: outcome.verdict != Verdict::Within,
+            count: if is_counted {
+                outcome.after
+            } else {
+                outcome.before
+            },
+            reset: outcome.reset,
+        }
+    }
+
+    /// Returns the time until the tokens of an admitted charge have returned, if it has overdrawn the bucket.
+    pub(super) fn delay(&self, allowance: Allowance, outcome: &Outcome) -> Option<Duration> {
+        let is_overdrawn = self.limit.wait.is_some() && outcome.after > allowance.capacity().into();
+        is_overdrawn.then_some(outcome.reset)
     }
 
     /// Returns the refusal with a reason of this limit.

@@ -3,6 +3,7 @@
 //! [`Admission`] lives as long as the gate, and compiles the [`Rules`] of each policy.
 //! [`Rules::admit`] returns a [`Refusal`], or a [`Pass`] that lasts until the answer has ended.
 
+mod action;
 mod api_keys;
 mod authentication;
 mod bans;
@@ -21,6 +22,7 @@ mod pass;
 mod place;
 mod preview;
 mod refusal;
+mod requester;
 mod reset;
 mod rules;
 mod shared;
@@ -29,10 +31,13 @@ mod step;
 mod subject;
 
 pub(crate) use self::{
+    action::{CallError, CallPreview, Decision, Field, Quoted},
     bans::Ban,
-    limit::client_network,
+    limit::{KEY_SPACE, client_network},
     preview::{LimitPreview, Preview},
     reset::ResetError,
+    standing::whole_seconds,
+    step::ELASTIC_PATIENCE,
     subject::Head,
 };
 pub use self::{

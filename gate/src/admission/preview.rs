@@ -9,14 +9,16 @@ use super::{
     bans::Ban,
     cost::Meter,
     identity::{Identity, plan},
+    item::DISPLACED_RETRY_AFTER,
     limit::{RouteRule, Rule},
     refusal::Refusal,
+    requester::Requester,
     rules::{RouteRules, Rules},
     step::{STRICT_PATIENCE, refusal_of, weightiest},
     subject::{Head, Subject},
 };
 use crate::{
-    counting::Verdict,
+    counting::{Charge, Outcome, Verdict},
     experiments::{Enrolment, Moment},
 };
 
@@ -74,7 +76,7 @@ pub(crate) struct CounterPreview {
     /// True if it is the counter of the client's network, for lack of room.
     #[serde(rename = "shared", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_shared: bool,
-    pub(crate) capacity: u32,
+    pub(crate) capacity: u64,
     pub(crate) remaining: u64,
     /// The time until the counter is restored.
     pub(crate) reset_ms: u128,
@@ -167,20 +169,13 @@ impl LimitPreview {
         let limit = &rule.limit;
         let allowance = rule.allowance(subject);
         let mut preview = Self {
-            name: rule.name.to_string(),
-            allowance: allowance
-                .map_or_else(|| "unlimited".to_owned(), |numbers| limit.describe(numbers)),
-            promise: if limit.is_strict { "strict" } else { "elastic" },
-            cost: route_rule.hits,
-            is_shadow: limit.is_shadow,
             counted_statuses: limit
                 .counted_statuses
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
             left_out_by: limit.exemption(subject),
-            verdict: "unlimited",
-            counter: None,
+            ..Self::unread(rule, allowance, route_rule.hits)
         };
         // An anonymous client has a plan, and counts by its address.
         let is_unknown = subject.identity.is_none()
@@ -196,93 +191,88 @@ impl LimitPreview {
                 preview.verdict = "repeated_value";
                 refusal = Some((repeated, Duration::MAX));
             } else {
-                let (verdict, wait) = preview
-                    .read_counter(
-                        rule,
-                        allowance,
-                        subject,
-                        route.time_allowed(subject.head.headers),
-                    )
-                    .await;
+                let time_left = route.time_allowed(subject.head.headers);
+                let charge = rule.charge(
+                    subject.counting,
+                    &limit.key(subject),
+                    allowance,
+                    preview.cost,
+                    time_left,
+                );
+                let Outcome { verdict, reset, .. } =
+                    preview.read_counter(rule, charge, subject).await;
                 refusal = refusal_of(verdict)
-                    .map(|(_, status, reason)| (rule.refusal(status, reason, wait), wait));
+                    .map(|(_, status, reason)| (rule.refusal(status, reason, reset), reset));
+                if let Some(tariff) = rule.tariff.as_ref().filter(|_| refusal.is_none()) {
+                    let mut meter =
+                        Meter::new(tariff, preview.cost, subject.head.uri, subject.head.headers);
+                    preview.cost += meter.with_prompt(charge.with_hits(0)).overdraft;
+                }
             }
         }
         (preview, refusal.filter(|_| !limit.is_shadow))
     }
 
-    /// Fills in the counter and the verdict. Returns the verdict, and the time for which a refusal lasts.
-    async fn read_counter(
+    /// Returns the preview of a limit whose counter is not read.
+    pub(super) fn unread(rule: &Rule, allowance: Option<Allowance>, cost: u32) -> Self {
+        let limit = &rule.limit;
+        Self {
+            name: rule.name.to_string(),
+            allowance: allowance
+                .map_or_else(|| "unlimited".to_owned(), |numbers| limit.describe(numbers)),
+            promise: if limit.is_strict { "strict" } else { "elastic" },
+            cost,
+            is_shadow: limit.is_shadow,
+            counted_statuses: Vec::new(),
+            left_out_by: None,
+            verdict: "unlimited",
+            counter: None,
+        }
+    }
+
+    /// Fills in the counter and the verdict. Returns the outcome that the charge would have.
+    pub(super) async fn read_counter(
         &mut self,
         rule: &Rule,
-        allowance: Allowance,
-        subject: &Subject<'_>,
-        time_left: Duration,
-    ) -> (Verdict, Duration) {
+        mut charge: Charge,
+        requester: &impl Requester,
+    ) -> Outcome {
         self.verdict = "unavailable";
-        let mut key = rule.limit.key(subject);
-        let mut charge = rule.charge(subject.counting, &key, allowance, 0, time_left);
+        let counting = requester.counting();
+        let mut key = requester.key(&rule.limit);
         let network = if self.is_shadow {
             None
         } else {
             rule.crowd
-                .displacing_network(&rule.limit, subject, charge, STRICT_PATIENCE)
+                .displacing_network(&rule.limit, requester, charge, STRICT_PATIENCE)
                 .await
         };
         if let Some(network) = network {
             if rule.limit.is_strict {
-                return (Verdict::TooManyKeys, Duration::ZERO);
+                return Outcome::refusal(Verdict::TooManyKeys, charge, DISPLACED_RETRY_AFTER);
             }
-            key = rule.limit.shared_key(subject, network);
-            charge = rule.shared_charge(subject.counting, &key, charge);
+            key = requester.shared_key(&rule.limit, network);
+            charge = rule.shared_charge(counting, &key, charge);
         }
-        let outcome = subject.counting.read(&[charge]).await[0];
-        if matches!(outcome.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {
-            return (outcome.verdict, outcome.reset);
+        let present = counting.read(&[charge]).await[0];
+        if matches!(present.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {
+            return present;
         }
-        let capacity = allowance.capacity();
+        let capacity = charge.limit.capacity();
         self.counter = Some(CounterPreview {
             key,
             is_shared: network.is_some(),
             capacity,
-            remaining: u64::from(capacity).saturating_sub(outcome.before),
-            reset_ms: outcome.reset.as_millis(),
+            remaining: capacity.saturating_sub(present.before),
+            reset_ms: present.reset.as_millis(),
         });
-        let missing = outcome
-            .before
-            .saturating_add(self.cost.into())
-            .saturating_sub(capacity.into());
-        if missing > charge.overdraft.into() {
-            self.verdict = if self.is_shadow {
-                "would_refuse"
-            } else {
-                "refuses"
-            };
-            return (
-                Verdict::Over,
-                refill_time(allowance, missing).unwrap_or(outcome.reset),
-            );
-        }
-        self.verdict = if missing == 0 || self.is_shadow {
-            "admits"
-        } else {
-            "holds"
+        let outcome = present.projected(charge);
+        self.verdict = match (outcome.verdict, self.is_shadow) {
+            (Verdict::Within, false) if outcome.after > capacity => "holds",
+            (Verdict::Within, _) => "admits",
+            (_, true) => "would_refuse",
+            (_, false) => "refuses",
         };
-        if let Some(tariff) = &rule.tariff {
-            let mut meter = Meter::new(tariff, self.cost, subject.head.uri, subject.head.headers);
-            self.cost += meter.with_prompt(charge.with_hits(0)).overdraft;
-        }
-        (Verdict::Within, Duration::ZERO)
+        outcome
     }
-}
-
-/// Returns the time in which a bucket regains some tokens; `None` for another kind of limit.
-fn refill_time(allowance: Allowance, missing: u64) -> Option<Duration> {
-    let Allowance::Rate {
-        seconds, tokens, ..
-    } = allowance
-    else {
-        return None;
-    };
-    Some(Duration::from_secs(seconds.get().saturating_mul(missing)) / tokens.get())
 }

@@ -11,6 +11,7 @@ use http::{HeaderMap, HeaderValue, header::ACCEPT_ENCODING, request::Parts};
 use weir_model::requests::Route;
 
 use super::{
+    action::ActionRules,
     authentication::Access,
     bans::Ban,
     crowd,
@@ -49,6 +50,7 @@ pub struct Rules {
     pub(super) limits: Vec<Arc<Rule>>,
     pub(super) routes: Vec<RouteRules>,
     unrouted: RouteRules,
+    pub(super) actions: BTreeMap<String, ActionRules>,
 }
 
 /// The rules of one route, or of requests without one.
@@ -92,6 +94,14 @@ impl Rules {
                 })
                 .collect(),
             unrouted: RouteRules::unrouted(&limits, overlay.entrances(None)),
+            actions: (requests.actions.iter())
+                .map(|action| {
+                    (
+                        action.name.clone(),
+                        ActionRules::new(admission, action, &limits),
+                    )
+                })
+                .collect(),
             entries,
             limits,
         }
@@ -370,7 +380,7 @@ impl RouteRules {
 }
 
 /// Returns limits in the order that a [`Step`] needs.
-fn enforced_first<'a>(
+pub(super) fn enforced_first<'a>(
     rules: impl Iterator<Item = &'a Arc<Rule>>,
 ) -> impl Iterator<Item = &'a Arc<Rule>> + Clone {
     let mut rules = Vec::from_iter(rules);

@@ -10,6 +10,7 @@ use tokio::{runtime::Handle, sync::Semaphore, time::sleep};
 use weir_model::{exposition::Exposition, requests::ApiKey};
 
 use super::{
+    action::{self, ActionFigures, CallCounters, Tickets},
     api_keys::ApiKeys,
     bans::Bans,
     crowd::Crowd,
@@ -22,7 +23,7 @@ use crate::{counting::Counting, in_use::InUse};
 /// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
 const MAX_WAITING: usize = 10_000;
 
-/// A gate's bans, API keys, keys of issuers and figures. Clones share them.
+/// A gate's bans, API keys, keys of issuers, tickets and figures. Clones share them.
 #[derive(Clone)]
 pub struct Admission(Arc<Shared>);
 
@@ -37,6 +38,8 @@ struct Shared {
     tokens_without_plan: InUse<String, AtomicU64>,
     offenders: Mutex<Offenders>,
     waiting_room: Semaphore,
+    call_counters: InUse<String, CallCounters>,
+    tickets: Tickets,
 }
 
 impl Admission {
@@ -58,6 +61,8 @@ impl Admission {
             tokens_without_plan: InUse::default(),
             offenders: Mutex::default(),
             waiting_room: Semaphore::new(MAX_WAITING),
+            call_counters: InUse::default(),
+            tickets: Tickets::new(),
         }))
     }
 
@@ -81,11 +86,20 @@ impl Admission {
             .collect()
     }
 
+    /// Returns this gate's figures of each action, sorted by name.
+    pub(crate) fn action_figures(&self) -> Vec<ActionFigures> {
+        let actions = self.0.call_counters.all().into_iter();
+        actions
+            .map(|(name, counters)| counters.read(name))
+            .collect()
+    }
+
     /// Appends the metrics in the text format of Prometheus.
     pub fn metrics(&self, page: &mut Exposition) {
         let waiting = MAX_WAITING - self.0.waiting_room.available_permits();
         figures::write_metrics(page, &self.figures(), waiting);
         figures::write_tokens_without_plan(page, &self.0.tokens_without_plan.all());
+        action::write_metrics(page, &self.action_figures(), self.0.tickets.count());
     }
 
     pub(crate) fn bans(&self) -> &Bans {
@@ -109,6 +123,16 @@ impl Admission {
         self.0.counters.share(limit.clone(), Counters::default)
     }
 
+    pub(super) fn call_counters(&self, action: &str) -> Arc<CallCounters> {
+        self.0
+            .call_counters
+            .share(action.to_owned(), CallCounters::default)
+    }
+
+    pub(super) fn tickets(&self) -> &Tickets {
+        &self.0.tickets
+    }
+
     pub(super) fn crowd(&self, limit: &Arc<str>) -> Arc<Crowd> {
         self.0.crowds.share(limit.clone(), Crowd::new)
     }
@@ -123,6 +147,7 @@ impl Admission {
     pub(super) fn sweep(&self) {
         self.0.issuers.sweep();
         self.0.counters.sweep();
+        self.0.call_counters.sweep();
         self.0.crowds.sweep();
         self.0.tokens_without_plan.sweep();
     }

@@ -79,7 +79,7 @@ pub(super) fn standard_headers<'a>(
 }
 
 /// Returns a time in seconds, rounded up.
-pub(super) fn whole_seconds(time: Duration) -> u64 {
+pub(crate) fn whole_seconds(time: Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_nanos() > 0)
 }
 

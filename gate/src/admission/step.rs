@@ -15,6 +15,7 @@ use super::{
     limit::{RouteRule, client_network},
     offenders::Offender,
     refusal::Refusal,
+    requester::Requester,
     shared::Admission,
     standing::Standing,
     subject::Subject,
@@ -22,7 +23,7 @@ use super::{
 use crate::counting::{self, Charge, Outcome, Verdict};
 
 /// Maximum time to wait for the owners of elastic limits. Then this gate decides by its share.
-const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
+pub(crate) const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
 /// Maximum time to wait for the owner of a strict limit. Then the request gets 503.
 pub(super) const STRICT_PATIENCE: Duration = Duration::from_secs(1);
 /// The time that owners get in any case. A client cannot avoid them with a short timeout.
@@ -53,19 +54,34 @@ impl Step {
         if items.is_empty() {
             return Ok(None);
         }
+        Self::charge(items, charges, subject, time_left)
+            .await
+            .map(Some)
+    }
+
+    /// Makes all charges or none, each for the item in the same position.
+    pub(super) async fn charge(
+        mut items: Vec<Item>,
+        mut charges: Vec<Charge>,
+        requester: &impl Requester,
+        time_left: Duration,
+    ) -> Result<Self, Refusal> {
         let enforced = items.iter().take_while(|item| !item.is_shadow()).count();
         let timeout = timeout_for(&charges[..enforced], time_left);
         let mut is_first_attempt = true;
         let counted = loop {
             for (item, charge) in items.iter_mut().zip(&mut charges) {
                 if item.rule.crowd.is_watched() && !item.is_shared {
-                    Box::pin(item.share_if_displaced(charge, subject, timeout)).await?;
+                    Box::pin(item.share_if_displaced(charge, requester, timeout)).await?;
                 }
             }
-            let counted = subject.counting.admit(&charges, enforced, timeout).await;
+            let counted = requester
+                .counting()
+                .admit(&charges, enforced, timeout)
+                .await;
             let mut can_share = false;
             for ((item, charge), outcome) in items.iter().zip(&charges).zip(counted.outcomes()) {
-                can_share |= item.note(subject, charge, outcome);
+                can_share |= item.note(requester, charge, outcome);
             }
             // An owner may have less room than this gate, which the second attempt allows for.
             if !(can_share && is_first_attempt) {
@@ -73,18 +89,12 @@ impl Step {
             }
             is_first_attempt = false;
         };
-        Ok(Some(Self { items, counted }))
+        Ok(Self { items, counted })
     }
 
     /// Holds an admitted request for as long as its limits need, and counts the decision.
     pub(super) async fn enforce(&mut self, admission: &Admission) -> Result<(), Refusal> {
-        for (item, outcome) in self.items.iter_mut().zip(self.counted.outcomes()) {
-            if item.is_shadow() && outcome.verdict != Verdict::Within {
-                item.count(Event::WouldRefuse);
-                // An enforced limit would have seen no response.
-                item.meter = None;
-            }
-        }
+        self.count_shadows();
         if let Some(refusal) = self.refusal() {
             return Err(refusal);
         }
@@ -104,6 +114,35 @@ impl Step {
                 delay,
             ));
         }
+        self.count_admission();
+        Ok(())
+    }
+
+    /// Counts the decision about a call, whose caller does the waiting. Returns the limits and their hits.
+    pub(super) fn conclude(mut self) -> (Vec<Item>, counting::Reservation) {
+        self.count_shadows();
+        if self.counted.is_admitted() {
+            self.count_admission();
+        }
+        for (item, outcome) in self.enforced() {
+            if let Some((event, ..)) = refusal_of(outcome.verdict) {
+                item.count(event);
+            }
+        }
+        (self.items, self.counted)
+    }
+
+    fn count_shadows(&mut self) {
+        for (item, outcome) in self.items.iter_mut().zip(self.counted.outcomes()) {
+            if item.is_shadow() && outcome.verdict != Verdict::Within {
+                item.count(Event::WouldRefuse);
+                // An enforced limit would have seen no response.
+                item.meter = None;
+            }
+        }
+    }
+
+    fn count_admission(&self) {
         for (item, outcome) in self
             .decisions()
             .filter(|(_, outcome)| outcome.verdict == Verdict::Within)
@@ -114,7 +153,6 @@ impl Step {
                 Event::Admitted
             });
         }
-        Ok(())
     }
 
     /// Returns the names of the limits in shadow mode that would have refused the request.
@@ -156,17 +194,9 @@ impl Step {
 
     pub(super) fn standings(&self) -> impl Iterator<Item = Standing<'_>> {
         let is_admitted = self.counted.is_admitted();
-        self.enforced().map(move |(item, outcome)| Standing {
-            limit: &item.rule.name,
-            allowance: item.allowance,
-            is_in_tokens: item.rule.limit.cost.is_some(),
-            refuses: outcome.verdict != Verdict::Within,
-            count: if is_admitted && !item.is_refunded {
-                outcome.after
-            } else {
-                outcome.before
-            },
-            reset: outcome.reset,
+        self.enforced().map(move |(item, outcome)| {
+            item.rule
+                .standing(item.allowance, outcome, is_admitted && !item.is_refunded)
         })
     }
 

@@ -4,10 +4,13 @@ use std::{borrow::Cow, net::IpAddr};
 
 use http::{HeaderMap, Uri, request::Parts};
 use percent_encoding::percent_decode;
-use weir_gate_core::routing;
-use weir_model::requests::{Per, RequestFacts, Route, Spelling};
+use weir_gate_core::{crowding, routing};
+use weir_model::{
+    prefix::Prefix,
+    requests::{Per, RequestFacts, RequestLimit, Route, Spelling},
+};
 
-use super::identity::Identity;
+use super::{identity::Identity, requester::Requester};
 use crate::{
     counting::Counting,
     fields::{cookies, is_alike},
@@ -133,6 +136,30 @@ pub(super) struct Subject<'a> {
     pub(super) address: IpAddr,
     pub(super) identity: Option<&'a Identity>,
     pub(super) plan: Option<&'a str>,
+}
+
+impl Requester for Subject<'_> {
+    fn counting(&self) -> &Counting {
+        self.counting
+    }
+
+    fn key(&self, limit: &RequestLimit) -> String {
+        limit.key(self)
+    }
+
+    fn shared_key(&self, limit: &RequestLimit, network: Prefix) -> String {
+        limit.shared_key(self, network)
+    }
+
+    fn networks(&self, limit: &RequestLimit) -> Vec<Prefix> {
+        let has_chosen_values = limit.per.iter().any(Per::is_chosen_by_client);
+        let has_address = limit.per.contains(&Per::Address)
+            || self.identity.is_none() && limit.per.contains(&Per::Customer);
+        if !has_chosen_values && !has_address {
+            return Vec::new();
+        }
+        crowding::networks(self.address, limit.prefix, has_chosen_values)
+    }
 }
 
 impl RequestFacts for Subject<'_> {

@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use weir_gate_core::{Charge, Limit, Outcome, Verdict};
 
-use super::handle::Counting;
+use super::{handle::Counting, peers::hub::Waiting};
 
 /// The pause before the cost of an answer is sent to the owner of a strict limit again.
 const SETTLE_PAUSE: Duration = Duration::from_millis(250);
@@ -62,15 +62,14 @@ impl Counting {
 
     /// Sends hits to the owner of a strict limit until it has counted them. A repetition may count them twice,
     /// which errs on the side of the limit.
-    async fn charge_strictly(self, charge: Charge) {
+    async fn charge_strictly(self, charge: Charge, first_attempt: Waiting) {
         let attempts = async {
-            while let Some(waiting) = self.hub().charge_afterwards(charge)
-                && waiting
-                    .outcome
-                    .await
-                    .is_ok_and(|outcome| !outcome.has_owner())
+            let mut attempt = Some(first_attempt);
+            while let Some(Waiting { outcome, .. }) = attempt
+                && outcome.await.is_ok_and(|outcome| !outcome.has_owner())
             {
                 sleep(SETTLE_PAUSE).await;
+                attempt = self.hub().charge_afterwards(charge);
             }
         };
         if timeout(SETTLE_TIMEOUT, attempts).await.is_err() {
@@ -140,17 +139,17 @@ impl Reservation {
 
     /// Sets the hits of one charge to their true number: refunds the rest, or counts more, also beyond the limit.
     pub fn settle(&mut self, index: usize, hits: i64) {
-        let (charge, hub) = (self.charges[index], self.counting.hub());
+        let counting = &self.counting;
+        let charge = self.charges[index];
         self.charges[index].hits = hits;
         let more = charge.with_hits(hits.saturating_sub(charge.hits));
         if more.hits < 0 {
-            let (unused, receipt) = (charge.with_hits(-more.hits), self.outcomes[index].receipt);
-            hub.with_engine(|engine, now| engine.refund(unused, receipt, now));
-        } else if more.hits > 0 && !charge.is_strict {
-            hub.charge_afterwards(more);
-        } else if more.hits > 0 {
-            self.counting
-                .spawn(self.counting.clone().charge_strictly(more));
+            counting.refund(charge.with_hits(-more.hits), self.outcomes[index]);
+        } else if more.hits > 0
+            // The first attempt leaves at once, so that no later charge of this gate overtakes it.
+            && let Some(attempt) = counting.hub().charge_afterwards(more)
+        {
+            counting.spawn(counting.clone().charge_strictly(more, attempt));
         }
     }
 

@@ -20,7 +20,7 @@ use super::{
     upstream::{checks, names::Names, service::Service, unix::AllowedSockets},
 };
 use crate::{
-    admission::{Admission, ResetError},
+    admission::{Admission, CallError, CallPreview, Decision, Field, ResetError},
     counting::Counting,
     experiments::{Live, Overlay},
     throttle::Throttles,
@@ -185,6 +185,42 @@ impl Gateway {
     /// Returns the path that a request would take; `None` without a policy.
     pub(crate) async fn explain(&self, trial: DescribedRequest) -> Option<Explanation> {
         Some(Explanation::new(&*self.policy()?, &self.0.throttles, trial).await)
+    }
+
+    /// Charges all limits of an action, or none.
+    pub(crate) async fn take(
+        &self,
+        action: &[u8],
+        fields: &[Field<'_>],
+    ) -> Result<Decision, CallError> {
+        match self.policy() {
+            Some(policy) => policy.rules.take(action, fields).await,
+            None => Ok(Decision::no_policy()),
+        }
+    }
+
+    /// Returns the verdict of [`Self::take`], and counts nothing.
+    pub(crate) async fn peek(
+        &self,
+        action: &[u8],
+        fields: &[Field<'_>],
+    ) -> Result<Decision, CallError> {
+        Ok(self.explain_call(action, fields).await?.decision)
+    }
+
+    /// Returns that verdict with the state of each limit.
+    pub(crate) async fn explain_call(
+        &self,
+        action: &[u8],
+        fields: &[Field<'_>],
+    ) -> Result<CallPreview, CallError> {
+        match self.policy() {
+            Some(policy) => policy.rules.preview_call(action, fields).await,
+            None => Ok(CallPreview {
+                decision: Decision::no_policy(),
+                limits: Vec::new(),
+            }),
+        }
     }
 
     /// Gives a key its whole limit again; `None` without a policy.

@@ -1,7 +1,13 @@
-//! A port for applications.
+//! The port for Redis clients.
+//!
+//! `connection` moves bytes, `parser` finds the words of each command, `session` turns them into a `command`, and
+//! `reply` encodes its result.
 
-use super::Api;
-use crate::serving::listen::{Closing, Stream};
+mod command;
+mod connection;
+mod parser;
+mod reply;
+mod session;
+mod throttle;
 
-/// Serves one connection.
-pub(super) async fn connection(_stream: Stream, _api: Api, _closing: Closing) {}
+pub(super) use self::connection::connection;

@@ -1,7 +1,7 @@
 //! The keys `only` and `except`.
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
-use core::fmt;
+use core::{fmt, net::IpAddr};
 
 use super::{
     RequestLimit,
@@ -29,10 +29,10 @@ impl Conditions {
         self.from.is_empty() && self.methods.is_empty() && self.headers.is_empty()
     }
 
-    fn has_client(&self, request: &impl RequestFacts) -> bool {
+    fn has_client(&self, address: IpAddr) -> bool {
         self.from
             .iter()
-            .any(|network| network.contains_address(request.address()))
+            .any(|network| network.contains_address(address))
     }
 }
 
@@ -41,6 +41,15 @@ impl RequestLimit {
     #[inline]
     pub fn applies_to(&self, request: &impl RequestFacts) -> bool {
         self.only.are_static() && self.except.are_static() || self.exemption(request).is_none()
+    }
+
+    /// Returns the key that leaves a client out by its address.
+    #[must_use]
+    pub fn exemption_of_address(&self, address: IpAddr) -> Option<&'static str> {
+        if !self.only.from.is_empty() && !self.only.has_client(address) {
+            return Some("only.from");
+        }
+        self.except.has_client(address).then_some("except.from")
     }
 
     /// Returns the key that leaves a request out, such as `except.from`.
@@ -53,10 +62,8 @@ impl RequestLimit {
         };
         // Some servers read `post` as `POST`, so another spelling avoids no limit.
         let is_spelling = |method: &String| method.eq_ignore_ascii_case(request.method());
-        if !only.from.is_empty() && !only.has_client(request) {
-            Some("only.from")
-        } else if except.has_client(request) {
-            Some("except.from")
+        if let Some(key) = self.exemption_of_address(request.address()) {
+            Some(key)
         } else if !only.methods.is_empty() && !only.methods.iter().any(is_spelling) {
             Some("only.methods")
         } else if except

@@ -1,0 +1,26 @@
+//! The decision about an application's call.
+//!
+//! A call names an action, and takes the same step through its limits as a request on a route. A call with `hold`
+//! gets a ticket, which stands for its hits until they are settled or cancelled.
+
+mod call;
+mod decision;
+mod error;
+mod fields;
+mod figures;
+mod preview;
+mod rules;
+mod tickets;
+
+pub(crate) use self::{
+    decision::Decision,
+    error::{CallError, Quoted},
+    fields::Field,
+    figures::ActionFigures,
+    preview::CallPreview,
+};
+pub(super) use self::{
+    figures::{CallCounters, write_metrics},
+    rules::ActionRules,
+    tickets::Tickets,
+};

@@ -1,0 +1,19 @@
+//! The view that counters have of a request or of an application's call.
+
+use weir_model::{prefix::Prefix, requests::RequestLimit};
+
+use crate::counting::Counting;
+
+/// A request or a call, as far as it selects counters.
+pub(super) trait Requester {
+    fn counting(&self) -> &Counting;
+
+    /// Returns the key of its own counter.
+    fn key(&self, limit: &RequestLimit) -> String;
+
+    /// Returns the key that has `network` in place of all values that the client can make up.
+    fn shared_key(&self, limit: &RequestLimit, network: Prefix) -> String;
+
+    /// Returns the networks that answer for its key; none if the client cannot make up other keys.
+    fn networks(&self, limit: &RequestLimit) -> Vec<Prefix>;
+}

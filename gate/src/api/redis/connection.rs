@@ -1,0 +1,116 @@
+//! One connection: it reads commands, decides those of a pipeline together, and replies in their order.
+
+use std::{io, pin::pin, time::Duration};
+
+use futures::future::{OptionFuture, join_all};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink},
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::{
+    command::Command,
+    parser::{ParseError, parse},
+    reply::Reply,
+    session::Session,
+};
+use crate::{
+    api::{Api, MAX_CALL_BYTES, STALL_TIMEOUT},
+    serving::listen::{Closing, Stream},
+};
+
+/// Maximum number of commands of a connection that are decided at once. Further ones wait.
+const MAX_BATCH: usize = 256;
+/// The first size of the input buffer. It doubles whenever a read fills it, up to [`MAX_CALL_BYTES`].
+const MIN_INPUT_BYTES: usize = 1 << 10;
+/// Maximum time for which the input of a closed connection is discarded. Unread input would cause a reset, in which
+/// the client can lose its last replies.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Serves a client until it leaves or stalls, or until the commands that were read before `closing` have replies.
+pub(crate) async fn connection(stream: Stream, api: Api, closing: Closing) {
+    let mut connection = Connection {
+        stream,
+        session: Session::default(),
+        input: Vec::with_capacity(MIN_INPUT_BYTES),
+        output: Vec::new(),
+    };
+    // An error only concerns the client that caused it.
+    if connection.serve(&api, closing).await.is_ok() {
+        let _ = timeout(LINGER_TIMEOUT, connection.close()).await;
+    }
+}
+
+struct Connection {
+    stream: Stream,
+    session: Session,
+    /// Before a read it has at most the beginning of one command, and room for more.
+    input: Vec<u8>,
+    output: Vec<u8>,
+}
+
+impl Connection {
+    async fn serve(&mut self, api: &Api, closing: Closing) -> io::Result<()> {
+        let mut closing = pin!(closing.begun());
+        // A client without the token must not keep one of the port's connections.
+        let token_deadline = Instant::now() + STALL_TIMEOUT;
+        let mut command_deadline = None;
+        while !self.session.is_ended {
+            let deadline = match self.session.is_trusted(api) {
+                true => command_deadline,
+                false => Some(token_deadline),
+            };
+            tokio::select! {
+                biased;
+                () = &mut closing => break,
+                Some(()) = OptionFuture::from(deadline.map(sleep_until)) => break,
+                read = self.stream.read_buf(&mut self.input) => if read? == 0 { break },
+            }
+            let length = self.input.len();
+            if length == self.input.capacity() && length < MAX_CALL_BYTES {
+                self.input.reserve(length);
+            }
+            while self.decide_batch(api).await {
+                timeout(STALL_TIMEOUT, self.stream.write_all(&self.output)).await??;
+                self.output.clear();
+                command_deadline = None;
+            }
+            if !self.input.is_empty() {
+                command_deadline.get_or_insert_with(|| Instant::now() + STALL_TIMEOUT);
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the first commands of the input by their replies in the output. Returns false if there are none.
+    async fn decide_batch(&mut self, api: &Api) -> bool {
+        let mut rest = &self.input[..];
+        let mut commands = Vec::new();
+        while commands.len() < MAX_BATCH && !self.session.is_ended {
+            commands.push(match parse(rest) {
+                Ok((words, after)) => {
+                    rest = after;
+                    self.session.accept(api, words)
+                }
+                Err(ParseError::Incomplete) => break,
+                Err(error) => {
+                    self.session.is_ended = true;
+                    Command::Done(Reply::error(format_args!("Protocol error: {error}")))
+                }
+            });
+        }
+        if commands.is_empty() {
+            return false;
+        }
+        for reply in join_all(commands.into_iter().map(|command| command.run(api))).await {
+            reply.encode(&mut self.output);
+        }
+        self.input.drain(..self.input.len() - rest.len());
+        true
+    }
+
+    async fn close(&mut self) -> io::Result<()> {
+        self.stream.shutdown().await?;
+        copy(&mut self.stream, &mut sink()).await.map(drop)
+    }
+}

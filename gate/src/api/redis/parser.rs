@@ -1,0 +1,174 @@
+//! The parser of commands, which are arrays of bulk strings in RESP2 and RESP3 alike.
+//!
+//! Inline commands are refused: a web page could send them as the lines of an HTTP request.
+
+use crate::api::MAX_CALL_BYTES;
+
+/// Maximum number of digits of a length.
+const MAX_DIGITS: usize = 5;
+/// The size of an empty word.
+const MIN_WORD_BYTES: usize = b"$0\r\n\r\n".len();
+
+/// The reason why the input does not begin with a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ParseError {
+    /// More input may complete it.
+    #[error("the command is incomplete")]
+    Incomplete,
+    #[error(
+        "expected an array of bulk strings, as Redis clients send it; HTTP has a port of its own"
+    )]
+    Malformed,
+    #[error("a command has at most {MAX_CALL_BYTES} bytes")]
+    TooLong,
+}
+
+/// Returns the words of the first command, of which there is at least one, and the input that follows it.
+pub(super) fn parse(input: &[u8]) -> Result<(Vec<&[u8]>, &[u8]), ParseError> {
+    let mut cursor = Cursor { input, position: 0 };
+    let count = cursor.length(b'*')?;
+    if count == 0 {
+        return Err(ParseError::Malformed);
+    } else if count > MAX_CALL_BYTES / MIN_WORD_BYTES {
+        return Err(ParseError::TooLong);
+    }
+    let mut words = Vec::with_capacity(count);
+    for _ in 0..count {
+        let length = cursor.length(b'$')?;
+        words.push(cursor.take(length)?);
+        cursor.expect(b'\r')?;
+        cursor.expect(b'\n')?;
+    }
+    Ok((words, &input[cursor.position..]))
+}
+
+struct Cursor<'a> {
+    input: &'a [u8],
+    position: usize,
+}
+
+impl<'a> Cursor<'a> {
+    /// Reads a line such as `$5`.
+    fn length(&mut self, marker: u8) -> Result<usize, ParseError> {
+        self.expect(marker)?;
+        let mut length = 0;
+        for digits in 0..=MAX_DIGITS {
+            match self.take(1)?[0] {
+                digit @ b'0'..=b'9' => length = length * 10 + usize::from(digit - b'0'),
+                b'\r' if digits > 0 => return self.expect(b'\n').map(|()| length),
+                _ => return Err(ParseError::Malformed),
+            }
+        }
+        Err(ParseError::TooLong)
+    }
+
+    fn expect(&mut self, byte: u8) -> Result<(), ParseError> {
+        (self.take(1)? == [byte])
+            .then_some(())
+            .ok_or(ParseError::Malformed)
+    }
+
+    /// Reads some bytes. If they are too many, it fails before they have arrived.
+    fn take(&mut self, length: usize) -> Result<&'a [u8], ParseError> {
+        let start = self.position;
+        self.position += length;
+        if self.position > MAX_CALL_BYTES {
+            return Err(ParseError::TooLong);
+        }
+        self.input
+            .get(start..self.position)
+            .ok_or(ParseError::Incomplete)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fastrand::Rng;
+
+    use super::*;
+
+    const ALPHABET: &[u8] = b"*$\r\n-+:0129a \0\xff";
+
+    fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+        let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
+        for word in words.iter().map(AsRef::as_ref) {
+            bytes.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
+        }
+        bytes
+    }
+
+    fn text(random: &mut Rng, most: usize) -> Vec<u8> {
+        (0..random.usize(..=most))
+            .filter_map(|_| random.choice(ALPHABET).copied())
+            .collect()
+    }
+
+    fn command(random: &mut Rng) -> Vec<Vec<u8>> {
+        (0..random.usize(1..5)).map(|_| text(random, 12)).collect()
+    }
+
+    #[test]
+    fn a_command_is_incomplete_at_every_byte_until_its_last() {
+        for seed in 0..1_000 {
+            let mut random = Rng::with_seed(seed);
+            let words = command(&mut random);
+            let length = encode(&words).len();
+            let input = [encode(&words), text(&mut random, 4)].concat();
+            for split in 0..=input.len() {
+                let rest = input.get(length..split).ok_or(ParseError::Incomplete);
+                let expected = rest.map(|rest| (words.iter().map(Vec::as_slice).collect(), rest));
+                assert_eq!(parse(&input[..split]), expected, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn damaged_input_is_a_command_only_if_it_encodes_one() {
+        // Lengths may have leading zeros.
+        let without_zeros =
+            |bytes: &[u8]| Vec::from_iter(bytes.iter().copied().filter(|&byte| byte != b'0'));
+        for seed in 0..30_000 {
+            let mut random = Rng::with_seed(seed);
+            let mut input = encode(&command(&mut random));
+            for _ in 0..random.usize(1..4) {
+                let start = random.usize(..input.len());
+                let end = input.len().min(start + random.usize(..3));
+                input.splice(start..end, text(&mut random, 6));
+            }
+            match parse(&input) {
+                Ok((words, rest)) => {
+                    let encoded = [&encode(&words), rest].concat();
+                    assert_eq!(
+                        without_zeros(&encoded),
+                        without_zeros(&input),
+                        "seed {seed}"
+                    );
+                }
+                Err(error) => {
+                    input.resize(MAX_CALL_BYTES, b'a');
+                    let longer = parse(&input).unwrap_err();
+                    assert_ne!(longer, ParseError::Incomplete, "seed {seed}");
+                    assert!(
+                        error == longer || error == ParseError::Incomplete,
+                        "seed {seed}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_bound_applies_to_the_whole_command_and_to_announced_lengths() {
+        let largest = MAX_CALL_BYTES - b"*1\r\n$16000\r\n\r\n".len();
+        assert!(parse(&encode(&[vec![0; largest]])).is_ok());
+        let too_long = encode(&[vec![0; largest + 1]]);
+        for input in [
+            &too_long[..],
+            b"*1\r\n$17000\r\n",
+            b"*9000\r\n",
+            b"*99999999999999999999",
+        ] {
+            assert_eq!(parse(input), Err(ParseError::TooLong));
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Replies and their encoding. Only that to `HELLO` differs between RESP2 and RESP3.
+
+use std::fmt::Display;
+
+use crate::admission::{CallError, Decision};
+
+/// The version of Redis from which clients infer that RESP3 and `CLIENT SETINFO` are served.
+const REDIS_VERSION: &str = "7.2.0";
+const WEIR_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The version of the protocol on a connection.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Protocol {
+    #[default]
+    Resp2 = 2,
+    Resp3 = 3,
+}
+
+/// The reply to one command.
+pub(super) enum Reply {
+    Status(&'static str),
+    /// One line that begins with a code such as `ERR`.
+    Error(String),
+    Bulk(Vec<u8>),
+    Hello(Protocol),
+    Decision(Decision),
+    Throttled([i64; 5]),
+}
+
+impl Reply {
+    pub(super) const OK: Self = Self::Status("OK");
+
+    pub(super) fn error(message: impl Display) -> Self {
+        Self::Error(format!("ERR {message}"))
+    }
+
+    pub(super) fn usage(form: &str) -> Self {
+        Self::error(format_args!("wrong arguments; expected {form}"))
+    }
+
+    pub(super) fn info() -> Self {
+        let text = format!(
+            "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nserver_name:weir\r\n\
+             weir_version:{WEIR_VERSION}\r\n\r\n# Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\n"
+        );
+        Self::Bulk(text.into_bytes())
+    }
+
+    pub(super) fn encode(&self, output: &mut Vec<u8>) {
+        let mut encoder = Encoder(output);
+        match self {
+            Self::Status(text) => encoder.line(b'+', text),
+            Self::Error(text) => encoder.line(b'-', text),
+            Self::Bulk(bytes) => encoder.bulk(bytes),
+            Self::Hello(protocol) => encoder.hello(*protocol),
+            Self::Decision(decision) => {
+                encoder.line(b'*', "6");
+                encoder.integer(decision.is_allowed().into());
+                encoder.integer(decision.remaining());
+                encoder.integer(decision.wait_ms());
+                encoder.bulk(decision.limit());
+                encoder.bulk(decision.reason());
+                encoder.bulk(decision.ticket());
+            }
+            Self::Throttled(numbers) => {
+                encoder.line(b'*', "5");
+                numbers.iter().for_each(|&number| encoder.integer(number));
+            }
+        }
+    }
+}
+
+impl From<Result<Decision, CallError>> for Reply {
+    fn from(result: Result<Decision, CallError>) -> Self {
+        result.map_or_else(Self::error, Self::Decision)
+    }
+}
+
+struct Encoder<'a>(&'a mut Vec<u8>);
+
+impl Encoder<'_> {
+    fn hello(&mut self, protocol: Protocol) {
+        match protocol {
+            Protocol::Resp2 => self.line(b'*', "14"),
+            Protocol::Resp3 => self.line(b'%', "7"),
+        }
+        for word in ["server", "weir", "version", REDIS_VERSION, "proto"] {
+            self.bulk(word);
+        }
+        self.integer(protocol as i64);
+        self.bulk("id");
+        self.integer(1);
+        for word in ["mode", "standalone", "role", "master", "modules"] {
+            self.bulk(word);
+        }
+        self.line(b'*', "0");
+    }
+
+    fn integer(&mut self, number: i64) {
+        self.line(b':', itoa::Buffer::new().format(number));
+    }
+
+    fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
+        let bytes = bytes.as_ref();
+        self.line(b'$', itoa::Buffer::new().format(bytes.len()));
+        self.0.extend_from_slice(bytes);
+        self.0.extend_from_slice(b"\r\n");
+    }
+
+    fn line(&mut self, marker: u8, text: &str) {
+        debug_assert!(!text.contains(['\r', '\n']));
+        self.0.push(marker);
+        self.0.extend_from_slice(text.as_bytes());
+        self.0.extend_from_slice(b"\r\n");
+    }
+}
