@@ -15,6 +15,7 @@ mod limits_file_size;
 mod limits_file_sources;
 mod lists;
 mod one_host;
+mod requests_actions;
 mod requests_auth;
 mod requests_costs;
 mod requests_file;

@@ -33,7 +33,7 @@ const MAX_LISTED_NAMES: usize = 16;
 /// The keys of which a request limit has one.
 const KINDS: [&str; 3] = ["rate", "quota", "concurrent"];
 /// The other keys of packet limits and request limits that an arm may change.
-const LIMIT_KEYS: &str = "burst per promise excess mode plans routes cost reserve wait drop_for to to_file \
+const LIMIT_KEYS: &str = "burst per promise excess mode plans routes actions cost reserve wait drop_for to to_file \
     from from_file except except_file replies proto ports source_ports tcp_flags icmp_types length fragments \
     overhead quic only prefix count refusal";
 /// The periods that the rate limit service has, in seconds.

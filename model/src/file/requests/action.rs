@@ -1,7 +1,7 @@
 //! The keys of one `[[action]]`.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     format,
     string::{String, ToString},
     vec::Vec,
@@ -29,12 +29,34 @@ pub(super) struct Actions<'d> {
     names: Names<'d>,
     /// The entries in the order of the file. Those with errors are `None`.
     pub(super) entries: Vec<Option<Action>>,
+    /// The name of the first action with each attribute.
+    declarers: BTreeMap<String, String>,
 }
 
 impl<'d> Actions<'d> {
     pub(super) fn read((names, entries): (Names<'d>, Vec<Entry<'d>>)) -> Self {
-        let entries = entries.into_iter().map(read).collect();
-        Self { names, entries }
+        let entries: Vec<_> = entries.into_iter().map(read).collect();
+        let mut declarers = BTreeMap::new();
+        for action in entries.iter().flatten().rev() {
+            for attribute in &action.attributes {
+                declarers.insert(attribute.clone(), action.name.clone());
+            }
+        }
+        Self {
+            names,
+            entries,
+            declarers,
+        }
+    }
+
+    /// Improves the error about a part of `per` in a limit without actions, if that part is an attribute.
+    pub(super) fn advise_on(&self, part: &str, error: Diagnostic) -> Diagnostic {
+        match self.declarers.get(part) {
+            Some(action) => error.suggest(format!(
+                "it is an attribute, so add `actions = [\"{action}\"]`"
+            )),
+            None => error,
+        }
     }
 
     /// Returns the positions of the actions that a limit names.

@@ -23,7 +23,7 @@ use crate::{
 /// Keys that only a requests file has, with a plural that people write by mistake. The host file of a gate has
 /// `[services]`, so only `[[services]]` is such a mistake.
 const OWN_KEYS: [&str; 4] = ["route", "routes", "service", "auth"];
-/// The same for tables. `action = "drop"` is a key of a packet limit, even if it is misplaced.
+/// The same for tables. A stray `action = "drop"` is more likely meant for a packet limit.
 const OWN_TABLES: [&str; 2] = ["action", "actions"];
 
 /// Returns true if a text is a requests file, valid or not, rather than a limits file.

@@ -59,16 +59,18 @@ pub(super) fn read<'d>(
     let routes = keys.routes(route_names);
     let actions =
         if_present(&keys.actions, |value| all_actions.find(value)).map(Option::unwrap_or_default);
-    if keys.routes.is_none() && keys.actions.is_none() && route_names.is_empty() && table.is_whole()
-    {
+    if routes == Some(None) && route_names.is_empty() && table.is_whole() {
         actions::warn_of_idle_limit(&table, &all_actions.entries);
     }
     let numbers = keys.numbers(&table);
     let is_strict = keys.is_strict(scope);
     let cost = keys.cost();
     let per = if_present(&keys.per, |value| {
-        let actions = all_actions.at(actions.as_ref()?)?;
-        per::parts(value, &actions, keys.has_routes(), version)
+        let own = all_actions.at(actions.as_ref()?)?;
+        per::parts(value, |text| match own[..] {
+            [] => per::part(text, version).map_err(|error| all_actions.advise_on(text, error)),
+            _ => per::part_of_calls(text, &own, keys.has_routes(), version),
+        })
     });
     let prefix = if_present(&keys.prefix, per::prefix);
     let only = if_present(&keys.only, |value| {

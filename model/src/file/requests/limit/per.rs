@@ -32,18 +32,12 @@ const NGINX_VARIABLES: [(&str, &str); 3] = [
     ("$arg_", "query"),
 ];
 
-/// Reads `per` of a limit with these actions.
 pub(super) fn parts(
     value: &Value<'_>,
-    actions: &[&Action],
-    has_routes: bool,
-    version: Version,
+    parse: impl Fn(&str) -> Result<Per, Diagnostic>,
 ) -> Option<Vec<Per>> {
     value.each(MAX_LIST, |element| {
-        let part = element.parsed(|text| match actions {
-            [] => part(text, version),
-            _ => part_of_calls(text, actions, has_routes, version),
-        })?;
+        let part = element.parsed(&parse)?;
         if part.is_chosen_by_client() {
             element.needs(CONDITIONS_LEVEL, &format!("`{part}` in `per`"));
         }
@@ -52,7 +46,7 @@ pub(super) fn parts(
 }
 
 /// Parses a part that the calls of all these actions have, and also requests if the limit has routes.
-fn part_of_calls(
+pub(super) fn part_of_calls(
     text: &str,
     actions: &[&Action],
     has_routes: bool,
@@ -110,7 +104,8 @@ fn unknown_in_calls(word: &str, actions: &[&Action]) -> Diagnostic {
     web::is_not(word, "a value to count by").suggest(advice)
 }
 
-fn part(text: &str, version: Version) -> Result<Per, Diagnostic> {
+/// Parses a part that requests have.
+pub(super) fn part(text: &str, version: Version) -> Result<Per, Diagnostic> {
     let text = web::bounded(text)?;
     let (kind, name) = text.split_once(':').unwrap_or((text, ""));
     let kind = kind.trim().to_ascii_lowercase();
