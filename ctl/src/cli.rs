@@ -17,7 +17,7 @@ pub(crate) use self::{
     ban::{Ban, Targets, Unban},
     experiment::{ExperimentCommand, Experiments, Rollout},
     key::{AddKey, KeyCommand, Keys},
-    questions::{Explain, LimitsCommand, Subject},
+    questions::{Explain, Explained, LimitsCommand},
     register::RegisterArguments,
 };
 use crate::{address::Address, source::Source};
@@ -173,7 +173,7 @@ pub(crate) enum Command {
     /// Show the state of the fleet. Exits with 1, and begins with cause and remedy, while the fleet does not work.
     #[command(after_help = "Example: weir --address http://edge-1:7946 status")]
     Status,
-    /// List every limit, summed over the fleet.
+    /// List every limit and action, summed over the fleet.
     #[command(
         after_help = "Examples:\n  weir limits --json | jq '.limits[].admitted'\n  \
                       weir limits --top 3                with the heaviest sources\n\n\
@@ -195,11 +195,12 @@ pub(crate) enum Command {
                       Sources are those of the answering node."
     )]
     Top(Top),
-    /// Explain how the answering node treats a source of packets, or its gate a request.
+    /// Explain how the answering node treats a source of packets, or its gate a request or a call.
     #[command(after_help = "Examples:\n  weir explain 198.51.100.7\n  \
                       weir --address http://edge-1:7946 explain 2001:db8::7\n  \
-                      weir explain GET https://api.example.net/v1/orders -H \"x-api-key: $KEY\"\n\n\
-                      A request is neither sent nor counted.\n\
+                      weir explain GET https://api.example.net/v1/orders -H \"x-api-key: $KEY\"\n  \
+                      weir explain send-sms phone=+15550100\n\n\
+                      Requests and calls are neither sent nor counted.\n\
                       Each node answers for itself: ask the one that receives the source's packets. Rates \
                       are estimates from sampled packets. Management traffic passes before limits \
                       apply.")]
@@ -221,10 +222,12 @@ pub(crate) enum Command {
                       With `version = 2`, a changed file is in force within a second. If it has errors, the \
                       old one stays.")]
     Run(Run),
-    /// Run the API gateway of a requests file on this host, without root and ZooKeeper, until interrupted.
+    /// Serve the routes and actions of a requests file on this host, without root and ZooKeeper, until interrupted.
     #[command(after_help = "Examples:\n  weir gate edge.toml\n  \
                       weir gate edge.toml --listen [::]:8080\n  \
                       WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with other gates\n\n\
+                      If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis \
+                      client, and 127.0.0.1:9602 over HTTP. [api] in a host file sets other addresses.\n\n\
                       A changed file is in force within a second. If it has errors, the old one stays.")]
     Gate(Gate),
     /// Print a shell script that completes commands and options.
@@ -464,13 +467,13 @@ pub(crate) struct Run {
 
 #[derive(Args, Debug)]
 pub(crate) struct Gate {
-    /// The requests file: routes, services, authentication and limits.
+    /// The requests file: routes, actions, services, authentication and limits.
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     /// The address for HTTP [default: 127.0.0.1:8080].
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) listen: Option<String>,
-    /// A host file, for HTTPS, trusted proxies, peers, logs and metrics.
+    /// A host file, for HTTPS, the ports for applications, trusted proxies, peers, logs and metrics.
     #[arg(long, value_name = "GATE_FILE")]
     pub(crate) config: Option<PathBuf>,
 }

@@ -1,14 +1,14 @@
 //! The figures of this gate, for `weir status` and the console.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use weir_model::{
-    figures::{Count, Endpoint, Figures, Gate, Limit, Route, Service, Throttle},
-    requests::RequestLimit,
+    figures::{Action, Count, Endpoint, Figures, Gate, Limit, Route, Service, Throttle},
+    requests::{RequestLimit, Requests},
 };
 
 use crate::{
@@ -79,7 +79,29 @@ pub(crate) fn totals(gateway: &Gateway, problem: Option<&str>) -> Figures {
         let entry = counted.map(|counted| (declared.name.clone(), limit(declared, counted)));
         figures.limits.extend(entry);
     }
+    if let Some(document) = &document {
+        figures.actions = actions(gateway, &document.requests);
+    }
     figures
+}
+
+fn actions(gateway: &Gateway, requests: &Requests) -> BTreeMap<String, Action> {
+    let mut actions: BTreeMap<String, Action> = BTreeMap::new();
+    for declared in &requests.actions {
+        let limits = declared
+            .limits
+            .iter()
+            .map(|&at| requests.limits[at].name.clone());
+        actions.entry(declared.name.clone()).or_default().limits = limits.collect();
+    }
+    for counted in gateway.admission().action_figures() {
+        if let Some(action) = actions.get_mut(&counted.action) {
+            action.allowed = Count::of(counted.allowed);
+            action.refused = Count::of(counted.refused);
+            action.invalid = Count::of(counted.invalid);
+        }
+    }
+    actions
 }
 
 fn route(route: RouteSnapshot) -> (String, Route) {

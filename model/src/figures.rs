@@ -19,6 +19,9 @@ pub struct Figures {
     pub gates_left_out: usize,
     /// The request limits by name.
     pub limits: BTreeMap<String, Limit>,
+    /// The actions by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub actions: BTreeMap<String, Action>,
     /// The routes by name, if they were asked for.
     pub routes: BTreeMap<String, Route>,
     /// The services by name, if they were asked for.
@@ -81,6 +84,20 @@ pub struct Limit {
     pub is_shadow: bool,
     /// The requests that it would have refused, but for shadow mode.
     pub would_refuse: Count,
+}
+
+/// An action.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Action {
+    /// The names of its limits.
+    pub limits: Vec<String>,
+    /// The calls that were allowed.
+    pub allowed: Count,
+    /// The calls that were refused.
+    pub refused: Count,
+    /// The calls that got an error, for example for a missing field.
+    pub invalid: Count,
 }
 
 /// A route.
@@ -147,6 +164,11 @@ impl Figures {
             sum.undecided.add(limit.undecided);
             sum.too_many_keys.add(limit.too_many_keys);
         });
+        merge(&mut self.actions, other.actions, |sum, action| {
+            sum.allowed.add(action.allowed);
+            sum.refused.add(action.refused);
+            sum.invalid.add(action.invalid);
+        });
         merge(&mut self.routes, other.routes, |sum, route| {
             sum.forwarded.add(route.forwarded);
             merge(&mut sum.refused, route.refused, Count::add);
@@ -177,6 +199,12 @@ impl Figures {
                 &mut limit.too_many_keys,
                 before.map(|limit| limit.too_many_keys),
             );
+        }
+        for (name, action) in &mut self.actions {
+            let before = before.actions.get(name);
+            set(&mut action.allowed, before.map(|action| action.allowed));
+            set(&mut action.refused, before.map(|action| action.refused));
+            set(&mut action.invalid, before.map(|action| action.invalid));
         }
         for (name, route) in &mut self.routes {
             let before = before.routes.get(name);
@@ -262,7 +290,12 @@ mod tests {
             throttle,
             ..Service::default()
         };
+        let action = Action {
+            refused: Count::of(total),
+            ..Action::default()
+        };
         Figures {
+            actions: [("c".into(), action)].into(),
             routes: [("a".into(), route)].into(),
             services: [("b".into(), service)].into(),
             ..Figures::default()
@@ -279,6 +312,7 @@ mod tests {
         let route = &sum.routes["a"];
         assert_eq!((route.forwarded.total, route.forwarded.rate), (38, 10.0));
         assert_eq!((route.refused.len(), route.all_refused().rate), (2, 14.0));
+        assert_eq!(sum.actions["c"].refused, route.forwarded);
         let throttle = sum.services["b"].throttle.clone().unwrap();
         assert_eq!((throttle.limit, throttle.level), (40, 7));
     }

@@ -22,6 +22,12 @@ pub(crate) struct Outcome {
     pub(crate) unreadable_lines: u64,
     pub(crate) limits: Vec<LimitOutcome>,
     pub(crate) not_evaluated: Vec<NotEvaluated>,
+    /// The limits that have only actions. They are not in `limits`, since a log has no calls.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) only_for_actions: Vec<String>,
+    /// The limits that have routes and actions. Their results lack the calls.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) shared_with_actions: Vec<String>,
 }
 
 #[derive(Serialize)]

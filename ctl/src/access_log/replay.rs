@@ -178,14 +178,28 @@ impl<'r> Replay<'r> {
     }
 
     pub(crate) fn finish(self, unreadable_lines: u64) -> Outcome {
+        let with_actions = |has_routes| {
+            let limits = self.requests.limits.iter();
+            limits
+                .filter(|limit| limit.has_actions && limit.has_routes == has_routes)
+                .map(|limit| limit.name.clone())
+                .collect()
+        };
         Outcome {
             unreadable_lines,
+            only_for_actions: with_actions(false),
+            shared_with_actions: with_actions(true),
             not_evaluated: self
                 .limits
                 .iter()
                 .flat_map(ReplayedLimit::not_evaluated)
                 .collect(),
-            limits: self.limits.into_iter().map(ReplayedLimit::finish).collect(),
+            limits: self
+                .limits
+                .into_iter()
+                .filter(|limit| limit.declared.has_routes)
+                .map(ReplayedLimit::finish)
+                .collect(),
             ..self.outcome
         }
     }

@@ -12,22 +12,29 @@ use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
 /// The methods that may be written in any case. Others have to be in upper case.
 const COMMON_METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
+const FORMS: &str = "expected an address, a method and a URL, or an action with each field as FIELD=VALUE:\n  \
+                     weir explain 198.51.100.7\n  \
+                     weir explain GET https://api.example.net/v1/orders\n  \
+                     weir explain send-sms phone=+15550100";
+const OPTIONS_OF_REQUESTS: &str = "--header, --client, --customer and --plan need a URL; a call has fields such as \
+                                   address=192.0.2.7 customer=acme plan=gold";
+
 #[derive(Args, Debug)]
 pub(crate) struct Explain {
-    /// The IPv4 or IPv6 address of a source of packets, or the method of a request.
-    #[arg(value_name = "ADDRESS|METHOD", value_parser = Confidential(subject))]
-    pub(crate) subject: Subject,
-    /// The URL of the request.
-    #[arg(value_name = "URL", value_parser = Confidential(url))]
-    pub(crate) url: Option<String>,
+    /// The IPv4 or IPv6 address of a source of packets, the method of a request, or the name of an action.
+    #[arg(value_name = "ADDRESS|METHOD|ACTION", value_parser = Confidential(subject))]
+    subject: Subject,
+    /// The URL of the request, or the fields of the action's call.
+    #[arg(value_name = "URL|FIELD=VALUE")]
+    details: Vec<String>,
     /// A header of the request, such as its credential.
-    #[arg(long, short = 'H', value_name = "NAME: VALUE", value_parser = Confidential(header), requires = "url")]
+    #[arg(long, short = 'H', value_name = "NAME: VALUE", value_parser = Confidential(header))]
     pub(crate) header: Vec<String>,
     /// The address of the request's client [default: 127.0.0.1].
-    #[arg(long, value_name = "ADDRESS", value_parser = address, requires = "url")]
+    #[arg(long, value_name = "ADDRESS", value_parser = address)]
     pub(crate) client: Option<IpAddr>,
     /// Assume a valid credential of this customer, with all scopes.
-    #[arg(long, value_name = "AUTH/NAME", requires = "url")]
+    #[arg(long, value_name = "AUTH/NAME")]
     pub(crate) customer: Option<String>,
     /// The plan of that customer.
     #[arg(long, value_name = "PLAN", requires = "customer")]
@@ -36,9 +43,47 @@ pub(crate) struct Explain {
 
 /// The first argument of `weir explain`.
 #[derive(Clone, Debug)]
-pub(crate) enum Subject {
+enum Subject {
     Source(IpAddr),
     Method(String),
+    /// The name of an action. Before a URL, a name such as `post` is a method.
+    Name(String),
+}
+
+/// The thing that `weir explain` is asked about.
+pub(crate) enum Explained {
+    Source(IpAddr),
+    Request { method: String, url: String },
+    Call { action: String, fields: Vec<String> },
+}
+
+impl Explain {
+    /// Interprets the arguments together. An error repeats none of them, since they may contain a credential.
+    pub(crate) fn explained(&self) -> Result<Explained, String> {
+        let has_options =
+            !self.header.is_empty() || self.client.is_some() || self.customer.is_some();
+        let request = |method: &str, text| {
+            Ok(Explained::Request {
+                method: method.to_ascii_uppercase(),
+                url: url(text)?,
+            })
+        };
+        match (&self.subject, &self.details[..]) {
+            (Subject::Source(source), []) if !has_options => Ok(Explained::Source(*source)),
+            (Subject::Name(action), fields) if fields.iter().all(|text| is_field(text)) => {
+                match has_options {
+                    true => Err(OPTIONS_OF_REQUESTS.to_owned()),
+                    false => Ok(Explained::Call {
+                        action: action.clone(),
+                        fields: fields.to_vec(),
+                    }),
+                }
+            }
+            (Subject::Method(method), [text]) => request(method, text),
+            (Subject::Name(method), [text]) if is_common_method(method) => request(method, text),
+            _ => Err(FORMS.to_owned()),
+        }
+    }
 }
 
 /// `weir limits COMMAND`.
@@ -47,8 +92,9 @@ pub(crate) enum LimitsCommand {
     /// Give one key of a request limit its whole limit again.
     #[command(
         after_help = "Examples:\n  weir limits reset customer partners/acme\n  \
-                      weir limits reset exports partners/acme,export    for per = [\"customer\", \"route\"]\n\n\
-                      `weir explain GET URL` shows the keys of a request."
+                      weir limits reset exports partners/acme,export    for per = [\"customer\", \"route\"]\n  \
+                      weir limits reset sms-per-phone +15550100         for an attribute of an action\n\n\
+                      `weir explain` shows the keys of a request or a call."
     )]
     Reset {
         /// The limit's name.
@@ -83,15 +129,30 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for Confidential<T> {
 }
 
 fn subject(text: &str) -> Result<Subject, String> {
-    let method = text.to_ascii_uppercase();
-    let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_uppercase());
-    if is_word || COMMON_METHODS.contains(&method.as_str()) {
-        Ok(Subject::Method(method))
+    let consists_of = |is_allowed: fn(u8) -> bool| !text.is_empty() && text.bytes().all(is_allowed);
+    if consists_of(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
+        Ok(Subject::Name(text.to_owned()))
+    } else if consists_of(|byte| byte.is_ascii_uppercase()) || is_common_method(text) {
+        Ok(Subject::Method(text.to_owned()))
     } else if text.contains("://") {
         Err("a request begins with its method: put GET before the URL".to_owned())
-    } else {
+    } else if text.contains(['.', ':']) {
         address(text).map(Subject::Source)
+    } else {
+        Err("expected an IPv4 or IPv6 address, a method, or the name of an action, which has only a-z, 0-9 and -".to_owned())
     }
+}
+
+fn is_common_method(text: &str) -> bool {
+    COMMON_METHODS
+        .iter()
+        .any(|method| method.eq_ignore_ascii_case(text))
+}
+
+/// Returns true for `FIELD=VALUE`, and false for a URL with a query.
+fn is_field(text: &str) -> bool {
+    text.split_once('=')
+        .is_some_and(|(name, _)| !name.is_empty() && !name.contains(['/', '?']))
 }
 
 fn address(text: &str) -> Result<IpAddr, String> {

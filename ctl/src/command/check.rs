@@ -23,7 +23,14 @@ use crate::{
 };
 
 /// Tables that only the host file of a gate has.
-const HOST_TABLES: [&str; 5] = ["[http]", "[https]", "[client]", "[peers]", "[ratelimit]"];
+const HOST_TABLES: [&str; 6] = [
+    "[api]",
+    "[http]",
+    "[https]",
+    "[client]",
+    "[peers]",
+    "[ratelimit]",
+];
 
 /// Prints the problems of a file, or the limits of a valid one.
 pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {

@@ -1,8 +1,10 @@
-//! Gates and request limits, as parts of `weir status`, `weir nodes` and `weir limits`.
+//! Gates, request limits and actions, as parts of `weir status`, `weir nodes` and `weir limits`.
+
+use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use serde::Serialize;
-use weir_model::figures::{Figures, Gate, Limit};
+use weir_model::figures::{Action, Figures, Gate, Limit};
 use weir_proto::gate::v1::{FiguresQuestion, gate_question::Kind};
 
 use super::questions::reply_to;
@@ -22,14 +24,23 @@ pub(super) struct WithGates<'a, T> {
     /// The reason why `gates` and `request_limits` are unknown; left out otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     gates_error: Option<&'a str>,
-    request_limits: Vec<NamedLimit<'a>>,
+    request_limits: Vec<Named<'a, Limit>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    actions: Vec<Named<'a, Action>>,
 }
 
 #[derive(Serialize)]
-struct NamedLimit<'a> {
+struct Named<'a, T> {
     name: &'a str,
     #[serde(flatten)]
-    limit: &'a Limit,
+    entry: &'a T,
+}
+
+fn named<T>(entries: &BTreeMap<String, T>) -> Vec<Named<'_, T>> {
+    entries
+        .iter()
+        .map(|(name, entry)| Named { name, entry })
+        .collect()
 }
 
 /// The figures of all gates. They are empty without gates, and if the node is too old to know any.
@@ -84,14 +95,12 @@ impl Gates {
     }
 
     pub(super) fn beside<'a, T>(&'a self, own: &'a T) -> WithGates<'a, T> {
-        let limits = self.figures.limits.iter();
         WithGates {
             own,
             gates: &self.figures.gates,
             gates_error: self.error.as_deref(),
-            request_limits: limits
-                .map(|(name, limit)| NamedLimit { name, limit })
-                .collect(),
+            request_limits: named(&self.figures.limits),
+            actions: named(&self.figures.actions),
         }
     }
 
@@ -126,7 +135,7 @@ impl Gates {
         }
     }
 
-    /// Prints the table of request limits after an empty line, if there are any.
+    /// Prints the tables of request limits and of actions after empty lines, if there are any.
     pub(super) fn print_limits(&self) {
         let columns = [
             ("REQUEST LIMIT", Align::Left),
@@ -170,11 +179,44 @@ impl Gates {
         if self.has_limits() {
             print!("\n{table}");
         }
+        self.print_actions();
         if self.figures.gates_left_out > 0 {
             println!(
                 "\n{} more gates are not in these sums",
                 self.figures.gates_left_out
             );
+        }
+    }
+
+    fn print_actions(&self) {
+        let columns = [
+            ("ACTION", Align::Left),
+            ("LIMITS", Align::Left),
+            ("ALLOWED/S", Align::Right),
+            ("REFUSED/S", Align::Right),
+            ("ALLOWED", Align::Right),
+            ("REFUSED", Align::Right),
+            ("INVALID", Align::Right),
+        ];
+        let mut table = Table::new(&columns, output_has_colour());
+        for (name, action) in &self.figures.actions {
+            let tone = if action.invalid.rate > 0.0 {
+                Tone::Bad
+            } else {
+                Tone::Plain
+            };
+            table.row([
+                name.clone().into(),
+                Cell::or_missing(action.limits.join(",")),
+                short(action.allowed.rate).into(),
+                short(action.refused.rate).into(),
+                short(action.allowed.total as f64).into(),
+                short(action.refused.total as f64).into(),
+                Cell::new(short(action.invalid.total as f64), tone),
+            ]);
+        }
+        if !self.figures.actions.is_empty() {
+            print!("\n{table}");
         }
     }
 }

@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use weir_model::prefix::Prefix;
 use weir_proto::admin::v1;
 
-use super::{ask, gates::Gates, print_json};
+use super::{ask, gates::Gates, print_json, questions::gate_without_node};
 use crate::{
     cli::{self, Cli},
+    client::ClientError,
     number::{about, for_each, short},
     table::{Align, Cell, Table, Tone, output_has_colour},
     view::{Breakdown, HeavySource, Key, Limit, Limits, Top, is_block},
@@ -16,11 +17,8 @@ use crate::{
 /// Prints every limit, summed over the fleet, with the heaviest sources if requested.
 pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode> {
     let top = arguments.top.unwrap_or(0);
-    let reply = ask(cli, async |mut client| {
-        client.limits(v1::LimitsRequest { top }).await
-    })?;
+    let (reply, gates) = limits_and_gates(cli, top)?;
     let limits = Limits::of(reply, top > 0);
-    let gates = Gates::ask(cli);
     if cli.json {
         print_json(&gates.beside(&limits))?;
         return Ok(ExitCode::SUCCESS);
@@ -57,6 +55,22 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
     gates.print_limits();
     gates.print_error();
     Ok(ExitCode::SUCCESS)
+}
+
+/// Asks a node, or else a gate without a node, which has no packet limits.
+fn limits_and_gates(cli: &Cli, top: u32) -> anyhow::Result<(v1::LimitsReply, Gates)> {
+    let error = match ask(cli, async |mut client| {
+        client.limits(v1::LimitsRequest { top }).await
+    }) {
+        Ok(reply) => return Ok((reply, Gates::ask(cli))),
+        Err(error) => error,
+    };
+    let may_be_gate = matches!(error.downcast_ref(), Some(ClientError::Unknown))
+        || gate_without_node(&cli.address).is_some();
+    match may_be_gate.then(|| Gates::ask(cli)) {
+        Some(gates) if !gates.figures().gates.is_empty() => Ok((v1::LimitsReply::default(), gates)),
+        _ => Err(error),
+    }
 }
 
 const NAMES: [(&str, Align); 3] = [

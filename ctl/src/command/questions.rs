@@ -1,13 +1,13 @@
-//! `weir explain METHOD URL` and `weir limits reset`: questions that a gate answers.
+//! `weir explain METHOD URL`, `weir explain ACTION` and `weir limits reset`: questions that a gate answers.
 
 use std::{env, net::Ipv4Addr, process::ExitCode};
 
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use tonic::Code;
 use weir_proto::gate::{
     socket_of_user,
     v1::{
-        ExplainQuestion, GateQuestion, GateReply, ResetQuestion, gate_question::Kind,
+        CallQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion, gate_question::Kind,
         questions_client::QuestionsClient,
     },
 };
@@ -15,19 +15,21 @@ use weir_proto::gate::{
 use super::{WRONG_USAGE, explain as packets, with_runtime};
 use crate::{
     address::Address,
-    cli::{Cli, Explain, Subject},
+    cli::{Cli, Explain, Explained},
     client::{self, ClientError},
 };
 
-/// Explains a source of packets, or a request.
+/// Explains a source of packets, a request or a call.
 pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode> {
-    let (method, url) = match (&arguments.subject, &arguments.url) {
-        (Subject::Source(source), None) => return packets::run(cli, *source),
-        (Subject::Method(method), Some(url)) => (method.clone(), url.clone()),
-        _ => {
-            eprintln!(
-                "weir: expected an address, or a method and a URL: weir explain GET https://api.example.net/v1/orders"
-            );
+    let (method, url) = match arguments.explained() {
+        Ok(Explained::Source(source)) => return packets::run(cli, source),
+        Ok(Explained::Call { action, fields }) => {
+            let context = format!("cannot explain the action {action}");
+            return ask(cli, Kind::Call(CallQuestion { action, fields })).context(context);
+        }
+        Ok(Explained::Request { method, url }) => (method, url),
+        Err(error) => {
+            eprintln!("weir: {error}");
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
@@ -75,7 +77,7 @@ pub(super) fn reply_to(cli: &Cli, kind: Kind) -> anyhow::Result<GateReply> {
 }
 
 /// Returns the socket of this user's `weir gate`, if it exists and the default socket of a node does not.
-fn gate_without_node(address: &Address) -> Option<Address> {
+pub(super) fn gate_without_node(address: &Address) -> Option<Address> {
     let Address::Socket(node) = address else {
         return None;
     };

@@ -114,6 +114,18 @@ fn summary(outcome: &Outcome) -> String {
             let _ = writeln!(text, "{what}: {count}");
         }
     }
+    for (limits, consequence) in [
+        (&outcome.only_for_actions, "are left out"),
+        (&outcome.shared_with_actions, "may refuse more"),
+    ] {
+        if !limits.is_empty() {
+            let _ = writeln!(
+                text,
+                "the log has no calls of actions, so these limits {consequence}: {}",
+                limits.join(", ")
+            );
+        }
+    }
     for gap in &outcome.not_evaluated {
         let _ = writeln!(
             text,

@@ -44,6 +44,7 @@ pub(crate) struct Loss {
 pub(crate) enum Entry {
     Limit(String),
     Route(String),
+    Action(String),
     Service(String),
     Auth(String),
     /// The keys outside all tables.
@@ -56,6 +57,7 @@ impl Entry {
         match self {
             Self::Limit(name) => ("limit", name),
             Self::Route(name) => ("route", name),
+            Self::Action(name) => ("action", name),
             Self::Service(name) => ("service", name),
             Self::Auth(name) => ("auth", name),
             Self::File(name) => ("file", name),
@@ -98,6 +100,7 @@ impl From<v1::LimitChange> for Change {
             },
             entry: match change.table.as_str() {
                 "route" => Entry::Route(change.name),
+                "action" => Entry::Action(change.name),
                 "service" => Entry::Service(change.name),
                 "auth" => Entry::Auth(change.name),
                 "file" => Entry::File(change.name),

@@ -12,6 +12,7 @@ use crate::table::{Align, Cell, Table, output_has_colour};
 #[derive(Default, Serialize)]
 pub(crate) struct Summary {
     routes: Vec<RouteRow>,
+    actions: Vec<ActionRow>,
     services: Vec<ServiceRow>,
     auths: Vec<AuthRow>,
     limits: Vec<LimitRow>,
@@ -30,6 +31,13 @@ struct RouteRow {
     /// The name of its service, or a description of its fixed response.
     service: String,
     auth: Vec<String>,
+    limits: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct ActionRow {
+    name: String,
+    attributes: Vec<String>,
     limits: Vec<String>,
 }
 
@@ -62,6 +70,14 @@ struct LimitRow {
 
 impl Summary {
     pub(crate) fn of(requests: &Requests) -> Self {
+        let names_of_limits = |positions: &[usize]| {
+            Vec::from_iter(positions.iter().map(|at| requests.limits[*at].name.clone()))
+        };
+        let actions = requests.actions.iter().map(|action| ActionRow {
+            name: action.name.clone(),
+            attributes: action.attributes.clone(),
+            limits: names_of_limits(&action.limits),
+        });
         let route = |route: &Route| RouteRow {
             name: route.name.clone(),
             hosts: route.hosts.clone(),
@@ -76,11 +92,7 @@ impl Summary {
                 .map(|at| requests.auths[*at].name.clone())
                 .chain(route.admits_anonymous.then(|| Route::ANONYMOUS.to_owned()))
                 .collect(),
-            limits: route
-                .limits
-                .iter()
-                .map(|at| requests.limits[*at].name.clone())
-                .collect(),
+            limits: names_of_limits(&route.limits),
         };
         let services = requests.services.iter().map(|service| {
             let (endpoints, registry) = match &service.source {
@@ -103,6 +115,7 @@ impl Summary {
         });
         Self {
             routes: requests.routes.iter().map(route).collect(),
+            actions: actions.collect(),
             services: services.collect(),
             auths: auths.collect(),
             limits: requests.limits.iter().map(LimitRow::of).collect(),
@@ -148,12 +161,12 @@ fn notes(limit: &RequestLimit) -> Vec<String> {
     notes
 }
 
-/// Formats the tables of routes and limits.
-impl fmt::Display for Summary {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let table = |names: [&'static str; 7]| {
-            Table::new(&names.map(|name| (name, Align::Left)), output_has_colour())
-        };
+fn table<const N: usize>(names: [&'static str; N]) -> Table {
+    Table::new(&names.map(|name| (name, Align::Left)), output_has_colour())
+}
+
+impl Summary {
+    fn table_of_routes(&self) -> Table {
         let list = |names: &[String], none: &str| match names {
             [] => none.to_owned(),
             names => names.join(","),
@@ -178,6 +191,23 @@ impl fmt::Display for Summary {
             ];
             routes.row(cells.map(Cell::or_missing));
         }
+        routes
+    }
+
+    fn table_of_actions(&self) -> Table {
+        let mut actions = table(["ACTION", "ATTRIBUTES", "LIMITS"]);
+        for action in &self.actions {
+            let cells = [
+                action.name.clone(),
+                action.attributes.join(","),
+                action.limits.join(","),
+            ];
+            actions.row(cells.map(Cell::or_missing));
+        }
+        actions
+    }
+
+    fn table_of_limits(&self) -> Table {
         let mut limits = table([
             "LIMIT", "PER", "KIND", "ALLOWS", "BURST", "PROMISE", "PLANS",
         ]);
@@ -200,10 +230,21 @@ impl fmt::Display for Summary {
             ];
             limits.row(cells.map(Cell::or_missing));
         }
-        match self.limits.is_empty() {
-            true => write!(f, "{routes}"),
-            false => write!(f, "{routes}\n{limits}"),
-        }?;
+        limits
+    }
+}
+
+/// Formats the tables of routes, actions and limits.
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let has_actions = !self.actions.is_empty();
+        let tables = [
+            (!self.routes.is_empty() || !has_actions).then(|| self.table_of_routes()),
+            has_actions.then(|| self.table_of_actions()),
+            (!self.limits.is_empty()).then(|| self.table_of_limits()),
+        ];
+        let tables: Vec<_> = tables.iter().flatten().map(Table::to_string).collect();
+        f.write_str(&tables.join("\n"))?;
         for limit in self.limits.iter().filter(|limit| !limit.notes.is_empty()) {
             writeln!(f, "{}: {}", limit.name, limit.notes.join("; "))?;
         }

@@ -1,6 +1,7 @@
 //! Requests files and API keys: with the command alone, and with ZooKeeper, nodes and gates.
 
 mod absent;
+mod actions;
 mod backups;
 mod distance;
 mod experiments;

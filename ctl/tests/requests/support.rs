@@ -184,6 +184,8 @@ impl Gate {
         let mut launcher = GateLauncher::new(directory.path(), http, free_address());
         launcher.set_path("state_dir", directory.path());
         launcher.set("workers", "1");
+        let redis = format!("unix:{}/redis.sock", directory.path().display());
+        launcher.set_text("api.redis", &redis);
         prepare(&mut launcher, directory.path());
         let process = launcher.start(&[]);
         Self {

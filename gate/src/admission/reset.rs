@@ -2,8 +2,9 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use percent_encoding::percent_decode_str;
 use weir_gate_core::{crowding, routing};
-use weir_model::requests::{Allowance, Per, RequestLimit};
+use weir_model::requests::{Allowance, Per, RequestLimit, push_attribute};
 
 use super::{limit::Rule, rules::Rules, subject::hashed};
 
@@ -17,9 +18,7 @@ pub(crate) enum ResetError {
     #[error("limit {0:?} has one counter for all; leave out the key")]
     NoKeys(String),
     /// The message does not repeat the key, which may contain a credential.
-    #[error(
-        "that is no key of limit {name:?}; expected {form}, as `weir explain GET URL` shows it"
-    )]
+    #[error("that is no key of limit {name:?}; expected {form}, as `weir explain` shows it")]
     Key { name: String, form: String },
     #[error("the owner of the counter did not confirm the reset; try again")]
     Unconfirmed,
@@ -62,7 +61,7 @@ impl Rules {
         Ok(key)
     }
 
-    /// Returns a key as [`RequestLimit::key`] writes it, if some request can have it.
+    /// Returns a key in its usual spelling, if some request or call can have it.
     fn parse_key(&self, rule: &Rule, text: &str) -> Option<String> {
         let per = &rule.limit.per;
         if per.is_empty() {
@@ -94,15 +93,21 @@ impl Rules {
         match part {
             Per::Route => {
                 let mut routes = self.routes.iter().flat_map(|route| &route.declared);
-                routes
-                    .any(|route| route.name == trimmed)
-                    .then(|| trimmed.to_owned())
+                let is_route = rule.limit.has_routes && routes.any(|route| route.name == trimmed);
+                let is_action = rule.limit.has_actions && self.actions.contains_key(trimmed);
+                (is_route || is_action).then(|| trimmed.to_owned())
             }
+            Per::Customer | Per::User | Per::Attribute(_) if text.is_empty() => None,
+            // A call can name any customer. On a route, an address stands for an anonymous one.
+            Per::Customer if rule.limit.has_actions => network
+                .filter(|_| rule.limit.has_routes)
+                .or_else(|| Some(text.to_owned())),
             Per::Customer if text.trim_start().split_once('/').is_some_and(is_auth) => {
                 Some(text.trim_start().to_owned())
             }
             Per::Customer | Per::Address => network,
-            Per::User | Per::Attribute(_) => Some(text.to_owned()),
+            Per::User => Some(parse_user(text)),
+            Per::Attribute(_) => Some(parse_attribute(text)),
             _ if network.is_some() => network,
             _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
             Per::Host => part.encode(routing::host_name(trimmed).as_bytes()),
@@ -117,6 +122,25 @@ impl Rules {
             }
         }
     }
+}
+
+/// Encodes the value of an attribute, unless it is encoded already.
+fn parse_attribute(text: &str) -> String {
+    let encode = |value: &[u8]| {
+        let mut key = String::new();
+        push_attribute(&mut key, value);
+        key
+    };
+    match encode(&Vec::from_iter(percent_decode_str(text))) {
+        key if key == text => key,
+        _ => encode(text.as_bytes()),
+    }
+}
+
+/// Parses `USER` or `CUSTOMER/USER`. A slash in the user's name is written as `%2F`.
+fn parse_user(text: &str) -> String {
+    let pieces: Vec<_> = text.split("%2F").map(parse_attribute).collect();
+    pieces.join("%2F")
 }
 
 /// Parses an address, the network by which a limit counts it, or a wider one that may share a counter.
@@ -139,15 +163,15 @@ fn key_error(rule: &Rule) -> ResetError {
     let name = rule.name.to_string();
     let forms = rule.limit.per.iter().map(|part| match part {
         Per::Address => "ADDRESS",
+        Per::Customer if !rule.limit.has_routes => "CUSTOMER",
         Per::Customer => "AUTH/CUSTOMER",
+        Per::User => "[CUSTOMER/]USER",
+        Per::Route if !rule.limit.has_routes => "ACTION",
         Per::Route => "ROUTE",
         Per::Host => "HOST",
-        Per::Path(_)
-        | Per::Header(_)
-        | Per::Cookie(_)
-        | Per::Query(_)
-        | Per::User
-        | Per::Attribute(_) => "VALUE",
+        Per::Path(_) | Per::Header(_) | Per::Cookie(_) | Per::Query(_) | Per::Attribute(_) => {
+            "VALUE"
+        }
     });
     match forms.collect::<Vec<_>>().join(",") {
         form if form.is_empty() => ResetError::NoKeys(name),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 use tracing::info;
 use weir_proto::gate::v1::{
-    ExplainQuestion, GateQuestion, GateReply, ResetQuestion, gate_question::Kind,
+    CallQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion, gate_question::Kind,
 };
 
 use super::text;
@@ -28,6 +28,7 @@ type Obstacle = Box<dyn Error + Send + Sync>;
 pub(crate) async fn answer(parts: &RunningGate, question: GateQuestion) -> GateReply {
     let reply = match question.kind {
         Some(Kind::Explain(question)) => explain(&parts.gateway, question).await,
+        Some(Kind::Call(question)) => explain_call(&parts.gateway, question).await,
         Some(Kind::Reset(question)) => reset(&parts.gateway, question).await,
         Some(Kind::Figures(question)) => reply(&parts.figures(&question), String::new()),
         None => Err("the gate does not know this command: it is older than this `weir`".into()),
@@ -70,6 +71,25 @@ async fn explain(gateway: &Gateway, question: ExplainQuestion) -> Result<GateRep
     };
     let explanation = gateway.explain(trial).await.ok_or(NO_POLICY)?;
     reply(&explanation, text::page(&explanation))
+}
+
+async fn explain_call(
+    gateway: &Gateway,
+    CallQuestion { action, fields }: CallQuestion,
+) -> Result<GateReply, Obstacle> {
+    let fields = fields.iter().map(|field| {
+        let (name, value) = field.split_once('=')?;
+        Some([name.as_bytes(), value.as_bytes()])
+    });
+    let fields: Vec<_> = fields
+        .collect::<Option<_>>()
+        .ok_or("expected each field as NAME=VALUE")?;
+    gateway.document().ok_or(NO_POLICY)?;
+    let preview = gateway.explain_call(action.as_bytes(), &fields).await?;
+    let mut object = json!(preview.decision);
+    object["action"] = json!(action);
+    object["limits"] = json!(preview.limits);
+    reply(&object, text::page_of_call(&action, &preview))
 }
 
 async fn reset(

@@ -1,9 +1,9 @@
-//! The explanation of a request, for people. Names of clients are escaped.
+//! The explanation of a request or a call, for people. Names of clients are escaped.
 
 use http::StatusCode;
 
 use crate::{
-    admission::{LimitPreview, Preview},
+    admission::{CallPreview, Decision, LimitPreview, Preview},
     proxy::{EndpointSnapshot, Explanation, Treatment},
 };
 
@@ -63,6 +63,24 @@ pub(super) fn page(explanation: &Explanation) -> String {
     );
     rows.extend(explanation.detail.clone().map(|detail| ("cause", detail)));
     rows.push(("verdict", verdict(explanation)));
+    lines(&rows)
+}
+
+/// Returns a line for each limit of a call, and one for the verdict.
+pub(super) fn page_of_call(action: &str, preview: &CallPreview) -> String {
+    let mut rows = vec![("action", action.escape_debug().to_string())];
+    rows.extend(preview.limits.iter().map(|one| ("limit", limit(one))));
+    rows.extend(
+        preview
+            .limits
+            .is_empty()
+            .then(|| ("limit", "none".to_owned())),
+    );
+    rows.push(("verdict", verdict_of_call(&preview.decision)));
+    lines(&rows)
+}
+
+fn lines(rows: &[(&str, String)]) -> String {
     let lines: Vec<_> = rows
         .iter()
         .map(|(step, text)| format!("{step:<10}{text}"))
@@ -213,5 +231,18 @@ fn verdict(explanation: &Explanation) -> String {
         (None, _) => explanation.verdict.to_owned(),
         (Some((status, reason)), None) => format!("refused with {status} ({reason})"),
         (Some((status, _)), Some(limit)) => format!("refused with {status} by limit {limit}"),
+    }
+}
+
+fn verdict_of_call(decision: &Decision) -> String {
+    let verdict = match (decision.reason(), decision.limit()) {
+        ("", _) => "allowed".to_owned(),
+        (reason, "") => format!("refused ({reason})"),
+        (reason, limit) => format!("refused by limit {limit} ({reason})"),
+    };
+    match decision.wait_ms().unsigned_abs() {
+        0 => verdict,
+        ms if decision.is_allowed() => format!("{verdict} after a wait of {ms} ms"),
+        ms => format!("{verdict}; try again in {} s", ms.div_ceil(1_000)),
     }
 }

@@ -18,11 +18,20 @@ use weir_proto::admin::v1::StateLoss;
 struct Indexed<'r> {
     requests: &'r Requests,
     limits: BTreeMap<&'r str, &'r RequestLimit>,
-    routes: BTreeMap<&'r str, &'r Route>,
+    /// The positions of the limits of each route and action, by its table and name.
+    limits_of: BTreeMap<(&'r str, &'r str), &'r [usize]>,
 }
 
 impl<'r> Indexed<'r> {
     fn new(requests: &'r Requests) -> Self {
+        let routes = requests
+            .routes
+            .iter()
+            .map(|one| (("route", &*one.name), &*one.limits));
+        let actions = requests
+            .actions
+            .iter()
+            .map(|one| (("action", &*one.name), &*one.limits));
         Self {
             requests,
             limits: requests
@@ -30,11 +39,7 @@ impl<'r> Indexed<'r> {
                 .iter()
                 .map(|one| (&*one.name, one))
                 .collect(),
-            routes: requests
-                .routes
-                .iter()
-                .map(|one| (&*one.name, one))
-                .collect(),
+            limits_of: routes.chain(actions).collect(),
         }
     }
 
@@ -64,7 +69,7 @@ impl<'r> Losses<'r> {
         match entry.table {
             "limit" => self.of_limit(&entry.name),
             "auth" => self.of_auth(&entry.name),
-            "route" => self.of_route(&entry.name),
+            "route" | "action" => self.of_removal(entry.table, &entry.name),
             _ => None,
         }
     }
@@ -118,7 +123,10 @@ impl<'r> Losses<'r> {
         let auths = &self.before.requests.auths;
         let accepts = |route: &&Route| route.auth.iter().any(|at| auths[*at].name == name);
         let routes = self.before.requests.routes.iter().filter(accepts);
-        let limits = self.lasting_limits(routes.filter(|_| has_other_customers), &Per::Customer);
+        let positions = routes
+            .filter(|_| has_other_customers)
+            .flat_map(|route| &route.limits);
+        let limits = self.lasting_limits(positions, &Per::Customer);
         parts.extend(join_names(limits.clone()).map(|limits| {
             format!("the customers of {name} start new counters in {limits} if they return under other names")
         }));
@@ -129,15 +137,16 @@ impl<'r> Losses<'r> {
         })
     }
 
-    fn of_route(&self, name: &str) -> Option<StateLoss> {
-        let route = self
+    /// Returns the loss from the removal of a route or an action.
+    fn of_removal(&self, table: &str, name: &str) -> Option<StateLoss> {
+        let positions = self
             .before
-            .routes
-            .get(name)
-            .filter(|_| !self.after.routes.contains_key(name))?;
-        let limits = self.lasting_limits([*route].into_iter(), &Per::Route);
+            .limits_of
+            .get(&(table, name))
+            .filter(|_| !self.after.limits_of.contains_key(&(table, name)))?;
+        let limits = self.lasting_limits(positions.iter(), &Per::Route);
         let message = format!(
-            "the counters of the route {name} in {} are dropped; under another name it starts new ones",
+            "the counters of the {table} {name} in {} are dropped; under another name it starts new ones",
             join_names(limits.clone())?
         );
         Some(StateLoss {
@@ -147,11 +156,13 @@ impl<'r> Losses<'r> {
         })
     }
 
-    /// Returns the names of the limits of these routes that count by `per`, and that both documents have.
-    fn lasting_limits(&self, routes: impl Iterator<Item = &'r Route>, per: &Per) -> Vec<String> {
-        let positions: BTreeSet<usize> = routes
-            .flat_map(|route| route.limits.iter().copied())
-            .collect();
+    /// Returns the names of the limits at these positions that count by `per`, and that both documents have.
+    fn lasting_limits<'p>(
+        &self,
+        positions: impl Iterator<Item = &'p usize>,
+        per: &Per,
+    ) -> Vec<String> {
+        let positions: BTreeSet<usize> = positions.copied().collect();
         let limits = positions
             .into_iter()
             .map(|at| &self.before.requests.limits[at]);
@@ -271,6 +282,14 @@ name = "tiers"
 per = ["customer"]
 rate = "5 requests/s"
 plans = { gold = "600 requests/min" }
+[[action]]
+name = "notify"
+attributes = ["phone", "text"]
+[[limit]]
+name = "texts"
+actions = "notify"
+per = ["route", "phone"]
+quota = "7 requests/day"
 "#;
 
     fn losses(from: &str, to: &str) -> String {
@@ -306,6 +325,8 @@ plans = { gold = "600 requests/min" }
                 "the customers of staff start new counters",
             ),
             ("/month", "/day", "its period changes"),
+            ("notify", "tell", "the action notify in texts are dropped"),
+            (r#""phone"]"#, r#""text"]"#, "its `per` changes"),
             ("strict", "elastic", "its `promise` changes"),
             (
                 r#""customer", "route""#,

@@ -56,22 +56,23 @@ impl QuestionsService {
         let mut connections: JoinSet<_> = live
             .map(|node| questions_of(node, self.security.clone()))
             .collect();
+        let mut has_older_members = false;
         while let Some(connection) = connections.join_next().await {
             let Ok(Some(mut member)) = connection else {
                 continue;
             };
             match member.ask(forwarded_request(question.clone())).await {
-                Err(status)
-                    if matches!(
-                        status.code(),
-                        Code::FailedPrecondition | Code::Unimplemented
-                    ) => {}
+                Err(status) if status.code() == Code::FailedPrecondition => {}
+                Err(status) if status.code() == Code::Unimplemented => has_older_members = true,
                 reply => return reply,
             }
         }
-        Err(Status::failed_precondition(
-            "no reachable member of the fleet runs a gate; start weir-gate on one",
-        ))
+        Err(Status::failed_precondition(match has_older_members {
+            true => {
+                "the reachable members run no gate, or are older than this `weir`; upgrade one with a gate"
+            }
+            false => "no reachable member of the fleet runs a gate; start weir-gate on one",
+        }))
     }
 }
 
@@ -104,7 +105,7 @@ fn authorize(request: &mut Request<GateQuestion>) -> Result<(), Status> {
     let as_operator = check_permission(request, Role::Operate);
     match &mut request.get_mut().kind {
         Some(Kind::Explain(question)) => question.hides_arms |= as_operator.is_err(),
-        Some(Kind::Figures(_)) => {}
+        Some(Kind::Figures(_) | Kind::Call(_)) => {}
         Some(Kind::Reset(_)) => as_operator?,
         None => {
             return Err(Status::unimplemented(
@@ -117,7 +118,7 @@ fn authorize(request: &mut Request<GateQuestion>) -> Result<(), Status> {
 
 #[cfg(test)]
 mod tests {
-    use weir_proto::gate::v1::{ExplainQuestion, ResetQuestion};
+    use weir_proto::gate::v1::{CallQuestion, ExplainQuestion, ResetQuestion};
     use weir_tls::{Identity, Peer};
 
     use super::*;
@@ -144,11 +145,14 @@ mod tests {
             security: Security::Plain,
         };
         let explain = Kind::Explain(ExplainQuestion::default());
+        let call = Kind::Call(CallQuestion::default());
         let reset = Kind::Reset(ResetQuestion::default());
         let without_gate = Code::FailedPrecondition;
         for (role, kind, expected) in [
             (None, &explain, Code::PermissionDenied),
             (Some(Role::Read), &explain, without_gate),
+            (None, &call, Code::PermissionDenied),
+            (Some(Role::Read), &call, without_gate),
             (Some(Role::Read), &reset, Code::PermissionDenied),
             (Some(Role::Operate), &reset, without_gate),
         ] {

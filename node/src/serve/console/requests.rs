@@ -1,4 +1,4 @@
-//! The page about gates: their limits, routes and services. The script reloads its content.
+//! The page about gates: their limits, routes, actions and services. The script reloads its content.
 
 use maud::{Markup, html};
 use tonic::Status;
@@ -23,6 +23,7 @@ pub(super) fn content(figures: &Result<Figures, Status>) -> Markup {
                     (summary(figures))
                     (limits(figures))
                     (routes(figures))
+                    (actions(figures))
                     (services(figures))
                     (gates(figures))
                 },
@@ -109,6 +110,32 @@ fn reasons(route: &Route) -> Markup {
             span.tag.warn[count.rate > 0.0] { (reason) " " (short(count.total as f64)) }
         }
     }
+}
+
+fn actions(figures: &Figures) -> Markup {
+    let head = [
+        "Action",
+        "Limits",
+        "#Allowed/s",
+        "#Refused/s",
+        "#Invalid/s",
+        "#Refused in all",
+    ];
+    let rows = figures.actions.iter().map(|(name, action)| {
+        let row = html! {
+            td.name { (name) }
+            td.quiet { @if action.limits.is_empty() { "none" } (action.limits.join(", ")) }
+            (rate(action.allowed, ""))
+            (rate(action.refused, "warn"))
+            (rate(action.invalid, "bad"))
+            td.number.quiet { (short(action.refused.total as f64)) }
+        };
+        (
+            action.allowed.rate + action.refused.rate + action.invalid.rate,
+            row,
+        )
+    });
+    table("Actions", &head, rows)
 }
 
 fn services(figures: &Figures) -> Markup {
@@ -226,7 +253,7 @@ fn short(number: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use weir_model::figures::Gate;
+    use weir_model::figures::{Action, Gate};
 
     use super::*;
 
@@ -250,6 +277,7 @@ mod tests {
         };
         let figures = Figures {
             gates: vec![gate],
+            actions: [(hostile.to_owned(), Action::default())].into(),
             routes: (0..=MAX_ROWS).map(route).collect(),
             ..Figures::default()
         };
@@ -257,5 +285,6 @@ mod tests {
         assert!(page.contains("&lt;script&gt;") && !page.contains("<script"));
         assert!(page.contains("route-200<") && !page.contains("route-0<"));
         assert!(page.contains("the busiest 200 of 201"));
+        assert!(page.contains("Actions"));
     }
 }

@@ -1,0 +1,199 @@
+//! The commands of `weir` with actions.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    os::unix::net::UnixStream,
+    time::Duration,
+};
+
+use serde_json::json;
+use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
+
+use super::support::{Gate, document, lone_node, old_daemon, service, weir, weir_in, with_file};
+
+/// A file whose buckets gain no token during a test.
+const FILE: &str = r#"version = 2
+route = [{ name = "page", path = "/", respond.status = 200 }]
+action = [{ name = "sms", attributes = "phone" }, { name = "post" }, { name = "export" }, { name = "free" }]
+limit = [
+  { name = "phones", actions = "sms", per = "phone", rate = "1 requests/day", plans.staff = "unlimited" },
+  { name = "users", actions = "post", per = ["user", "route"], rate = "1 requests/day" },
+  { name = "exports", actions = "export", routes = "page", per = ["customer", "route"], rate = "1 requests/day" },
+]"#;
+
+/// Sends `WEIR.TAKE` with the arguments of `weir explain`, and returns true if the call is allowed.
+fn take(gate: &Gate, call: &str) -> bool {
+    let words: Vec<_> = call
+        .split(' ')
+        .flat_map(|word| word.splitn(2, '='))
+        .collect();
+    let mut stream = UnixStream::connect(gate.directory.path().join("redis.sock")).unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_secs(30)))
+        .unwrap();
+    write!(stream, "*{}\r\n$9\r\nWEIR.TAKE\r\n", words.len() + 1).unwrap();
+    for word in words {
+        write!(stream, "${}\r\n{word}\r\n", word.len()).unwrap();
+    }
+    stream.write_all(b"*1\r\n$4\r\nQUIT\r\n").unwrap();
+    io::read_to_string(stream)
+        .unwrap()
+        .starts_with("*6\r\n:1\r\n")
+}
+
+fn ask(gate: &Gate, words: &str) -> Ran {
+    let here = gate.directory.path();
+    weir_in(
+        here,
+        &format!("--address {}/weir-gate.sock {words}", here.display()),
+    )
+}
+
+fn lone_gate() -> Gate {
+    let gate = Gate::alone(FILE);
+    wait_until("the gate explains calls", || {
+        ask(&gate, "explain free").code == Some(0)
+    });
+    gate
+}
+
+#[test]
+fn a_gate_without_a_node_explains_calls_and_lists_actions() {
+    let gate = lone_gate();
+    let ask = |words: &str| ask(&gate, words);
+    assert_eq!(
+        ask("explain sms phone=+1555").text(),
+        "action    sms\n\
+         limit     phones (1 requests/day) admits: costs 1, 1 of 1 left for +1555\n\
+         verdict   allowed\n"
+    );
+    assert!(take(&gate, "sms phone=+1555"));
+    assert!(!take(&gate, "sms phone=+1555") && !take(&gate, "sms"));
+    for (words, code, expected) in [
+        ("sms phone=+1555", 0, "by limit phones (over_limit)"),
+        ("sms phone=+1555 plan=staff", 0, "unlimited for this plan"),
+        ("sms phone=1 cost=2", 0, "(too_large)\n"),
+        ("sms phone=\u{1b}[2J", 0, r"\u{1b}[2J"),
+        ("free", 0, "limit     none"),
+        ("post user=http://a/?b=c", 0, "action    post"),
+        ("post http://a/?b=c", 0, "route     page"),
+        ("smss", 1, r#"did you mean "sms"?"#),
+        ("sms", 1, r#""phone" is missing"#),
+        ("sms phone=1 colour=red", 1, "unknown field"),
+        ("sms phone +1555", 2, "FIELD=VALUE"),
+        ("send_sms", 2, "the name of an action"),
+        ("export --customer acme", 2, "customer=acme"),
+        ("192.0.2.1 --client 192.0.2.2", 2, "a method and a URL"),
+    ] {
+        let ran = ask(&format!("explain {words}"));
+        let text = format!("{}{}", ran.output, ran.errors);
+        assert!(
+            ran.code == Some(code) && text.contains(expected),
+            "{words}: {text}"
+        );
+    }
+    let sms = ask("limits --json").json()["actions"][3].take();
+    assert_eq!(sms["limits"], json!(["phones"]));
+    for verdict in ["allowed", "refused", "invalid"] {
+        assert_eq!(sms[verdict]["total"], 1, "{sms}");
+    }
+}
+
+#[test]
+fn a_reset_takes_the_key_of_an_explanation_or_the_values_of_a_call() {
+    let gate = lone_gate();
+    for (call, limit, values) in [
+        ("sms phone=+1555", "phones", "+1555"),
+        ("sms phone=ä,50%", "phones", "ä,50%"),
+        ("sms phone=a%41", "phones", "a%41"),
+        ("sms phone=2001:DB8::7", "phones", "2001:DB8::7"),
+        ("post user=ada", "users", "ada,post"),
+        (
+            "post customer=a/b user=c/d,e",
+            "users",
+            "a/b/c%2Fd%2Ce,post",
+        ),
+        ("export customer=acme,inc", "exports", "acme,inc,export"),
+        ("export customer=keys/acme", "exports", "keys/acme,export"),
+    ] {
+        assert!(take(&gate, call), "{call}");
+        let explained = ask(&gate, &format!("explain {call} --json")).json();
+        for key in [explained["limits"][0]["key"].as_str().unwrap(), values] {
+            assert!(!take(&gate, call), "{call}");
+            ask(&gate, &format!("limits reset {limit} {key}")).text();
+            assert!(take(&gate, call), "{call}: {key}");
+        }
+    }
+    ask(&gate, "limits reset phones").fails_with("expected VALUE");
+    ask(&gate, "limits reset users ada,page").fails_with("expected [CUSTOMER/]USER,ACTION");
+}
+
+#[test]
+fn a_node_without_a_gate_explains_lists_and_resets() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [node, other] = Node::fleet(&zookeeper.connect_string());
+    with_file(&node, "apply -", FILE).expect(0, &["+ action sms"]);
+    let gate = Gate::beside(&other);
+    let explain = || weir(&node, "explain sms phone=7 --json");
+    wait_until("the limit is used up", || {
+        explain().code == Some(0)
+            && !take(&gate, "sms phone=7")
+            && explain().json()["reason"] == "over_limit"
+    });
+    wait_until("the actions are listed", || {
+        ["limits", "status"]
+            .iter()
+            .all(|command| weir(&node, command).output.contains("\nsms "))
+    });
+    wait_until("the limit is reset", || {
+        weir(&node, "limits reset phones 7").code == Some(0) && explain().json()["allowed"] == true
+    });
+    with_file(&node, "diff -", &FILE.replace("post", "reply")).expect(
+        0,
+        &["- action post", "the action post in users are dropped"],
+    );
+}
+
+#[test]
+fn actions_are_in_backups_and_reach_no_older_member() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [node, source] = ["", "/source"].map(|path| lone_node(&zookeeper, path));
+    let file = source.path("backup.json");
+    let restore = format!("restore {}", file.display());
+    with_file(&source, "apply -", FILE).text();
+    weir(&source, &format!("backup {}", file.display())).text();
+    weir(&node, &restore).text();
+    assert_eq!(
+        with_file(&node, "diff - --json", FILE).json()["changes"],
+        json!([])
+    );
+
+    let _old = old_daemon(&zookeeper, 8);
+    with_file(&node, "apply -", &document(service(), "mark")).text();
+    for command in ["apply -", "rollback --document requests"] {
+        with_file(&node, command, FILE)
+            .fails_with("edge-old (version 0.0.9) cannot read `[[action]]`");
+    }
+}
+
+#[test]
+fn a_check_lists_actions_and_a_replay_names_the_limits_without_their_calls() {
+    let directory = tempfile::tempdir().unwrap();
+    let weir = |words| weir_in(directory.path(), words);
+    fs::write(directory.path().join("a.toml"), FILE).unwrap();
+    fs::write(directory.path().join("a.log"), "").unwrap();
+    weir("check a.toml").expect(0, &["ROUTE", "ATTRIBUTES"]);
+    assert_eq!(
+        weir("check a.toml --json").json()["actions"][0],
+        json!({"name": "sms", "attributes": ["phone"], "limits": ["phones"]})
+    );
+    weir("replay a.toml --log a.log").expect(
+        0,
+        &["are left out: phones, users", "may refuse more: exports"],
+    );
+    assert_eq!(
+        weir("replay a.toml --log a.log --json").json()["limits"][0]["name"],
+        "exports"
+    );
+}
