@@ -70,7 +70,7 @@ const QUICK: [Step; 10] = [
     }),
 ];
 
-const FLEETS: [Step; 8] = [
+const FLEETS: [Step; 9] = [
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
@@ -90,6 +90,9 @@ const FLEETS: [Step; 8] = [
     ("containers with Compose", compose),
     ("demonstration, short", || {
         lab("weir-chaos", &["demo", "--seconds", DEMO_SECONDS])
+    }),
+    ("benchmark of decisions, short", || {
+        command(programs::decisions_bench("debug")?.arg("--short"))
     }),
     ("benchmark of the data plane, short", || {
         let short = [

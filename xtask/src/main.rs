@@ -118,6 +118,11 @@ enum Bench {
     /// Example: cargo xtask bench control --nodes 10,100
     #[command(disable_help_flag = true)]
     Control(ForwardedArguments),
+    /// Measure the calls of applications beside Redis and throttlecrab
+    ///
+    /// Example: cargo xtask bench decisions --parts cpu --servers weir,redis-increx
+    #[command(disable_help_flag = true)]
+    Decisions(ForwardedArguments),
     /// Measure request limits in a fleet of three hosts
     ///
     /// Example: cargo xtask bench fleet
@@ -223,6 +228,7 @@ fn measure(bench: Bench) -> Result<bool> {
             programs::become_lab("weir-chaos", env::args_os().skip(2).collect())
         }
         Bench::Control(rest) => programs::become_pure("weir-control-bench", &rest.arguments, true),
+        Bench::Decisions(rest) => programs::become_decisions_bench(&rest.arguments),
         Bench::Fleet(rest) => programs::become_fleet_bench(&rest.arguments),
         Bench::Gateway(rest) => {
             programs::become_proxy_bench("weir-gateway-bench", &[], &rest.arguments)

@@ -227,6 +227,48 @@ pub(crate) fn become_proxy_bench(
     replace(bench.args(arguments))
 }
 
+/// Installs Redis and throttlecrab, builds a fleet's programs and the benchmark of decisions, and replaces this
+/// process with the benchmark. Returns only on failure.
+pub(crate) fn become_decisions_bench(arguments: &[OsString]) -> Result<bool> {
+    const BENCH: &str = "weir-decisions-bench";
+    const PROGRAMS: [&str; 4] = [BENCH, "weir-gate", "weir-node", "weir"];
+    if only_prints(arguments) {
+        return become_pure(BENCH, arguments, false);
+    }
+    let is_short = arguments.iter().any(|word| word == "--short");
+    let mut needs = vec![
+        Need::Kernel,
+        Need::BpfCompiler,
+        Need::Namespaces,
+        Need::ZooKeeper,
+    ];
+    if !is_short {
+        needs.extend([Need::RivalRedis, Need::RivalLimiter]);
+    }
+    setup::check(&needs)?;
+    exit_on_wrong_usage(BENCH, arguments)?;
+    setup::run(&needs)?;
+    let profile = if is_short {
+        build(&PROGRAMS)?;
+        "debug"
+    } else {
+        let targets = PROGRAMS.map(|name| ["--package", name, "--bin", name]);
+        shell::run(shell::cargo("build --release").args(targets.as_flattened()))?;
+        "release"
+    };
+    replace(decisions_bench(profile)?.args(arguments))
+}
+
+/// Returns the command of the benchmark of decisions, which is built.
+pub(crate) fn decisions_bench(profile: &str) -> Result<Command> {
+    let built = shell::beside(profile)?;
+    let mut bench = Command::new(built.join("weir-decisions-bench"));
+    bench
+        .env("WEIR_GATE", built.join("weir-gate"))
+        .env("WEIR_TOOLS", setup::tools());
+    Ok(bench)
+}
+
 /// Lets the development build of a benchmark parse its arguments, and exits if it refuses them. The builds that
 /// follow take much longer.
 fn exit_on_wrong_usage(bench: &str, arguments: &[OsString]) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Gates that applications can call, alone or in a fleet of three hosts on loopback.
+//! Gates that applications can call, alone or in a fleet on loopback.
 
 use std::{
     fs,
@@ -11,7 +11,6 @@ use crate::{
     GateLauncher, Node, Options, Process, Ran, ZooKeeperServer, free_port, http, wait_until,
 };
 
-const HOSTS: usize = 3;
 const PARTITIONS: u64 = 256;
 
 /// A gate whose ports and state directory outlast its process.
@@ -62,18 +61,26 @@ impl Gate {
         });
     }
 
-    /// Returns a metric that is a whole number. The gate must run.
+    /// Returns a metric that is a whole number, summed over its labels unless the name has some. The gate must run.
     pub fn metric(&self, name: &str) -> u64 {
         let page = http::get(self.admin, "/metrics", "").expect("the gate's metrics");
-        let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
-        let found = page.body.lines().find_map(value);
-        found.unwrap_or_else(|| panic!("no {name} in:\n{page}"))
+        let value = |line: &str| {
+            let (series, value) = line.rsplit_once(' ')?;
+            let is_wanted = series == name || series.split('{').next() == Some(name);
+            is_wanted.then(|| value.parse::<u64>().expect("a whole number"))
+        };
+        let sum = page
+            .body
+            .lines()
+            .filter_map(value)
+            .reduce(|sum, value| sum + value);
+        sum.unwrap_or_else(|| panic!("no {name} in:\n{page}"))
     }
 }
 
-/// ZooKeeper, and three nodes with a gate each. All end when this is dropped.
+/// ZooKeeper, and nodes with a gate each. All end when this is dropped.
 #[derive(Debug)]
-pub struct Fleet {
+pub struct Fleet<const HOSTS: usize = 3> {
     /// The gates, in the order of their nodes.
     pub gates: [Gate; HOSTS],
     /// The nodes.
@@ -82,9 +89,16 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Starts a fleet with a requests file, and waits until it has settled. `configure` may add settings to
+    /// Starts three hosts with a requests file, and waits until it has settled. `configure` may add settings to
     /// each gate.
     pub fn start(requests: &str, configure: impl Fn(&mut GateLauncher)) -> Self {
+        Self::of_size(requests, configure)
+    }
+}
+
+impl<const HOSTS: usize> Fleet<HOSTS> {
+    /// Starts any number of hosts, as [`Fleet::start`] does.
+    pub fn of_size(requests: &str, configure: impl Fn(&mut GateLauncher)) -> Self {
         let zookeeper = ZooKeeperServer::start(Options::default()).expect("ZooKeeper starts");
         let nodes = Node::fleet(&zookeeper.connect_string());
         apply(&nodes[0], requests);
@@ -105,11 +119,11 @@ impl Fleet {
         fleet
     }
 
-    /// Waits until the fleet can lose any gate without losing counts. All gates must run.
+    /// Waits until each partition has an owner, and a backup if there is a host for it. All gates must run.
     pub fn wait_until_settled(&self) {
         wait_until("all partitions have an owner and a backup", || {
             self.sum("weir_partitions_owned") == PARTITIONS
-                && self.sum("weir_partitions_without_backup") == 0
+                && (HOSTS == 1 || self.sum("weir_partitions_without_backup") == 0)
                 && self.sum("weir_partitions_incomplete") == 0
         });
     }

@@ -45,6 +45,8 @@ impl Environment {
         let wanted = match need {
             Need::Helm => HELM,
             Need::Kubernetes => KUBERNETES,
+            // A Redis in `PATH` may be any version.
+            Need::RivalRedis => return (!REDIS.is_installed()).then_some(REDIS),
             _ => return None,
         };
         (!wanted.is_installed() && shell::find(wanted.program).is_none()).then_some(wanted)

@@ -176,7 +176,7 @@ fn lacking_without_conda(needs: &[Need]) -> Option<String> {
     let packages: Vec<&str> = lacking.map(|environment| environment.packages).collect();
     (!packages.is_empty() && !conda::is_available()).then(|| {
         format!(
-            "It needs micromamba to install these packages of conda-forge, or their programs in PATH:\n    {}",
+            "It needs micromamba to install these packages of conda-forge. Helm and Kubernetes may be in PATH instead:\n    {}",
             packages.join(" ")
         )
     })

@@ -46,6 +46,9 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
             }
             Need::RivalProxies => drop(unpacked("haproxy", "usr/sbin/haproxy")?),
             Need::RivalLimiter => tools::throttlecrab().context("cannot install throttlecrab")?,
+            Need::RivalRedis => {
+                tools::rate_limiter_flexible().context("cannot install rate-limiter-flexible")?
+            }
             Need::Compose if conda::is_available() => conda::COMPOSE.install()?,
             Need::RedisClient if conda::is_available() => conda::REDIS.install()?,
             _ => {}

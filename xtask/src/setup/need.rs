@@ -53,8 +53,10 @@ pub(crate) enum Need {
     RedisClient,
     /// HAProxy and `h2load`, for the benchmarks of the gateway.
     RivalProxies,
-    /// `throttlecrab-server`, for the benchmark of the rate limit service.
+    /// `throttlecrab-server`, for the benchmarks of the rate limit service and of decisions.
     RivalLimiter,
+    /// Redis 8 and rate-limiter-flexible, for the benchmark of decisions.
+    RivalRedis,
 }
 
 /// A Debian package.
@@ -202,6 +204,10 @@ impl Need {
                 ("nghttp2-client", "h2load", "the load of a benchmark"),
                 LUA,
                 OPENTRACING,
+            ],
+            Self::RivalRedis => &[
+                ("nodejs", "node", "reads the script of rate-limiter-flexible"),
+                ("npm", "npm", "installs that library"),
             ],
             Self::RivalLimiter => &[("protobuf-compiler", "protoc", "builds a rival in a benchmark")],
         }

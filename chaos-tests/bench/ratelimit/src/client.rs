@@ -1,21 +1,15 @@
 //! Clients: HTTP/2 for calls under load, HTTP/1.1 for pages of figures.
 
-use std::{
-    net::Ipv4Addr,
-    pin::pin,
-    time::{Duration, Instant},
-};
+use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::{BufMut as _, Bytes};
-use futures::{StreamExt as _, stream::FuturesUnordered};
 use h2::client::SendRequest;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
 use prost::Message;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    time::{interval, timeout},
 };
 
 /// Size of the flag and the length before a message of gRPC.
@@ -30,8 +24,6 @@ const GRPC_HEADERS: [(&str, &str); 4] = [
 /// The window of a connection. `h2` takes unread small frames for an attack once their number exceeds a 512th of
 /// the window, and the default allows only 128 responses after a stall.
 const WINDOW_BYTES: u32 = 256 << 20;
-/// Time limit for the last answers of a load.
-pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(30);
 
 /// The first field of the answers of all servers: 1 admits the request.
 #[derive(Message)]
@@ -114,36 +106,6 @@ impl Connection {
         }
         Ok((head.status, answer))
     }
-}
-
-/// Starts numbered requests at a rate, whatever the answers do. Those of one millisecond start together.
-/// Returns their results, each with the time that it took.
-pub(crate) async fn paced<T, F: Future<Output = Result<T>>>(
-    count: usize,
-    per_s: u32,
-    request: impl Fn(usize) -> F,
-) -> Result<Vec<(T, Duration)>> {
-    let timed = async |number| {
-        let begun = Instant::now();
-        anyhow::Ok((request(number).await?, begun.elapsed()))
-    };
-    let (mut open, mut results) = (FuturesUnordered::new(), Vec::with_capacity(count));
-    let mut ticks = pin!(interval(Duration::from_secs(1) / per_s));
-    let all = async {
-        while results.len() < count {
-            let started = results.len() + open.len();
-            tokio::select! {
-                _ = ticks.tick(), if started < count => open.push(timed(started)),
-                Some(result) = open.next() => results.push(result?),
-            }
-        }
-        anyhow::Ok(())
-    };
-    let planned = Duration::from_secs(count as u64) / per_s;
-    timeout(planned + LAST_ANSWERS, all)
-        .await
-        .context("answers are missing")??;
-    Ok(results)
 }
 
 /// Returns the sum of the figures on the page `/stats` whose names end in `name`.

@@ -5,10 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use nix::sys::signal::Signal;
 use tokio::time::sleep;
-use weir_bench_servers::Check;
+use weir_bench_servers::{Check, paced};
 
 use crate::{
-    client::paced,
     envoy::Envoy,
     programs::Programs,
     scenarios::{RARE, errors, start},

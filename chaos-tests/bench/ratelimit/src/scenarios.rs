@@ -6,10 +6,9 @@ use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
 use nix::sys::signal::Signal;
 use tokio::{time::sleep, try_join};
-use weir_bench_servers::{Check, Process, wait_until};
+use weir_bench_servers::{Check, Process, paced, wait_until};
 
 use crate::{
-    client::paced,
     envoy::Envoy,
     programs::Programs,
     servers::{Limit, Servers, WIDE},

@@ -12,10 +12,10 @@ use anyhow::{Context as _, Result};
 use futures::{TryStreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use serde::Serialize;
 use tokio::time::timeout;
-use weir_bench_servers::{Check, Cpus};
+use weir_bench_servers::{Check, Cpus, LAST_ANSWERS, paced};
 
 use crate::{
-    client::{Connection, LAST_ANSWERS, paced},
+    client::Connection,
     programs::Programs,
     servers::{Servers, WIDE, message},
 };

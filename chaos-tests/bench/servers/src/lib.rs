@@ -1,10 +1,12 @@
-//! The parts that the benchmarks of servers share: child processes, Envoy's files, and bars.
+//! The parts that the benchmarks of servers share: child processes, Envoy's files, paced load, and bars.
 
 mod check;
 pub mod envoy;
+mod pace;
 mod process;
 mod setup;
 
 pub use check::{Check, median};
-pub use process::{Cpus, Process, command, free_ports, wait_until};
+pub use pace::{LAST_ANSWERS, paced};
+pub use process::{Cpus, Process, command, cpu_time, free_ports, peak_memory, wait_until};
 pub use setup::{Programs, Server, Setup};

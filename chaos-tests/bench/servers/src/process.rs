@@ -78,15 +78,17 @@ impl Process {
 
     /// Returns the CPU time of all its threads, including the kernel's work for them.
     pub fn cpu_time(&self) -> Result<Duration> {
-        Ok(clock_getcpuclockid(self.pid())?.now()?.into())
+        cpu_time(self.id())
     }
 
     /// Returns the peak of its resident memory, in bytes.
     pub fn peak_memory(&self) -> Result<u64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let kib = line.and_then(|line| line.split_whitespace().next());
-        Ok(kib.context("no VmHWM")?.parse::<u64>()? * 1_024)
+        peak_memory(self.id())
+    }
+
+    /// Returns the process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
     }
 
     fn pid(&self) -> Pid {
@@ -99,6 +101,20 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Returns [`Process::cpu_time`] of any process.
+pub fn cpu_time(id: u32) -> Result<Duration> {
+    let clock = clock_getcpuclockid(Pid::from_raw(id.cast_signed()))?;
+    Ok(clock.now()?.into())
+}
+
+/// Returns [`Process::peak_memory`] of any process.
+pub fn peak_memory(id: u32) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{id}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kib = line.and_then(|line| line.split_whitespace().next());
+    Ok(kib.context("no VmHWM")?.parse::<u64>()? * 1_024)
 }
 
 /// The CPUs of this thread, which its children inherit. Dropping this allows all of them again.
