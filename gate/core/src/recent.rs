@@ -244,8 +244,13 @@ impl Entry {
         if charge.limit == self.limit {
             let outcome = Outcome::at(charge, self.count, self.resets_at.saturating_sub(now));
             if now < self.over_until && outcome.verdict == Verdict::Over {
-                let verdict = Verdict::OverCached;
-                return Plan::Decided(Outcome { verdict, ..outcome });
+                // The time of a bucket is that for one hit.
+                let longer = charge.limit.refill_time(hits.saturating_sub(1).into());
+                return Plan::Decided(Outcome {
+                    verdict: Verdict::OverCached,
+                    reset: outcome.reset.saturating_add(longer.unwrap_or_default()),
+                    ..outcome
+                });
             }
             if let Some(block) = &mut self.block
                 && now < self.block_ends_at

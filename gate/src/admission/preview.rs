@@ -18,7 +18,7 @@ use super::{
     subject::{Head, Subject},
 };
 use crate::{
-    counting::{Charge, Outcome, Verdict},
+    counting::{Charge, Limit, Outcome, Verdict},
     experiments::{Enrolment, Moment},
 };
 
@@ -257,6 +257,11 @@ impl LimitPreview {
         let present = counting.read(&[charge]).await[0];
         if matches!(present.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {
             return present;
+        }
+        let is_new =
+            present.before == 0 && charge.hits > 0 && !matches!(charge.limit, Limit::Slots { .. });
+        if is_new && network.is_none() && counting.room(&charge).free == 0 {
+            return Outcome::refusal(Verdict::TooManyKeys, charge, present.reset);
         }
         let capacity = charge.limit.capacity();
         self.counter = Some(CounterPreview {

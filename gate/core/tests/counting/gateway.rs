@@ -21,6 +21,28 @@ fn refused_hits_cost_a_quota_nothing_and_later_costs_exceed_it() {
 }
 
 #[test]
+fn a_reading_predicts_the_outcome_of_a_charge() {
+    for limit in [quota(10, NonZeroU64::MIN), bucket(3, 7)] {
+        let mut engine = single(10);
+        let mut now_ms = 0;
+        for seed in 0..5_000 {
+            let [pause, hits, overdraft, ..] = weir_bucket::mix(seed).to_le_bytes();
+            now_ms += u64::from(pause) * 4;
+            let charge = Charge {
+                hits: i64::from(hits % 9),
+                overdraft: u32::from(overdraft % 4),
+                ..hit(1, limit)
+            };
+            let mut predicted =
+                decide(&mut engine, charge.with_hits(0), at_ms(now_ms)).projected(charge);
+            let outcome = decide(&mut engine, charge, at_ms(now_ms));
+            predicted.receipt = outcome.receipt;
+            assert_eq!(predicted, outcome, "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn a_monthly_quota_ends_with_the_month() {
     // The tests begin on 4 October 2024.
     let (mut engine, charge) = (single(10), hit(1, quota(1, Limit::CALENDAR_MONTH)));

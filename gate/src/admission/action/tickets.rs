@@ -219,3 +219,19 @@ impl fmt::Display for Ticket {
         write!(f, "{:032x}", self.0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tickets_are_distinct_and_bounded() {
+        let tickets = Tickets::new();
+        let reserve = || tickets.reserve(Duration::ZERO);
+        let mut blanks: Vec<_> = (0..=MAX_TICKETS).filter_map(|_| reserve()).collect();
+        let names: BTreeSet<_> = blanks.iter().map(|blank| blank.ticket).collect();
+        assert_eq!([blanks.len(), names.len()], [MAX_TICKETS; 2]);
+        blanks.pop();
+        assert!(reserve().is_some());
+    }
+}

@@ -1,5 +1,11 @@
 //! Tests of the ports for applications.
 
+mod calls;
+pub(super) mod client;
+mod redis;
+mod throttle;
+pub(super) mod tickets;
+
 use std::net::SocketAddr;
 
 use super::support::{Client, Gate, Reply, request};

@@ -1,5 +1,6 @@
 //! Gates of a real fleet: ZooKeeper, nodes without interfaces, and a gate beside each.
 
+mod actions;
 mod arms;
 mod bans;
 mod cut_off;
