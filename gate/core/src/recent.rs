@@ -160,6 +160,13 @@ impl Recent {
         unused
     }
 
+    /// Leaves the next refusal of a key to its owner, since this server has given hits back.
+    pub(crate) fn forget_refusal(&mut self, key: Key) {
+        if let Some(entry) = self.entries.get_mut(&key) {
+            entry.over_until = Duration::ZERO;
+        }
+    }
+
     /// Returns the least count that a key's window has by the owner's last answer.
     pub(crate) fn least_count(&self, charge: Charge, now: Duration) -> u64 {
         let entry = self.entries.get(&charge.key);

@@ -125,6 +125,7 @@ impl Engine {
             );
             return deciding::refund(&mut self.counts.debts, charge, block, receipt.epoch, now);
         }
+        self.recent.forget_refusal(charge.key);
         self.give_back(charge, Block { tokens, receipt }, 0, now);
     }
 
