@@ -226,7 +226,7 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  weir gate edge.toml\n  \
                       weir gate edge.toml --listen [::]:8080\n  \
                       WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with other gates\n\n\
-                      If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis \
+                      If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis\n\
                       client, and 127.0.0.1:9602 over HTTP. [api] in a host file sets other addresses.\n\n\
                       A changed file is in force within a second. If it has errors, the old one stays.")]
     Gate(Gate),

@@ -11,6 +11,7 @@ use serde_json::json;
 use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
 
 use super::support::{Gate, document, lone_node, old_daemon, service, weir, weir_in, with_file};
+use crate::support::Daemon;
 
 /// A file whose buckets gain no token during a test.
 const FILE: &str = r#"version = 2
@@ -196,4 +197,10 @@ fn a_check_lists_actions_and_a_replay_names_the_limits_without_their_calls() {
         weir("replay a.toml --log a.log --json").json()["limits"][0]["name"],
         "exports"
     );
+}
+
+#[test]
+fn a_node_that_knows_no_calls_is_named_as_older() {
+    let daemon = Daemon::start();
+    Ran::of(&mut daemon.weir(&["explain", "sms", "phone=7"])).fails_with("older than this `weir`");
 }
