@@ -6,6 +6,8 @@ use std::{
     path::PathBuf,
 };
 
+use serde::{Serialize, Serializer};
+
 use crate::{counting::PeerTlsFiles, proxy};
 
 /// The host file that `weir-gate` reads by default.
@@ -119,6 +121,12 @@ impl SocketAddress {
             Self::Tcp(address) => Some(address.port()).filter(|port| *port != 0),
             Self::Unix(_) => None,
         }
+    }
+}
+
+impl Serialize for SocketAddress {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

@@ -1,5 +1,7 @@
 //! The life of `weir-gate`: its files are checked into a [`Plan`], which [`run`] carries out until a signal.
 
+mod announcement;
+mod closed_ports;
 mod error;
 mod plan;
 mod ports;
@@ -12,9 +14,9 @@ pub mod state_dir;
 pub mod system;
 mod systemd;
 
+pub use announcement::Addresses;
 pub use error::StartError;
 pub use plan::{Arguments, Plan};
-pub use ports::Addresses;
 pub use reload::Inheritance;
 pub use reload_socket::request_reload;
 pub use run::run;

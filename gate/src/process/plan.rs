@@ -13,7 +13,7 @@ use weir_tls::{Credentials, TlsFiles};
 use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
     api::Token,
-    config::{self, Config},
+    config::{self, Api, Config, SocketAddress},
     node::keys_file,
     proxy::secrets,
     ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
@@ -54,6 +54,8 @@ pub struct Plan {
     pub(super) socket: Option<PathBuf>,
     /// The content of `[api] token_file`.
     pub(super) token: Option<Token>,
+    /// True if the addresses for applications are defaults.
+    pub(super) has_usual_api: bool,
 }
 
 impl Plan {
@@ -77,11 +79,10 @@ impl Plan {
             }
             _ => state_dir::of_host_file(&config),
         };
+        let is_from_command_line = arguments.requests.is_some();
         config.requests = arguments.requests.or(config.requests);
         if let Some(address) = arguments.listen {
             config.http = vec![address];
-        } else if config.requests.is_some() && config.http.is_empty() && config.https.is_empty() {
-            config.http = vec![DEFAULT_HTTP];
         }
         let counting = &mut environment.counting;
         if counting.peers.is_empty() {
@@ -108,7 +109,9 @@ impl Plan {
             requests: requests.flatten(),
             socket: arguments.socket,
             token: None,
+            has_usual_api: false,
         };
+        plan.add_default_ports(is_from_command_line);
         if !plan.serves_http() && !plan.config.api.has_port() && plan.config.ratelimit.is_none() {
             problems.push(format!("warning: {NO_CLIENTS}"));
         }
@@ -117,6 +120,24 @@ impl Plan {
         let is_valid = errors.is_empty() && !is_broken;
         problems.extend(errors.iter().map(|error| format!("error: {error}")));
         is_valid.then_some(plan)
+    }
+
+    /// Adds the ports that a requests file needs, unless others are named. Those for applications have no
+    /// authentication, so a gate that runs from its host file alone never gets them by default.
+    fn add_default_ports(&mut self, is_from_command_line: bool) {
+        let requests = self.requests.as_ref().map(RequestsFile::content);
+        let has_actions = requests.is_some_and(|file| !file.actions.is_empty());
+        let has_routes = requests.is_some_and(|file| !file.routes.is_empty());
+        let api = &mut self.config.api;
+        if is_from_command_line && has_actions && !api.has_port() {
+            api.redis = Some(SocketAddress::Tcp(Api::USUAL_REDIS));
+            api.http = Some(SocketAddress::Tcp(Api::USUAL_HTTP));
+            self.has_usual_api = true;
+        }
+        let needs_http = has_routes || !api.has_port();
+        if self.config.requests.is_some() && needs_http && !self.serves_http() {
+            self.config.http = vec![DEFAULT_HTTP];
+        }
     }
 
     /// Returns true if the gate gets its policy and its partitions from a node.

@@ -6,10 +6,10 @@ use std::{
     os::unix::net::UnixListener,
 };
 
-use serde::Serialize;
 use tracing::warn;
 
 use super::{
+    announcement::{Addresses, FirstCall},
     error::StartError,
     plan::Plan,
     sockets::{Socket, Sockets},
@@ -19,23 +19,6 @@ use crate::{
     proxy,
     serving::listen::Listener,
 };
-
-/// The addresses on which a gate listens.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct Addresses {
-    /// For HTTP.
-    pub http: Vec<SocketAddr>,
-    /// For HTTPS.
-    pub https: Vec<SocketAddr>,
-    /// For Envoy's rate limit service.
-    pub ratelimit: Option<String>,
-    /// For applications with a client of Redis.
-    pub api_redis: Option<String>,
-    /// For applications with a client of HTTP.
-    pub api_http: Option<String>,
-    /// For metrics and health.
-    pub admin: Option<String>,
-}
 
 /// The open sockets, by purpose.
 pub(super) struct Ports {
@@ -73,7 +56,8 @@ impl Ports {
             warn!(%address, "the host file does not name this socket from systemd; closing its connections");
         }
         let local = |all: &[TcpListener]| all.iter().flat_map(TcpListener::local_addr).collect();
-        let shown = |socket: &Socket| socket.address.to_string();
+        let shown = |socket: &Socket| socket.address.clone();
+        let file = plan.requests.as_ref();
         Ok(Self {
             addresses: Addresses {
                 http: local(&http),
@@ -82,6 +66,8 @@ impl Ports {
                 api_redis: api_redis.as_ref().map(shown),
                 api_http: api_http.as_ref().map(shown),
                 admin: admin.as_ref().map(shown),
+                first_call: file
+                    .and_then(|file| FirstCall::new(file.content(), plan.token.is_some())),
             },
             proxy: proxy::Listeners { http, https },
             ratelimit: ratelimit.map(listener).transpose()?,
@@ -119,6 +105,12 @@ fn api(plan: &Plan, sockets: &mut Sockets) -> Result<[Option<Socket>; 2], StartE
         "applications (`http` in [api] of the host file)",
         api.http.clone(),
     );
+    // Gates on one host share the usual addresses, and a new action must not keep a gateway from starting.
+    if plan.has_usual_api && plan.serves_http() {
+        return Ok(
+            [redis, http].map(|one| one.inspect_err(|error| warn!("{error}")).ok().flatten())
+        );
+    }
     Ok([redis?, http?])
 }
 

@@ -44,6 +44,10 @@ impl RequestsFile {
         })
     }
 
+    pub(super) const fn content(&self) -> &Requests {
+        &self.requests
+    }
+
     /// Returns the path of its API keys.
     pub(super) fn keys_path(&self) -> PathBuf {
         self.path.with_extension("keys")

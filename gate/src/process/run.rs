@@ -13,9 +13,11 @@ use tokio::{
 use tracing::{error, info, warn};
 
 use super::{
+    announcement::Addresses,
+    closed_ports,
     error::StartError,
     plan::Plan,
-    ports::{Addresses, Ports},
+    ports::Ports,
     reload::{Inheritance, Predecessor},
     reload_socket::ReloadSocket,
     system,
@@ -100,6 +102,7 @@ async fn serve(
     if serve_until_replaced(&inheritance, &parts, &mut signals, reloads).await {
         drop(inheritance);
         parts.counting.stop_accepting();
+        parts.gateway.admission().close_tickets();
         tokio::join!(
             operators.drain(drain),
             clients.drain(drain),
@@ -112,6 +115,7 @@ async fn serve(
         sleep(plan.environment.stop_delay).await;
         drop(inheritance);
         clients.drain(drain).await;
+        parts.gateway.admission().close_tickets();
         parts.counting.shutdown().await;
     }
     Ok(())
@@ -157,6 +161,7 @@ async fn start_parts(
     } else if let Some(socket) = plan.socket.take() {
         tokio::spawn(questions::listen(socket, parts.clone()));
     }
+    closed_ports::report(plan, gateway.clone());
     if let Some(file) = plan.requests.take() {
         tokio::spawn(keys_file::follow(file.keys_path(), gateway.clone()));
         file.follow(gateway);

@@ -1,7 +1,96 @@
-//! A port for applications.
+//! The HTTP port. `openapi.json` describes it, and a test compares the two.
 
+mod body;
+mod connection;
+mod guards;
+mod problem;
+
+use bytes::Bytes;
+use http::{Request, StatusCode, header::ALLOW, request::Parts};
+
+use self::{body::Body, connection::Timeouts, problem::Problem};
 use super::Api;
-use crate::serving::listen::{Closing, Stream};
+use crate::{
+    admission::Decision,
+    proxy::Gateway,
+    serving::{
+        listen::{Closing, Stream},
+        pages::{Response, response},
+    },
+};
+
+const JSON: &str = "application/json";
+const DESCRIPTION: &str = include_str!("openapi.json");
+const DESCRIPTION_PATH: &str = "/openapi.json";
+const CALLS: [(&str, Call); 4] = [
+    ("/v1/take", Call::Take),
+    ("/v1/peek", Call::Peek),
+    ("/v1/settle", Call::Settle),
+    ("/v1/cancel", Call::Cancel),
+];
+
+#[derive(Clone, Copy)]
+enum Call {
+    Take,
+    Peek,
+    Settle,
+    Cancel,
+}
 
 /// Serves one connection.
-pub(super) async fn connection(_stream: Stream, _api: Api, _closing: Closing) {}
+pub(super) async fn connection(stream: Stream, api: Api, closing: Closing) {
+    let api = &api;
+    let respond = |request: Request<Bytes>| async move {
+        let (head, body) = request.into_parts();
+        respond(api, &head, &body)
+            .await
+            .unwrap_or_else(Problem::into_response)
+    };
+    connection::serve(stream, respond, Timeouts::USUAL, closing).await;
+}
+
+async fn respond(api: &Api, head: &Parts, body: &[u8]) -> Result<Response, Problem> {
+    let path = head.uri.path();
+    if path == DESCRIPTION_PATH {
+        check_method(head, "GET, HEAD")?;
+        return Ok(response(StatusCode::OK, JSON, DESCRIPTION));
+    }
+    let found = CALLS.into_iter().find(|(known, _)| *known == path);
+    let (_, call) = found.ok_or_else(not_found)?;
+    check_method(head, "POST")?;
+    guards::check(head, api.token.as_ref())?;
+    let decision = decide(&api.gateway, call, &Body::parse(body)?).await?;
+    let mut json = serde_json::to_vec(&decision).unwrap_or_default();
+    json.push(b'\n');
+    let mut response = response(StatusCode::OK, JSON, json);
+    response.headers_mut().extend(decision.headers());
+    Ok(response)
+}
+
+async fn decide(gateway: &Gateway, call: Call, body: &Body<'_>) -> Result<Decision, Problem> {
+    let (subject, fields) = body.split(match call {
+        Call::Take | Call::Peek => "action",
+        Call::Settle | Call::Cancel => "ticket",
+    })?;
+    let decision = match call {
+        Call::Take => gateway.take(subject, &fields).await,
+        Call::Peek => gateway.peek(subject, &fields).await,
+        Call::Settle => gateway.admission().settle(subject, &fields),
+        Call::Cancel => gateway.admission().cancel(subject, &fields),
+    };
+    decision.map_err(|error| Problem::bad_request(error.to_string()))
+}
+
+fn check_method(head: &Parts, allowed: &'static str) -> Result<(), Problem> {
+    if allowed.split(", ").any(|method| head.method == method) {
+        return Ok(());
+    }
+    let detail = format!("the method is {}, expected {allowed}", head.method);
+    Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, detail).with(ALLOW, allowed))
+}
+
+fn not_found() -> Problem {
+    let calls = CALLS.map(|(path, _)| path).join(", ");
+    let detail = format!("unknown path; expected {calls} or {DESCRIPTION_PATH}");
+    Problem::new(StatusCode::NOT_FOUND, detail)
+}

@@ -35,7 +35,7 @@ SIGTERM and SIGINT stop it after the last answer.
 
 Exit codes: 0 stopped; 1 failed, or --check has found errors; 2 wrong usage or configuration.";
 
-/// The gate of a Weir host: an API gateway, and Envoy's rate limit service, with limits over the fleet.
+/// The gate of a Weir host: an API gateway, decisions for applications, and Envoy's rate limit service, with limits over the fleet.
 #[derive(Parser, Debug)]
 #[command(name = "weir-gate", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 struct Cli {
@@ -47,7 +47,7 @@ struct Cli {
     /// Serve this requests file, and follow its changes, without a fleet.
     #[arg(long, value_name = "FILE")]
     requests: Option<PathBuf>,
-    /// The address for HTTP, in place of `[http] listen` [default with --requests: 127.0.0.1:8080].
+    /// The address for HTTP, in place of `[http] listen` [default with --requests: 127.0.0.1:8080, unless the file has only actions].
     #[arg(long, value_name = "ADDRESS", value_parser = address)]
     listen: Option<SocketAddr>,
     /// Check all files and print every problem, then exit.
@@ -149,14 +149,7 @@ fn announce(addresses: &Addresses, is_json: bool) {
         line["pid"] = process::id().into();
         format!("{line}\n")
     } else {
-        let http = addresses.http.iter().map(|at| format!("http://{at}"));
-        let https = addresses.https.iter().map(|at| format!("https://{at}"));
-        let envoy = addresses.ratelimit.iter();
-        let admin = addresses.admin.iter();
-        (http.chain(https).map(|url| format!("listening on {url}\n")))
-            .chain(envoy.map(|at| format!("rate limit service on {at}\n")))
-            .chain(admin.map(|at| format!("metrics on http://{at}/metrics\n")))
-            .collect()
+        addresses.to_string()
     };
     // A full disk or a closed pipe must not stop the gate, as `println` would.
     let _ = io::stdout().write_all(text.as_bytes());

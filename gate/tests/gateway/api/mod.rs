@@ -2,6 +2,9 @@
 
 mod calls;
 pub(super) mod client;
+mod http;
+mod openapi;
+mod ports;
 mod redis;
 mod throttle;
 pub(super) mod tickets;
@@ -14,6 +17,15 @@ use super::support::{Client, Gate, Reply, request};
 const TOKEN: &str = "correct-horse+7/battery=";
 /// The headers of a call over HTTP without a token.
 const HEADERS: [(&str, &str); 2] = [("host", "localhost"), ("content-type", "application/json")];
+
+/// An action with two calls for each phone, and one with 100,000 for all. Neither refills during a test.
+const SMS: &str = r#"version = 1
+action = [{ name = "sms", attributes = ["phone"] }, { name = "summarize" }]
+limit = [
+    { name = "phone", actions = ["sms"], per = ["phone"], rate = "1 requests/h", burst = "2 requests" },
+    { name = "all", actions = ["summarize"], rate = "1 requests/h", burst = "100000 requests" },
+]
+"#;
 
 /// Starts a gate with both ports. [`Gate::api_redis`] and [`Gate::api_http`] return their addresses.
 async fn start(requests: &str) -> Gate {

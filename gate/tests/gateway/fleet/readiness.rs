@@ -1,7 +1,7 @@
 //! `/readyz` of a gate that serves worse than the others.
 
 use super::hosts::Fleet;
-use crate::gateway::support::{Gate, until};
+use crate::gateway::support::{Client, Gate, request, until};
 
 async fn fails_with(gate: &Gate, reason: &str) {
     until(reason, async || {
@@ -28,4 +28,17 @@ async fn a_gate_is_not_ready_when_removed_or_without_a_lease_unless_no_gate_has_
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gate_with_only_ports_for_applications_has_the_actions_when_it_is_ready() {
+    let only_api = |gate: Gate| gate.without("http.listen").with_api();
+    let fleet = Fleet::<1>::start("[[action]]\nname = \"export\"", only_api).await;
+    let gate = &fleet.gates[0];
+    let headers = [("host", "localhost"), ("content-type", "application/json")];
+    let call = request("POST", "/v1/take", &headers, r#"{"action":"export"}"#);
+    let reply = Client::http1(gate.api_http()).await.send(call).await;
+    assert_eq!(reply.json()["allowed"], true, "{reply:?}");
+    gate.logs("does not serve the fleet's routes").await;
+    assert!(!gate.log().contains("serves no clients"));
 }

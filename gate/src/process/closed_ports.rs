@@ -1,0 +1,50 @@
+//! The log line for routes or actions that no port of this gate serves.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::plan::Plan;
+use crate::proxy::Gateway;
+
+/// Time between two looks at the document in force.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const NO_HTTP: &str = "the requests file has routes, but this gate has no port for them; \
+    restart `weir gate`, or add `listen = \"[::]:80\"` to a table [http] of the host file and reload the gate";
+const NO_API: &str = "the requests file has actions, but this gate has no port for applications; \
+    restart `weir gate`, or add `redis = \"127.0.0.1:9603\"` to a table [api] of the host file and reload the gate";
+
+/// Starts a task that logs once when the document needs a port that is closed. Only a new process opens ports.
+pub(super) fn report(plan: &Plan, gateway: Gateway) {
+    let serves_http = plan.serves_http();
+    if serves_http == plan.config.api.has_port() {
+        return;
+    }
+    let is_in_fleet = plan.is_in_fleet();
+    let (entries, remedy) = if serves_http {
+        ("actions", NO_API)
+    } else {
+        ("routes", NO_HTTP)
+    };
+    let is_unserved = move || match gateway.document() {
+        Some(document) if serves_http => !document.requests.actions.is_empty(),
+        Some(document) => !document.requests.routes.is_empty(),
+        None => false,
+    };
+    tokio::spawn(async move {
+        while !is_unserved() {
+            sleep(POLL_INTERVAL).await;
+        }
+        if is_in_fleet {
+            // Other hosts may have that port.
+            let table = if serves_http { "[api]" } else { "[http]" };
+            info!(
+                "this gate does not serve the fleet's {entries}, since its host file has no {table}"
+            );
+        } else {
+            warn!("{remedy}");
+        }
+    });
+}
