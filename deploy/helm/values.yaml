@@ -66,6 +66,13 @@ gate:
   httpsPort: 8443
   # The name of a Secret with a key for each {secret:NAME} of the requests file.
   headersSecret: ""
+  # Decisions for applications, on ports 9603 (Redis) and 9602 (HTTP) of each host and of the Service `weir-api`.
+  api:
+    enabled: false
+    # The name of a Secret whose key `token` callers must send. With "" the chart makes the Secret `weir-api`.
+    existingSecret: ""
+    # With Local, a pod reaches only the gate of its own node. With Cluster, it stays with one gate on any node.
+    trafficPolicy: Local
   # A stopping gate serves for this long. Keep it above the time that your load balancer needs to drop a host.
   stopDelaySeconds: 10
   # Proxies with these prefixes may state the client's address.

@@ -60,10 +60,11 @@ const MANIFESTS: [Manifest; 5] = [
 ];
 
 /// Values that the chart must refuse, each with the key that the error must name.
-const WRONG_VALUES: [(&str, &str); 9] = [
+const WRONG_VALUES: [(&str, &str); 10] = [
     ("gates.enabled=true", "gates"),
     ("gate.port=80", "port"),
     ("gate.enabled=maybe", "enabled"),
+    ("gate.api.trafficPolicy=near", "trafficPolicy"),
     ("forgetAfter=soon", "forgetAfter"),
     ("node.interfaces=eth0", "interfaces"),
     ("node.xdpMode=fast", "xdpMode"),
@@ -120,7 +121,8 @@ pub(crate) fn tally() -> Result<Tally> {
     setup::run(&[Need::Helm])?;
     let linted = shell::output(helm()?.args(["lint", "--strict", CHART])).map(drop);
     // With `--reuse-values`, an upgrade lacks the values that the installed chart did not have.
-    let upgraded = shell::output(&mut template("ratelimit.persistence=null")?).map(drop);
+    let upgraded =
+        shell::output(&mut template("ratelimit.persistence=null,gate.api=null")?).map(drop);
     let manifests = MANIFESTS.iter().map(Manifest::check);
     let refusals = WRONG_VALUES
         .iter()
@@ -129,7 +131,7 @@ pub(crate) fn tally() -> Result<Tally> {
         .iter()
         .map(|(limits, expected)| check_limits(limits, expected));
     let mut tally = Tally::default();
-    for result in [linted, upgraded]
+    for result in [linted, upgraded, check_api()]
         .into_iter()
         .chain(manifests)
         .chain(refusals)
@@ -188,6 +190,26 @@ fn check_refusal(value: &str, key: &str) -> Result<()> {
         !output.status.success() && error.contains("schema") && error.contains(key),
         "the chart's schema does not refuse {value} with the name {key}: {error}"
     );
+    Ok(())
+}
+
+/// Checks that the ports for applications come with a token, and that a user's own Secret replaces the chart's.
+fn check_api() -> Result<()> {
+    for (existing, mounted) in [("", "weir-api"), ("own", "own")] {
+        let values = format!("gate.api.enabled=true,gate.api.existingSecret={existing}");
+        let objects = shell::output(&mut template(&values)?)?;
+        let volume = format!("secretName: \"{mounted}\"");
+        for part in ["token_file = ", "internalTrafficPolicy: Local", &volume] {
+            ensure!(
+                objects.contains(part),
+                "with {values}, the chart lacks {part}"
+            );
+        }
+        ensure!(
+            objects.contains("kind: Secret\nmetadata:\n  name: weir-api\n") == existing.is_empty(),
+            "with {values}, the chart makes the wrong Secrets"
+        );
+    }
     Ok(())
 }
 

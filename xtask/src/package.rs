@@ -29,10 +29,11 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "usr/share/fish/vendor_completions.d/weir.fish"),
 ];
 /// Units in `deploy/systemd`.
-const UNITS: [&str; 4] = [
+const UNITS: [&str; 5] = [
     "weir-node.service",
     "weir-gate.service",
     "weir-gate.socket",
+    "weir-gate-api.socket",
     "weir-unlock-reboot.service",
 ];
 /// The place of the gate's host file, which the operator may change.

@@ -14,13 +14,13 @@ for file in limits requests limits-with-forgetAfter; do
     [[ $(weir check --json $file 2>/dev/null) =~ \"document\":\"([a-z]+) ]] && kind=${BASH_REMATCH[1]}
     [[ $file == "$kind"* ]] || fail "$file: this value has a $kind file, expected a $file file"
 done
+for pair; do
+    key=${pair%=*}
+    [[ -n ${!key} ]] || fail "existingSecret: there is no Secret ${pair#*=} with the key '$key'"
+done
 weir-node --check --config node.toml --grpc-advertise localhost || exit
 [[ ! -e gate.toml ]] || weir-gate --check --config gate.toml || exit
 for interface in $INTERFACES; do
     [[ -e /sys/class/net/$interface ]] || fail "node.interfaces: $HOSTNAME has no $interface, but $(ls -m /sys/class/net)"
 done
 [[ -z $HEADERS_SECRET || -n $(ls /etc/weir/secrets) ]] || fail "gate.headersSecret: there is no Secret $HEADERS_SECRET with any key"
-for pair; do
-    key=${pair%=*}
-    [[ -n ${!key} ]] || fail "existingSecret: there is no Secret ${pair#*=} with the key '$key'"
-done

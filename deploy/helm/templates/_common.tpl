@@ -81,3 +81,8 @@ topologySpreadConstraints:
     labelSelector:
       matchLabels: { app.kubernetes.io/name: {{ . }} }
 {{- end }}
+
+{{/* The name of the Secret with the token of applications; empty if the gates do not serve them. */}}
+{{- define "weir.apiSecret" -}}
+{{- if and .Values.gate.enabled (.Values.gate.api).enabled }}{{ .Values.gate.api.existingSecret | default "weir-api" }}{{ end }}
+{{- end }}

@@ -51,6 +51,12 @@ certificates = "/etc/weir/certificates"
 [client]
 trusted_proxies = {{ toJson . }}
 {{- end }}
+{{- if include "weir.apiSecret" . }}
+[api]
+redis      = "[::]:9603"
+http       = "[::]:9602"
+token_file = "/etc/weir/api/token"
+{{- end }}
 [admin]
 listen = "{{ ternary "[::]" "127.0.0.1" .Values.exposeMonitoring }}:9601"
 {{ .Values.gate.extraConfig }}

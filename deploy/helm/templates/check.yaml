@@ -5,6 +5,8 @@
 {{- $secrets := dict }}
 {{- with .Values.zookeeper.existingSecret }}{{ $_ := set $secrets "password" . }}{{ end }}
 {{- with and .Values.ratelimit.enabled .Values.ratelimit.existingSecret }}{{ $_ := set $secrets "secret" . }}{{ end }}
+{{- $apiSecret := include "weir.apiSecret" . }}
+{{- with and $apiSecret .Values.gate.api.existingSecret }}{{ $_ := set $secrets "token" . }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "weir.metadata" (list . "weir-check") | nindent 2 }}
@@ -14,6 +16,9 @@ data:
   {{- dict "limits" .Values.limits "requests" .Values.requests | toYaml | nindent 2 }}
   {{- if .Values.limits }}{{ dict "limits-with-forgetAfter" (include "weir.limitsFile" .) | toYaml | nindent 2 }}{{ end }}
   {{- include "weir.hostFiles" . | nindent 2 }}
+  {{- if $apiSecret }}
+  token: This text stands in for the Secret that the chart makes after the check.
+  {{- end }}
 {{- with $ratelimit }}
 ---
 apiVersion: v1
@@ -65,6 +70,9 @@ spec:
             {{- if .Values.gate.headersSecret }}
             - { name: header-secrets, mountPath: /etc/weir/secrets, readOnly: true }
             {{- end }}
+            {{- if $apiSecret }}
+            - { name: api-token, mountPath: /etc/weir/api, readOnly: true }
+            {{- end }}
             {{- with concat .Values.node.extraVolumeMounts .Values.gate.extraVolumeMounts | uniq }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- if $ratelimit }}
         - name: ratelimit
@@ -80,5 +88,13 @@ spec:
         {{- if $ratelimit }}
         - name: ratelimit
           configMap: { name: weir-check-ratelimit }
+        {{- end }}
+        {{- if $apiSecret }}
+        - name: api-token
+          {{- if $secrets.token }}
+          secret: { secretName: {{ quote $apiSecret }}, optional: true }
+          {{- else }}
+          configMap: { name: weir-check }
+          {{- end }}
         {{- end }}
         {{- include "weir.volumesOfHostFiles" . | nindent 8 }}

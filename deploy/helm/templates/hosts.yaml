@@ -1,5 +1,6 @@
 {{- $gate := .Values.gate }}
 {{- $node := .Values.node }}
+{{- $apiSecret := include "weir.apiSecret" . }}
 # The daemon asks the API for nothing, and this account may do nothing.
 apiVersion: v1
 kind: ServiceAccount
@@ -113,6 +114,10 @@ spec:
             {{- if $gate.tlsSecret }}
             - { name: https, containerPort: {{ $gate.httpsPort }} }
             {{- end }}
+            {{- if $apiSecret }}
+            - { name: api-redis, containerPort: 9603 }
+            - { name: api-http, containerPort: 9602 }
+            {{- end }}
           securityContext: {{- include "weir.unprivileged" 998 | nindent 12 }}
             seLinuxOptions: { type: spc_t }
           readinessProbe:
@@ -134,6 +139,9 @@ spec:
             {{- if $gate.headersSecret }}
             - { name: header-secrets, mountPath: /etc/weir/secrets, readOnly: true }
             {{- end }}
+            {{- if $apiSecret }}
+            - { name: api-token, mountPath: /etc/weir/api, readOnly: true }
+            {{- end }}
             {{- with $gate.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       {{- end }}
       volumes:
@@ -154,6 +162,11 @@ spec:
         {{- if $gate.enabled }}
         - name: counters
           hostPath: { path: /var/lib/weir-gate, type: DirectoryOrCreate }
+        {{- end }}
+        {{- with $apiSecret }}
+        # It is optional so that the daemon runs without it. The gate then does not start, and names the missing file.
+        - name: api-token
+          secret: { secretName: {{ quote . }}, optional: true }
         {{- end }}
         {{- include "weir.volumesOfHostFiles" . | nindent 8 }}
 {{- if $gate.enabled }}

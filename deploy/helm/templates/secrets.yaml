@@ -16,3 +16,6 @@ data:
 {{- if and .Values.ratelimit.enabled (not .Values.ratelimit.existingSecret) }}
 {{- include "weir.secret" (list . "weir-peers" "secret") }}
 {{- end }}
+{{- if and (include "weir.apiSecret" .) (not .Values.gate.api.existingSecret) }}
+{{- include "weir.secret" (list . "weir-api" "token") }}
+{{- end }}

@@ -81,6 +81,7 @@ fn errors_have_a_place_and_a_suggestion() {
     let node = authority
         .issue(node, "node", Duration::from_secs(60))
         .unwrap();
+    gate.write("empty", "\n");
     gate.write("ca.pem", authority.certificate());
     gate.write("node.pem", &(node.certificate + &node.key));
     for (text, expected) in [
@@ -94,6 +95,31 @@ fn errors_have_a_place_and_a_suggestion() {
         ),
         ("[https]\nlisten = \"[::]:443\"", &["has no `certificates`"]),
         ("[[route]]", &["write it in the requests file"]),
+        ("[[action]]", &["write it in the requests file"]),
+        (
+            "api.redis = \"0.0.0.0:9603\"",
+            &[":1:13: error", "add `token_file"],
+        ),
+        ("api.http = \"[::]:9602\"", &["not a loopback address"]),
+        (
+            "api.http = \"[::ffff:192.0.2.1]:9602\"",
+            &["not a loopback address"],
+        ),
+        (
+            "api.redis = \"localhost:9603\"",
+            &["like \"127.0.0.1:9603\""],
+        ),
+        (
+            "api = { redis = \"/a\", http = \"unix:/a\" }",
+            &["the same address"],
+        ),
+        ("api.token_file = \"token\"", &["not an absolute path"]),
+        (
+            "api.token_file = \"DIR/none\"",
+            &["`token_file`", "DIR/none"],
+        ),
+        ("api.token_file = \"DIR/empty\"", &["DIR/empty is empty"]),
+        ("api.token_file = \"DIR/ca.pem\"", &["has several lines"]),
         ("state_dir = \"state\"", &["not an absolute path"]),
         (
             "client.trusted_proxies = [\"192.0.2.1/24\"]",
@@ -173,7 +199,12 @@ fn warnings_do_not_fail_the_check() {
 #[test]
 fn systemd_accepts_the_units() {
     let directory = tempfile::tempdir().unwrap();
-    let paths = ["weir-gate.service", "weir-gate.socket"].map(|unit| {
+    let paths = [
+        "weir-gate.service",
+        "weir-gate.socket",
+        "weir-gate-api.socket",
+    ]
+    .map(|unit| {
         let text = fs::read_to_string(format!("{DEPLOY}/systemd/{unit}")).unwrap();
         let path = directory.path().join(unit);
         fs::write(&path, text.replace("/usr/bin/weir-gate", PROGRAM)).unwrap();

@@ -119,6 +119,7 @@ fn chart(
         terminal.run(&format!("{UPGRADE} --set-file requests=secret.toml"))?;
         terminal.until("curl -sS 192.0.2.11:8080", "accepted in-cluster")
     })?;
+    progress::step("applications", || serves_applications(terminal))?;
     progress::step("uninstall", || {
         CHART.follow("Take a host out", terminal)?;
         terminal.until("attached", "edge-1 edge-2 .")?;
@@ -143,6 +144,35 @@ fn chart(
     })
 }
 
+/// Checks that both ports of the Service need the token and lead to the caller's node, and that the gates count together.
+fn serves_applications(terminal: &mut Terminal) -> Result<()> {
+    const CALL: &str = r#"curl -sS --max-time 10 --json '{"action":"export","customer":"acme"}'"#;
+    let call = |url: &str| format!(r#"{CALL} --oauth2-bearer "$TOKEN" {url}"#);
+    CHART.follow("Decisions for applications", terminal)?;
+    let service =
+        terminal.run("kubectl -n weir get service weir-api -o 'jsonpath={.spec.clusterIP}'")?;
+    terminal.until(&format!("{CALL} {service}:9602/v1/take"), "Unauthorized")?;
+    terminal.until(&call(&format!("{service}:9602/v1/take")), "over_limit")?;
+    let take = "WEIR.TAKE export customer acme";
+    terminal.run_all(&[
+        &format!("ask_redis {service} '{take}' | grep NOAUTH"),
+        &format!(r#"ask_redis {service} "AUTH $TOKEN" '{take}' | grep over_limit"#),
+    ])?;
+    // The terminal's kube-proxy has the name of the first node.
+    let has_calls = |node| {
+        format!(
+            "on {node} curl -fsS 127.0.0.1:9601/metrics | grep '^weir_action_calls_total.* [1-9]'"
+        )
+    };
+    terminal.run(&has_calls("edge-1"))?;
+    for node in ["edge-2", "edge-3"] {
+        terminal.run(&format!("! {}", has_calls(node)))?;
+    }
+    terminal
+        .until(&call("192.0.2.13:9602/v1/peek"), "over_limit")
+        .map(drop)
+}
+
 /// Checks that each broken file fails the upgrade with its cause, and that neither it nor forgotten values change a limit.
 fn refuses_bad_values(terminal: &mut Terminal) -> Result<()> {
     terminal.run("sed 's/^rate/rat/' limits.toml >broken.toml")?;
@@ -153,6 +183,10 @@ fn refuses_bad_values(terminal: &mut Terminal) -> Result<()> {
         ("--set gate.tlsSecret=absent", "/etc/weir/certificates"),
         ("--set gate.headersSecret=absent", "no Secret absent"),
         ("--set ratelimit.existingSecret=absent", "no Secret absent"),
+        (
+            "--set gate.api.enabled=true,gate.api.existingSecret=absent",
+            "no Secret absent",
+        ),
         (
             "--set-file requests=limits.toml",
             "expected a requests file",

@@ -19,6 +19,19 @@ node_logs() {
     kubectl -n weir logs --selector app.kubernetes.io/name=weir-node --container weir-node --tail 50
 }
 
+# Sends commands to port 9603 of the address $1 in the protocol of Redis, and prints the replies.
+ask_redis() {
+    local command word words
+    {
+        for command in "${@:2}" QUIT; do
+            read -ra words <<<"$command"
+            printf '*%d\r\n' ${#words[@]}
+            for word in "${words[@]}"; do printf '$%d\r\n%s\r\n' ${#word} "$word"; done
+        done >&0
+        timeout 10 cat
+    } <>"/dev/tcp/$1/9603"
+}
+
 # Gives the nodes these images.
 load_images() {
     local name

@@ -53,6 +53,7 @@ pub(crate) fn test(older: Option<&Path>, findings: &mut Vec<Finding>) -> Result<
             UNITS.follow("A gateway on one host", &mut machines[2])?;
             bad_files::of_gate(&mut machines[2])?;
             reads_secrets(&mut machines[2])?;
+            serves_applications(&mut machines[2])?;
             purge(&mut machines[2..])
         })?;
         offer(older.unwrap_or(&built))?;
@@ -196,6 +197,26 @@ fn reads_secrets(machine: &mut Terminal) -> Result<()> {
     machine
         .run(&format!("rm -r {DROP_INS} /etc/weir/secrets"))
         .map(drop)
+}
+
+/// Checks that only the group of applications can call a gate on one host, also after a reload and a stop.
+fn serves_applications(machine: &mut Terminal) -> Result<()> {
+    const CALL: &str = r#"curl -fsS --max-time 60 --unix-socket /run/weir-gate/http.sock --json '{"action":"send-sms","phone":"1"}' http://localhost/v1/take"#;
+    let call_as = |group| format!("setpriv --reuid 65534 --regid {group} --clear-groups {CALL}");
+    machine.run_all(&[
+        "cp plain.toml /etc/weir/gate.toml",
+        // Midnight must not renew the limit during the test.
+        r#"sed 's|^quota.*|rate = "1 requests/h"\nburst = "5 requests"|' /usr/share/doc/weir/examples/edge.toml >/etc/weir/edge.toml"#,
+        "systemctl daemon-reload",
+    ])?;
+    UNITS.follow("Decisions for applications", machine)?;
+    machine.fails(&call_as("weir-ratelimit"), "curl: (7)")?;
+    let call = call_as("weir-api");
+    for (action, remaining) in [("is-active", 4), ("reload", 3), ("stop", 2)] {
+        machine.run(&format!("systemctl {action} weir-gate"))?;
+        machine.run(&format!(r#"{call} | grep '"remaining":{remaining},'"#))?;
+    }
+    Ok(())
 }
 
 /// Checks that the unit which frees the lock `reboot` can do so from within its sandbox.
