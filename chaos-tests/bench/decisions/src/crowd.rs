@@ -25,12 +25,10 @@ use crate::{
 };
 
 const CLIENTS: u32 = 100;
-/// The time between two calls of a client.
-const PERIOD: Duration = Duration::from_millis(50);
 /// Number of admitted calls for which [`Crowd::advance`] waits.
-const STEP: u32 = 50;
+const STEP: u32 = 40;
 /// Number of further admitted calls after which the clients pause, so that the quota lasts for all kills.
-const OVERRUN: u32 = 130;
+const OVERRUN: u32 = 100;
 
 /// The way in which clients find their server.
 pub(crate) enum Discovery {
@@ -55,8 +53,9 @@ struct Shared {
 }
 
 impl Crowd {
-    /// Starts the clients, which pause at first.
-    pub(crate) fn start(call: Call, discovery: Discovery) -> Self {
+    /// Starts the clients, which pause at first. The rate is that of all together.
+    pub(crate) fn start(call: Call, discovery: Discovery, calls_per_s: u32) -> Self {
+        let period = Duration::from_secs(CLIENTS.into()) / calls_per_s;
         let shared = Arc::new(Shared {
             call,
             discovery,
@@ -69,7 +68,7 @@ impl Crowd {
             let runtime = runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?;
-            let clients = (0..CLIENTS).map(|number| own.client(number));
+            let clients = (0..CLIENTS).map(|number| own.client(number, period));
             runtime.block_on(clients.collect::<FuturesUnordered<_>>().try_collect())
         });
         Self {
@@ -109,10 +108,17 @@ impl Crowd {
         .await
     }
 
-    /// Waits until each client has been refused as over the limit.
-    pub(crate) async fn finish(&mut self) -> Result<()> {
-        self.shared.pause_at.store(u32::MAX, Relaxed);
-        wait_until("the end of the quota", async || self.has_ended()).await
+    /// Waits until each client has been refused as over the limit, or `most` calls are admitted.
+    pub(crate) async fn finish(&mut self, most: u32) -> Result<()> {
+        self.shared.pause_at.store(most, Relaxed);
+        while !self.has_ended()? && self.admitted() < most {
+            let before = self.admitted();
+            wait_until("the end of the quota", async || {
+                Ok(self.has_ended()? || self.admitted() > before)
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     fn has_ended(&mut self) -> Result<bool> {
@@ -124,8 +130,8 @@ impl Crowd {
 }
 
 impl Shared {
-    async fn client(&self, number: u32) -> Result<()> {
-        let mut ticks = interval_at(Instant::now() + PERIOD * number / CLIENTS, PERIOD);
+    async fn client(&self, number: u32, period: Duration) -> Result<()> {
+        let mut ticks = interval_at(Instant::now() + period * number / CLIENTS, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut connection = None;
         loop {

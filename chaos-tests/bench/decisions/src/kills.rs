@@ -13,7 +13,7 @@ use crate::{
 };
 
 pub(crate) fn quota(arguments: &Arguments) -> u32 {
-    arguments.size(10_000, 2_500)
+    arguments.size(10_000, 2_000)
 }
 
 fn kills(arguments: &Arguments) -> u32 {
@@ -27,7 +27,11 @@ pub(crate) async fn of_gates(
 ) -> Result<()> {
     let quota = quota(arguments);
     let ports = fleet.gates.each_ref().map(|gate| gate.redis.port());
-    let mut crowd = Crowd::start(Call::new(Dialect::Take, quota), Discovery::Gates(ports));
+    let mut crowd = Crowd::start(
+        Call::new(Dialect::Take, quota),
+        Discovery::Gates(ports),
+        arguments.calls_per_s,
+    );
     for kill in 1..=kills(arguments) {
         let owner = owner(fleet, &mut crowd).await?;
         fleet.gates[owner].process.kill();
@@ -75,7 +79,11 @@ pub(crate) async fn of_redis(arguments: &Arguments, report: &mut Report) -> Resu
     eprintln!("starting Redis with a replica and Sentinel");
     let mut redis = Replicated::start(&arguments.programs).await?;
     let call = Call::new(Dialect::Increx, quota(arguments));
-    let mut crowd = Crowd::start(call, Discovery::Sentinel(redis.sentinel.port));
+    let mut crowd = Crowd::start(
+        call,
+        Discovery::Sentinel(redis.sentinel.port),
+        arguments.calls_per_s,
+    );
     for kill in 1..=kills(arguments) {
         crowd.advance().await?;
         let primary = redis.kill_primary().await?;
@@ -97,7 +105,7 @@ pub(crate) async fn of_redis(arguments: &Arguments, report: &mut Report) -> Resu
 }
 
 async fn finish(name: &'static str, mut crowd: Crowd, arguments: &Arguments) -> Result<KillsRow> {
-    crowd.finish().await?;
+    crowd.finish(2 * quota(arguments)).await?;
     Ok(KillsRow {
         name,
         quota: quota(arguments),

@@ -46,6 +46,9 @@ struct Arguments {
     /// Seconds of each turn
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=60))]
     seconds: u64,
+    /// Calls of all clients together in the parts kills and sentinel. Each kill loses the calls in flight
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(100..=2_000))]
+    calls_per_s: u32,
     /// Run Weir alone with small numbers, and check only its guarantees, as in CI
     #[arg(long, conflicts_with = "seconds")]
     short: bool,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use tokio::time::sleep;
-use weir_bench_servers::LAST_ANSWERS;
+use weir_bench_servers::{LAST_ANSWERS, median};
 use weir_testkit::Fleet;
 
 use crate::{Arguments, call::Verdict, connection::Connection, report::Report};
@@ -59,7 +59,12 @@ pub(crate) async fn run(fleet: &Fleet, arguments: &Arguments, report: &mut Repor
         .iter()
         .zip(&tenures[SLOTS..])
         .map(|(dead, heir)| heir.from.saturating_duration_since(dead.until));
-    let delay_ms = delays.max().unwrap_or_default().as_secs_f64() * 1e3;
+    let delays_ms = delays.map(|delay| delay.as_secs_f64() * 1e3);
+    eprintln!(
+        "half of the slots return within {:.0} ms after `hold`",
+        median(delays_ms.clone())
+    );
+    let delay_ms = delays_ms.fold(0.0, f64::max);
 
     let turns = arguments.size(30, 2);
     let clients = (0..CLIENTS).map(|client| trial.compete(client, turns));
