@@ -23,7 +23,7 @@ pub(crate) fn address(port: u16) -> SocketAddr {
 }
 
 /// Returns the command of a line whose words are separated by spaces.
-fn command(line: &str) -> Command {
+pub(crate) fn command(line: &str) -> Command {
     let mut words = line.split(' ');
     let mut command = Command::new(words.next().expect("a program"));
     command.args(words);
@@ -32,11 +32,15 @@ fn command(line: &str) -> Command {
 
 /// Starts a server, and waits until it listens. `PORT` in the line stands for the port.
 pub(crate) fn serve(line: &str, port: u16) -> Process {
-    let line = line.replace("PORT", &port.to_string());
+    serve_with(&mut command(&line.replace("PORT", &port.to_string())), port)
+}
+
+/// Starts a server, and waits until it listens on a port.
+pub(crate) fn serve_with(command: &mut Command, port: u16) -> Process {
     let log = format!("server-{port}.log");
-    let mut server = Process::spawn_appending(&mut command(&line), Path::new(&log));
-    wait_until(&format!("`{line}` listens"), || {
-        assert_eq!(server.exit_status(), None, "`{line}` has ended");
+    let mut server = Process::spawn_appending(command, Path::new(&log));
+    wait_until(&format!("{command:?} listens"), || {
+        assert_eq!(server.exit_status(), None, "{command:?} has ended");
         TcpStream::connect(address(port)).is_ok()
     });
     server

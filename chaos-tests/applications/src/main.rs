@@ -1,8 +1,9 @@
-//! Real servers and clients behind the gateway: `cargo xtask applications test`.
+//! Real servers and clients behind the gateway, and applications that ask a gate: `cargo xtask applications test`.
 //!
 //! `sandbox` runs this program again for each of the `trials`, in namespaces of its own. There the trial
 //! starts files of the folder `programs` on a `host`, and fails as a test does, by a panic.
 
+mod decisions;
 mod host;
 mod sandbox;
 mod trials;

@@ -18,10 +18,10 @@ pub enum Applications {
 pub struct Test {
     /// Only these trials
     trials: Vec<Trial>,
-    /// Leave out quiet streams and slow uploads, and try fewer paths
+    /// Leave out quiet streams, slow uploads and throttlecrab, and try fewer paths, reloads and kills
     #[arg(long)]
     pub short: bool,
-    /// The seed of the random paths
+    /// The seed of the random paths and calls
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// Print one JSON object on standard output
@@ -34,6 +34,14 @@ pub struct Test {
 pub enum Trial {
     /// Spellings of guarded paths at Express, Django and nginx
     Paths,
+    /// The manual's two web applications share a strict quota while gates are killed
+    Quota,
+    /// redis-cli, redis-py, ioredis, node-redis and curl ask a gate, with and without a token
+    Calls,
+    /// The examples of the manual for applications
+    Manual,
+    /// Redis clients and curl ask a gate while it reloads
+    Reloads,
     /// The SDKs of OpenAI, Anthropic, Gemini, Ollama and Bedrock, with a budget of tokens
     Models,
     /// grpcio with all four kinds of call
@@ -56,9 +64,17 @@ pub enum Trial {
     Haproxy,
     /// git's push and clone
     Git,
+    /// `CL.THROTTLE` beside the rule of redis-cell, and beside throttlecrab
+    Throttle,
 }
 
 impl Test {
+    /// Returns true if a trial runs `throttlecrab-server`.
+    #[must_use]
+    pub fn needs_throttlecrab(&self) -> bool {
+        !self.short && self.selected().contains(&Trial::Throttle)
+    }
+
     /// Returns the trials to run, each once.
     #[must_use]
     pub fn selected(&self) -> Vec<Trial> {

@@ -8,7 +8,10 @@ use weir_chaos_arguments::applications::{Test, Trial};
 use weir_testkit::{http, wait_until};
 
 use self::servers::{DJANGO, EXPRESS, TRUST_LOOPBACK, UVICORN};
-use crate::host::{GATE, SERVICE, address, client, compare, gate, serve};
+use crate::{
+    decisions,
+    host::{GATE, SERVICE, address, client, compare, gate, serve},
+};
 
 const ONE_ENDPOINT: &str = "endpoints = ['http://127.0.0.1:9000']";
 const LARGE_BODIES: &str = "max_body = '20 MB'";
@@ -45,6 +48,11 @@ pub(crate) fn run(trial: Trial, test: &Test) {
         Trial::Haproxy => haproxy(),
         Trial::Oidc => oidc(),
         Trial::Models => models(),
+        Trial::Quota => decisions::quota::run(test),
+        Trial::Calls => decisions::calls::run(),
+        Trial::Manual => decisions::manual::run(),
+        Trial::Reloads => decisions::reloads::run(test),
+        Trial::Throttle => decisions::throttle(test),
     }
 }
 

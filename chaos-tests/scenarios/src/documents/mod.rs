@@ -36,7 +36,8 @@ use crate::{command, fleet::Fleet, interrupt, progress};
 /// Documents without commands for readers: decisions, and other projects' files.
 const EXCLUDED: [&str; 2] = [":!docs/adr", ":!*/vendor/*"];
 /// Chores that run a document's commands themselves.
-const ELSEWHERE: [&str; 4] = [
+const ELSEWHERE: [&str; 5] = [
+    "cargo xtask applications test",
     "cargo xtask compose test",
     "cargo xtask kubernetes test",
     "cargo xtask systemd test",

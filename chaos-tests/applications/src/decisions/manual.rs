@@ -1,0 +1,129 @@
+//! Follows the manual's pages for applications: writes their files, runs their commands, and compares the output.
+
+use std::{
+    env,
+    fs::{self, File},
+    io::Write as _,
+    process::Command,
+};
+
+use weir_testkit::{Process, Ran, program, wait_until};
+
+use super::{REDIS, avoid_midnight};
+use crate::host::{command, serve_with};
+
+const PAGES: [&str; 2] = [
+    include_str!("../../../../docs/applications.md"),
+    include_str!("../../../../docs/applications-reference.md"),
+];
+/// The beginnings of commands that run until they are interrupted, with their ports.
+const SERVERS: [(&str, u16); 3] = [
+    ("weir gate ", REDIS),
+    ("python3 -m uvicorn ", 8000),
+    ("node sms.mjs", 3000),
+];
+
+pub(crate) fn run() {
+    avoid_midnight();
+    let mut servers = Vec::new();
+    for (language, text) in blocks() {
+        if language == "console" {
+            for step in format!("\n{text}").split("\n$ ").skip(1) {
+                let (line, shown) = step.split_once('\n').unwrap_or((step, ""));
+                servers.extend(enter(line, shown));
+            }
+        } else if let Some(title) = title(text) {
+            match title.strip_suffix(", continued") {
+                Some(name) => add_action(name, text),
+                None => write_file(title),
+            }
+        }
+    }
+    assert_eq!(
+        servers.len(),
+        SERVERS.len(),
+        "the manual starts each server"
+    );
+}
+
+/// Returns a file that the manual shows.
+pub(super) fn file(name: &str) -> &'static str {
+    let found = blocks().find(|(_, text)| title(text) == Some(name));
+    found
+        .unwrap_or_else(|| panic!("the manual has no {name}"))
+        .1
+}
+
+/// Writes a file of the manual to the working directory.
+pub(super) fn write_file(name: &str) {
+    fs::write(name, file(name)).expect("a file");
+}
+
+/// Returns the language and the text of each block of code.
+fn blocks() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let blocks = PAGES
+        .into_iter()
+        .flat_map(|page| page.split("```").skip(1).step_by(2));
+    blocks.filter_map(|block| block.split_once('\n'))
+}
+
+/// Returns the comment in the first line of a block.
+fn title(text: &str) -> Option<&str> {
+    let first = text.lines().next()?;
+    first
+        .strip_prefix("# ")
+        .or_else(|| first.strip_prefix("// "))
+}
+
+/// Appends entries to the requests file, and waits until the running gate has read them.
+fn add_action(name: &str, entries: &str) {
+    let action = entries.split('"').nth(1).expect("the name of an action");
+    let peek = || {
+        Ran::of(&mut shell(&format!(
+            "redis-cli -p {REDIS} WEIR.PEEK {action}"
+        )))
+        .text()
+    };
+    let unknown = peek();
+    let mut file = File::options().append(true).open(name).expect("a file");
+    file.write_all(entries.as_bytes()).expect("a file");
+    wait_until(&format!("the gate has {action}"), || peek() != unknown);
+}
+
+/// Runs a command that must print what is shown, or starts a server and returns it.
+fn enter(line: &str, shown: &str) -> Option<Process> {
+    println!("$ {line}");
+    if let Some((_, port)) = SERVERS.iter().find(|(start, _)| line.starts_with(start)) {
+        return Some(serve_with(&mut shell(line), *port));
+    }
+    let printed = Ran::of(&mut shell(line)).text();
+    assert!(
+        without_waits(&printed) == without_waits(shown),
+        "the manual shows:\n{shown}\nThe command has printed:\n{printed}"
+    );
+    None
+}
+
+fn shell(line: &str) -> Command {
+    let weir = program("weir");
+    let programs = weir.parent().expect("a directory").display();
+    let path = env::var("PATH").expect("a search path");
+    let mut bash = command("bash -c");
+    bash.arg(line)
+        .env("PATH", format!("{programs}:{path}"))
+        .env("XDG_RUNTIME_DIR", "/run");
+    bash
+}
+
+/// Divides an output at each `wait_ms`, and removes the values that depend on the time of day.
+fn without_waits(output: &str) -> Vec<&str> {
+    let mut parts: Vec<&str> = output.trim_end().split("\"wait_ms\":").collect();
+    for part in parts
+        .iter_mut()
+        .skip(1)
+        .filter(|part| !part.starts_with('0'))
+    {
+        *part = part.trim_start_matches(|digit: char| digit.is_ascii_digit());
+    }
+    parts
+}

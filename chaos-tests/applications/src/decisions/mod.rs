@@ -1,0 +1,49 @@
+//! The trials in which applications ask a gate for decisions.
+
+pub(crate) mod calls;
+mod client;
+pub(crate) mod manual;
+pub(crate) mod quota;
+pub(crate) mod reloads;
+
+use std::{
+    thread,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use weir_chaos_arguments::applications::Test;
+
+use crate::host::{self, gate, serve};
+
+const REDIS: u16 = 9603;
+/// The keys of the host file that open both ports.
+const PORTS: [(&str, &str); 2] = [
+    ("api.redis", "'127.0.0.1:9603'"),
+    ("api.http", "'127.0.0.1:9602'"),
+];
+
+/// Compares `CL.THROTTLE` with the rule of redis-cell. The long form adds throttlecrab, which takes minutes to build.
+pub(crate) fn throttle(test: &Test) {
+    const RIVAL: &str =
+        "tools/bin/throttlecrab-server --redis --redis-host 127.0.0.1 --redis-port PORT";
+    let _gate = gate("version = 2\n[[action]]\nname = 'unused'", &PORTS);
+    let _rival = (!test.short).then(|| serve(RIVAL, host::SERVICE));
+    let extent = if test.short {
+        "40".to_owned()
+    } else {
+        format!("500 {}", host::SERVICE)
+    };
+    let line = format!("python3 throttle_client.py PORT {} {extent}", test.seed);
+    print!("{}", host::client(&line, REDIS));
+}
+
+/// Waits for the next day if daily quotas would begin anew during a trial.
+fn avoid_midnight() {
+    const DAY_SECONDS: u64 = 86_400;
+    const MARGIN: Duration = Duration::from_mins(4);
+    let now = UNIX_EPOCH.elapsed().expect("a time after 1970");
+    let left = Duration::from_secs(DAY_SECONDS - now.as_secs() % DAY_SECONDS);
+    if left < MARGIN {
+        thread::sleep(left);
+    }
+}
