@@ -19,7 +19,8 @@ const WORK: Duration = Duration::from_millis(20);
 /// The pause after a refusal.
 const RETRY: Duration = Duration::from_millis(10);
 
-/// Returns the trial's tables of the requests file.
+/// Returns the trial's tables of the requests file. Under an elastic limit, a gate whose owner responds late would
+/// grant slots from its own share.
 pub(crate) fn tables() -> String {
     format!(
         "[[action]]
@@ -27,7 +28,8 @@ pub(crate) fn tables() -> String {
         [[limit]]
         name = 'exports'
         actions = ['export']
-        concurrent = '{SLOTS} requests'\n"
+        concurrent = '{SLOTS} requests'
+        promise = 'strict'\n"
     )
 }
 
@@ -58,7 +60,7 @@ pub(crate) async fn run(fleet: &Fleet, arguments: &Arguments, report: &mut Repor
     let delays = tenures
         .iter()
         .zip(&tenures[SLOTS..])
-        .map(|(dead, heir)| heir.from.saturating_duration_since(dead.until));
+        .map(|(dead, heir)| heir.from.saturating_duration_since(dead.from + hold));
     let delays_ms = delays.map(|delay| delay.as_secs_f64() * 1e3);
     eprintln!(
         "half of the slots return within {:.0} ms after `hold`",
