@@ -197,7 +197,9 @@ fn run(chore: Chore) -> Result<bool> {
             command.check()?;
             programs::become_lab("weir-chaos", env::args_os().skip(1).collect())
         }
-        Chore::Applications(_) => programs::become_applications(env::args_os().skip(2)),
+        Chore::Applications(weir_chaos_arguments::applications::Applications::Test(options)) => {
+            programs::become_applications(&options, env::args_os().skip(2))
+        }
         Chore::Package(options) => package::run(&options).map(|_| true),
         Chore::Release(options) => release::run(&options).map(|()| true),
         Chore::Manifests => chart::write_manifests().map(|()| true),

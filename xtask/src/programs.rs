@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use weir_chaos_arguments::applications;
 
 use crate::{
     against, output, package,
@@ -142,7 +143,10 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
 
 /// Installs real applications, builds the gate, and replaces this process with their test. Returns only on
 /// failure.
-pub(crate) fn become_applications(arguments: impl Iterator<Item = OsString>) -> Result<bool> {
+pub(crate) fn become_applications(
+    options: &applications::Test,
+    arguments: impl Iterator<Item = OsString>,
+) -> Result<bool> {
     const TEST: &str = "weir-applications";
     setup::run(&[
         Need::Kernel,
@@ -153,6 +157,9 @@ pub(crate) fn become_applications(arguments: impl Iterator<Item = OsString>) -> 
         Need::Applications,
         Need::RedisClient,
     ])?;
+    if options.needs_throttlecrab() {
+        setup::run(&[Need::RivalLimiter])?;
+    }
     build(&[TEST, "weir", "weir-gate", "weir-node"])?;
     let mut test = Command::new(shell::beside("debug")?.join(TEST));
     replace(test.env("PATH", setup::search_path()?).args(arguments))
