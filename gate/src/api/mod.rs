@@ -8,7 +8,7 @@ mod token;
 
 use std::time::Duration;
 
-pub(crate) use self::token::Token;
+pub(crate) use self::{redis::RedisPort, token::Token};
 use crate::{
     counting::Counting,
     proxy::Gateway,
@@ -32,16 +32,9 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    /// Serves the protocol of Redis until `closing`, and then until all connections have ended.
-    pub(crate) async fn serve_redis(self, listener: Listener, closing: Closing) {
-        let serve = |stream| redis::connection(stream, self.clone(), closing.clone());
-        listener
-            .serve(MAX_CONNECTIONS, closing.clone(), serve)
-            .await;
-    }
-
     /// Serves HTTP until `closing`, and then until all connections have ended.
     pub(crate) async fn serve_http(self, listener: Listener, closing: Closing) {
+        listener.keep_alive();
         let serve = |stream| http::connection(stream, self.clone(), closing.clone());
         listener
             .serve(MAX_CONNECTIONS, closing.clone(), serve)

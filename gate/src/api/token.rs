@@ -16,6 +16,10 @@ impl Token {
         Ok(Self(blake3::hash(text.expose().as_bytes())))
     }
 
+    pub(super) const fn hash(&self) -> [u8; 32] {
+        *self.0.as_bytes()
+    }
+
     /// Returns true if `offered` is the token. Hashes are compared in constant time.
     pub(crate) fn accepts(&self, offered: &[u8]) -> bool {
         blake3::hash(offered) == self.0

@@ -1,15 +1,15 @@
 //! A reload: the program starts again beside the running process, with the same sockets.
 //!
 //! The new process gets the sockets as file descriptors, whose numbers stand in variables. Its standard
-//! input is a socket, to which it writes one byte when it serves. The two processes may be different
-//! versions, so these names and forms must stay.
+//! input is a socket, to which it writes one byte when it serves, and on which it may then receive open
+//! connections. The two processes may be different versions, so these names and forms must stay.
 
 use std::{
     collections::BTreeMap,
     ffi::OsString,
     io::{self, IsTerminal as _, Read as _},
     os::{
-        fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
+        fd::{AsFd as _, AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
         unix::{net, process::CommandExt as _},
     },
     path::PathBuf,
@@ -41,6 +41,8 @@ const SOCKETS: [(&str, bool); 2] = [
 ];
 /// `true` if the old process is ready, so that the new one has to become ready as well.
 const WAS_READY: &str = "WEIR_RELOAD_WAS_READY";
+/// The byte of a new process that serves, and takes connections. After any other, the old process closes them.
+const TAKES_CONNECTIONS: u8 = b'c';
 /// The first file descriptor from systemd, as in `sd_listen_fds(3)`.
 const FIRST_OF_SYSTEMD: RawFd = 3;
 /// Time limit for the start of the new process. Then it is killed, and the old one goes on.
@@ -62,11 +64,30 @@ pub(super) struct Predecessor {
     pub was_ready: bool,
 }
 
+/// The new process of a reload, which serves.
+pub(super) struct Replacement {
+    pub pid: Pid,
+    /// The channel for open connections, if it takes them.
+    pub channel: Option<UnixStream>,
+}
+
 impl Predecessor {
+    /// Returns the channel on which it passes open connections.
+    pub(super) fn channel(self) -> io::Result<UnixStream> {
+        let channel = net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+        channel.set_nonblocking(true)?;
+        UnixStream::from_std(channel)
+    }
+
     /// Tells it that this process serves.
-    pub(super) fn release(self) {
+    pub(super) fn release(self, takes_connections: bool) {
+        let byte = if takes_connections {
+            TAKES_CONNECTIONS
+        } else {
+            b'\n'
+        };
         // This fails if it has ended.
-        let _ = write(io::stdin(), b"\n");
+        let _ = write(io::stdin(), &[byte]);
     }
 }
 
@@ -133,8 +154,8 @@ impl Inheritance {
         io::stdin().is_terminal() || io::stderr().is_terminal()
     }
 
-    /// Starts a new process, and returns its id when it serves. Dropping the future kills it.
-    pub(super) async fn start_successor(&self, is_ready: bool) -> io::Result<Pid> {
+    /// Starts a new process, and returns when it serves. Dropping the future kills it.
+    pub(super) async fn start_successor(&self, is_ready: bool) -> io::Result<Replacement> {
         if process::id() == 1 {
             return Err(io::Error::other(
                 "a container ends with its first process; restart the container instead",
@@ -148,15 +169,16 @@ impl Inheritance {
         let pid = Pid::from_raw(i32::from_ne_bytes(id));
         let mut starting = Starting(Some(pid));
         own.set_nonblocking(true)?;
-        let Ok(served) = timeout(START_TIMEOUT, UnixStream::from_std(own)?.read_u8()).await else {
+        let mut own = UnixStream::from_std(own)?;
+        let Ok(served) = timeout(START_TIMEOUT, own.read_u8()).await else {
             return Err(io::Error::other(format!(
                 "the new process does not serve after {START_TIMEOUT:?}"
             )));
         };
         starting.0.take();
-        served
-            .map(|_| pid)
-            .map_err(|_| io::Error::other("the new process has ended"))
+        let byte = served.map_err(|_| io::Error::other("the new process has ended"))?;
+        let channel = (byte == TAKES_CONNECTIONS).then_some(own);
+        Ok(Replacement { pid, channel })
     }
 
     /// Starts the new process, and returns the middle process between the two.

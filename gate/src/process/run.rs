@@ -1,10 +1,11 @@
 //! Start, reload and stop.
 
-use std::{io, net::TcpListener, sync::Arc, time::Duration};
+use std::{io, mem, net::TcpListener, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use nix::sys::signal::{Signal as Number, kill};
 use tokio::{
+    net::UnixStream,
     signal::unix::{Signal, SignalKind, signal},
     sync::watch,
     task::JoinSet,
@@ -18,19 +19,22 @@ use super::{
     error::StartError,
     plan::Plan,
     ports::Ports,
-    reload::{Inheritance, Predecessor},
+    reload::{Inheritance, Predecessor, Replacement},
     reload_socket::ReloadSocket,
     system,
 };
 use crate::{
     admin,
-    api::Api,
+    api::{Api, RedisPort},
     counting::{Counting, FleetSettings},
     node::{self, endpoints, experiments, feed, keys_file, offenders},
     parts::RunningGate,
     proxy, questions,
     ratelimit::Embedded,
-    serving::listen::{Closing, Listener},
+    serving::{
+        hand_over::Successor,
+        listen::{Closing, Listener},
+    },
 };
 
 /// Maximum time for which connections wait until a starting gate is ready. Then it answers as it can.
@@ -44,6 +48,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time that the proxy gets beyond its own bound for draining. Then the process ends.
 const DRAIN_MARGIN: Duration = Duration::from_millis(500);
+/// Maximum time for which the counters of a replaced process wait for the last calls of applications. Then they
+/// move all the same.
+const LAST_CALLS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Runs a gate until it is stopped or replaced. It calls `announce` when it begins to serve.
 ///
@@ -79,12 +86,14 @@ async fn serve(
     let parts = start_parts(&mut plan, ports.peers.take()).await?;
     let addresses = ports.addresses.clone();
     let (mut clients, mut operators) = (Servers::new(), Servers::new());
+    let mut applications = Servers::new();
     let admin = ports.admin.take();
     let started = tokio::select! {
         () = signals.stop() => None,
         ready = become_ready(&parts, inheritance.predecessor) => Some(ready),
     };
-    let started = started.map(|ready| ready.and_then(|()| clients.start(ports, &plan, &parts)));
+    let started =
+        started.map(|ready| ready.and_then(|()| clients.start(&mut ports, &plan, &parts)));
     if !matches!(started, Some(Ok(()))) {
         parts.counting.stop_accepting();
         parts.counting.shutdown().await;
@@ -93,20 +102,26 @@ async fn serve(
     if let Some(listener) = admin {
         operators.spawn(|closing| admin::serve(listener, parts.clone(), closing));
     }
+    let channel = (inheritance
+        .predecessor
+        .filter(|_| ports.api_redis.is_some()))
+    .and_then(|old| old.channel().ok());
+    let takes_connections = channel.is_some();
+    let successor = applications.start_api(ports, &plan, &parts, channel);
     announce(&addresses);
     match inheritance.predecessor {
-        Some(predecessor) => predecessor.release(),
+        Some(predecessor) => predecessor.release(takes_connections),
         None => inheritance.systemd.notify("READY=1"),
     }
     let drain = plan.config.proxy.bounds.drain + DRAIN_MARGIN;
-    if serve_until_replaced(&inheritance, &parts, &mut signals, reloads).await {
+    if let Some(new) = serve_until_replaced(&inheritance, &parts, &mut signals, reloads).await {
         drop(inheritance);
         parts.counting.stop_accepting();
-        parts.gateway.admission().close_tickets();
+        successor.connect(new.channel).await;
         tokio::join!(
             operators.drain(drain),
             clients.drain(drain),
-            parts.counting.shutdown()
+            hand_over(applications, &parts, drain)
         );
     } else {
         info!("stopping");
@@ -114,11 +129,22 @@ async fn serve(
         parts.announce_stop();
         sleep(plan.environment.stop_delay).await;
         drop(inheritance);
-        clients.drain(drain).await;
+        tokio::join!(clients.drain(drain), applications.drain(drain));
         parts.gateway.admission().close_tickets();
         parts.counting.shutdown().await;
     }
     Ok(())
+}
+
+/// Leaves the applications to the new process, and then the counters, so that the slots of all tickets return first.
+async fn hand_over(mut applications: Servers, parts: &RunningGate, drain: Duration) {
+    let _ = timeout(LAST_CALLS_TIMEOUT, applications.drain(drain)).await;
+    parts.gateway.admission().close_tickets();
+    let late_calls = async {
+        applications.drain(drain).await;
+        parts.gateway.admission().close_tickets();
+    };
+    tokio::join!(late_calls, parts.counting.shutdown());
 }
 
 /// Starts the counters and the sources of limits. No port accepts clients yet.
@@ -213,27 +239,27 @@ async fn become_ready(
     Ok(())
 }
 
-/// Returns true when a new process serves, and false after a signal to stop.
+/// Returns a new process when it serves, and `None` after a signal to stop.
 async fn serve_until_replaced(
     inheritance: &Inheritance,
     parts: &RunningGate,
     signals: &mut Signals,
     reloads: ReloadSocket,
-) -> bool {
+) -> Option<Replacement> {
     let systemd = &inheritance.systemd;
     loop {
         let request = tokio::select! {
-            is_reload = signals.is_next_a_reload() => if is_reload { None } else { return false },
+            is_reload = signals.is_next_a_reload() => if is_reload { None } else { return None },
             request = reloads.next() => Some(request),
         };
         info!("reloading");
         systemd.notify("RELOADING=1");
         let started = tokio::select! {
-            () = signals.stop() => return false,
+            () = signals.stop() => return None,
             started = inheritance.start_successor(parts.obstacle().is_none()) => started,
         };
         match &started {
-            Ok(pid) => {
+            Ok(Replacement { pid, .. }) => {
                 systemd.notify(&format!("MAINPID={pid}\nREADY=1"));
                 info!(pid = pid.as_raw(), "the new process serves; draining");
                 // Files may have changed after it has read them.
@@ -250,7 +276,7 @@ async fn serve_until_replaced(
             request.respond(started.as_ref().err()).await;
         }
         if started.is_ok() {
-            return true;
+            return started.ok();
         }
     }
 }
@@ -308,32 +334,58 @@ impl Servers {
     }
 
     /// Begins to accept clients.
-    fn start(&mut self, ports: Ports, plan: &Plan, parts: &RunningGate) -> Result<(), StartError> {
+    fn start(
+        &mut self,
+        ports: &mut Ports,
+        plan: &Plan,
+        parts: &RunningGate,
+    ) -> Result<(), StartError> {
         if plan.serves_http() {
             let stop = Closing(self.close.subscribe()).begun();
             let (settings, gateway) = (plan.config.proxy.clone(), parts.gateway.clone());
-            self.tasks
-                .spawn(proxy::serve(ports.proxy, settings, gateway, stop)?);
+            self.tasks.spawn(proxy::serve(
+                mem::take(&mut ports.proxy),
+                settings,
+                gateway,
+                stop,
+            )?);
         }
-        if let Some((listener, service)) = ports.ratelimit.zip(parts.ratelimit.clone()) {
+        if let Some((listener, service)) = ports.ratelimit.take().zip(parts.ratelimit.clone()) {
             let settings = plan.environment.grpc.clone();
             self.spawn(|closing| service.serve(listener, settings, closing));
         }
+        for listener in ports.spare.drain(..) {
+            self.spawn(|closing| Listener::serve(listener, 1, closing, |_| async {}));
+        }
+        Ok(())
+    }
+
+    /// Begins to accept applications, also those of a `predecessor`. Returns the way on which they leave at a reload.
+    fn start_api(
+        &mut self,
+        ports: Ports,
+        plan: &Plan,
+        parts: &RunningGate,
+        predecessor: Option<UnixStream>,
+    ) -> Successor {
         let api = Api {
             gateway: parts.gateway.clone(),
             counting: parts.counting.clone(),
             token: plan.token.clone(),
         };
-        if let Some(listener) = ports.api_redis {
-            self.spawn(|closing| api.clone().serve_redis(listener, closing));
+        let successor = Successor::default();
+        if let Some((listener, address)) = ports.api_redis.zip(ports.addresses.api_redis) {
+            let port = RedisPort {
+                api: api.clone(),
+                address,
+                successor: successor.clone(),
+            };
+            self.spawn(|closing| port.serve(listener, predecessor, closing));
         }
         if let Some(listener) = ports.api_http {
             self.spawn(|closing| api.serve_http(listener, closing));
         }
-        for listener in ports.spare {
-            self.spawn(|closing| Listener::serve(listener, 1, closing, |_| async {}));
-        }
-        Ok(())
+        successor
     }
 
     /// Closes the ports, and waits until all requests are answered.

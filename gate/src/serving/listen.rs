@@ -3,25 +3,37 @@
 use std::{
     fs, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    os::fd::{AsFd, OwnedFd},
     os::unix::{fs::FileTypeExt as _, net},
     path::{Path, PathBuf},
+    pin::pin,
     time::Duration,
 };
 
-use nix::sys::socket::{setsockopt, sockopt::Ipv6V6Only};
+use futures::{StreamExt as _, stream};
+use nix::sys::socket::{
+    setsockopt,
+    sockopt::{Ipv6V6Only, KeepAlive, TcpKeepIdle, TcpKeepInterval},
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpSocket, UnixListener},
+    net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream},
     sync::watch,
     task::JoinSet,
     time::sleep,
 };
 use tracing::warn;
 
+use crate::config::SocketAddress;
+
 /// Number of connections that the kernel holds until they are accepted.
 const BACKLOG: u32 = 4_096;
 /// The pause after a failed accept, usually because file descriptors are used up.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The silence after which the kernel probes a client, if a port asks for that.
+const KEEP_ALIVE_IDLE_SECONDS: u32 = 60;
+/// The time between two probes. By default the kernel closes the connection after nine.
+const KEEP_ALIVE_INTERVAL_SECONDS: u32 = 10;
 
 /// A connection of any kind.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -29,6 +41,13 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 pub(crate) type Stream = Box<dyn Transport>;
+
+/// A connection without a layer such as TLS, which another process can therefore continue.
+pub(crate) trait BareTransport: Transport + AsFd {}
+
+impl<T: Transport + AsFd> BareTransport for T {}
+
+pub(crate) type BareStream = Box<dyn BareTransport>;
 
 /// The signal to close ports and connections.
 #[derive(Clone)]
@@ -67,12 +86,36 @@ impl Listener {
         Ok(Self::Unix(bind_unix(path)?, Some(path.to_owned())))
     }
 
+    /// Makes the kernel close the connections of hosts that have vanished. They inherit the port's options.
+    pub(crate) fn keep_alive(&self) {
+        let Self::Tcp(port) = self else { return };
+        let set = setsockopt(port, TcpKeepIdle, &KEEP_ALIVE_IDLE_SECONDS)
+            .and_then(|()| setsockopt(port, TcpKeepInterval, &KEEP_ALIVE_INTERVAL_SECONDS))
+            .and_then(|()| setsockopt(port, KeepAlive, &true));
+        if let Err(error) = set {
+            warn!(%error, "cannot turn on TCP keepalive");
+        }
+    }
+
     /// Runs a task for each connection. Beyond `most` connections, new ones wait. After `closing` it
     /// closes the port, and returns when all tasks have ended.
     pub(crate) async fn serve<F>(self, most: usize, closing: Closing, serve: impl Fn(Stream) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.serve_with(stream::empty(), most, closing, move |stream| serve(stream))
+            .await;
+    }
+
+    /// Serves like [`Listener::serve`], and also runs the tasks of `inherited` connections within the same bound.
+    pub(crate) async fn serve_with<F: Future<Output = ()> + Send + 'static>(
+        self,
+        inherited: impl stream::Stream<Item = F>,
+        most: usize,
+        closing: Closing,
+        serve: impl Fn(BareStream) -> F,
+    ) {
+        let mut inherited = pin!(inherited.fuse());
         let mut connections = JoinSet::new();
         let closing = closing.begun();
         tokio::pin!(closing);
@@ -82,6 +125,7 @@ impl Listener {
                 biased;
                 () = &mut closing => break,
                 Some(_) = connections.join_next() => {}
+                Some(task) = inherited.next(), if connections.len() < most => drop(connections.spawn(task)),
                 accepted = self.accept(), if connections.len() < most => match accepted {
                     Ok(stream) => drop(connections.spawn(serve(stream))),
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -93,10 +137,14 @@ impl Listener {
             }
         }
         drop(self);
+        // If reloads overlap, connections still arrive, and their tasks only pass them on.
+        while let Some(task) = inherited.next().await {
+            task.await;
+        }
         while connections.join_next().await.is_some() {}
     }
 
-    async fn accept(&self) -> io::Result<Stream> {
+    async fn accept(&self) -> io::Result<BareStream> {
         match self {
             Self::Tcp(listener) => {
                 let (stream, _) = listener.accept().await?;
@@ -116,6 +164,14 @@ impl Drop for Listener {
             let _ = fs::remove_file(path);
         }
     }
+}
+
+/// Registers a connection that another process has accepted on this address.
+pub(crate) fn register(socket: OwnedFd, address: &SocketAddress) -> io::Result<BareStream> {
+    Ok(match address {
+        SocketAddress::Tcp(_) => Box::new(TcpStream::from_std(socket.into())?),
+        SocketAddress::Unix(_) => Box::new(UnixStream::from_std(socket.into())?),
+    })
 }
 
 /// Opens a port. `[::]` includes IPv4.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     api::{Api, MAX_CALL_BYTES, STALL_TIMEOUT},
-    serving::listen::{Closing, Stream},
+    serving::listen::{BareStream, Closing},
 };
 
 /// Maximum number of commands of a connection that are decided at once. Further ones wait.
@@ -27,34 +27,40 @@ const MIN_INPUT_BYTES: usize = 1 << 10;
 /// the client can lose its last replies.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Serves a client until it leaves or stalls, or until the commands that were read before `closing` have replies.
-pub(crate) async fn connection(stream: Stream, api: Api, closing: Closing) {
-    let mut connection = Connection {
-        stream,
-        session: Session::default(),
-        input: Vec::with_capacity(MIN_INPUT_BYTES),
-        output: Vec::new(),
-    };
-    // An error only concerns the client that caused it.
-    if connection.serve(&api, closing).await.is_ok() {
-        let _ = timeout(LINGER_TIMEOUT, connection.close()).await;
-    }
+/// The reason why this process no longer serves a connection.
+pub(super) enum End {
+    /// The client has left, has stalled, or has broken the protocol.
+    Finished,
+    /// The port closes. All complete commands that were read have their replies.
+    Interrupted,
 }
 
-struct Connection {
-    stream: Stream,
-    session: Session,
+pub(super) struct Connection {
+    pub(super) stream: BareStream,
+    pub(super) session: Session,
     /// Before a read it has at most the beginning of one command, and room for more.
-    input: Vec<u8>,
+    pub(super) input: Vec<u8>,
     output: Vec<u8>,
 }
 
 impl Connection {
-    async fn serve(&mut self, api: &Api, closing: Closing) -> io::Result<()> {
+    pub(super) fn new(stream: BareStream, session: Session, mut input: Vec<u8>) -> Self {
+        input.reserve_exact(
+            (input.len() + 1).next_power_of_two().max(MIN_INPUT_BYTES) - input.len(),
+        );
+        Self {
+            stream,
+            session,
+            input,
+            output: Vec::new(),
+        }
+    }
+
+    pub(super) async fn serve(&mut self, api: &Api, closing: Closing) -> io::Result<End> {
         let mut closing = pin!(closing.begun());
         // A client without the token must not keep one of the port's connections.
         let token_deadline = Instant::now() + STALL_TIMEOUT;
-        let mut command_deadline = None;
+        let mut command_deadline = (!self.input.is_empty()).then_some(token_deadline);
         while !self.session.is_ended {
             let deadline = match self.session.is_trusted(api) {
                 true => command_deadline,
@@ -62,7 +68,7 @@ impl Connection {
             };
             tokio::select! {
                 biased;
-                () = &mut closing => break,
+                () = &mut closing => return Ok(End::Interrupted),
                 Some(()) = OptionFuture::from(deadline.map(sleep_until)) => break,
                 read = self.stream.read_buf(&mut self.input) => if read? == 0 { break },
             }
@@ -79,7 +85,7 @@ impl Connection {
                 command_deadline.get_or_insert_with(|| Instant::now() + STALL_TIMEOUT);
             }
         }
-        Ok(())
+        Ok(End::Finished)
     }
 
     /// Replaces the first commands of the input by their replies in the output. Returns false if there are none.
@@ -109,8 +115,9 @@ impl Connection {
         true
     }
 
-    async fn close(&mut self) -> io::Result<()> {
-        self.stream.shutdown().await?;
-        copy(&mut self.stream, &mut sink()).await.map(drop)
+    pub(super) async fn close(mut self) {
+        if self.stream.shutdown().await.is_ok() {
+            let _ = timeout(LINGER_TIMEOUT, copy(&mut self.stream, &mut sink())).await;
+        }
     }
 }

@@ -1,13 +1,14 @@
 //! The port for Redis clients.
 //!
 //! `connection` moves bytes, `parser` finds the words of each command, `session` turns them into a `command`, and
-//! `reply` encodes its result.
+//! `reply` encodes its result. `port` accepts the connections, and passes them on at a reload.
 
 mod command;
 mod connection;
 mod parser;
+mod port;
 mod reply;
 mod session;
 mod throttle;
 
-pub(super) use self::connection::connection;
+pub(crate) use self::port::RedisPort;

@@ -9,7 +9,7 @@ const REDIS_VERSION: &str = "7.2.0";
 const WEIR_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The version of the protocol on a connection.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, serde::Deserialize, serde::Serialize)]
 pub(super) enum Protocol {
     #[default]
     Resp2 = 2,

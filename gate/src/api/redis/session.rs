@@ -1,5 +1,7 @@
 //! The state of one connection, and the commands with which clients set it up.
 
+use serde::{Deserialize, Serialize};
+
 use super::{
     command::{Command, Verb},
     reply::{Protocol, Reply},
@@ -10,8 +12,8 @@ use crate::{admission::Quoted, api::Api};
 const NO_TOKEN: &str = "NOAUTH Authentication required. Use the gate's token as the password.";
 const WRONG_TOKEN: &str = "WRONGPASS the password is not the token of this gate";
 
-/// The state of one connection.
-#[derive(Default)]
+/// The state of one connection. A reload passes it to another version of the program, so its names must stay.
+#[derive(Clone, Default, Deserialize, Serialize)]
 pub(super) struct Session {
     protocol: Protocol,
     has_sent_token: bool,

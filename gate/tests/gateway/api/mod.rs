@@ -6,6 +6,7 @@ mod http;
 mod openapi;
 mod ports;
 mod redis;
+mod reload;
 mod throttle;
 pub(super) mod tickets;
 
