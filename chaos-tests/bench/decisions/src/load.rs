@@ -104,7 +104,27 @@ impl Load {
                 verdict => wrong += u32::from(verdict != Verdict::Admitted { remaining }),
             }
         }
-        report.audit(self.contender, wrong, self.repeated.get());
+        let gates = self.servers.gates().iter();
+        let by_share: u64 = gates
+            .map(|gate| gate.metric("weir_decisions_without_owner_total"))
+            .sum();
+        let without_owner = by_share + self.repeated.get() as u64;
+        let name = self.contender;
+        if without_owner > 0 {
+            report.bar(
+                &format!("{name}: calls that no owner decided"),
+                without_owner as f64,
+                0.0..=0.0,
+            );
+        }
+        // Counts are estimates once a gate has decided by its own share.
+        if wrong > 0 && by_share == 0 {
+            report.guarantee(
+                &format!("{name}: sampled keys with a wrong count"),
+                wrong.into(),
+                0.0..=0.0,
+            );
+        }
         Ok(())
     }
 

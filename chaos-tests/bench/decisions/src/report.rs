@@ -41,24 +41,6 @@ impl Report {
         }
     }
 
-    /// Records the faults of a contender under load, if it had any.
-    pub(crate) fn audit(&mut self, name: Contender, miscounted: u32, unavailable: usize) {
-        if miscounted > 0 {
-            self.guarantee(
-                &format!("{name}: sampled keys with a wrong count"),
-                miscounted.into(),
-                0.0..=0.0,
-            );
-        }
-        if unavailable > 0 {
-            self.bar(
-                &format!("{name}: calls refused as unavailable"),
-                unavailable as f64,
-                0.0..=0.0,
-            );
-        }
-    }
-
     pub(crate) fn has_passed(&self) -> bool {
         self.checks.iter().all(|check| check.passed)
     }
