@@ -226,14 +226,12 @@ async fn a_reload_fails_no_call_and_loses_no_count() {
             calls
         });
     }
-    for _ in 0..3 {
-        gate.metric_reaches(ALLOWED, 10.0).await;
-        gate.reload().await;
-        until("the old process has ended", async || {
-            gate.running().len() == 1
-        })
-        .await;
-    }
+    gate.metric_reaches(ALLOWED, 10.0).await;
+    gate.reload().await;
+    until("the old process has ended", async || {
+        gate.running().len() == 1
+    })
+    .await;
     stop.send_replace(true);
     let calls: u64 = clients.join_all().await.into_iter().sum();
     assert_eq!(

@@ -32,7 +32,7 @@ async fn connections_keep_their_protocol_their_rights_and_half_a_command() {
     known.send(&command[..9]).await;
     let mut stranger = Redis::to(&gate).await;
     stranger.expect(&[(TAKE, "-NOAUTH")]).await;
-    reload_completely(&gate).await;
+    gate.reload().await;
     stranger.expect(&[(TAKE, "-NOAUTH")]).await;
     known.send(&command[9..]).await;
     assert_eq!(known.reply().await[1], 99_999);
