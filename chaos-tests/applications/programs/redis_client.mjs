@@ -2,8 +2,6 @@
 import { createInterface } from "node:readline";
 
 const [library, password] = process.argv.slice(2);
-// node-redis makes a pipeline of the commands of one tick.
-const atOnce = (call) => (commands) => Promise.all(commands.map((words) => call(words).catch((error) => error)));
 
 const libraries = {
   async ioredis() {
@@ -18,11 +16,8 @@ const libraries = {
   async "node-redis"() {
     const { createClient } = await import("redis");
     const client = await createClient({ url: "redis://127.0.0.1:9603", password }).connect();
-    return atOnce((words) => client.sendCommand(words));
-  },
-  async manual() {
-    const { call } = await import("./weir.mjs");
-    return atOnce((words) => call(...words));
+    // The commands of one tick form a pipeline.
+    return (commands) => Promise.all(commands.map((words) => client.sendCommand(words).catch((error) => error)));
   },
 };
 

@@ -1,12 +1,12 @@
 //! Every call with every client, at a gate without a token and at one with a token.
 
-use std::{fs, thread};
+use std::thread;
 
 use super::{
-    PORTS, avoid_midnight,
+    TOKEN, avoid_midnight,
     client::{Client, Kind},
+    gate,
 };
-use crate::host::gate;
 
 const KINDS: [Kind; 5] = [
     Kind::RedisPy,
@@ -15,7 +15,6 @@ const KINDS: [Kind; 5] = [
     Kind::RedisCli,
     Kind::Curl,
 ];
-const TOKEN: &str = "the-token-of-this-trial-0123456789";
 const REQUESTS: &str = "version = 2
     action = [{ name = 'mail' }, { name = 'bulk' }, { name = 'job' }]
     limit = [
@@ -27,11 +26,8 @@ const REQUESTS: &str = "version = 2
 
 pub(crate) fn run() {
     avoid_midnight();
-    fs::write("/run/token", format!("{TOKEN}\n")).expect("a token file");
     for token in [None, Some(TOKEN)] {
-        let mut settings = PORTS.to_vec();
-        settings.extend(token.map(|_| ("api.token_file", "'/run/token'")));
-        let _gate = gate(REQUESTS, &settings);
+        let _gate = gate(REQUESTS, token);
         thread::scope(|scope| {
             for kind in KINDS {
                 scope.spawn(move || check(kind, token));
@@ -79,7 +75,7 @@ fn mistakes(client: &mut Client, customer: &str) {
         assert!(error.contains(named), "{:?}: {error}", client.kind);
     }
     if client.kind == Kind::RedisPy {
-        // Its pipelines are transactions by default.
+        // Its pipelines are transactions by default. Their calls count in spite of the error.
         let replies = client.send(&["MULTI", "WEIR.TAKE mail customer other"]);
         assert!(replies[1].contains("transaction=False"), "{replies:?}");
     }

@@ -17,8 +17,6 @@ pub(super) enum Kind {
     RedisPy,
     Ioredis,
     NodeRedis,
-    /// node-redis in the manual's module `weir.mjs`.
-    NodeRedisOfManual,
     RedisCli,
     Curl,
 }
@@ -35,7 +33,6 @@ impl Client {
             Kind::RedisPy => Some("python3 redis_client.py"),
             Kind::Ioredis => Some("node redis_client.mjs ioredis"),
             Kind::NodeRedis => Some("node redis_client.mjs node-redis"),
-            Kind::NodeRedisOfManual => Some("node redis_client.mjs manual"),
             Kind::RedisCli | Kind::Curl => None,
         };
         let library = line.map(|line| Process::spawn_piped(command(line).args(token)));

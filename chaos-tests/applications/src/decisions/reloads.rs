@@ -1,4 +1,4 @@
-//! Clients keep calling while the gate reloads. None may get an error, and no count may be lost.
+//! Clients keep calling while the gate reloads. None may get an error, and each call must count once.
 
 use std::{
     path::Path,
@@ -12,33 +12,33 @@ use weir_chaos_arguments::applications::Test;
 use weir_testkit::{Process, Ran, wait_until};
 
 use super::{
-    PORTS, avoid_midnight,
+    TOKEN, avoid_midnight,
     client::{Client, Kind},
-    manual,
+    gate,
 };
-use crate::host::{command, gate};
+use crate::host::command;
 
 const QUOTA: usize = 1_000_000;
 /// Each client with its calls per second, and the pause between its pipelines in milliseconds.
 const LOAD: [(Kind, usize, u64); 5] = [
-    (Kind::RedisPy, 300, 3),
-    (Kind::Ioredis, 300, 3),
-    (Kind::NodeRedisOfManual, 300, 3),
-    (Kind::Curl, 90, 100),
-    (Kind::RedisCli, 10, 50),
+    (Kind::RedisPy, 330, 3),
+    (Kind::Ioredis, 330, 3),
+    (Kind::NodeRedis, 320, 3),
+    (Kind::Curl, 10, 100),
+    (Kind::RedisCli, 10, 100),
 ];
 /// A client that is late catches up with pipelines of at most this length.
 const MAX_PIPELINE: usize = 64;
 
 pub(crate) fn run(test: &Test) {
     avoid_midnight();
-    manual::write_file("weir.mjs");
     let requests = format!(
         "version = 2
          action = [{{ name = 'count' }}]
          limit = [{{ name = 'all', actions = ['count'], per = ['customer'], quota = '{QUOTA} requests/day' }}]"
     );
-    let gate = gate(&requests, &PORTS);
+    // The token shows that connections stay authenticated.
+    let gate = gate(&requests, Some(TOKEN));
     let reloads = if test.short { 3 } else { 30 };
     let admitted = LOAD.map(|_| AtomicUsize::new(0));
     thread::scope(|scope| {
@@ -86,14 +86,8 @@ fn call_until(
     (kind, rate, pause_ms): (Kind, usize, u64),
     admitted: &AtomicUsize,
 ) {
-    let mut client = Client::start(kind, None);
+    let mut client = Client::start(kind, Some(TOKEN));
     let take = format!("WEIR.TAKE count customer {kind:?}");
-    // redis-cli repeats no command, so each call gets a new process.
-    let longest = if kind == Kind::RedisCli {
-        1
-    } else {
-        MAX_PIPELINE
-    };
     let begun = Instant::now();
     while !is_over() {
         thread::sleep(Duration::from_millis(pause_ms));
@@ -101,7 +95,7 @@ fn call_until(
         if due == 0 {
             continue;
         }
-        for reply in client.send(&vec![take.as_str(); due.min(longest)]) {
+        for reply in client.send(&vec![take.as_str(); due.min(MAX_PIPELINE)]) {
             assert!(reply.starts_with("1,"), "{kind:?}: {reply}");
             admitted.fetch_add(1, Relaxed);
         }
@@ -114,10 +108,5 @@ fn call_until(
         "{kind:?}: {admitted} admitted and {counted} counted in {:.1?}",
         begun.elapsed()
     );
-    assert!(counted >= admitted, "{kind:?} has lost counts");
-    // redis-py repeats a whole pipeline, also the commands whose replies it has read.
-    assert!(
-        counted == admitted || kind == Kind::RedisPy,
-        "calls of {kind:?} have counted twice"
-    );
+    assert_eq!(counted, admitted, "{kind:?}");
 }
