@@ -48,7 +48,9 @@ pub(crate) fn run(test: &Test) {
         });
     }
     each_user(|port| while tally.sent.load(Relaxed) <= quota && tally.send(port) {});
-    (0..HOSTS).for_each(|host| kill_and_restart(&mut fleet, host));
+    if !test.short {
+        (0..HOSTS).for_each(|host| kill_and_restart(&mut fleet, host));
+    }
     each_user(|port| assert!(!tally.send(port), "the spent quota has admitted a call"));
 
     let sent = tally.sent.into_inner();
