@@ -9,6 +9,7 @@ mod reload;
 mod reload_socket;
 mod requests_file;
 mod run;
+mod servers;
 mod sockets;
 pub mod state_dir;
 pub mod system;

@@ -1,14 +1,11 @@
 //! Start, reload and stop.
 
-use std::{io, mem, net::TcpListener, sync::Arc, time::Duration};
+use std::{io, net::TcpListener, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use nix::sys::signal::{Signal as Number, kill};
 use tokio::{
-    net::UnixStream,
     signal::unix::{Signal, SignalKind, signal},
-    sync::watch,
-    task::JoinSet,
     time::{sleep, timeout},
 };
 use tracing::{error, info, warn};
@@ -21,20 +18,16 @@ use super::{
     ports::Ports,
     reload::{Inheritance, Predecessor, Replacement},
     reload_socket::ReloadSocket,
+    servers::Servers,
     system,
 };
 use crate::{
     admin,
-    api::{Api, RedisPort},
     counting::{Counting, FleetSettings},
     node::{self, endpoints, experiments, feed, keys_file, offenders},
     parts::RunningGate,
     proxy, questions,
     ratelimit::Embedded,
-    serving::{
-        hand_over::Successor,
-        listen::{Closing, Listener},
-    },
 };
 
 /// Maximum time for which connections wait until a starting gate is ready. Then it answers as it can.
@@ -311,89 +304,6 @@ impl Signals {
             _ = self.terminate.recv() => false,
             _ = self.interrupt.recv() => false,
             _ = self.hangup.recv() => !self.has_terminal,
-        }
-    }
-}
-
-/// Servers that close their ports together.
-struct Servers {
-    close: watch::Sender<bool>,
-    tasks: JoinSet<()>,
-}
-
-impl Servers {
-    fn new() -> Self {
-        Self {
-            close: watch::Sender::new(false),
-            tasks: JoinSet::new(),
-        }
-    }
-
-    fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, serve: impl FnOnce(Closing) -> F) {
-        self.tasks.spawn(serve(Closing(self.close.subscribe())));
-    }
-
-    /// Begins to accept clients.
-    fn start(
-        &mut self,
-        ports: &mut Ports,
-        plan: &Plan,
-        parts: &RunningGate,
-    ) -> Result<(), StartError> {
-        if plan.serves_http() {
-            let stop = Closing(self.close.subscribe()).begun();
-            let (settings, gateway) = (plan.config.proxy.clone(), parts.gateway.clone());
-            self.tasks.spawn(proxy::serve(
-                mem::take(&mut ports.proxy),
-                settings,
-                gateway,
-                stop,
-            )?);
-        }
-        if let Some((listener, service)) = ports.ratelimit.take().zip(parts.ratelimit.clone()) {
-            let settings = plan.environment.grpc.clone();
-            self.spawn(|closing| service.serve(listener, settings, closing));
-        }
-        for listener in ports.spare.drain(..) {
-            self.spawn(|closing| Listener::serve(listener, 1, closing, |_| async {}));
-        }
-        Ok(())
-    }
-
-    /// Begins to accept applications, also those of a `predecessor`. Returns the way on which they leave at a reload.
-    fn start_api(
-        &mut self,
-        ports: Ports,
-        plan: &Plan,
-        parts: &RunningGate,
-        predecessor: Option<UnixStream>,
-    ) -> Successor {
-        let api = Api {
-            gateway: parts.gateway.clone(),
-            counting: parts.counting.clone(),
-            token: plan.token.clone(),
-        };
-        let successor = Successor::default();
-        if let Some((listener, address)) = ports.api_redis.zip(ports.addresses.api_redis) {
-            let port = RedisPort {
-                api: api.clone(),
-                address,
-                successor: successor.clone(),
-            };
-            self.spawn(|closing| port.serve(listener, predecessor, closing));
-        }
-        if let Some(listener) = ports.api_http {
-            self.spawn(|closing| api.serve_http(listener, closing));
-        }
-        successor
-    }
-
-    /// Closes the ports, and waits until all requests are answered.
-    async fn drain(&mut self, most: Duration) {
-        self.close.send_replace(true);
-        let ended = async { while self.tasks.join_next().await.is_some() {} };
-        if timeout(most, ended).await.is_err() {
-            warn!("closing connections that did not end in time");
         }
     }
 }
