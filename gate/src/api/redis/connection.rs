@@ -5,6 +5,7 @@ use std::{io, pin::pin, time::Duration};
 use futures::future::{OptionFuture, join_all};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink},
+    task::coop::consume_budget,
     time::{Instant, sleep_until, timeout},
 };
 
@@ -27,7 +28,7 @@ const MIN_INPUT_BYTES: usize = 1 << 10;
 /// the client can lose its last replies.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The reason why this process no longer serves a connection.
+/// The reason why this process stops serving a connection.
 pub(super) enum End {
     /// The client has left, has stalled, or has broken the protocol.
     Finished,
@@ -96,7 +97,7 @@ impl Connection {
             commands.push(match parse(rest) {
                 Ok((words, after)) => {
                     rest = after;
-                    self.session.accept(api, words)
+                    self.session.accept(api, words, !rest.is_empty())
                 }
                 Err(ParseError::Incomplete) => break,
                 Err(error) => {
@@ -110,6 +111,8 @@ impl Connection {
         }
         for reply in join_all(commands.into_iter().map(|command| command.run(api))).await {
             reply.encode(&mut self.output);
+            // Without this, a client with long pipelines keeps the thread for thousands of commands.
+            consume_budget().await;
         }
         self.input.drain(..self.input.len() - rest.len());
         true

@@ -11,12 +11,16 @@ use crate::{admission::Quoted, api::Api};
 
 const NO_TOKEN: &str = "NOAUTH Authentication required. Use the gate's token as the password.";
 const WRONG_TOKEN: &str = "WRONGPASS the password is not the token of this gate";
+const NO_TRANSACTIONS: &str = "Weir has no transactions, and counts nothing between MULTI and EXEC; \
+    use a plain pipeline, in redis-py `pipeline(transaction=False)`";
 
 /// The state of one connection. A reload passes it to another version of the program, so its names must stay.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(super) struct Session {
     protocol: Protocol,
     has_sent_token: bool,
+    /// True if the client has gone on after `MULTI` without reading its error. It will discard all replies until `EXEC`.
+    is_in_transaction: bool,
     /// True if no further command is read.
     pub(super) is_ended: bool,
 }
@@ -26,8 +30,13 @@ impl Session {
         self.has_sent_token || api.token.is_none()
     }
 
-    /// Takes the words of the next command.
-    pub(super) fn accept<'a>(&mut self, api: &Api, words: Vec<&'a [u8]>) -> Command<'a> {
+    /// Takes the words of the next command, which `is_pipelined` if more input follows it.
+    pub(super) fn accept<'a>(
+        &mut self,
+        api: &Api,
+        words: Vec<&'a [u8]>,
+        is_pipelined: bool,
+    ) -> Command<'a> {
         let arguments = &words[1..];
         Command::Done(match &words[0].to_ascii_uppercase()[..] {
             b"HELLO" => self.hello(api, arguments),
@@ -40,6 +49,11 @@ impl Session {
                 Reply::OK
             }
             _ if !self.is_trusted(api) => Reply::Error(NO_TOKEN.to_owned()),
+            name @ (b"MULTI" | b"EXEC" | b"DISCARD") => {
+                self.is_in_transaction = name == b"MULTI" && is_pipelined;
+                Reply::error(NO_TRANSACTIONS)
+            }
+            _ if self.is_in_transaction => Reply::error(NO_TRANSACTIONS),
             b"WEIR.TAKE" => return Command::Call(Verb::Take, words),
             b"WEIR.PEEK" => return Command::Call(Verb::Peek, words),
             b"WEIR.SETTLE" => return Command::Call(Verb::Settle, words),
@@ -105,10 +119,6 @@ fn without_effect(name: &[u8], arguments: &[&[u8]]) -> Reply {
         }
         (b"EVAL" | b"EVALSHA" | b"SCRIPT", _) => Reply::error(
             "Weir runs no scripts; put the limit into the requests file, and call WEIR.TAKE",
-        ),
-        (b"MULTI" | b"EXEC", _) => Reply::error(
-            "Weir has no transactions, so each call counts by itself; use a plain pipeline, \
-             in redis-py `pipeline(transaction=False)`",
         ),
         _ => Reply::error(format_args!(
             "unknown command {}; Weir serves WEIR.TAKE, WEIR.PEEK, WEIR.SETTLE, WEIR.CANCEL and CL.THROTTLE",

@@ -41,6 +41,25 @@ async fn handshakes_are_served_and_other_commands_leave_the_connection_open() {
 }
 
 #[tokio::test]
+async fn a_pipelined_transaction_counts_nothing() {
+    let gate = start(&quota()).await;
+    let mut redis = Redis::to(&gate).await;
+    redis
+        .send(&["MULTI", "WEIR.TAKE send", "EXEC"].map(encode).concat())
+        .await;
+    for reply in redis.replies(3).await {
+        assert!(summary(&reply).contains("transaction=False"), "{reply}");
+    }
+    redis
+        .expect(&[
+            ("WEIR.TAKE send", "allowed 999 all"),
+            ("MULTI", "-no transactions"),
+            ("WEIR.TAKE send", "allowed 998 all"),
+        ])
+        .await;
+}
+
+#[tokio::test]
 async fn nothing_counts_before_the_token() {
     let gate = with_token(&quota()).start().await;
     for login in ["AUTH", "AUTH shop", "HELLO 3 AUTH default"] {
