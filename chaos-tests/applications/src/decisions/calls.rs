@@ -75,8 +75,8 @@ fn mistakes(client: &mut Client, customer: &str) {
         assert!(error.contains(named), "{:?}: {error}", client.kind);
     }
     if client.kind == Kind::RedisPy {
-        // Its pipelines are transactions by default. Their calls count in spite of the error.
-        let replies = client.send(&["MULTI", "WEIR.TAKE mail customer other"]);
+        // Its pipelines are transactions by default.
+        let replies = client.send(&["MULTI", &take]);
         assert!(replies[1].contains("transaction=False"), "{replies:?}");
     }
 }
