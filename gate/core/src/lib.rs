@@ -19,6 +19,7 @@ pub mod descriptors;
 mod engine;
 mod fleet;
 mod key;
+mod key_map;
 mod limit;
 mod links;
 mod members;
@@ -41,6 +42,7 @@ pub use bucket::Bucket;
 pub use counter::Counter;
 pub use engine::{Decision, Engine, Statistics};
 pub use key::Key;
+pub use key_map::KeyMap;
 pub use limit::{Charge, Limit, Outcome, Receipt, Verdict};
 pub use links::{Output, Ticket};
 pub use message::{

@@ -197,6 +197,18 @@ impl Record {
         Self::new(key, counter, RecordKind::Elastic, now)
     }
 
+    /// Removes the records that later ones replace, and sorts the others by their keys.
+    pub fn keep_latest(records: &mut Vec<Self>) {
+        records.sort_by_key(|record| record.key);
+        records.dedup_by(|later, kept| {
+            let is_replacement = later.key == kept.key;
+            if is_replacement {
+                *kept = *later;
+            }
+            is_replacement
+        });
+    }
+
     /// Returns the record as of `unix`, if it was written at the time `written`.
     #[must_use]
     pub fn aged(mut self, written: Duration, unix: Duration) -> Self {

@@ -1,7 +1,8 @@
 //! Recent answers of other owners, which decide many requests without a message.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, BinaryHeap, btree_map},
+    boxed::Box,
+    collections::{BTreeSet, BinaryHeap},
     vec::Vec,
 };
 use core::{cmp::Reverse, mem, num::NonZeroU32, time::Duration};
@@ -9,6 +10,7 @@ use core::{cmp::Reverse, mem, num::NonZeroU32, time::Duration};
 use crate::{
     counter::Counter,
     key::Key,
+    key_map::KeyMap,
     limit::{Charge, Limit, Outcome, Verdict},
     message::{Answer, Ask, Block},
     peer::Pending,
@@ -52,7 +54,7 @@ pub(crate) enum Plan {
 /// Invariants: `expiries` has each key of `entries` once, and `borrowed` those with a block.
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
-    entries: BTreeMap<Key, Entry>,
+    entries: KeyMap<Box<Entry>>,
     /// The keys by the time at which their entries were to expire when last checked.
     expiries: BinaryHeap<Reverse<(Duration, Key)>>,
     borrowed: BTreeSet<Key>,
@@ -97,17 +99,16 @@ impl Recent {
     pub(crate) fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Time) -> Plan {
         self.remove_expired(CHECKS_PER_REQUEST, now.monotonic);
         let (keys, tick) = (self.entries.len(), self.ticks);
-        let slot = match self.entries.entry(charge.key) {
-            btree_map::Entry::Occupied(slot) if slot.get().expires_at > now.monotonic => {
-                return slot.into_mut().plan(charge, servers, tick, now.monotonic);
+        let is_new = match self.entries.get_mut(charge.key) {
+            Some(entry) if entry.expires_at > now.monotonic => {
+                return entry.plan(charge, servers, tick, now.monotonic);
             }
-            btree_map::Entry::Vacant(_)
-                if keys >= MAX_KEYS
-                    || (keys >= MAX_KEPT_KEYS && !self.doorkeeper.has_seen(charge.key)) =>
+            None if keys >= MAX_KEYS
+                || (keys >= MAX_KEPT_KEYS && !self.doorkeeper.has_seen(charge.key)) =>
             {
                 return Plan::Ask { wanted: 0 };
             }
-            slot => slot,
+            entry => entry.is_none(),
         };
         let first = Counter::first_outcome(charge, now);
         let entry = Entry::new(
@@ -122,10 +123,10 @@ impl Recent {
         let is_short = !charge.limit.is_lasting();
         let is_advanced =
             is_short && entry.is_kept && charge.hits > 0 && charge.limit.tolerates(hits, servers);
-        if matches!(slot, btree_map::Entry::Vacant(_)) {
+        if is_new {
             self.expiries.push(Reverse((entry.expires_at, charge.key)));
         }
-        slot.insert_entry(entry);
+        self.entries.insert(charge.key, Box::new(entry));
         if is_advanced {
             Plan::Advance(first)
         } else {
@@ -141,7 +142,7 @@ impl Recent {
         now: Duration,
     ) -> Option<(Charge, Block)> {
         let Ask { charge, wanted, .. } = request.ask;
-        let Some(entry) = self.entries.get_mut(&charge.key) else {
+        let Some(entry) = self.entries.get_mut(charge.key) else {
             return Some((charge.with_hits(0), answer?.block?));
         };
         entry.is_borrowing &= wanted == 0;
@@ -162,14 +163,14 @@ impl Recent {
 
     /// Leaves the next refusal of a key to its owner, since this server has given hits back.
     pub(crate) fn forget_refusal(&mut self, key: Key) {
-        if let Some(entry) = self.entries.get_mut(&key) {
+        if let Some(entry) = self.entries.get_mut(key) {
             entry.over_until = Duration::ZERO;
         }
     }
 
     /// Returns the least count that a key's window has by the owner's last answer.
     pub(crate) fn least_count(&self, charge: Charge, now: Duration) -> u64 {
-        let entry = self.entries.get(&charge.key);
+        let entry = self.entries.get(charge.key);
         let entry = entry.filter(|entry| charge.limit.is_window() && now < entry.resets_at);
         entry.map_or(0, |entry| entry.count)
     }
@@ -180,7 +181,7 @@ impl Recent {
         self.ticks += 1;
         let mut unused = Vec::new();
         self.borrowed.retain(|&key| {
-            let Some(entry) = self.entries.get_mut(&key) else {
+            let Some(entry) = self.entries.get_mut(key) else {
                 return false;
             };
             if entry.expires_at <= now || entry.block_ends_at <= blocks_until {
@@ -200,16 +201,15 @@ impl Recent {
                 return;
             };
             self.expiries.pop();
-            let btree_map::Entry::Occupied(slot) = self.entries.entry(key) else {
+            let Some(entry) = self.entries.get(key) else {
                 continue;
             };
-            let entry = slot.get();
             // The next tick returns its block.
             if entry.expires_at > now || entry.block.is_some() {
                 self.expiries
                     .push(Reverse((entry.expires_at.max(now + TICK), key)));
             } else {
-                slot.remove();
+                self.entries.remove(key);
             }
         }
     }

@@ -1,10 +1,6 @@
 //! The counters of a server, in bounded memory.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec,
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec, vec::Vec};
 use core::{mem, time::Duration};
 
 use weir_model::partition::{PARTITIONS, Partition};
@@ -13,6 +9,7 @@ use crate::{
     counter::{Counter, Excess},
     crowding::{Room, shared_room},
     key::{GROUPS, Key},
+    key_map::KeyMap,
     limit::{Charge, Outcome, Verdict},
     time::{TICK, Time},
 };
@@ -23,8 +20,8 @@ const SWEEP_BUDGET: usize = 16_384;
 /// Maximum time between two sweeps of a partition, in case the wall clock jumps forward.
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Counters by partition. They are in trees: no choice of keys makes a tree slow, it never pauses to
-/// grow, and its memory follows the number of keys.
+/// Counters by partition. Each partition grows by itself, so no request waits for long, and memory follows the
+/// number of keys.
 ///
 /// Invariants: `total` and `groups` count the stored keys, and `total` is at most twice `max_keys`,
 /// unless a file had more. No counter is removed before it has expired, except one of a shadow limit.
@@ -44,7 +41,7 @@ pub(crate) struct Table {
 
 #[derive(Clone, Debug, Default)]
 struct Shard {
-    counters: BTreeMap<Key, Counter>,
+    counters: KeyMap<Counter>,
     sweep_at: Duration,
 }
 
@@ -124,13 +121,13 @@ impl Table {
     pub(crate) fn get(&self, key: Key) -> Option<Counter> {
         self.shards[key.partition().index()]
             .counters
-            .get(&key)
+            .get(key)
             .copied()
     }
 
     pub(crate) fn counters(&self, partition: Partition) -> impl Iterator<Item = (Key, Counter)> {
         let counters = self.shards[partition.index()].counters.iter();
-        counters.map(|(&key, &counter)| (key, counter))
+        counters.map(|(key, &counter)| (key, counter))
     }
 
     /// Returns the outcome of a charge, and changes nothing.
@@ -141,7 +138,7 @@ impl Table {
     /// Applies a charge. A new key beyond the bound is refused, once expired counters are removed.
     pub(crate) fn charge(&mut self, charge: Charge, excess: Excess, now: Time) -> Outcome {
         let key = charge.key;
-        let stored = self.shards[key.partition().index()].counters.get_mut(&key);
+        let stored = self.shards[key.partition().index()].counters.get_mut(key);
         let (counter, outcome) = Counter::charged(stored.as_deref().copied(), charge, excess, now);
         if let Some(stored) = stored {
             *stored = counter;
@@ -180,9 +177,10 @@ impl Table {
         groups: &BTreeSet<usize>,
     ) -> Vec<Key> {
         let counters = &mut self.shards[partition.index()].counters;
-        let removed = counters.extract_if(.., |key, _| groups.contains(&key.group()));
-        let keys: Vec<_> = removed.map(|(key, _)| key).collect();
-        self.uncount(keys.iter());
+        let is_removed = |key: &Key| groups.contains(&key.group());
+        let keys: Vec<_> = counters.keys().filter(is_removed).collect();
+        counters.retain(|key, _| !is_removed(&key));
+        self.uncount(keys.iter().copied());
         keys
     }
 
@@ -194,8 +192,8 @@ impl Table {
         }
         let shard = other.remove_shard(partition);
         if self.has_counters(partition) || self.free() < shard.counters.len() {
-            let raise = |(key, counter)| u64::from(!self.raise(key, counter, now));
-            return shard.counters.into_iter().map(raise).sum();
+            let raise = |(key, &counter)| u64::from(!self.raise(key, counter, now));
+            return shard.counters.iter().map(raise).sum();
         }
         for key in shard.counters.keys() {
             self.groups[key.group()] += 1;
@@ -215,7 +213,7 @@ impl Table {
         removed
     }
 
-    fn uncount<'k>(&mut self, keys: impl Iterator<Item = &'k Key>) {
+    fn uncount(&mut self, keys: impl Iterator<Item = Key>) {
         for key in keys {
             self.groups[key.group()] -= 1;
             self.total -= 1;
@@ -240,7 +238,7 @@ impl Table {
     pub(crate) fn put(&mut self, key: Key, counter: Counter, now: Time) -> bool {
         let is_full = self.free() == 0;
         let lifetime = self.lifetime();
-        match self.shards[key.partition().index()].counters.get_mut(&key) {
+        match self.shards[key.partition().index()].counters.get_mut(key) {
             Some(stored) => *stored = counter,
             None if lifetime(counter, now).is_zero() => {}
             None if is_full => return false,

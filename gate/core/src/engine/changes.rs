@@ -1,4 +1,4 @@
-//! The changed counters of a server without a fleet, for its file.
+//! The elastic counters for a file, and the changes of a server without a fleet.
 
 use alloc::vec::Vec;
 
@@ -49,6 +49,15 @@ impl Engine {
         self.table_of(partition)
             .counters(partition)
             .map(|(key, _)| key)
+    }
+
+    /// Returns the records of all elastic counters of a partition, for the file.
+    #[must_use]
+    pub fn records_of(&self, partition: Partition, now: Time) -> Vec<Record> {
+        let counters = self.table_of(partition).counters(partition);
+        counters
+            .map(|(key, counter)| Record::elastic(key, Some(counter), now))
+            .collect()
     }
 
     /// Returns the record of a key for the file.

@@ -1,6 +1,6 @@
 //! Records on their way to the disk. All that arrive during one write share the next one.
 
-use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::{mem, time::Duration};
 
 use crate::{
@@ -15,13 +15,18 @@ use crate::{
 const LAZY_PERIOD: Duration = Duration::from_secs(1);
 /// Windows of elastic limits that end sooner than this are not worth a write.
 const MIN_ELASTIC_LIFETIME: Duration = Duration::from_secs(10);
+/// Replaced records are removed when this many wait beyond twice the distinct ones, as they do without a disk.
+const MAX_SURPLUS: usize = 1 << 18;
 
 /// The records for the next write. Writes are numbered from 1.
 ///
 /// Invariant: `finished` is `started`, or one less while a write runs.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    next: BTreeMap<Key, (Counter, RecordKind)>,
+    /// The records in their order, with buckets still on this gate's clock.
+    next: Vec<Record>,
+    /// The length of `next` after its replaced records were last removed.
+    distinct: usize,
     is_urgent: bool,
     /// True if rows have changed since the last write, which the next one has to store also without records.
     has_new_rows: bool,
@@ -35,7 +40,7 @@ pub(super) struct Journal {
 impl Journal {
     /// Adds a mark. Returns the number of the write that stores it.
     pub(super) fn add_mark(&mut self, key: Key, mark: Counter) -> u64 {
-        self.next.insert(key, (mark, RecordKind::Mark));
+        self.add(key, mark, RecordKind::Mark);
         self.is_urgent = true;
         self.started + 1
     }
@@ -44,14 +49,22 @@ impl Journal {
     pub(super) fn add_quota(&mut self, key: Key, counter: Counter, now: Time) {
         if matches!(counter, Counter::Window(window) if window.time_left(now.unix) > MIN_ELASTIC_LIFETIME)
         {
-            self.next.insert(key, (counter, RecordKind::Elastic));
+            self.add(key, counter, RecordKind::Elastic);
         }
     }
 
     /// Adds any counter of an elastic limit, since the gate stops.
     pub(super) fn add_last(&mut self, key: Key, counter: Counter) {
-        self.next.insert(key, (counter, RecordKind::Elastic));
+        self.add(key, counter, RecordKind::Elastic);
         self.is_urgent = true;
+    }
+
+    fn add(&mut self, key: Key, counter: Counter, kind: RecordKind) {
+        if self.next.len() >= 2 * self.distinct + MAX_SURPLUS {
+            Record::keep_latest(&mut self.next);
+            self.distinct = self.next.len();
+        }
+        self.next.push(Record { key, counter, kind });
     }
 
     pub(super) const fn note_new_rows(&mut self) {
@@ -84,9 +97,10 @@ impl Journal {
             self.has_new_rows = false;
             (self.is_urgent, self.started_at) = (false, now.monotonic);
             self.started += 1;
+            self.distinct = 0;
             let records = mem::take(&mut self.next).into_iter();
             let records =
-                records.map(|(key, (counter, kind))| Record::new(key, counter, kind, now));
+                records.map(|Record { key, counter, kind }| Record::new(key, counter, kind, now));
             links.outputs.push(Output::Store(records.collect()));
         }
     }

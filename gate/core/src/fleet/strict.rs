@@ -26,6 +26,9 @@ const STEP_DIVISOR: u64 = 100;
 const MIN_BUCKET_LEAD: Duration = Duration::from_millis(500);
 /// The time after which the mark of an unused key is set back to its count, and leaves the memory.
 const MAX_IDLE: Duration = Duration::from_secs(60);
+/// Maximum number of marks in memory for a partition, times the number of gates. Beyond it, the half that was unused
+/// for longest is treated as after [`MAX_IDLE`].
+const MAX_MARKS_PER_GATE: usize = 512;
 /// Maximum number of held answers of one partition. Further requests are refused.
 const MAX_HELD: usize = 4_096;
 /// The time after which a held answer becomes a refusal. Its hits stay counted.
@@ -206,14 +209,19 @@ impl Strict {
     /// Sets the marks of unused keys back to their counts.
     pub(super) fn sweep(&mut self, streams: &mut [Outgoing], cx: &mut Context<'_>) {
         let now = cx.now.monotonic;
-        if now < self.swept_at + MAX_IDLE / 4 {
+        let used_before = if self.marks.len() > MAX_MARKS_PER_GATE * (cx.links.peers.len() + 1) {
+            let mut times: Vec<_> = self.marks.values().map(|marks| marks.used_at).collect();
+            *times.select_nth_unstable(self.marks.len() / 2).1
+        } else if now >= self.swept_at + MAX_IDLE / 4 {
+            self.swept_at = now;
+            now.saturating_sub(MAX_IDLE)
+        } else {
             return;
-        }
-        self.swept_at = now;
+        };
         let idle = self
             .marks
             .iter()
-            .filter(|(_, marks)| now > marks.used_at + MAX_IDLE);
+            .filter(|(_, marks)| marks.used_at < used_before);
         let idle: Vec<Key> = idle.map(|(&key, _)| key).collect();
         if !idle.is_empty() {
             self.pin(&idle, streams, cx);

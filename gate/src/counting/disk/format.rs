@@ -10,7 +10,7 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, Read},
+    io::{self, Read, Seek, Write},
     time::Duration,
 };
 
@@ -42,7 +42,7 @@ pub(super) enum Damage {
 /// The content of a file, as far as it can be read.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Content {
-    /// The latest record of each key, unless it has expired.
+    /// The latest record of each key, unless it has expired, in the order of the keys.
     pub(super) records: Vec<Record>,
     /// The latest partition table.
     pub(super) table: Option<Table>,
@@ -53,10 +53,21 @@ pub(super) struct Content {
     pub(super) damage: Option<Damage>,
 }
 
-/// Returns a whole file with one write.
-pub(super) fn file(records: &[Record], table: Option<&Table>, unix: Duration) -> Vec<u8> {
-    let frame = frame(records, table, unix);
-    [start((start(0).len() + frame.len()) as u64), frame].concat()
+/// Fills an empty file with a frame for each batch, so that only one is in memory. Returns its length.
+pub(super) fn write_file(
+    mut file: impl Write + Seek,
+    batches: impl Iterator<Item = Vec<Record>>,
+    table: Option<&Table>,
+    unix: Duration,
+) -> io::Result<u64> {
+    file.write_all(&[start(0), frame(&[], table, unix)].concat())?;
+    for records in batches.filter(|records| !records.is_empty()) {
+        file.write_all(&frame(&records, None, unix))?;
+    }
+    let length = file.stream_position()?;
+    file.rewind()?;
+    file.write_all(&start(length))?;
+    Ok(length)
 }
 
 /// Returns the start of a file whose writes have finished up to `length`. Its size is always the same.

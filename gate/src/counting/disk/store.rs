@@ -4,9 +4,8 @@
 //! its own after the hand-over.
 
 use std::{
-    collections::BTreeMap,
     fs::{self, File, TryLockError},
-    io,
+    io, iter,
     os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     sync::Arc,
@@ -14,8 +13,11 @@ use std::{
 };
 
 use tracing::{error, info, warn};
-use weir_gate_core::{Key, Record, RecordKind};
-use weir_model::partition::{StoreId, Table};
+use weir_gate_core::{Counter, KeyMap, PARTITIONS, Partition, Record, RecordKind};
+use weir_model::{
+    partition::{StoreId, Table},
+    time::nanos_of,
+};
 
 use super::format::{self, Content};
 
@@ -39,8 +41,9 @@ pub(crate) struct Store {
     file: Option<File>,
     length: u64,
     compacted_length: u64,
-    /// The marks in the file with the times of their writes, for the repair of a file that is damaged while in use.
-    marks: BTreeMap<Key, (Record, Duration)>,
+    /// The marks in the file by partition, with the Unix times of their writes in nanoseconds. A new file gets these,
+    /// since the old one may be damaged.
+    marks: Vec<KeyMap<(Counter, u64)>>,
     /// The reason why an earlier file may exist although none was read.
     unreadable: Option<String>,
 }
@@ -58,7 +61,7 @@ impl Store {
             file: None,
             length: OUTDATED,
             compacted_length: 0,
-            marks: BTreeMap::new(),
+            marks: vec![KeyMap::default(); PARTITIONS],
             unreadable: None,
         }
     }
@@ -132,6 +135,18 @@ impl Store {
         self.compacted_length = self.length;
     }
 
+    /// Replaces a long file without reading it. `elastic` returns the present records of a partition.
+    pub(super) fn compact(
+        &mut self,
+        elastic: impl FnMut(Partition) -> Vec<Record>,
+        unix: Duration,
+    ) -> io::Result<()> {
+        if self.is_long() && self.unreadable.is_none() {
+            self.replace(elastic, unix)?;
+        }
+        Ok(())
+    }
+
     /// Returns once the records are on the disk. A long file is compacted first.
     pub(crate) fn write(&mut self, records: &[Record], unix: Duration) -> io::Result<()> {
         if self.is_long() {
@@ -179,37 +194,68 @@ impl Store {
     }
 
     fn remember_marks(&mut self, records: &[Record], unix: Duration) {
-        let marks = records.iter().filter(|one| one.kind == RecordKind::Mark);
-        self.marks.extend(marks.map(|&one| (one.key, (one, unix))));
+        for mark in records.iter().filter(|one| one.kind == RecordKind::Mark) {
+            self.marks[mark.key.partition().index()]
+                .insert(mark.key, (mark.counter, nanos_of(unix)));
+        }
     }
 
-    /// Replaces the file by one with the latest records only.
+    /// Returns the marks of a partition, and forgets those that have expired.
+    fn live_marks(&mut self, partition: Partition, unix: Duration) -> impl Iterator<Item = Record> {
+        let aged = move |key, &(counter, written_ns): &(Counter, u64)| {
+            let kind = RecordKind::Mark;
+            Record { key, counter, kind }.aged(Duration::from_nanos(written_ns), unix)
+        };
+        let marks = &mut self.marks[partition.index()];
+        marks.retain(|key, mark| !aged(key, mark).has_expired(unix));
+        marks.iter().map(move |(key, mark)| aged(key, mark))
+    }
+
+    /// Replaces the file by one with its latest records only.
     fn rewrite(&mut self, unix: Duration) -> io::Result<()> {
-        let path = self.path();
         let mut content = Content::default();
         if let Some(file) = &self.file {
             content = format::read(&read_all(file)?, unix);
         }
-        let aged = |&(mark, written): &(Record, Duration)| mark.aged(written, unix);
-        self.marks.retain(|_, mark| !aged(mark).has_expired(unix));
-        let mut records = content.records;
-        records.retain(|one| one.kind != RecordKind::Mark);
-        records.extend(self.marks.values().map(aged));
-        let bytes = format::file(&records, self.table.as_deref(), unix);
+        let mut elastic = (content.records.into_iter())
+            .filter(|one| one.kind != RecordKind::Mark)
+            .peekable();
+        let of_partition = |partition| {
+            iter::from_fn(|| elastic.next_if(|one| one.key.partition() == partition)).collect()
+        };
+        self.replace(of_partition, unix)?;
+        if let Some(damage) = content.damage {
+            warn!(file = %self.path().display(), "repaired the file of counters from memory: {damage}");
+        }
+        Ok(())
+    }
+
+    /// Replaces the file by one with the marks and the given records.
+    fn replace(
+        &mut self,
+        mut elastic: impl FnMut(Partition) -> Vec<Record>,
+        unix: Duration,
+    ) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
         self.length = OUTDATED;
+        let table = self.table.clone();
         let mut locked = None;
-        let replaced = weir_durable::replace_with(&path, &bytes, |file| {
-            locked.insert(file.try_clone()?).lock()
+        let mut length = 0;
+        let replaced = weir_durable::replace_by(&self.path(), |file| {
+            locked.insert(file.try_clone()?).lock()?;
+            let batches = Partition::all().map(|partition| {
+                let mut records = elastic(partition);
+                records.extend(self.live_marks(partition, unix));
+                records
+            });
+            length = format::write_file(file, batches, table.as_deref(), unix)?;
+            Ok(())
         });
         // The new file has the name also if only the sync of the directory has failed.
         let is_named = |file: &File| file.metadata().is_ok_and(|found| found.nlink() > 0);
         self.file = locked.filter(is_named).or(self.file.take());
         replaced?;
-        if let Some(damage) = content.damage {
-            warn!(file = %path.display(), "repaired the file of counters from memory: {damage}");
-        }
-        (self.length, self.compacted_length) = (bytes.len() as u64, bytes.len() as u64);
+        (self.length, self.compacted_length) = (length, length);
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, num::NonZeroU32, time::Duration};
 
-use weir_gate_core::{Bucket, Counter, Key, Record, RecordKind, Window};
+use weir_gate_core::{Bucket, Counter, Key, Partition, Record, RecordKind, Window};
 use weir_model::partition::StoreId;
 
 use super::{
@@ -161,4 +161,29 @@ fn a_long_or_deleted_file_is_written_anew() {
     assert_eq!(reopened(&directory, NOW).0, 2, "the new file is locked");
     drop(store);
     assert_eq!(reopened(&directory, NOW), (1, marks(30)));
+}
+
+#[test]
+fn a_compacted_file_has_its_marks_and_the_present_elastic_counters() {
+    let elastic = |partition: u64, count| Record {
+        kind: RecordKind::Elastic,
+        ..mark(partition << 56, count)
+    };
+    let (directory, _) = written(&[
+        &[mark(1, 1), mark(u64::MAX, 1)],
+        &[elastic(7, 1)].repeat(40_000),
+    ]);
+    let (mut store, _) = Store::open(directory.path(), StoreId(2), NOW);
+    let present = |partition: Partition| Vec::from_iter((partition.0 == 7).then(|| elastic(7, 2)));
+    store.compact(present, NOW).unwrap();
+    let mut later = vec![elastic(9, 5), mark(1, 3), elastic(9, 4)];
+    Record::keep_latest(&mut later);
+    store.append(&later, NOW).unwrap();
+    assert!(fs::metadata(store.path()).unwrap().len() < 1_000);
+    // The repair reads the file that is still open.
+    fs::remove_file(store.path()).unwrap();
+    store.append(&[], NOW).unwrap();
+    drop(store);
+    let all = vec![mark(1, 3), elastic(7, 2), elastic(9, 4), mark(u64::MAX, 1)];
+    assert_eq!(reopened(&directory, NOW), (1, all));
 }

@@ -1,7 +1,8 @@
 //! The thread that writes the file.
 
 use std::{
-    sync::{Weak, mpsc::Receiver},
+    io,
+    sync::{Arc, Weak, mpsc::Receiver},
     thread::sleep,
     time::Duration,
 };
@@ -28,7 +29,8 @@ pub(crate) fn run(
             .with_engine(|engine, now| engine.set_has_disk(true, now));
     }
     loop {
-        let records = writes.recv().ok()?;
+        let mut records = writes.recv().ok()?;
+        Record::keep_latest(&mut records);
         hub.upgrade()?
             .with_engine(|engine, _| engine.table().map(|table| store.set_table(table)));
         write(&mut store, &records, hub)?;
@@ -43,7 +45,7 @@ fn write(store: &mut Store, records: &[Record], hub: &Weak<Hub>) -> Option<()> {
             .map(|hub| hub.with_engine(|engine, now| engine.set_has_disk(has_disk, now)))
     };
     let mut has_failed = false;
-    while let Err(error) = store.write(records, now().unix) {
+    while let Err(error) = try_write(store, records, hub.upgrade()?) {
         if !std::mem::replace(&mut has_failed, true) {
             let file = store.path();
             error!(file = %file.display(), %error, "cannot write the state directory; strict limits refuse the keys that this gate owns");
@@ -56,4 +58,10 @@ fn write(store: &mut Store, records: &[Record], hub: &Weak<Hub>) -> Option<()> {
         set_has_disk(true)?;
     }
     Some(())
+}
+
+fn try_write(store: &mut Store, records: &[Record], hub: Arc<Hub>) -> io::Result<()> {
+    let elastic = |partition| hub.with_engine(|engine, now| engine.records_of(partition, now));
+    store.compact(elastic, now().unix)?;
+    store.append(records, now().unix)
 }
