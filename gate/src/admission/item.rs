@@ -24,7 +24,7 @@ pub(super) struct Item {
     pub(super) rule: Arc<Rule>,
     pub(super) allowance: Allowance,
     /// Present until the cost of the answer is settled.
-    pub(super) meter: Option<Meter>,
+    pub(super) meter: Option<Box<Meter>>,
     /// The settled cost of the answer.
     pub(super) cost: Option<u32>,
     /// True if the request counts in the counter of its network.
@@ -73,7 +73,7 @@ impl Item {
         Self {
             rule: rule.clone(),
             allowance,
-            meter,
+            meter: meter.map(Box::new),
             cost: None,
             is_shared: false,
             is_refunded: false,

@@ -20,7 +20,7 @@ use super::{
     standing::Standing,
     subject::Subject,
 };
-use crate::counting::{self, Charge, Outcome, Verdict};
+use crate::counting::{self, Charge, Outcome, PerLimit, Verdict};
 
 /// Maximum time to wait for the owners of elastic limits. Then this gate decides by its share.
 pub(crate) const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
@@ -32,7 +32,7 @@ const MIN_PATIENCE: Duration = Duration::from_millis(50);
 /// The decision of some limits about a request. Dropping it releases the slots of `concurrent`.
 pub(super) struct Step {
     /// The enforced limits, followed by those in shadow mode.
-    items: Vec<Item>,
+    items: PerLimit<Item>,
     counted: counting::Reservation,
 }
 
@@ -44,7 +44,7 @@ impl Step {
         deadline: Instant,
     ) -> Result<Option<Self>, Refusal> {
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let (mut items, mut charges) = (Vec::new(), Vec::new());
+        let (mut items, mut charges) = (PerLimit::new(), PerLimit::new());
         for rule in rules {
             if let Some((item, charge)) = Item::new(rule, subject, time_left)? {
                 items.push(item);
@@ -61,8 +61,8 @@ impl Step {
 
     /// Makes all charges or none, each for the item in the same position.
     pub(super) async fn charge(
-        mut items: Vec<Item>,
-        mut charges: Vec<Charge>,
+        mut items: PerLimit<Item>,
+        mut charges: PerLimit<Charge>,
         requester: &impl Requester,
         time_left: Duration,
     ) -> Result<Self, Refusal> {
@@ -119,7 +119,7 @@ impl Step {
     }
 
     /// Counts the decision about a call, whose caller does the waiting. Returns the limits and their hits.
-    pub(super) fn conclude(mut self) -> (Vec<Item>, counting::Reservation) {
+    pub(super) fn conclude(mut self) -> (PerLimit<Item>, counting::Reservation) {
         self.count_shadows();
         if self.counted.is_admitted() {
             self.count_admission();
@@ -230,7 +230,9 @@ impl Step {
     }
 
     pub(super) fn awaits_prompt(&self) -> bool {
-        let mut meters = self.enforced().filter_map(|(item, _)| item.meter.as_ref());
+        let mut meters = self
+            .enforced()
+            .filter_map(|(item, _)| item.meter.as_deref());
         meters.any(Meter::awaits_prompt)
     }
 
@@ -274,7 +276,7 @@ impl Step {
 
     fn settle_with(&mut self, cost: impl Fn(&Meter) -> Cost) {
         for (index, item) in self.items.iter_mut().enumerate() {
-            let (event, hits) = match item.meter.take().as_ref().map(&cost) {
+            let (event, hits) = match item.meter.take().as_deref().map(&cost) {
                 Some(Cost::Read(hits)) => (Event::CostRead, hits),
                 Some(Cost::Estimated(hits)) => (Event::CostEstimated, hits),
                 None => continue,
@@ -286,7 +288,9 @@ impl Step {
     }
 
     fn meters(&mut self) -> impl Iterator<Item = &mut Meter> {
-        self.items.iter_mut().filter_map(|item| item.meter.as_mut())
+        self.items
+            .iter_mut()
+            .filter_map(|item| item.meter.as_deref_mut())
     }
 
     fn enforced(&self) -> impl Iterator<Item = (&Item, &Outcome)> {

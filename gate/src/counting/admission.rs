@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use weir_gate_core::{Charge, Limit, Outcome, Verdict};
 
-use super::{handle::Counting, peers::hub::Waiting};
+use super::{PerLimit, handle::Counting, peers::hub::Waiting};
 
 /// The pause before the cost of an answer is sent to the owner of a strict limit again.
 const SETTLE_PAUSE: Duration = Duration::from_millis(250);
@@ -17,8 +17,8 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Reservation {
     counting: Counting,
     /// Each charge with the hits that are counted now.
-    charges: Vec<Charge>,
-    outcomes: Vec<Outcome>,
+    charges: PerLimit<Charge>,
+    outcomes: PerLimit<Outcome>,
     /// The number of leading charges that can refuse or delay the request.
     enforced: usize,
 }
@@ -33,7 +33,7 @@ impl Counting {
         patience: Duration,
     ) -> Reservation {
         // A key from the time before the first table has another seed.
-        let outcomes = if self.is_ready() || !charges.iter().any(|charge| charge.is_strict) {
+        let outcomes = if !charges.iter().any(|charge| charge.is_strict) || self.is_ready() {
             self.charge_all(charges, patience).await
         } else {
             charges.iter().copied().map(Outcome::unavailable).collect()

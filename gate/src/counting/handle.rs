@@ -17,6 +17,7 @@ use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict, crowding::Room};
 use weir_proto::gate::v1::Level;
 
 use super::{
+    PerLimit,
     membership::{Membership, unreached_owners},
     metrics::{self, Metric},
     peers::hub::{Hub, Waiting},
@@ -85,7 +86,7 @@ impl Counting {
 
     /// Counts the charges of one request, within [`Settings::timeout`]. Returns an outcome for each, in
     /// the same order.
-    pub async fn charge(&self, charges: &[Charge], mode: Mode) -> Vec<Outcome> {
+    pub async fn charge(&self, charges: &[Charge], mode: Mode) -> PerLimit<Outcome> {
         if mode == Mode::StopWhenOver && charges.len() > 1 {
             // Boxed, so that the common future stays small.
             Box::pin(self.charge_unless_over(charges)).await
@@ -111,7 +112,7 @@ impl Counting {
     }
 
     /// Returns the counts of keys, and changes nothing.
-    pub async fn read(&self, charges: &[Charge]) -> Vec<Outcome> {
+    pub async fn read(&self, charges: &[Charge]) -> PerLimit<Outcome> {
         let reads: Vec<_> = charges.iter().map(|charge| charge.with_hits(0)).collect();
         self.charge_all(&reads, OPERATOR_PATIENCE).await
     }
@@ -208,7 +209,11 @@ impl Counting {
     }
 
     /// Asks all owners at once, and after half of the time the backups of those that are late.
-    pub(crate) async fn charge_all(&self, charges: &[Charge], patience: Duration) -> Vec<Outcome> {
+    pub(crate) async fn charge_all(
+        &self,
+        charges: &[Charge],
+        patience: Duration,
+    ) -> PerLimit<Outcome> {
         let hub = self.hub();
         let (mut outcomes, mut waiting) = hub.charge(charges);
         if waiting.is_empty() {
@@ -243,7 +248,7 @@ impl Counting {
     }
 
     /// Reads all counters, then charges those that [`Mode::StopWhenOver`] selects.
-    async fn charge_unless_over(&self, charges: &[Charge]) -> Vec<Outcome> {
+    async fn charge_unless_over(&self, charges: &[Charge]) -> PerLimit<Outcome> {
         let begun = Instant::now();
         let reads: Vec<_> = charges.iter().map(|charge| charge.with_hits(0)).collect();
         let mut outcomes = self.charge_all(&reads, self.0.timeout / 2).await;

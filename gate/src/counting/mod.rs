@@ -25,3 +25,6 @@ pub use self::{
         DEFAULT_MAX_KEYS, DEFAULT_TIMEOUT, FleetSettings, PeerTlsFiles, Settings, StartError,
     },
 };
+
+/// A list with an entry for each limit of a request. With one limit it needs no allocation.
+pub type PerLimit<T> = smallvec::SmallVec<[T; 1]>;

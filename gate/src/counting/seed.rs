@@ -1,5 +1,6 @@
 //! The hash of keys.
 
+use smallvec::SmallVec;
 use weir_gate_core::Key;
 
 /// The key of the hash function BLAKE3, derived from the servers' secret.
@@ -50,7 +51,7 @@ impl Seed {
         limit_name: &str,
         values: impl IntoIterator<Item = &'a str>,
     ) -> Key {
-        let mut bytes = Vec::with_capacity(2 * blake3::BLOCK_LEN);
+        let mut bytes = SmallVec::<[u8; 2 * blake3::BLOCK_LEN]>::new();
         for value in values {
             // No text contains this byte, so different lists never hash the same bytes.
             bytes.extend_from_slice(value.as_bytes());

@@ -13,7 +13,7 @@ use crate::{
         standing::{Standing, standard_headers},
         step::refusal_of,
     },
-    counting::Outcome,
+    counting::{Outcome, PerLimit},
 };
 
 /// The reason for an amount that can never fit.
@@ -30,7 +30,7 @@ pub(crate) struct Decision {
     /// The name and the remainder of the limit that matters most.
     limit: Option<(Arc<str>, u64)>,
     pub(super) ticket: Option<Ticket>,
-    findings: Vec<Finding>,
+    findings: PerLimit<Finding>,
     /// True if the counters include the call.
     is_counted: bool,
 }
@@ -45,7 +45,7 @@ pub(super) struct Finding {
 
 impl Decision {
     /// Combines the outcomes of a call.
-    pub(super) fn new(findings: Vec<Finding>, is_counted: bool) -> Self {
+    pub(super) fn new(findings: PerLimit<Finding>, is_counted: bool) -> Self {
         let remaining = |finding: &Finding| finding.standing(is_counted).remaining();
         // As at the gateway, refusals that the client has caused come before failures.
         let refusing = (findings.iter())

@@ -19,7 +19,7 @@ use crate::{
         shared::Admission,
         step::Step,
     },
-    counting::Charge,
+    counting::{Charge, PerLimit},
 };
 
 /// The rules of one action.
@@ -106,9 +106,9 @@ impl ActionRules {
         &self,
         admission: &Admission,
         call: &Call<'_>,
-    ) -> Result<(Vec<Item>, Vec<Charge>), CallError> {
-        let mut items = Vec::with_capacity(self.limits.len());
-        let mut charges = Vec::with_capacity(self.limits.len());
+    ) -> Result<(PerLimit<Item>, PerLimit<Charge>), CallError> {
+        let mut items = PerLimit::with_capacity(self.limits.len());
+        let mut charges = PerLimit::with_capacity(self.limits.len());
         for rule in &self.limits {
             if call.exemption(rule)?.is_none()
                 && !rule.is_suspended(admission.counting())

@@ -1,6 +1,6 @@
 //! The commands that reach counters.
 
-use super::{reply::Reply, throttle::Throttle};
+use super::{parser::Words, reply::Reply, throttle::Throttle};
 use crate::api::Api;
 
 /// A command that a session has accepted.
@@ -8,7 +8,7 @@ pub(super) enum Command<'a> {
     /// The session has dealt with it.
     Done(Reply),
     /// A call with all its words.
-    Call(Verb, Vec<&'a [u8]>),
+    Call(Verb, Words<'a>),
     Throttle(Throttle),
 }
 
@@ -33,7 +33,8 @@ impl Command<'_> {
         let gateway = &api.gateway;
         Reply::from(match verb {
             Verb::Take => gateway.take(target, fields).await,
-            Verb::Peek => gateway.peek(target, fields).await,
+            // Boxed, so that the common future stays small.
+            Verb::Peek => Box::pin(gateway.peek(target, fields)).await,
             Verb::Settle => gateway.admission().settle(target, fields),
             Verb::Cancel => gateway.admission().cancel(target, fields),
         })

@@ -1,20 +1,15 @@
 //! One connection: it reads commands, decides those of a pipeline together, and replies in their order.
 
-use std::{io, pin::pin, time::Duration};
+use std::{io, iter, pin::pin, time::Duration};
 
-use futures::future::{OptionFuture, join_all};
+use futures::future::{OptionFuture, join, join_all, poll_immediate};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink},
     task::coop::consume_budget,
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{
-    command::Command,
-    parser::{ParseError, parse},
-    reply::Reply,
-    session::Session,
-};
+use super::{command::Command, session::Session};
 use crate::{
     api::{Api, MAX_CALL_BYTES, STALL_TIMEOUT},
     serving::listen::{BareStream, Closing},
@@ -77,7 +72,7 @@ impl Connection {
             if length == self.input.capacity() && length < MAX_CALL_BYTES {
                 self.input.reserve(length);
             }
-            while self.decide_batch(api).await {
+            while !self.input.is_empty() && self.decide_batch(api).await {
                 timeout(STALL_TIMEOUT, self.stream.write_all(&self.output)).await??;
                 self.output.clear();
                 command_deadline = None;
@@ -92,35 +87,39 @@ impl Connection {
     /// Replaces the first commands of the input by their replies in the output. Returns false if there are none.
     async fn decide_batch(&mut self, api: &Api) -> bool {
         let mut rest = &self.input[..];
-        let mut commands = Vec::new();
-        while commands.len() < MAX_BATCH && !self.session.is_ended {
-            commands.push(match parse(rest) {
-                Ok((words, after)) => {
-                    rest = after;
-                    self.session.accept(api, words, !rest.is_empty())
-                }
-                Err(ParseError::Incomplete) => break,
-                Err(error) => {
-                    self.session.is_ended = true;
-                    Command::Done(Reply::error(format_args!("Protocol error: {error}")))
-                }
-            });
-        }
-        if commands.is_empty() {
-            return false;
-        }
-        for reply in join_all(commands.into_iter().map(|command| command.run(api))).await {
-            reply.encode(&mut self.output);
-            // Without this, a client with long pipelines keeps the thread for thousands of commands.
-            consume_budget().await;
-        }
+        let commands = iter::from_fn(|| self.session.next_command(api, &mut rest));
+        run_in_order(commands.take(MAX_BATCH), api, &mut self.output).await;
         self.input.drain(..self.input.len() - rest.len());
-        true
+        !self.output.is_empty()
     }
 
     pub(super) async fn close(mut self) {
         if self.stream.shutdown().await.is_ok() {
             let _ = timeout(LINGER_TIMEOUT, copy(&mut self.stream, &mut sink())).await;
+        }
+    }
+}
+
+/// Appends the replies to commands. From the first one that waits for another gate or a disk, all wait together.
+async fn run_in_order(
+    mut commands: impl Iterator<Item = Command<'_>>,
+    api: &Api,
+    output: &mut Vec<u8>,
+) {
+    while let Some(command) = commands.next() {
+        let mut running = pin!(command.run(api));
+        if let Some(reply) = poll_immediate(&mut running).await {
+            reply.encode(output);
+            // Without this, a client with long pipelines keeps the thread for thousands of commands.
+            consume_budget().await;
+        } else {
+            let others = Vec::from_iter(commands)
+                .into_iter()
+                .map(|command| command.run(api));
+            let (first, others) = join(running, join_all(others)).await;
+            return iter::once(&first)
+                .chain(&others)
+                .for_each(|reply| reply.encode(output));
         }
     }
 }

@@ -2,12 +2,17 @@
 //!
 //! Inline commands are refused: a web page could send them as the lines of an HTTP request.
 
+use smallvec::SmallVec;
+
 use crate::api::MAX_CALL_BYTES;
 
 /// Maximum number of digits of a length.
 const MAX_DIGITS: usize = 5;
 /// The size of an empty word.
 const MIN_WORD_BYTES: usize = b"$0\r\n\r\n".len();
+
+/// The words of a command. A call with two fields needs no allocation.
+pub(super) type Words<'a> = SmallVec<[&'a [u8]; 6]>;
 
 /// The reason why the input does not begin with a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,7 +29,7 @@ pub(super) enum ParseError {
 }
 
 /// Returns the words of the first command, of which there is at least one, and the input that follows it.
-pub(super) fn parse(input: &[u8]) -> Result<(Vec<&[u8]>, &[u8]), ParseError> {
+pub(super) fn parse(input: &[u8]) -> Result<(Words<'_>, &[u8]), ParseError> {
     let mut cursor = Cursor { input, position: 0 };
     let count = cursor.length(b'*')?;
     if count == 0 {
@@ -32,7 +37,7 @@ pub(super) fn parse(input: &[u8]) -> Result<(Vec<&[u8]>, &[u8]), ParseError> {
     } else if count > MAX_CALL_BYTES / MIN_WORD_BYTES {
         return Err(ParseError::TooLong);
     }
-    let mut words = Vec::with_capacity(count);
+    let mut words = Words::with_capacity(count);
     for _ in 0..count {
         let length = cursor.length(b'$')?;
         words.push(cursor.take(length)?);

@@ -1,9 +1,11 @@
 //! The state of one connection, and the commands with which clients set it up.
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::{
     command::{Command, Verb},
+    parser::{ParseError, Words, parse},
     reply::{Protocol, Reply},
     throttle::Throttle,
 };
@@ -30,15 +32,34 @@ impl Session {
         self.has_sent_token || api.token.is_none()
     }
 
-    /// Takes the words of the next command, which `is_pipelined` if more input follows it.
-    pub(super) fn accept<'a>(
+    /// Removes the next command from the input. Returns `None` if it is incomplete, or the session has ended.
+    pub(super) fn next_command<'a>(
         &mut self,
         api: &Api,
-        words: Vec<&'a [u8]>,
-        is_pipelined: bool,
-    ) -> Command<'a> {
+        input: &mut &'a [u8],
+    ) -> Option<Command<'a>> {
+        match parse(input) {
+            _ if self.is_ended => None,
+            Ok((words, rest)) => {
+                *input = rest;
+                Some(self.accept(api, words, !rest.is_empty()))
+            }
+            Err(ParseError::Incomplete) => None,
+            Err(error) => {
+                self.is_ended = true;
+                Some(Command::Done(Reply::error(format_args!(
+                    "Protocol error: {error}"
+                ))))
+            }
+        }
+    }
+
+    /// Takes the words of the next command, which `is_pipelined` if more input follows it.
+    fn accept<'a>(&mut self, api: &Api, words: Words<'a>, is_pipelined: bool) -> Command<'a> {
         let arguments = &words[1..];
-        Command::Done(match &words[0].to_ascii_uppercase()[..] {
+        let mut name = SmallVec::<[u8; 16]>::from_slice(words[0]);
+        name.make_ascii_uppercase();
+        Command::Done(match &name[..] {
             b"HELLO" => self.hello(api, arguments),
             b"AUTH" => match arguments {
                 [password] | [_, password] => self.authenticate(api, password),

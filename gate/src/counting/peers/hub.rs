@@ -20,6 +20,7 @@ use weir_gate_core::{
 use weir_proto::gate::v1::{Frame, Level, Levels, Members, frame::Kind};
 
 use super::wire;
+use crate::counting::PerLimit;
 
 /// The time after which the levels of a silent server no longer count.
 const MAX_LEVEL_AGE: Duration = Duration::from_secs(1);
@@ -119,8 +120,8 @@ impl Hub {
     }
 
     /// Returns the outcomes of the charges that are decided at once, and the other charges.
-    pub(crate) fn charge(&self, charges: &[Charge]) -> (Vec<Outcome>, Vec<Waiting>) {
-        let (mut outcomes, mut waiting) = (Vec::with_capacity(charges.len()), Vec::new());
+    pub(crate) fn charge(&self, charges: &[Charge]) -> (PerLimit<Outcome>, PerLimit<Waiting>) {
+        let (mut outcomes, mut waiting) = (PerLimit::with_capacity(charges.len()), PerLimit::new());
         self.change(|state, now| {
             for (index, &charge) in charges.iter().enumerate() {
                 match state.engine.charge(charge, now) {
