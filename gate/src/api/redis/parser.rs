@@ -150,8 +150,9 @@ mod tests {
                     );
                 }
                 Err(error) => {
-                    input.resize(MAX_CALL_BYTES, b'a');
-                    let longer = parse(&input).unwrap_err();
+                    let mut padded = input.clone();
+                    padded.resize(MAX_CALL_BYTES, b'a');
+                    let longer = parse(&padded).unwrap_err();
                     assert_ne!(longer, ParseError::Incomplete, "seed {seed}");
                     assert!(
                         error == longer || error == ParseError::Incomplete,
