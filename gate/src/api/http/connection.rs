@@ -91,6 +91,7 @@ pub(super) async fn serve<F: Future<Output = Response>>(
     let connection = http1::Builder::new()
         .header_read_timeout(None)
         .max_buf_size(MAX_HEAD_BYTES)
+        .max_header_size(MAX_HEAD_BYTES)
         .half_close(true)
         .serve_connection(TokioIo::new(watched), service);
     tokio::select! {

@@ -13,8 +13,8 @@ use crate::{admission::Quoted, api::Api};
 
 const NO_TOKEN: &str = "NOAUTH Authentication required. Use the gate's token as the password.";
 const WRONG_TOKEN: &str = "WRONGPASS the password is not the token of this gate";
-const NO_TRANSACTIONS: &str = "Weir has no transactions, and counts nothing between MULTI and EXEC; \
-    use a plain pipeline, in redis-py `pipeline(transaction=False)`";
+const NO_TRANSACTIONS: &str =
+    "Weir has no transactions; use a plain pipeline, in redis-py `pipeline(transaction=False)`";
 
 /// The state of one connection. A reload passes it to another version of the program, so its names must stay.
 #[derive(Clone, Default, Deserialize, Serialize)]

@@ -164,7 +164,7 @@ async fn sizes_are_bounded_and_a_request_that_is_cut_short_counts_nothing() {
         (raw_call(&padded(16_385)), 413),
         (chunked(16_385), 413),
         (format!("{HEAD}content-length: 9000000000\r\n\r\n"), 413),
-        (format!("{HEAD}x: {}\r\n\r\n", "x".repeat(90_000)), 431),
+        (format!("{HEAD}x: {}\r\n\r\n", "x".repeat(33_000)), 431),
         (raw_call(&padded(99)).trim_end().to_owned(), 400),
         ("*1\r\n$4\r\nPING\r\n".to_owned(), 400),
     ] {
