@@ -16,6 +16,8 @@ const PAGES: [&str; 2] = [
     include_str!("../../../../docs/applications.md"),
     include_str!("../../../../docs/applications-reference.md"),
 ];
+const README: &str = include_str!("../../../../README.md");
+const README_SECTION: &str = "Quick start: limits in your code";
 /// The beginnings of commands that run until they are interrupted, with their ports.
 const SERVERS: [(&str, u16); 3] = [
     ("weir gate ", REDIS),
@@ -25,8 +27,20 @@ const SERVERS: [(&str, u16); 3] = [
 
 pub(crate) fn run() {
     avoid_midnight();
+    let mut sections = README.split("\n## ");
+    let quick_start = sections.find(|section| section.starts_with(README_SECTION));
+    assert_eq!(follow(quick_start), 1, "the README starts a gate");
+    assert_eq!(
+        follow(PAGES),
+        SERVERS.len(),
+        "the manual starts each server"
+    );
+}
+
+/// Follows some pages, ends the servers that they have started, and returns their number.
+fn follow(pages: impl IntoIterator<Item = &'static str>) -> usize {
     let mut servers = Vec::new();
-    for (language, text) in blocks() {
+    for (language, text) in blocks(pages) {
         if language == "console" {
             for step in format!("\n{text}").split("\n$ ").skip(1) {
                 let (line, shown) = step.split_once('\n').unwrap_or((step, ""));
@@ -35,20 +49,16 @@ pub(crate) fn run() {
         } else if let Some(title) = title(text) {
             match title.strip_suffix(", continued") {
                 Some(name) => add_action(name, text),
-                None => write_file(title),
+                None => fs::write(title, text).expect("a file"),
             }
         }
     }
-    assert_eq!(
-        servers.len(),
-        SERVERS.len(),
-        "the manual starts each server"
-    );
+    servers.len()
 }
 
 /// Returns a file that the manual shows.
 pub(super) fn file(name: &str) -> &'static str {
-    let found = blocks().find(|(_, text)| title(text) == Some(name));
+    let found = blocks(PAGES).find(|(_, text)| title(text) == Some(name));
     found
         .unwrap_or_else(|| panic!("the manual has no {name}"))
         .1
@@ -60,8 +70,10 @@ pub(super) fn write_file(name: &str) {
 }
 
 /// Returns the language and the text of each block of code.
-fn blocks() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let blocks = PAGES
+fn blocks(
+    pages: impl IntoIterator<Item = &'static str>,
+) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let blocks = pages
         .into_iter()
         .flat_map(|page| page.split("```").skip(1).step_by(2));
     blocks.filter_map(|block| block.split_once('\n'))
