@@ -9,8 +9,8 @@ use std::{
 
 use proptest::{collection::vec, prelude::*};
 use weir_gate_core::{
-    Charge, Decision, Engine, GateId, Key, Limit, MAX_CLOCK_SKEW, Outcome, Output, Partition,
-    Record, Time, Verdict,
+    Charge, Counter, Decision, Engine, GateId, Key, Limit, MAX_CLOCK_SKEW, Outcome, Output,
+    Partition, Record, Time, Verdict,
 };
 use weir_model::{
     Nanos, NodeId, Term,
@@ -33,7 +33,7 @@ struct Owner {
 impl Owner {
     fn start(file: Option<Record>, now: Time) -> Self {
         let saved = file.filter(|record| !record.has_expired(now.unix));
-        let engine = Engine::in_fleet(GATE, 10, STORE, saved.into_iter().collect(), now);
+        let engine = Engine::in_fleet(GATE, 1_000, STORE, saved.into_iter().collect(), now);
         let mut owner = Self {
             engine,
             file,
@@ -130,6 +130,41 @@ fn a_refund_gives_no_request_the_time_of_one_that_waits() {
     owner.engine.refund(charge, cancelled.receipt, now);
     let next = owner.decide(charge, now);
     assert_eq!(next.reset, waiting.reset + Duration::from_millis(100));
+}
+
+#[test]
+fn among_many_keys_the_least_recent_get_exact_marks_and_need_new_ones() {
+    let mut owner = Owner::start(None, at_ms(0));
+    let charge = |number| Charge {
+        key: Key([number, 0]),
+        ..strict(quota(1_000), 1)
+    };
+    for number in 0..600 {
+        owner.decide(charge(number), at_ms(number));
+    }
+    let now = at_ms(600);
+    owner.engine.tick(now);
+    let mut marks = Vec::new();
+    for output in owner.engine.outputs() {
+        if let Output::Store(records) = output {
+            marks.extend(records.iter().map(|record| record.counter));
+        }
+    }
+    assert_eq!(marks.len(), 300);
+    assert!(
+        marks
+            .iter()
+            .all(|mark| matches!(mark, Counter::Window(window) if window.count == 1))
+    );
+    owner.engine.stored(now);
+    assert!(matches!(
+        owner.engine.charge(charge(300), now),
+        Decision::Now(_)
+    ));
+    assert!(matches!(
+        owner.engine.charge(charge(299), now),
+        Decision::Later(_)
+    ));
 }
 
 proptest! {
