@@ -24,10 +24,10 @@ impl Window {
     /// than one window ahead moves to the present one, so a wrong clock locks no key for long.
     pub(crate) fn settled(self, seconds: NonZeroU64, unix: Duration) -> Self {
         let (_, end_s) = Self::bounds_s(seconds, unix);
-        let (_, next_end_s) = Self::bounds_s(seconds, Duration::from_secs(end_s));
+        let next_end_s = || Self::bounds_s(seconds, Duration::from_secs(end_s)).1;
         if self.end_s < end_s {
             Self { count: 0, end_s }
-        } else if self.end_s > next_end_s {
+        } else if self.end_s > end_s && self.end_s > next_end_s() {
             Self { end_s, ..self }
         } else {
             self

@@ -32,8 +32,8 @@ const MIN_PATIENCE: Duration = Duration::from_millis(50);
 /// The decision of some limits about a request. Dropping it releases the slots of `concurrent`.
 pub(super) struct Step {
     /// The enforced limits, followed by those in shadow mode.
-    items: PerLimit<Item>,
-    counted: counting::Reservation,
+    pub(super) items: PerLimit<Item>,
+    pub(super) counted: counting::Reservation,
 }
 
 impl Step {
@@ -54,42 +54,37 @@ impl Step {
         if items.is_empty() {
             return Ok(None);
         }
-        Self::charge(items, charges, subject, time_left)
-            .await
-            .map(Some)
+        let counted = Self::charge(&mut items, &mut charges, subject, time_left).await?;
+        Ok(Some(Self { items, counted }))
     }
 
     /// Makes all charges or none, each for the item in the same position.
     pub(super) async fn charge(
-        mut items: PerLimit<Item>,
-        mut charges: PerLimit<Charge>,
+        items: &mut [Item],
+        charges: &mut [Charge],
         requester: &impl Requester,
         time_left: Duration,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<counting::Reservation, Refusal> {
         let enforced = items.iter().take_while(|item| !item.is_shadow()).count();
         let timeout = timeout_for(&charges[..enforced], time_left);
         let mut is_first_attempt = true;
-        let counted = loop {
-            for (item, charge) in items.iter_mut().zip(&mut charges) {
+        loop {
+            for (item, charge) in items.iter_mut().zip(&mut *charges) {
                 if item.rule.crowd.is_watched() && !item.is_shared {
                     Box::pin(item.share_if_displaced(charge, requester, timeout)).await?;
                 }
             }
-            let counted = requester
-                .counting()
-                .admit(&charges, enforced, timeout)
-                .await;
+            let counted = requester.counting().admit(charges, enforced, timeout).await;
             let mut can_share = false;
-            for ((item, charge), outcome) in items.iter().zip(&charges).zip(counted.outcomes()) {
+            for ((item, charge), outcome) in items.iter().zip(&*charges).zip(counted.outcomes()) {
                 can_share |= item.note(requester, charge, outcome);
             }
             // An owner may have less room than this gate, which the second attempt allows for.
             if !(can_share && is_first_attempt) {
-                break counted;
+                return Ok(counted);
             }
             is_first_attempt = false;
-        };
-        Ok(Self { items, counted })
+        }
     }
 
     /// Holds an admitted request for as long as its limits need, and counts the decision.
@@ -118,8 +113,8 @@ impl Step {
         Ok(())
     }
 
-    /// Counts the decision about a call, whose caller does the waiting. Returns the limits and their hits.
-    pub(super) fn conclude(mut self) -> (PerLimit<Item>, counting::Reservation) {
+    /// Counts the decision about a call, whose caller does the waiting.
+    pub(super) fn conclude(&mut self) {
         self.count_shadows();
         if self.counted.is_admitted() {
             self.count_admission();
@@ -129,7 +124,6 @@ impl Step {
                 item.count(event);
             }
         }
-        (self.items, self.counted)
     }
 
     fn count_shadows(&mut self) {
@@ -293,7 +287,7 @@ impl Step {
             .filter_map(|item| item.meter.as_deref_mut())
     }
 
-    fn enforced(&self) -> impl Iterator<Item = (&Item, &Outcome)> {
+    pub(super) fn enforced(&self) -> impl Iterator<Item = (&Item, &Outcome)> {
         self.decisions().filter(|(item, _)| !item.is_shadow())
     }
 

@@ -38,16 +38,17 @@ impl Counting {
         } else {
             charges.iter().copied().map(Outcome::unavailable).collect()
         };
-        let counted = charges.iter().zip(&outcomes).map(|(charge, outcome)| {
-            let is_within = outcome.verdict == Verdict::Within;
-            charge.with_hits(if is_within { charge.hits } else { 0 })
-        });
         let mut admission = Reservation {
             counting: self.clone(),
-            charges: counted.collect(),
+            charges: PerLimit::from_slice(charges),
             outcomes,
             enforced,
         };
+        for (charge, outcome) in admission.charges.iter_mut().zip(&admission.outcomes) {
+            if outcome.verdict != Verdict::Within {
+                charge.hits = 0;
+            }
+        }
         if !admission.is_admitted() {
             admission.refund();
         } else if admission.slots().next().is_some() {

@@ -208,20 +208,31 @@ impl Counting {
         self.0.runtime.spawn(task);
     }
 
-    /// Asks all owners at once, and after half of the time the backups of those that are late.
+    /// Asks all owners at once.
     pub(crate) async fn charge_all(
         &self,
         charges: &[Charge],
         patience: Duration,
     ) -> PerLimit<Outcome> {
-        let hub = self.hub();
-        let (mut outcomes, mut waiting) = hub.charge(charges);
-        if waiting.is_empty() {
-            return outcomes;
+        let (mut outcomes, mut waiting) = self.hub().charge(charges);
+        if !waiting.is_empty() {
+            // Boxed, so that the futures of all callers stay small.
+            Box::pin(self.await_owners(charges, &mut waiting, &mut outcomes, patience)).await;
         }
+        outcomes
+    }
+
+    /// Inserts the outcomes of waiting charges. After half of the time it asks the backups of owners that are late.
+    async fn await_owners(
+        &self,
+        charges: &[Charge],
+        mut rest: &mut [Waiting],
+        outcomes: &mut PerLimit<Outcome>,
+        patience: Duration,
+    ) {
+        let hub = self.hub();
         let mut deadline = Instant::now() + patience / 2;
         let mut is_late = false;
-        let mut rest = waiting.as_mut_slice();
         while let Some(Waiting {
             index,
             ticket,
@@ -244,7 +255,6 @@ impl Counting {
             let refusal = || Outcome::refusal(Verdict::Over, charges[index], Duration::ZERO);
             outcomes.insert(index, decided.unwrap_or_else(refusal));
         }
-        outcomes
     }
 
     /// Reads all counters, then charges those that [`Mode::StopWhenOver`] selects.

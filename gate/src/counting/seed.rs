@@ -1,7 +1,11 @@
 //! The hash of keys.
 
-use smallvec::SmallVec;
+use std::iter;
+
 use weir_gate_core::Key;
+
+/// The end of each value. No text contains this byte, so different lists never hash the same bytes.
+const SEPARATOR: u8 = 0xff;
 
 /// The key of the hash function BLAKE3, derived from the servers' secret.
 ///
@@ -51,16 +55,33 @@ impl Seed {
         limit_name: &str,
         values: impl IntoIterator<Item = &'a str>,
     ) -> Key {
-        let mut bytes = SmallVec::<[u8; 2 * blake3::BLOCK_LEN]>::new();
-        for value in values {
-            // No text contains this byte, so different lists never hash the same bytes.
-            bytes.extend_from_slice(value.as_bytes());
-            bytes.push(0xff);
+        let hash = self.hash(values.into_iter());
+        Key::new(number(hash.as_bytes()), limit_name)
+    }
+
+    /// Hashes values with a [`SEPARATOR`] after each. Short ones are joined first, since a `Hasher` is slow to set up.
+    fn hash<'a>(&self, mut values: impl Iterator<Item = &'a str>) -> blake3::Hash {
+        let mut joined = [SEPARATOR; 2 * blake3::BLOCK_LEN];
+        let mut length = 0;
+        while let Some(value) = values.next() {
+            let end = length + value.len();
+            if end >= joined.len() {
+                return self.hash_long(&joined[..length], iter::once(value).chain(values));
+            }
+            joined[length..end].copy_from_slice(value.as_bytes());
+            length = end + 1;
         }
-        Key::new(
-            number(blake3::keyed_hash(&self.0, &bytes).as_bytes()),
-            limit_name,
-        )
+        blake3::keyed_hash(&self.0, &joined[..length])
+    }
+
+    #[cold]
+    fn hash_long<'a>(&self, joined: &[u8], values: impl Iterator<Item = &'a str>) -> blake3::Hash {
+        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        hasher.update(joined);
+        for value in values {
+            hasher.update(value.as_bytes()).update(&[SEPARATOR]);
+        }
+        hasher.finalize()
     }
 }
 
@@ -80,6 +101,17 @@ mod tests {
         assert_ne!(key(None, &["ab"]), key(None, &["ab", ""]));
         assert_ne!(key(None, &["ab"]), key(Some("secret"), &["ab"]));
         assert_ne!(Seed::new(None).check(), Seed::new(Some("secret")).check());
+    }
+
+    #[test]
+    fn short_and_long_values_are_hashed_alike() {
+        let seed = Seed::new(None);
+        for length in 0..300 {
+            let value = "v".repeat(length);
+            let joined = [b"a\xff", value.as_bytes(), b"\xffz\xff"].concat();
+            let hash = seed.hash(["a", &value, "z"].into_iter());
+            assert_eq!(hash, blake3::keyed_hash(&seed.0, &joined), "{length}");
+        }
     }
 
     /// Servers of two releases share counters during an upgrade.

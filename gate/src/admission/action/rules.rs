@@ -70,13 +70,13 @@ impl ActionRules {
         fields: &[Field<'_>],
     ) -> Result<Decision, CallError> {
         let call = Call::parse(admission.counting(), &self.declared, fields)?;
-        let (items, charges) = self.charges(admission, &call)?;
+        let (mut items, mut charges) = self.charges(admission, &call)?;
         let blank = match call.hold.map(|hold| admission.tickets().reserve(hold)) {
             Some(None) => return Ok(Decision::too_many_tickets()),
             blank => blank.flatten(),
         };
-        let (items, counted) = match Step::charge(items, charges, &call, Duration::MAX).await {
-            Ok(step) => step.conclude(),
+        let mut step = match Step::charge(&mut items, &mut charges, &call, Duration::MAX).await {
+            Ok(counted) => Step { items, counted },
             Err(displaced) => {
                 return Ok(Decision::refusal(
                     displaced.reason,
@@ -85,18 +85,20 @@ impl ActionRules {
                 ));
             }
         };
-        let enforced = items.iter().take_while(|item| !item.is_shadow());
-        let findings = enforced
-            .zip(counted.outcomes())
-            .map(|(item, &outcome)| Finding {
+        step.conclude();
+        let mut findings = PerLimit::new();
+        for (item, &outcome) in step.enforced() {
+            findings.push(Finding {
                 rule: item.rule.clone(),
                 allowance: item.allowance,
                 amount: call.amount(&item.rule.limit),
                 outcome,
             });
-        let mut decision = Decision::new(findings.collect(), counted.is_admitted());
-        if let Some(blank) = blank.filter(|_| counted.is_admitted()) {
-            decision.ticket = Some(admission.tickets().issue(blank, &items, counted));
+        }
+        let is_admitted = step.counted.is_admitted();
+        let mut decision = Decision::new(findings, is_admitted);
+        if let Some(blank) = blank.filter(|_| is_admitted) {
+            decision.ticket = Some(admission.tickets().issue(blank, &step.items, step.counted));
         }
         Ok(decision)
     }

@@ -25,7 +25,7 @@ impl Command<'_> {
         let (verb, words) = match self {
             Self::Done(reply) => return reply,
             Self::Throttle(throttle) => return throttle.run(&api.counting).await,
-            Self::Call(verb, words) => (verb, words),
+            Self::Call(verb, ref words) => (verb, words),
         };
         let ([[_, target], fields @ ..], []) = words.as_chunks() else {
             return Reply::usage(verb.form());

@@ -54,7 +54,7 @@ impl Reply {
             Self::Bulk(bytes) => encoder.bulk(bytes),
             Self::Hello(protocol) => encoder.hello(*protocol),
             Self::Decision(decision) => {
-                encoder.line(b'*', "6");
+                encoder.number(b'*', 6);
                 encoder.integer(decision.is_allowed().into());
                 encoder.integer(decision.remaining());
                 encoder.integer(decision.wait_ms());
@@ -63,7 +63,7 @@ impl Reply {
                 encoder.bulk(decision.ticket());
             }
             Self::Throttled(numbers) => {
-                encoder.line(b'*', "5");
+                encoder.number(b'*', 5);
                 numbers.iter().for_each(|&number| encoder.integer(number));
             }
         }
@@ -97,14 +97,28 @@ impl Encoder<'_> {
     }
 
     fn integer(&mut self, number: i64) {
-        self.line(b':', itoa::Buffer::new().format(number));
+        self.number(b':', number);
     }
 
     fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
         let bytes = bytes.as_ref();
-        self.line(b'$', itoa::Buffer::new().format(bytes.len()));
+        if bytes.is_empty() {
+            return self.0.extend_from_slice(b"$0\r\n\r\n");
+        }
+        self.number(b'$', bytes.len().cast_signed() as i64);
         self.0.extend_from_slice(bytes);
         self.0.extend_from_slice(b"\r\n");
+    }
+
+    /// Most numbers of a reply have one digit, and then take a single store.
+    #[inline]
+    fn number(&mut self, marker: u8, number: i64) {
+        match u8::try_from(number) {
+            Ok(digit @ 0..=9) => self
+                .0
+                .extend_from_slice(&[marker, b'0' + digit, b'\r', b'\n']),
+            _ => self.line(marker, itoa::Buffer::new().format(number)),
+        }
     }
 
     fn line(&mut self, marker: u8, text: &str) {
