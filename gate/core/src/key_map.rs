@@ -47,7 +47,7 @@ impl<V> KeyMap<V> {
         search(run, key).ok().map(|index| &run[index].1)
     }
 
-    pub(crate) fn get_mut(&mut self, key: Key) -> Option<&mut V> {
+    pub(crate) fn value_mut(&mut self, key: Key) -> Option<&mut V> {
         let number = self.run_of(key);
         let run = self.runs.get_mut(number)?;
         search(run, key).ok().map(|index| &mut run[index].1)

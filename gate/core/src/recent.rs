@@ -99,7 +99,7 @@ impl Recent {
     pub(crate) fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Time) -> Plan {
         self.remove_expired(CHECKS_PER_REQUEST, now.monotonic);
         let (keys, tick) = (self.entries.len(), self.ticks);
-        let is_new = match self.entries.get_mut(charge.key) {
+        let is_new = match self.entries.value_mut(charge.key) {
             Some(entry) if entry.expires_at > now.monotonic => {
                 return entry.plan(charge, servers, tick, now.monotonic);
             }
@@ -142,7 +142,7 @@ impl Recent {
         now: Duration,
     ) -> Option<(Charge, Block)> {
         let Ask { charge, wanted, .. } = request.ask;
-        let Some(entry) = self.entries.get_mut(charge.key) else {
+        let Some(entry) = self.entries.value_mut(charge.key) else {
             return Some((charge.with_hits(0), answer?.block?));
         };
         entry.is_borrowing &= wanted == 0;
@@ -163,7 +163,7 @@ impl Recent {
 
     /// Leaves the next refusal of a key to its owner, since this server has given hits back.
     pub(crate) fn forget_refusal(&mut self, key: Key) {
-        if let Some(entry) = self.entries.get_mut(key) {
+        if let Some(entry) = self.entries.value_mut(key) {
             entry.over_until = Duration::ZERO;
         }
     }
@@ -181,7 +181,7 @@ impl Recent {
         self.ticks += 1;
         let mut unused = Vec::new();
         self.borrowed.retain(|&key| {
-            let Some(entry) = self.entries.get_mut(key) else {
+            let Some(entry) = self.entries.value_mut(key) else {
                 return false;
             };
             if entry.expires_at <= now || entry.block_ends_at <= blocks_until {

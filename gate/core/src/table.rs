@@ -138,7 +138,7 @@ impl Table {
     /// Applies a charge. A new key beyond the bound is refused, once expired counters are removed.
     pub(crate) fn charge(&mut self, charge: Charge, excess: Excess, now: Time) -> Outcome {
         let key = charge.key;
-        let stored = self.shards[key.partition().index()].counters.get_mut(key);
+        let stored = self.shards[key.partition().index()].counters.value_mut(key);
         let (counter, outcome) = Counter::charged(stored.as_deref().copied(), charge, excess, now);
         if let Some(stored) = stored {
             *stored = counter;
@@ -238,7 +238,7 @@ impl Table {
     pub(crate) fn put(&mut self, key: Key, counter: Counter, now: Time) -> bool {
         let is_full = self.free() == 0;
         let lifetime = self.lifetime();
-        match self.shards[key.partition().index()].counters.get_mut(key) {
+        match self.shards[key.partition().index()].counters.value_mut(key) {
             Some(stored) => *stored = counter,
             None if lifetime(counter, now).is_zero() => {}
             None if is_full => return false,
