@@ -10,7 +10,9 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, Read, Seek, Write},
+    fs::File,
+    io::{self, Read, Seek as _, Write as _},
+    os::unix::fs::FileExt as _,
     time::Duration,
 };
 
@@ -55,7 +57,7 @@ pub(super) struct Content {
 
 /// Fills an empty file with a frame for each batch, so that only one is in memory. Returns its length.
 pub(super) fn write_file(
-    mut file: impl Write + Seek,
+    mut file: &File,
     batches: impl Iterator<Item = Vec<Record>>,
     table: Option<&Table>,
     unix: Duration,
@@ -65,8 +67,8 @@ pub(super) fn write_file(
         file.write_all(&frame(&records, None, unix))?;
     }
     let length = file.stream_position()?;
-    file.rewind()?;
-    file.write_all(&start(length))?;
+    // The position stays at the end, where `weir_durable` cuts the file.
+    file.write_all_at(&start(length), 0)?;
     Ok(length)
 }
 
