@@ -171,10 +171,11 @@ fn a_compacted_file_has_its_marks_and_the_present_elastic_counters() {
     };
     let (directory, _) = written(&[
         &[mark(1, 1), mark(u64::MAX, 1)],
-        &[elastic(7, 1)].repeat(40_000),
+        &[elastic(7, 1)].repeat(80_000),
     ]);
     let (mut store, _) = Store::open(directory.path(), StoreId(2), NOW);
     let present = |partition: Partition| Vec::from_iter((partition.0 == 7).then(|| elastic(7, 2)));
+    assert!(store.is_long());
     store.compact(present, NOW).unwrap();
     let mut later = vec![elastic(9, 5), mark(1, 3), elastic(9, 4)];
     Record::keep_latest(&mut later);
