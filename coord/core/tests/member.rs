@@ -16,7 +16,10 @@ use weir_model::{
     message::{ProposalId, Propose, Timestamp, ToNode},
 };
 
-use crate::fleet::{BEGINNING, TIMING, id, member};
+use crate::{
+    fleet::{BEGINNING, TIMING, id, member, new_node},
+    node::answers,
+};
 
 fn registered(number: usize) -> Member {
     let mut node = Member::new(MemberConfig {
@@ -92,6 +95,47 @@ fn an_overtaken_candidate_follows_the_later_leader() {
         _ => None,
     });
     assert_eq!(followed.last(), Some(Some(id(2))));
+}
+
+#[test]
+fn a_drain_outlasts_the_term_in_which_it_was_requested() {
+    for terms_after_request in [0, 1] {
+        let mut node = registered(1);
+        let begin_term = |node: &mut Member, number| {
+            let record = TermRecord {
+                voters: vec![id(1)],
+                ..term(number, 1)
+            };
+            let inherited = Inherited {
+                envelope: None,
+                roster: roster(2, &[1, 2]),
+                in_force: PolicyRecord::settled(PolicyVersion(0)),
+                partitions: None,
+            };
+            node.begin_term(record, inherited, BEGINNING);
+        };
+        begin_term(&mut node, 2);
+        node.drain(id(2), true, BEGINNING);
+        (0..terms_after_request).for_each(|later| begin_term(&mut node, 3 + later));
+        let mut voter = new_node(1);
+        let mut drained = Vec::new();
+        for now in (1..50).map(|tick| BEGINNING + TIMING.tick * tick) {
+            node.tick(Duration::ZERO, now);
+            while let Some(output) = node.poll_output() {
+                match output {
+                    Output::Send { to, message } if to == id(1) => voter.handle(message, now),
+                    Output::ZooKeeper(Request::Admit(record)) if record.is_drained => {
+                        drained.push(record.node)
+                    }
+                    _ => {}
+                }
+            }
+            for message in answers(&mut voter, now) {
+                node.handle_message(message, now);
+            }
+        }
+        assert_eq!(drained, [id(2)], "{terms_after_request} later terms");
+    }
 }
 
 #[test]

@@ -14,9 +14,9 @@ use crate::{
     record::{MemberRecord, StoreOutcome, TermRecord},
 };
 
-/// Period during which a requested removal is repeated. A removal that has to wait for a change of
-/// voters is lost when that change starts a new term. Callers wait for less than this.
-const REMOVAL_RETRY_PERIOD: Duration = Duration::from_secs(10);
+/// Period during which a requested removal or drain is repeated. One that is still open is lost when a
+/// change of voters starts a new term. Callers wait for less than this.
+const ROSTER_RETRY_PERIOD: Duration = Duration::from_secs(10);
 
 impl Member {
     /// Starts to lead the term of `record`, which ZooKeeper has confirmed. Does nothing if this node has lost its
@@ -207,12 +207,25 @@ impl Member {
     /// Sets whether a member is drained, which means that it receives no share. Has no effect
     /// unless this node leads.
     pub fn drain(&mut self, node: NodeId, is_drained: bool, now: Nanos) {
+        self.drains
+            .insert(node, (is_drained, now + ROSTER_RETRY_PERIOD));
         self.drive_leader(Input::Drain { node, is_drained }, now);
+    }
+
+    pub(super) fn repeat_drains(&mut self, now: Nanos) {
+        self.drains.retain(|&node, &mut (is_drained, until)| {
+            let is_open =
+                |member: &MemberRecord| member.node == node && member.is_drained != is_drained;
+            now < until && self.roster.members.iter().any(is_open)
+        });
+        for (node, (is_drained, _)) in self.drains.clone() {
+            self.drive_leader(Input::Drain { node, is_drained }, now);
+        }
     }
 
     /// Removes a member: it returns its whole share. Has no effect unless this node leads.
     pub fn remove(&mut self, node: NodeId, now: Nanos) {
-        self.removals.insert(node, now + REMOVAL_RETRY_PERIOD);
+        self.removals.insert(node, now + ROSTER_RETRY_PERIOD);
         self.request_removal(node, now);
     }
 

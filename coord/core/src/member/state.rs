@@ -83,6 +83,8 @@ pub struct Member {
     pub(super) term_claims: TermClaims,
     /// Members to remove, and the time until which the leader of a new term is asked again.
     pub(super) removals: BTreeMap<NodeId, Nanos>,
+    /// The requested values of `is_drained` that the roster lacks, each with such a time.
+    pub(super) drains: BTreeMap<NodeId, (bool, Nanos)>,
     pub(super) is_fullness_logged: bool,
     is_wait_logged: bool,
     /// The hosts that keep slots of locks.
@@ -123,6 +125,7 @@ impl Member {
             period: None,
             term_claims: TermClaims::default(),
             removals: BTreeMap::new(),
+            drains: BTreeMap::new(),
             is_fullness_logged: false,
             is_wait_logged: false,
             lock_keepers: Some(BTreeSet::new()),
@@ -152,6 +155,7 @@ impl Member {
         self.repair(now);
         self.campaign(now);
         self.repeat_removals(now);
+        self.repeat_drains(now);
         if let Some(leader) = &mut self.leader {
             leader.set_lock_keepers(self.lock_keepers.as_ref().filter(|_| self.is_connected));
             leader.set_strict_since(self.strict_since);
