@@ -30,11 +30,7 @@ pub(super) enum ParseError {
 
 /// Returns the words of the first command, of which there is at least one, and the input that follows it.
 pub(super) fn parse(input: &[u8]) -> Result<(Words<'_>, &[u8]), ParseError> {
-    let allowed = &input[..input.len().min(MAX_CALL_BYTES)];
-    let mut cursor = Cursor {
-        rest: allowed,
-        room: MAX_CALL_BYTES - allowed.len(),
-    };
+    let mut cursor = Cursor { input, position: 0 };
     let count = cursor.length(b'*')?;
     if count == 0 {
         return Err(ParseError::Malformed);
@@ -44,21 +40,20 @@ pub(super) fn parse(input: &[u8]) -> Result<(Words<'_>, &[u8]), ParseError> {
     let mut words = Words::with_capacity(count);
     for _ in 0..count {
         let length = cursor.length(b'$')?;
-        words.push(cursor.word(length)?);
+        words.push(cursor.take(length)?);
+        cursor.expect(b'\r')?;
+        cursor.expect(b'\n')?;
     }
-    Ok((words, &input[allowed.len() - cursor.rest.len()..]))
+    Ok((words, &input[cursor.position..]))
 }
 
 struct Cursor<'a> {
-    /// The unread input, as far as a command may reach.
-    rest: &'a [u8],
-    /// The number of bytes that a command may have beyond it.
-    room: usize,
+    input: &'a [u8],
+    position: usize,
 }
 
 impl<'a> Cursor<'a> {
     /// Reads a line such as `$5`.
-    #[inline]
     fn length(&mut self, marker: u8) -> Result<usize, ParseError> {
         self.expect(marker)?;
         let mut length = 0;
@@ -72,12 +67,6 @@ impl<'a> Cursor<'a> {
         Err(ParseError::TooLong)
     }
 
-    fn word(&mut self, length: usize) -> Result<&'a [u8], ParseError> {
-        let word = self.take(length)?;
-        self.expect(b'\r')?;
-        self.expect(b'\n').map(|()| word)
-    }
-
     fn expect(&mut self, byte: u8) -> Result<(), ParseError> {
         (self.take(1)? == [byte])
             .then_some(())
@@ -86,11 +75,14 @@ impl<'a> Cursor<'a> {
 
     /// Reads some bytes. If they are too many, it fails before they have arrived.
     fn take(&mut self, length: usize) -> Result<&'a [u8], ParseError> {
-        match self.rest.split_off(..length) {
-            Some(bytes) => Ok(bytes),
-            None if length > self.rest.len() + self.room => Err(ParseError::TooLong),
-            None => Err(ParseError::Incomplete),
+        let start = self.position;
+        self.position += length;
+        if self.position > MAX_CALL_BYTES {
+            return Err(ParseError::TooLong);
         }
+        self.input
+            .get(start..self.position)
+            .ok_or(ParseError::Incomplete)
     }
 }
 

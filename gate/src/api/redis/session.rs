@@ -1,8 +1,7 @@
 //! The state of one connection, and the commands with which clients set it up.
 
-use std::borrow::Cow;
-
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::{
     command::{Command, Verb},
@@ -58,11 +57,8 @@ impl Session {
     /// Takes the words of the next command, which `is_pipelined` if more input follows it.
     fn accept<'a>(&mut self, api: &Api, words: Words<'a>, is_pipelined: bool) -> Command<'a> {
         let arguments = &words[1..];
-        let name = match words[0] {
-            // The usual commands need no copy.
-            name @ (b"WEIR.TAKE" | b"CL.THROTTLE") => Cow::Borrowed(name),
-            name => Cow::Owned(name.to_ascii_uppercase()),
-        };
+        let mut name = SmallVec::<[u8; 16]>::from_slice(words[0]);
+        name.make_ascii_uppercase();
         Command::Done(match &name[..] {
             b"HELLO" => self.hello(api, arguments),
             b"AUTH" => match arguments {
