@@ -2,10 +2,12 @@
 
 mod backup;
 mod ban;
+mod customer;
 mod experiment;
 mod key;
 mod questions;
 mod register;
+mod usage;
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
@@ -15,10 +17,12 @@ use weir_model::file::quantity;
 pub(crate) use self::{
     backup::{Backup, Restore},
     ban::{Ban, Targets, Unban},
+    customer::{CustomerCommand, Customers, SetOverrides, UnsetOverrides},
     experiment::{ExperimentCommand, Experiments, Rollout},
     key::{AddKey, KeyCommand, Keys},
     questions::{Explain, Explained, LimitsCommand},
     register::RegisterArguments,
+    usage::{Month, Usage},
 };
 use crate::{address::Address, source::Source};
 
@@ -127,7 +131,12 @@ pub(crate) enum Command {
     /// Add, list or revoke the API keys that gates accept.
     #[command(after_help = "Example: weir key add partners acme --plan gold --scopes orders")]
     Key(Keys),
-    /// Save the fleet's documents with their history, its API keys, bans, seeds and experiments.
+    /// Change or show the plan and the limits of one customer, without a new requests file.
+    #[command(after_help = "Example: weir customer set partners/acme --plan gold")]
+    Customer(Customers),
+    /// Add up the usage records of gates, for invoices.
+    Usage(Usage),
+    /// Save the fleet's documents with their history, its API keys, overrides, bans, seeds and experiments.
     Backup(Backup),
     /// Give the fleet what a backup has and the fleet lacks.
     Restore(Restore),

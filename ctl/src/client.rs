@@ -35,8 +35,8 @@ pub(crate) enum ClientError {
     /// The socket does not exist.
     #[error(
         "no daemon listens at {0}: there is no such socket; start weir-node, or set --address to the socket \
-         in `[admin] socket`, or to another node. A gate without a node accepts only `weir explain` and \
-         `weir limits reset`"
+         in `[admin] socket`, or to another node. A gate without a node accepts only `weir explain`, \
+         `weir limits reset` and `weir customer show`; its keys and overrides need --file"
     )]
     NoSocket(Address),
     /// Only the local daemon keeps locks and registrations.

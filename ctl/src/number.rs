@@ -52,6 +52,14 @@ pub(crate) fn counted(number: usize, what: &str) -> String {
     }
 }
 
+/// Formats all digits of a number, in groups of three: `100,412`.
+pub(crate) fn grouped(number: u64) -> String {
+    match number / 1_000 {
+        0 => number.to_string(),
+        thousands => format!("{},{:03}", grouped(thousands), number % 1_000),
+    }
+}
+
 /// Formats a duration: `80 ms`, `2.5 s`, `3 min`, `2 h`, `5 days`.
 pub(crate) fn span(milliseconds: u64) -> String {
     let seconds = Duration::from_millis(milliseconds).as_secs();

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-pub use latest::save_each;
+pub use latest::{save_each, stream_each};
 
 /// The age from which a file of [`replace`] that has not got its name is that of a killed process.
 const LEFT_OVER_AFTER: Duration = Duration::from_secs(600);
@@ -49,7 +49,7 @@ pub fn replace_with(
     })
 }
 
-/// Like [`replace`], for content that `fill` writes in parts.
+/// Like [`replace`], for content that `fill` writes in parts. The file ends where `fill` leaves its cursor.
 ///
 /// # Errors
 ///

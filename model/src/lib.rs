@@ -12,6 +12,7 @@ extern crate std;
 pub mod amount;
 pub mod ban;
 pub mod change;
+pub mod customer_report;
 mod document;
 pub mod experiment;
 pub mod exposition;
@@ -29,6 +30,7 @@ pub mod requests;
 pub mod rows;
 mod shared;
 pub mod time;
+pub mod usage;
 
 #[cfg(feature = "file")]
 pub mod file;

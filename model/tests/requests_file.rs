@@ -382,7 +382,7 @@ fn a_key_needs_a_meaning_in_the_document() {
             hash: [1; 32],
             ..key.clone()
         };
-        key.check(&requests, &vec![other; stored])
+        key.check(&requests, stored, &[other])
             .err()
             .map(|error| error.to_string())
     };

@@ -11,6 +11,7 @@ pub mod coordination;
 mod error;
 pub mod gate;
 pub mod locks;
+mod overrides;
 pub mod partitions;
 pub mod registration;
 mod socket;

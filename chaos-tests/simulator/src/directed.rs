@@ -44,6 +44,9 @@ pub fn scenario(broken: Defect) -> Option<Scenario> {
         Defect::Gate(weir_gate_core::Mutation::OldCopyAccepted) => Some(gates::copy_arrives_late),
         Defect::Gate(weir_gate_core::Mutation::ReachIgnored) => Some(gates::links_stay_cut),
         Defect::Gate(weir_gate_core::Mutation::WaitIgnored) => Some(gates::requests_outwait_owner),
+        Defect::Gate(weir_gate_core::Mutation::HeadroomLent) => {
+            Some(gates::holders_return_in_a_flood)
+        }
         Defect::Kernel(KernelFault::HeadroomPrepaid) => Some(floods::large_limit),
         Defect::Known(weir_known::Mutation::LearnsUnderPressure) => Some(floods::clients_return),
         Defect::Known(weir_known::Mutation::OldestSuspended) => Some(floods::bots_are_known),

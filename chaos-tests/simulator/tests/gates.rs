@@ -72,7 +72,9 @@ fn no_fault_exceeds_a_request_limit() {
     for (hosts, seeds) in [(1, 4), (2, 6), (3, 10), (5, 20)] {
         let tally = play(Settings::rough(1, hosts, 600), hosts, seeds);
         assert!(
-            tally.appointments > 0 && tally.requests_when_healthy > 1_000,
+            tally.appointments > 0
+                && tally.requests_when_healthy > 1_000
+                && tally.requests_within_minimums > 100,
             "{tally:?}"
         );
     }
@@ -222,6 +224,16 @@ fn waiting_requests_stay_within_a_strict_rate_when_owner_and_backup_are_lost() {
 fn partitions_move_to_the_largest_group_of_gates() {
     let script = scenario(Defect::Gate(Mutation::ReachIgnored)).expect("the rule has a script");
     (1..=4).for_each(|seed| script(seed, None).assert_kept());
+}
+
+#[test]
+fn holders_that_return_during_a_flood_have_their_minimums_at_once() {
+    let script = scenario(Defect::Gate(Mutation::HeadroomLent)).expect("the rule has a script");
+    for seed in 1..=3 {
+        let world = script(seed, None);
+        world.assert_kept();
+        assert!(world.gates.oracle.tally.requests_within_minimums > 1_000);
+    }
 }
 
 /// Returns the hosts of the gates that the leader shows as cut off.

@@ -35,6 +35,7 @@ mod mailbox;
 mod mirror;
 mod origin;
 mod outcome;
+mod overrides;
 mod partitions;
 mod path;
 mod plain;

@@ -3,10 +3,12 @@
 use uuid::Uuid;
 use weir_model::{NodeId, PolicyVersion};
 
-/// One child for each API key, named by its id.
+/// One child for each API key, named by its id, or the table of all keys.
 pub(super) const API_KEYS: &str = "/api-keys";
 /// The table of bans. Created with the first one.
 pub(super) const BANS: &str = "/bans";
+/// The table of overrides. Created with the first one.
+pub(super) const CUSTOMERS: &str = "/customers";
 pub(super) const ELECTION: &str = "/election";
 pub(super) const ENVELOPE: &str = "/envelope";
 /// The records of all experiments, as its own data. Created with the first one.

@@ -12,7 +12,7 @@ mod rows;
 mod snapshot;
 mod write;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
@@ -21,12 +21,10 @@ pub use snapshot::{Freshness, Snapshot};
 pub use write::ChangeError;
 
 pub(super) use replica::RECOVERED;
-#[cfg(test)]
-pub(super) use rows::Unreadable;
-pub(super) use rows::shard_index;
+pub(super) use rows::{Unreadable, shard_index, shard_path};
 
 use super::{PolicyError, RequestsStore};
-use replica::Replica;
+use replica::{Replica, SHARDS_PER_ROUND};
 use write::{Call, MAX_WAITING_CALLS};
 
 /// The table of one kind of row. Its tasks run until the node's ZooKeeper shell ends.
@@ -88,6 +86,21 @@ impl<R: Row> Table<R> {
             }
         }
         results
+    }
+
+    /// Returns the copy, in which these shards include all earlier writes.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub async fn latest(&self, shards: BTreeSet<u8>) -> Result<Snapshot<R>, PolicyError> {
+        for indexes in Vec::from_iter(shards).chunks(SHARDS_PER_ROUND) {
+            let mut replica = self.replica.lock().await;
+            if replica.open().await? {
+                replica.read(indexes).await?;
+            }
+        }
+        Ok(self.copy.borrow().clone())
     }
 
     /// Stores this host's copy again if ZooKeeper has lost the table.

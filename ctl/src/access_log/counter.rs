@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_model::requests::{Allowance, Window};
 
-use super::entry::Time;
+use crate::log_time::Time;
 
 /// A request's demand on a counter.
 #[derive(Clone, Copy)]
@@ -12,6 +12,8 @@ pub(super) struct Demand {
     pub(super) allowance: Allowance,
     /// The amount that has to be left.
     pub(super) hits: u64,
+    /// The tokens that must stay in a bucket.
+    pub(super) headroom: u32,
     pub(super) wait: Duration,
     pub(super) at: Time,
     pub(super) duration: Duration,
@@ -35,7 +37,9 @@ impl Counter {
             Allowance::Rate { burst, .. } => {
                 self.full_at = self.full_at.max(now);
                 let needed = (self.full_at - now).saturating_add(refill_time(demand, demand.hits));
-                needed <= refill_time(demand, burst.into()).saturating_add(demand.wait)
+                needed
+                    <= refill_time(demand, (burst - demand.headroom).into())
+                        .saturating_add(demand.wait)
             }
             Allowance::Quota { window, quota } => {
                 let number = match window {

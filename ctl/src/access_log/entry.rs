@@ -11,7 +11,7 @@ use std::{
 use serde::Deserialize;
 use weir_model::requests::RequestLimit;
 
-use crate::source::Source;
+use crate::{log_time::Time, source::Source};
 
 const DEFAULT_LOG: &str = "/var/log/weir/access.log";
 /// Maximum length of a line. Longer ones count as unreadable.
@@ -38,6 +38,7 @@ pub(crate) struct Entry {
     pub(super) is_subrequest: bool,
     pub(super) auth: Option<String>,
     pub(super) customer: Option<String>,
+    pub(super) user: Option<String>,
     pub(super) plan: Option<String>,
     #[serde(default)]
     pub(super) status: u16,
@@ -96,54 +97,6 @@ fn milliseconds<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Duration, D
     Duration::try_from_secs_f64(f64::deserialize(from)? / 1e3).map_err(serde::de::Error::custom)
 }
 
-/// A time in UTC.
-#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
-#[serde(try_from = "String")]
-pub(super) struct Time {
-    pub(super) since_epoch: Duration,
-    /// Months since the year 0.
-    pub(super) month: u64,
-}
-
-impl TryFrom<String> for Time {
-    type Error = &'static str;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        Self::parse(&text).ok_or("expected a time like 2026-12-25T22:03:16.123Z")
-    }
-}
-
-impl Time {
-    fn parse(text: &str) -> Option<Self> {
-        let (minutes, seconds) = text.strip_suffix('Z')?.rsplit_once(':')?;
-        let numbers = minutes
-            .split(['-', 'T', ':'])
-            .map(|part| part.parse::<u16>().ok().map(u64::from));
-        let numbers: Vec<u64> = numbers.collect::<Option<_>>()?;
-        let [
-            year @ 1970..=9999,
-            month @ 1..=12,
-            day @ 1..=31,
-            hour,
-            minute,
-        ] = numbers[..]
-        else {
-            return None;
-        };
-        // Years that begin in March have their leap day at the end.
-        let months = year * 12 + month - 3;
-        let (years, months_in_year) = (months / 12, months % 12);
-        let leap_days = years / 4 - years / 100 + years / 400;
-        let days = years * 365 + leap_days + (153 * months_in_year + 2) / 5 + day - 719_469;
-        let seconds = Duration::try_from_secs_f64(seconds.parse().ok()?).ok()?;
-        let since_epoch = Duration::from_secs(((days * 24 + hour) * 60 + minute) * 60);
-        Some(Self {
-            since_epoch: since_epoch.checked_add(seconds)?,
-            month: months + 2,
-        })
-    }
-}
-
 /// Opens a log, by default that of this host's gate. The error is a message for the operator.
 pub(crate) fn open(log: Option<&Source>) -> Result<Entries<impl BufRead + use<>>, String> {
     let default = Source::File(DEFAULT_LOG.into());
@@ -197,24 +150,5 @@ impl<R: BufRead> Entries<R> {
             line.clear();
         }
         Ok(self.waiting.pop().map(|Reverse(entry)| entry))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_count_from_the_epoch() {
-        for (text, expected_ms) in [
-            ("1970-01-01T00:00:00Z", Some(0)),
-            ("2024-02-29T23:59:59.5Z", Some(1_709_251_199_500)),
-            ("2026-12-25T22:03:16.125Z", Some(1_798_236_196_125)),
-            ("2026-13-25T22:03:16Z", None),
-            ("2026-12-25T22:03:16+01:00", None),
-        ] {
-            let found = Time::parse(text).map(|time| time.since_epoch.as_millis());
-            assert_eq!(found, expected_ms, "{text}");
-        }
     }
 }

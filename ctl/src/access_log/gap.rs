@@ -10,6 +10,8 @@ pub(super) enum Gap {
     Header(String),
     /// The hash of this part of `per`.
     Value(Per),
+    /// The user, which older gates do not log.
+    User,
     /// The status of the service, for `count`.
     Status,
     /// The cost of the response.
@@ -21,7 +23,7 @@ impl Gap {
     pub(super) const fn reason(&self) -> &'static str {
         match self {
             Self::Header(_) => "no_header",
-            Self::Value(_) => "no_value",
+            Self::Value(_) | Self::User => "no_value",
             Self::Status => "no_status",
             Self::Cost => "no_cost",
         }
@@ -40,6 +42,9 @@ impl fmt::Display for Gap {
                 f,
                 "no limit in force counted them by {part}, so they were left out"
             ),
+            Self::User => {
+                f.write_str("an older gate logged them without their user, so they were left out")
+            }
             Self::Status => f.write_str(
                 "the gate refused them, so the service's status is unknown and they were charged",
             ),

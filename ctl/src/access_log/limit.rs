@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use weir_model::requests::{RequestLimit, Route};
+use weir_model::requests::{RequestFacts as _, RequestLimit, Route};
 
 use super::{
     counter::{Counter, Demand},
-    entry::Time,
     gap::Gap,
     outcome::{KeyOutcome, LimitOutcome, NotEvaluated},
     request::{Request, Response},
 };
+use crate::log_time::Time;
 
 /// Number of keys that are listed for each limit.
 const LISTED_KEYS: usize = 10;
@@ -26,6 +26,8 @@ pub(super) struct ReplayedLimit<'r> {
 #[derive(Default)]
 struct KeyState {
     counter: Counter,
+    /// The buckets of the holders of minimums.
+    holders: HashMap<String, Counter>,
     requests: u64,
     limited: u64,
 }
@@ -36,6 +38,8 @@ pub(super) struct Decision {
     pub(super) is_new_key: bool,
     key: String,
     demand: Demand,
+    /// The holder with the demand on its bucket, if the request is within its minimum.
+    holder: Option<(String, Demand)>,
 }
 
 impl<'r> ReplayedLimit<'r> {
@@ -52,11 +56,12 @@ impl<'r> ReplayedLimit<'r> {
     pub(super) fn decide(&mut self, request: &Request<'_>, now: Time) -> Option<Decision> {
         let limit = self.declared;
         let allowance = limit.allowance_for(request.plan())?;
-        let key = self.known(request.key(limit)).flatten()?;
+        let (key, holder) = self.known(request.keys(limit)).flatten()?;
         let timeout = request
             .route
             .map_or(Route::UNROUTED_TIMEOUT, |route| route.timeout);
-        let demand = Demand {
+        let mut demand = Demand {
+            headroom: 0,
             allowance,
             hits: request.route.map_or(1, |route| limit.hits(route)).into(),
             wait: limit.wait.unwrap_or_default().min(timeout),
@@ -64,12 +69,33 @@ impl<'r> ReplayedLimit<'r> {
             duration: request.entry.duration,
         };
         let state = self.keys.entry(key.clone()).or_default();
+        let own = limit
+            .minimum
+            .as_ref()
+            .and_then(|minimum| minimum.part_for(request.plan()).of(allowance));
+        let holders_before = state.holders.len();
+        let holder = holder
+            .zip(own.map(|allowance| Demand {
+                allowance,
+                ..demand
+            }))
+            .filter(|(holder, own)| {
+                state
+                    .holders
+                    .entry(holder.clone())
+                    .or_default()
+                    .admits(*own)
+            });
+        if holder.is_none() {
+            demand.headroom = limit.headroom(allowance);
+        }
         let is_within = state.counter.admits(demand);
         state.requests += 1;
         state.limited += u64::from(!is_within);
         Some(Decision {
             is_within,
-            is_new_key: state.requests == 1,
+            is_new_key: state.requests == 1 || state.holders.len() > holders_before,
+            holder,
             key,
             demand,
         })
@@ -77,10 +103,19 @@ impl<'r> ReplayedLimit<'r> {
 
     /// Charges the final cost of a request that is within the limit.
     pub(super) fn charge(&mut self, decision: Decision, request: &Request<'_>, response: Response) {
-        let Decision { key, demand, .. } = decision;
+        let Decision {
+            key,
+            demand,
+            holder,
+            ..
+        } = decision;
         let cost = self.known(request.cost(self.declared, demand.hits, response));
-        let counter = &mut self.keys.entry(key).or_default().counter;
-        counter.take(demand, cost.unwrap_or(demand.hits));
+        let cost = cost.unwrap_or(demand.hits);
+        let state = self.keys.entry(key).or_default();
+        state.counter.take(demand, cost);
+        if let Some((holder, own)) = holder {
+            state.holders.entry(holder).or_default().take(own, cost);
+        }
     }
 
     /// Returns a fact, or counts its gap.

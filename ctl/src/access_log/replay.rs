@@ -7,11 +7,12 @@ use weir_gate_core::routing::{Match, Table};
 use weir_model::requests::{RequestFacts as _, Requests, Route};
 
 use super::{
-    entry::{Entry, Time},
+    entry::Entry,
     limit::{Decision, ReplayedLimit},
     outcome::Outcome,
     request::{Request, Response},
 };
+use crate::log_time::Time;
 
 /// Maximum number of keys of all limits together. A log with more is refused.
 const MAX_KEYS: usize = 4_000_000;

@@ -46,17 +46,11 @@ impl<'a> Request<'a> {
         }
     }
 
-    pub(super) fn plan(&self) -> Option<&str> {
-        match self.is_authenticated {
-            true => self.entry.plan.as_deref(),
-            false => self.route?.admits_anonymous.then_some(Route::ANONYMOUS),
-        }
-    }
-
     /// Returns the response to a client that the route's `auth` or `scopes` keeps out.
     pub(super) fn denial(&self, route: &Route) -> Option<Response> {
         match self.entry.reason.as_deref() {
             Some("missing_scope") if !route.scopes.is_empty() => Some(Response::Own(403)),
+            Some("suspended") if self.is_authenticated => Some(Response::Own(403)),
             Some("wrong_credential") if !route.auth.is_empty() => Some(Response::Own(401)),
             _ if self.is_authenticated || !route.needs_credential() => None,
             // The gate may not have looked at the credential.
@@ -75,14 +69,19 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Returns the key of the request's counter; `None` if the limit leaves the request out.
-    pub(super) fn key(&self, limit: &RequestLimit) -> Result<Option<String>, Gap> {
+    /// Returns the keys of the request's counter and of its holder; `None` if the limit leaves the request out.
+    pub(super) fn keys(
+        &self,
+        limit: &RequestLimit,
+    ) -> Result<Option<(String, Option<String>)>, Gap> {
         if limit.cost.is_some() && self.route.and_then(Route::service).is_none()
             || self.entry.is_subrequest && limit.needs_response()
         {
             return Ok(None);
         }
-        let key = limit.applies_to(self).then(|| limit.key(self));
+        let key = limit
+            .applies_to(self)
+            .then(|| (limit.key(self), limit.holder_key(self)));
         self.gap.take().map_or(Ok(key), Err)
     }
 
@@ -121,6 +120,20 @@ impl RequestFacts for Request<'_> {
     fn customer(&self) -> Option<(&str, &str)> {
         let auth = self.entry.auth.as_deref().filter(|_| self.is_authenticated);
         auth.zip(self.entry.customer.as_deref())
+    }
+
+    fn user(&self) -> Option<&str> {
+        if self.entry.user.is_none() {
+            self.gap.set(Some(Gap::User));
+        }
+        self.entry.user.as_deref()
+    }
+
+    fn plan(&self) -> Option<&str> {
+        match self.is_authenticated {
+            true => self.entry.plan.as_deref(),
+            false => self.route?.admits_anonymous.then_some(Route::ANONYMOUS),
+        }
     }
 
     fn route(&self) -> &str {

@@ -63,7 +63,7 @@ pub(crate) struct AddKey {
     pub(crate) expires: Option<Duration>,
 }
 
-fn lifetime(text: &str) -> Result<Duration, String> {
+pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     match quantity::duration(text) {
         Ok(time) if time.as_secs() > 0 => Ok(time),
         _ => Err("expected a duration of at least 1s, such as 12h or 90day".to_owned()),

@@ -7,6 +7,7 @@ mod cert;
 mod check;
 mod child;
 mod confirm;
+mod customer;
 mod experiment;
 mod explain;
 mod gates;
@@ -25,6 +26,7 @@ mod rollback;
 mod run;
 mod status;
 mod top;
+mod usage;
 mod voters;
 
 use std::process::ExitCode;
@@ -59,6 +61,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Unban(arguments) => reporting(&cli, ban::remove(&cli, arguments)),
         Command::Bans => reporting(&cli, ban::list(&cli)),
         Command::Key(arguments) => key::run(&cli, arguments),
+        Command::Customer(arguments) => reporting(&cli, customer::run(&cli, arguments)),
+        Command::Usage(arguments) => reporting(&cli, usage::run(&cli, arguments)),
         Command::Backup(arguments) => reporting(&cli, backup::take(&cli, arguments)),
         Command::Restore(arguments) => reporting(&cli, backup::restore(&cli, arguments)),
         Command::Drain(arguments) => membership::drain(&cli, arguments),

@@ -62,8 +62,13 @@ fn ask(cli: &Cli, kind: Kind) -> anyhow::Result<ExitCode> {
 /// Returns the reply of a gate.
 pub(super) fn reply_to(cli: &Cli, kind: Kind) -> anyhow::Result<GateReply> {
     let address = gate_without_node(&cli.address).unwrap_or_else(|| cli.address.clone());
+    reply_at(cli, &address, kind)
+}
+
+/// Returns the reply of the gate at an address, or of that node's gate.
+pub(super) fn reply_at(cli: &Cli, address: &Address, kind: Kind) -> anyhow::Result<GateReply> {
     let reply = with_runtime(async {
-        let channel = client::channel(&address, &cli.certificates, cli.timeout).await?;
+        let channel = client::channel(address, &cli.certificates, cli.timeout).await?;
         let question = GateQuestion { kind: Some(kind) };
         let reply = QuestionsClient::new(channel).ask(question).await;
         reply.map_err(|status| match status.code() {

@@ -82,10 +82,18 @@ impl Bucket {
         }
     }
 
-    /// Returns the time until the debt fits the burst, or else until the bucket has `burst` tokens.
-    pub(crate) fn reset(self, seconds: NonZeroU64, burst: u32, now_ns: u64) -> Duration {
+    /// Returns the time until the debt fits the burst and leaves `withheld` tokens, or else until the bucket has
+    /// `burst` tokens.
+    pub(crate) fn reset(
+        self,
+        seconds: NonZeroU64,
+        burst: u32,
+        withheld: u32,
+        now_ns: u64,
+    ) -> Duration {
         let debt_ns = self.debt_ns(now_ns);
-        let burst_ns = self.interval_ns(seconds).saturating_mul(self.burst.into());
+        let usable = self.burst.saturating_sub(withheld);
+        let burst_ns = self.interval_ns(seconds).saturating_mul(usable.into());
         let allowed_ns = if debt_ns > burst_ns {
             burst_ns
         } else {

@@ -64,7 +64,8 @@ impl Counter {
                 };
                 let after = before.charged(charge.hits, seconds, now_ns);
                 let missing = before.missing(seconds, burst, now_ns);
-                let outcome = Outcome::at(charge, missing, after.reset(seconds, burst, now_ns));
+                let reset = after.reset(seconds, burst, charge.withheld(), now_ns);
+                let outcome = Outcome::at(charge, missing, reset);
                 let bucket = if counts(outcome) { after } else { before };
                 (Self::Bucket(bucket), outcome)
             }

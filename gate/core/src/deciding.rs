@@ -6,6 +6,7 @@ use crate::{
     counter::{Counter, Excess},
     limit::{Charge, Limit, Outcome, Receipt, Verdict},
     message::{Answer, Ask, Block},
+    rules::{Mutation, Rules},
     table::Table,
     time::{Time, nanos},
 };
@@ -16,9 +17,13 @@ pub(crate) fn answer(
     ask: Ask,
     epoch: u64,
     servers: NonZeroU32,
+    rules: Rules,
     now: Time,
 ) -> Answer {
-    let Ask { charge, wanted, .. } = ask;
+    let Ask {
+        mut charge, wanted, ..
+    } = ask;
+    charge.is_within_minimum |= rules.breaks(Mutation::HeadroomIgnored);
     let excess = if ask.is_admitted || charge.limit.counts_refusals() {
         Excess::Counted
     } else {
@@ -29,7 +34,13 @@ pub(crate) fn answer(
     let mut block = None;
     // A block and the refilled bucket of a strict limit could be spent at the same moment.
     if wanted > 0 && outcome.verdict == Verdict::Within && !charge.is_strict {
-        let largest = charge.limit.largest_block(outcome.after, servers);
+        // Requests that borrow spend blocks too, so none is lent from the headroom.
+        let charge = Charge {
+            is_within_minimum: rules.breaks(Mutation::HeadroomLent),
+            ..charge
+        };
+        let count = outcome.after.saturating_add(charge.withheld().into());
+        let largest = charge.limit.largest_block(count, servers);
         let tokens = wanted.min(u32::try_from(largest).unwrap_or(u32::MAX));
         let lent = table.charge(charge.with_hits(tokens.into()), Excess::Dropped, now);
         block = (tokens > 0 && lent.verdict == Verdict::Within).then_some(Block {

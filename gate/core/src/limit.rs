@@ -162,6 +162,10 @@ pub struct Charge {
     pub overdraft: u32,
     /// The largest `overdraft` that any request of this limit can have.
     pub max_overdraft: u32,
+    /// The last tokens of a bucket, which only charges within a minimum may take.
+    pub headroom: u32,
+    /// True if the bucket of the request's holder has admitted it.
+    pub is_within_minimum: bool,
 }
 
 impl Charge {
@@ -176,6 +180,8 @@ impl Charge {
             is_shadow: false,
             overdraft: 0,
             max_overdraft: 0,
+            headroom: 0,
+            is_within_minimum: false,
         }
     }
 
@@ -189,10 +195,33 @@ impl Charge {
         }
     }
 
+    /// Returns the same charge as if its limit had no minimums.
+    #[must_use]
+    pub const fn without_headroom(self) -> Self {
+        Self {
+            headroom: 0,
+            ..self
+        }
+    }
+
+    /// Returns the tokens that the charge must leave in its bucket.
+    pub(crate) const fn withheld(self) -> u32 {
+        if self.is_within_minimum {
+            0
+        } else {
+            self.headroom
+        }
+    }
+
+    /// Returns the highest count up to which the charge is admitted without a wait.
+    pub(crate) fn ceiling(self) -> u64 {
+        self.limit.capacity().saturating_sub(self.withheld().into())
+    }
+
     /// Returns true if the charge is over its limit at this count. Negative hits never are.
     #[must_use]
     pub fn exceeds(self, count: u64) -> bool {
-        let most = self.limit.capacity() + u64::from(self.overdraft);
+        let most = self.ceiling() + u64::from(self.overdraft);
         self.hits >= 0 && count.saturating_add_signed(self.hits) > most
     }
 
@@ -226,6 +255,14 @@ pub enum Verdict {
     Unavailable,
 }
 
+impl Verdict {
+    /// Returns true for a refusal because the limit is used up.
+    #[must_use]
+    pub const fn is_over(self) -> bool {
+        matches!(self, Self::Over | Self::OverCached)
+    }
+}
+
 /// The place where hits were counted. They return to this place only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Receipt {
@@ -252,7 +289,8 @@ pub struct Outcome {
     pub before: u64,
     /// The count with its hits, also if they were refused.
     pub after: u64,
-    /// The time until the window ends. For a bucket: until it is full, or until hits beyond its burst fit.
+    /// The time until the window ends. For a bucket: until it is full, or until hits beyond its burst or within
+    /// its headroom fit.
     pub reset: Duration,
     /// The place where admitted hits were counted.
     pub receipt: Receipt,
@@ -297,13 +335,52 @@ impl Outcome {
         let mut outcome = Self::at(charge, self.before, self.reset);
         if let Some(until_full) = self.until_full(charge.limit) {
             let refill_time = |tokens| charge.limit.refill_time(tokens).unwrap_or_default();
-            let burst = charge.limit.capacity();
+
             outcome.reset = until_full.saturating_add(refill_time(charge.hits.unsigned_abs()));
-            if outcome.after > burst {
-                outcome.reset = outcome.reset.saturating_sub(refill_time(burst));
+            if outcome.after > charge.ceiling() {
+                outcome.reset = outcome.reset.saturating_sub(refill_time(charge.ceiling()));
             }
         }
         outcome
+    }
+
+    /// Returns the outcome at a limit with minimums as a client sees it. The remainder is the larger of its own
+    /// tokens and those that it can borrow, and a refusal ends when either suffices. `own` is the charge of the
+    /// holder's bucket with its outcome, if the client has a minimum.
+    #[must_use]
+    pub fn for_client(self, charge: Charge, own: Option<(Charge, Self)>) -> Self {
+        let capacity = charge.limit.capacity();
+        let headroom = if self.has_owner() {
+            charge.headroom.into()
+        } else {
+            0
+        };
+        let borrowing = |count: u64| count.saturating_add(headroom).min(capacity);
+        let mut seen = Self {
+            before: borrowing(self.before),
+            after: borrowing(self.after),
+            ..self
+        };
+        let Some((own_charge, own)) = own else {
+            return seen;
+        };
+        let own_capacity = own_charge.limit.capacity();
+        let within = |count: u64, own_count| {
+            count.max(capacity.saturating_sub(own_capacity.saturating_sub(own_count)))
+        };
+        let own_after = if charge.is_within_minimum {
+            own.after
+        } else {
+            own.before
+        };
+        seen.before = seen.before.min(within(self.before, own.before));
+        seen.after = seen.after.min(within(self.after, own_after));
+        if self.verdict.is_over() && own.verdict.is_over() && !own_charge.exceeds(0) {
+            // The limit itself may be in debt for longer than the holder.
+            let lead = charge.limit.refill_time(headroom).unwrap_or_default();
+            seen.reset = own.reset.clamp(self.reset.saturating_sub(lead), self.reset);
+        }
+        seen
     }
 
     /// Returns the time until a bucket is full with the count `after`; `None` for another kind of limit.

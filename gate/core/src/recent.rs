@@ -121,8 +121,11 @@ impl Recent {
         let hits = charge.hits.unsigned_abs();
         // An answer in advance assumes an unused counter.
         let is_short = !charge.limit.is_lasting();
-        let is_advanced =
-            is_short && entry.is_kept && charge.hits > 0 && charge.limit.tolerates(hits, servers);
+        let is_advanced = is_short
+            && entry.is_kept
+            && charge.headroom == 0
+            && charge.hits > 0
+            && charge.limit.tolerates(hits, servers);
         if is_new {
             self.expiries.push(Reverse((entry.expires_at, charge.key)));
         }
@@ -250,7 +253,10 @@ impl Entry {
         };
         if charge.limit == self.limit {
             let outcome = Outcome::at(charge, self.count, self.resets_at.saturating_sub(now));
-            if now < self.over_until && outcome.verdict == Verdict::Over {
+            if now < self.over_until
+                && outcome.verdict == Verdict::Over
+                && !charge.is_within_minimum
+            {
                 // The time of a bucket is that for one hit.
                 let longer = charge.limit.refill_time(hits.saturating_sub(1).into());
                 return Plan::Decided(Outcome {
@@ -266,7 +272,7 @@ impl Entry {
                 block.tokens -= hits;
                 self.count = outcome.after;
                 // The owner has counted these tokens within the limit, whatever came after them.
-                let count = charge.limit.capacity().saturating_sub(hits.into());
+                let count = charge.ceiling().saturating_sub(hits.into());
                 return Plan::Decided(Outcome::at(
                     charge,
                     outcome.before.min(count),

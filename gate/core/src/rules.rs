@@ -31,11 +31,15 @@ pub enum Mutation {
     WaitIgnored,
     /// Rule 19: a gate does not report the gates that it cannot reach.
     ReachIgnored,
+    /// Minimums: requests that borrow take tokens of the headroom.
+    HeadroomIgnored,
+    /// Minimums: an owner lends blocks from the headroom.
+    HeadroomLent,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::LeaseUnchecked,
         Self::OldIncarnationAccepted,
         Self::CountAfterHandOver,
@@ -49,6 +53,8 @@ impl Mutation {
         Self::ShortFileTrusted,
         Self::WaitIgnored,
         Self::ReachIgnored,
+        Self::HeadroomIgnored,
+        Self::HeadroomLent,
     ];
 }
 

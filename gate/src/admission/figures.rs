@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 use serde::Serialize;
@@ -18,21 +18,31 @@ pub(super) enum Event {
     Unavailable,
     WouldRefuse,
     Shared,
+    WithinMinimum,
+    Borrowed,
+    Missed,
     CostRead,
     CostEstimated,
 }
 
 /// The counts of one limit, by [`Event`].
 #[derive(Default)]
-pub(super) struct Counters([AtomicU64; Event::CostEstimated as usize + 1]);
+pub(super) struct Counters {
+    counts: [AtomicU64; Event::CostEstimated as usize + 1],
+    has_minimum: AtomicBool,
+}
 
 impl Counters {
+    pub(super) fn set_has_minimum(&self, has_minimum: bool) {
+        self.has_minimum.store(has_minimum, Relaxed);
+    }
+
     pub(super) fn add(&self, event: Event, amount: u64) {
-        self.0[event as usize].fetch_add(amount, Relaxed);
+        self.counts[event as usize].fetch_add(amount, Relaxed);
     }
 
     pub(super) fn read(&self, limit: &str) -> LimitFigures {
-        let count = |event| self.0[event as usize].load(Relaxed);
+        let count = |event| self.counts[event as usize].load(Relaxed);
         LimitFigures {
             limit: limit.to_owned(),
             admitted: count(Event::Admitted),
@@ -42,6 +52,10 @@ impl Counters {
             unavailable: count(Event::Unavailable),
             would_refuse: count(Event::WouldRefuse),
             shared: count(Event::Shared),
+            minimum: self
+                .has_minimum
+                .load(Relaxed)
+                .then(|| [Event::WithinMinimum, Event::Borrowed, Event::Missed].map(count)),
             cost_read: count(Event::CostRead),
             cost_estimated: count(Event::CostEstimated),
         }
@@ -67,6 +81,9 @@ pub struct LimitFigures {
     pub would_refuse: u64,
     /// Requests that counted in the counter of their network, for lack of room.
     pub shared: u64,
+    /// With a `minimum`: requests within it, requests that borrowed, and refusals within it.
+    #[serde(skip)]
+    pub minimum: Option<[u64; 3]>,
     /// The sum of the costs that answers stated.
     pub cost_read: u64,
     /// The sum of the costs of answers that stated none, or were cut off.
@@ -96,6 +113,20 @@ pub(super) fn write_metrics(page: &mut Exposition, limits: &[LimitFigures], wait
     );
     for figures in limits {
         shared.sample(&[("limit", &figures.limit)], figures.shared);
+    }
+    let name = "weir_limit_minimum_total";
+    let mut minimums = page.family(
+        name,
+        Kind::Counter,
+        "Requests within a minimum, borrowed, or refused within a minimum.",
+    );
+    for figures in limits {
+        for (outcome, count) in ["within", "borrowed", "missed"]
+            .into_iter()
+            .zip(figures.minimum.into_iter().flatten())
+        {
+            minimums.sample(&[("limit", &figures.limit), ("outcome", outcome)], count);
+        }
     }
     let name = "weir_answer_cost_total";
     let mut answer_costs = page.family(name, Kind::Counter, "Costs of answers.");

@@ -9,6 +9,8 @@ pub struct Identity {
     pub auth: String,
     /// Its name within that entry; any text.
     pub customer: String,
+    /// The claim `sub` of its token, or the id of its API key; any text.
+    pub user: Option<String>,
     /// Its plan; any text.
     pub plan: Option<String>,
     /// The scopes that it was granted.

@@ -6,7 +6,7 @@ use http::StatusCode;
 use weir_model::requests::Allowance;
 
 use super::{
-    cost::Meter,
+    cost::{Cost, Meter},
     crowd::can_share,
     figures::Event,
     limit::{RouteRule, Rule},
@@ -26,7 +26,7 @@ pub(super) struct Item {
     /// Present until the cost of the answer is settled.
     pub(super) meter: Option<Box<Meter>>,
     /// The settled cost of the answer.
-    pub(super) cost: Option<u32>,
+    pub(super) cost: Option<Cost>,
     /// True if the request counts in the counter of its network.
     pub(super) is_shared: bool,
     /// True if the status of the response costs nothing.
@@ -133,6 +133,20 @@ impl Item {
 
     pub(super) fn is_shadow(&self) -> bool {
         self.rule.limit.is_shadow
+    }
+
+    pub(super) fn has_minimum(&self) -> bool {
+        self.rule.limit.minimum.is_some()
+    }
+
+    /// Counts an admitted request as within its minimum or as borrowed, and a refusal within a minimum as missed.
+    pub(super) fn count_minimum(&self, charge: &Charge, outcome: &Outcome, is_admitted: bool) {
+        match (charge.is_within_minimum, outcome.verdict == Verdict::Within) {
+            (true, false) => self.count(Event::Missed),
+            (true, true) if is_admitted => self.count(Event::WithinMinimum),
+            (false, true) if is_admitted => self.count(Event::Borrowed),
+            _ => {}
+        }
     }
 
     pub(super) fn count(&self, event: Event) {

@@ -10,6 +10,7 @@ use super::{
     crowd::Crowd,
     figures::Counters,
     refusal::{Refusal, RefusalContent},
+    requester::Requester,
     shared::Admission,
     standing::{Standing, whole_seconds},
     subject::Subject,
@@ -35,6 +36,8 @@ pub(super) struct Rule {
     pub(super) condition: Condition,
     /// The name in the keys of its counters.
     key_name: String,
+    /// The name under which the counters of its holders have their bound of keys.
+    holders_name: String,
     /// The number of limits that divide the room for shared counters.
     sharing_limits: usize,
 }
@@ -54,8 +57,11 @@ impl Rule {
         sharing_limits: usize,
     ) -> Self {
         let name = limit.name.as_str().into();
+        let counters = admission.counters(&name);
+        counters.set_has_minimum(limit.minimum.is_some());
         Self {
-            counters: admission.counters(&name),
+            counters,
+            holders_name: format!("{name}.minimum"),
             crowd: admission.crowd(&name),
             name,
             tariff: Tariff::new(limit),
@@ -66,9 +72,9 @@ impl Rule {
         }
     }
 
-    /// Returns the numbers for a request; `None` if its plan is unlimited.
+    /// Returns the numbers for a request; `None` if they are unlimited.
     pub(super) fn allowance(&self, subject: &Subject<'_>) -> Option<Allowance> {
-        self.limit.allowance_for(subject.plan)
+        subject.terms.allowance(&self.limit, subject.plan)
     }
 
     /// Returns true while a strict limit in shadow mode counts nothing, since it would make the whole step unavailable.
@@ -86,6 +92,30 @@ impl Rule {
             [KEY_SPACE, &self.key_name, &slot.to_string()],
         );
         Charge { key, ..own }
+    }
+
+    /// Returns the numbers and the charge of a client's own bucket within the limit's `allowance`; `None` if it has no
+    /// minimum.
+    pub(super) fn holder_charge(
+        &self,
+        requester: &impl Requester,
+        allowance: Allowance,
+        hits: i64,
+    ) -> Option<(Allowance, Charge)> {
+        let own = self
+            .limit
+            .minimum
+            .as_ref()?
+            .part_for(requester.plan())
+            .of(allowance)?;
+        let values = [
+            KEY_SPACE,
+            &self.key_name,
+            &requester.key(&self.limit),
+            &requester.holder_key(&self.limit)?,
+        ];
+        let key = requester.counting().key(&self.holders_name, values);
+        Some((own, Charge::new(key, numbers(own), hits)))
     }
 
     /// Returns the state of a counter after an outcome, with its hits or without them.
@@ -175,6 +205,7 @@ impl Rule {
             is_strict: self.limit.is_strict,
             overdraft: tokens_within(allowance, wait.min(time_left)),
             max_overdraft: tokens_within(allowance, wait),
+            headroom: self.limit.headroom(allowance),
             ..Charge::new(key, numbers(allowance), hits.into())
         }
     }

@@ -7,8 +7,10 @@ mod action;
 mod api_keys;
 mod authentication;
 mod bans;
+mod billing;
 mod cost;
 mod crowd;
+mod customer;
 mod deadline;
 mod denial;
 mod entry;
@@ -18,6 +20,7 @@ mod item;
 mod jwt;
 mod limit;
 mod offenders;
+mod overrides;
 mod pass;
 mod place;
 mod preview;
@@ -25,6 +28,7 @@ mod refusal;
 mod requester;
 mod reset;
 mod rules;
+mod shards;
 mod shared;
 mod standing;
 mod step;
@@ -34,8 +38,9 @@ pub(crate) use self::{
     action::{CallError, CallPreview, Decision, Field, Quoted},
     bans::Ban,
     limit::{KEY_SPACE, client_network},
-    preview::{LimitPreview, Preview},
+    preview::{LimitPreview, MinimumPreview, Preview},
     reset::ResetError,
+    shards::by_shard,
     standing::whole_seconds,
     step::ELASTIC_PATIENCE,
     subject::Head,

@@ -3,9 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use http::{HeaderMap, StatusCode};
-use weir_model::requests::LimitHeaders;
+use weir_model::{requests::LimitHeaders, usage::Sums};
 
 use super::{
+    billing::Billing,
+    cost::{Cost, Meter},
     identity::{Identity, plan},
     refusal::Refusal,
     standing,
@@ -27,6 +29,7 @@ pub(super) struct Held {
     pub(super) limit_headers: LimitHeaders,
     pub(super) address_step: Option<Step>,
     pub(super) customer_step: Option<Step>,
+    pub(super) billing: Billing,
 }
 
 impl Pass {
@@ -74,6 +77,7 @@ impl Pass {
         }
         held.steps_mut()
             .for_each(|step| step.begin_answer(status, headers));
+        held.billing.begin_answer(status, headers);
         let standings = || held.steps().flat_map(Step::standings);
         if held.limit_headers.has_standard {
             for (name, value) in standing::standard_headers(standings()) {
@@ -110,17 +114,20 @@ impl Pass {
 
     /// Takes the number of bytes of the request's body that were forwarded.
     pub fn set_request_bytes(&mut self, bytes: u64) {
-        self.for_each_step(|step| step.set_request_bytes(bytes));
+        self.for_each_meter(|meter| meter.set_request_bytes(bytes));
     }
 
     /// Takes the next bytes of the answer's body.
     pub fn read_answer(&mut self, bytes: &[u8]) {
-        self.for_each_step(|step| step.read_answer(bytes));
+        self.for_each_meter(|meter| meter.read(bytes));
     }
 
     /// Charges the costs of a complete answer.
     pub fn end_answer(&mut self) {
         self.for_each_step(|step| step.settle(true));
+        if let Some(held) = &mut self.0 {
+            held.billing.is_complete = true;
+        }
     }
 
     /// Charges an answer that was cut off, and returns the highest cost for each source that a limit has read.
@@ -130,10 +137,41 @@ impl Pass {
             step.settle(false);
             for (source, cost) in step.costs() {
                 let highest = costs.entry(source.to_string()).or_default();
-                *highest = cost.max(*highest);
+                *highest = cost.tokens().max(*highest);
             }
         });
         costs
+    }
+
+    /// Charges an answer that was cut off, and returns its highest cost as the tokens of a usage record.
+    pub(crate) fn tokens(&mut self) -> Sums {
+        let Some(held) = &mut self.0 else {
+            return Sums::default();
+        };
+        held.steps_mut().for_each(|step| step.settle(false));
+        let costs = held
+            .steps()
+            .flat_map(Step::costs)
+            .map(|(_, cost)| cost)
+            .chain(held.billing.costs());
+        // A number that the response has stated prevails over the estimate of another limit.
+        let (is_read, tokens) = costs
+            .map(|cost| (matches!(cost, Cost::Read(_)), u64::from(cost.tokens())))
+            .max()
+            .unwrap_or_default();
+        Sums {
+            tokens,
+            estimated_tokens: if is_read { 0 } else { tokens },
+            ..Sums::default()
+        }
+    }
+
+    fn for_each_meter(&mut self, mut action: impl FnMut(&mut Meter)) {
+        if let Some(held) = &mut self.0 {
+            held.steps_mut()
+                .for_each(|step| step.meters().for_each(&mut action));
+            held.billing.meters().for_each(action);
+        }
     }
 
     fn for_each_step(&mut self, action: impl FnMut(&mut Step)) {
@@ -173,7 +211,7 @@ impl Held {
         self.steps_mut().for_each(Step::refund_reserves);
     }
 
-    fn steps(&self) -> impl Iterator<Item = &Step> {
+    pub(super) fn steps(&self) -> impl Iterator<Item = &Step> {
         self.address_step.iter().chain(&self.customer_step)
     }
 

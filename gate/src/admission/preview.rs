@@ -66,6 +66,26 @@ pub(crate) struct LimitPreview {
     /// Present for the first four verdicts.
     #[serde(flatten)]
     pub(crate) counter: Option<CounterPreview>,
+    /// Present with the counter of a limit with minimums.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) minimum: Option<MinimumPreview>,
+    /// True if the numbers are those of an override.
+    #[serde(rename = "override", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_override: bool,
+}
+
+/// The state of a client's minimum.
+#[derive(Serialize)]
+pub(crate) struct MinimumPreview {
+    /// False if the request has to borrow.
+    #[serde(rename = "within")]
+    pub(crate) is_within: bool,
+    /// The tokens of the limit that cannot be borrowed.
+    pub(crate) headroom: u32,
+    /// The rate of the holder's bucket; `None` if the client has no minimum.
+    pub(crate) allowance: Option<String>,
+    #[serde(flatten)]
+    pub(crate) counter: Option<CounterPreview>,
 }
 
 /// The state of one counter.
@@ -100,20 +120,26 @@ impl Rules {
             None => access.check(&self.admission, head.headers, head.uri).await,
         };
         let denied = checked.as_ref().err().map(|denial| access.refusal(denial));
-        let identity = match &denied {
+        let mut identity = match &denied {
             Some(refusal) => refusal.identity.clone(),
             None => checked.clone().ok().flatten(),
         };
+        let overrides = self.apply_overrides(&mut identity);
+        let is_suspended = denied.is_none() && overrides.terms().is_suspended();
         let outsider = route.check_address(address).err();
         let denial = match outsider {
             Some(_) => Some(format!("{address} is not in the route's `from`")),
+            None if is_suspended => Some("the customer is suspended".to_owned()),
             None => checked.as_ref().err().map(ToString::to_string),
         };
-        let denied = outsider.or(denied);
+        let denied = outsider
+            .or(denied)
+            .or(is_suspended.then_some(Refusal::SUSPENDED));
         let is_anonymous = access.admits_anonymous && matches!(checked, Ok(None));
         let subject = Subject {
             identity: identity.as_deref(),
             plan: plan(identity.as_deref(), is_anonymous),
+            terms: overrides.terms(),
             ..self.subject(route, address, head)
         };
         if let Some(enrolment) = &mut enrolment {
@@ -175,6 +201,7 @@ impl LimitPreview {
                 .map(ToString::to_string)
                 .collect(),
             left_out_by: limit.exemption(subject),
+            is_override: subject.terms.of_limit(limit).is_some(),
             ..Self::unread(rule, allowance, route_rule.hits)
         };
         // An anonymous client has a plan, and counts by its address.
@@ -184,7 +211,7 @@ impl LimitPreview {
         let mut refusal = None;
         if preview.left_out_by.is_some() {
             preview.verdict = "left_out";
-        } else if is_unknown && limit.per.contains(&Per::Customer) {
+        } else if is_unknown && limit.per.iter().any(Per::is_from_credential) {
             preview.verdict = "needs_customer";
         } else if let Some(allowance) = allowance {
             if let Err(repeated) = rule.check_values(subject) {
@@ -200,7 +227,7 @@ impl LimitPreview {
                     time_left,
                 );
                 let Outcome { verdict, reset, .. } =
-                    preview.read_counter(rule, charge, subject).await;
+                    preview.read_counter(rule, allowance, charge, subject).await;
                 refusal = refusal_of(verdict)
                     .map(|(_, status, reason)| (rule.refusal(status, reason, reset), reset));
                 if let Some(tariff) = rule.tariff.as_ref().filter(|_| refusal.is_none()) {
@@ -227,6 +254,8 @@ impl LimitPreview {
             left_out_by: None,
             verdict: "unlimited",
             counter: None,
+            minimum: None,
+            is_override: false,
         }
     }
 
@@ -234,6 +263,7 @@ impl LimitPreview {
     pub(super) async fn read_counter(
         &mut self,
         rule: &Rule,
+        allowance: Allowance,
         mut charge: Charge,
         requester: &impl Requester,
     ) -> Outcome {
@@ -265,13 +295,18 @@ impl LimitPreview {
         }
         let capacity = charge.limit.capacity();
         self.counter = Some(CounterPreview {
-            key,
             is_shared: network.is_some(),
-            capacity,
-            remaining: capacity.saturating_sub(present.before),
-            reset_ms: present.reset.as_millis(),
+            ..CounterPreview::new(key, charge, present)
         });
-        let outcome = present.projected(charge);
+        let outcome = match rule.limit.minimum {
+            Some(_) => {
+                let own = self
+                    .read_minimum(rule, allowance, &mut charge, requester)
+                    .await;
+                present.projected(charge).for_client(charge, own)
+            }
+            None => present.projected(charge),
+        };
         self.verdict = match (outcome.verdict, self.is_shadow) {
             (Verdict::Within, false) if outcome.after > capacity => "holds",
             (Verdict::Within, _) => "admits",
@@ -279,5 +314,46 @@ impl LimitPreview {
             (_, false) => "refuses",
         };
         outcome
+    }
+
+    /// Fills in the minimum, and marks a charge that is within it. Returns the holder's charge with its outcome.
+    async fn read_minimum(
+        &mut self,
+        rule: &Rule,
+        allowance: Allowance,
+        charge: &mut Charge,
+        requester: &impl Requester,
+    ) -> Option<(Charge, Outcome)> {
+        let preview = self.minimum.insert(MinimumPreview {
+            is_within: false,
+            headroom: charge.headroom,
+            allowance: None,
+            counter: None,
+        });
+        let (numbers, own) = rule.holder_charge(requester, allowance, charge.hits)?;
+        let present = requester.counting().read(&[own]).await[0];
+        let outcome = present.projected(own);
+        charge.is_within_minimum = outcome.verdict == Verdict::Within;
+        preview.is_within = charge.is_within_minimum;
+        preview.allowance = Some(rule.limit.describe(numbers));
+        preview.counter = Some(CounterPreview::new(
+            requester.holder_key(&rule.limit)?,
+            own,
+            present,
+        ));
+        Some((own, outcome))
+    }
+}
+
+impl CounterPreview {
+    fn new(key: String, charge: Charge, present: Outcome) -> Self {
+        let capacity = charge.limit.capacity();
+        Self {
+            key,
+            is_shared: false,
+            capacity,
+            remaining: capacity.saturating_sub(present.before),
+            reset_ms: present.reset.as_millis(),
+        }
     }
 }

@@ -40,6 +40,9 @@ impl Refusal {
     /// The refusal of a client outside its route's `from`.
     pub(crate) const OUTSIDER: Self = Self::new(StatusCode::FORBIDDEN, "address_not_allowed");
 
+    /// The refusal of a suspended customer.
+    pub(super) const SUSPENDED: Self = Self::new(StatusCode::FORBIDDEN, "suspended");
+
     pub(super) const fn new(status: StatusCode, reason: &'static str) -> Self {
         Self {
             status,

@@ -11,6 +11,12 @@ pub(super) trait Requester {
     /// Returns the key of its own counter.
     fn key(&self, limit: &RequestLimit) -> String;
 
+    /// Returns the key of its holder within that counter; `None` if it has no minimum.
+    fn holder_key(&self, limit: &RequestLimit) -> Option<String>;
+
+    /// Returns the plan that applies to it.
+    fn plan(&self) -> Option<&str>;
+
     /// Returns the key that has `network` in place of all values that the client can make up.
     fn shared_key(&self, limit: &RequestLimit, network: Prefix) -> String;
 

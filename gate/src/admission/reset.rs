@@ -46,8 +46,7 @@ impl Rules {
         let counting = self.admission.counting();
         // Arms of experiments, and plans with another period, may have a counter of their own.
         for rule in self.limits.iter().filter(|rule| *rule.name == *name) {
-            let plans = rule.limit.plans.values().flatten();
-            for &allowance in plans.chain([&rule.limit.allowance]) {
+            for allowance in rule.limit.allowances() {
                 let charge = rule.charge(counting, &key, allowance, 0, Duration::ZERO);
                 let shared = rule.shared_charge(counting, &key, charge);
                 let is_reset = matches!(allowance, Allowance::Concurrent { .. })
@@ -106,7 +105,15 @@ impl Rules {
                 Some(text.trim_start().to_owned())
             }
             Per::Customer | Per::Address => network,
+            Per::User if rule.limit.has_routes && network.is_some() => network,
+            Per::User if !rule.limit.has_actions && !text.split_once('/').is_some_and(is_auth) => {
+                None
+            }
             Per::User => Some(parse_user(text)),
+            Per::Plan => Some(
+                part.label().to_owned()
+                    + &parse_attribute(text.strip_prefix(part.label()).unwrap_or(text)),
+            ),
             Per::Attribute(_) => Some(parse_attribute(text)),
             _ if network.is_some() => network,
             _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
@@ -165,7 +172,9 @@ fn key_error(rule: &Rule) -> ResetError {
         Per::Address => "ADDRESS",
         Per::Customer if !rule.limit.has_routes => "CUSTOMER",
         Per::Customer => "AUTH/CUSTOMER",
-        Per::User => "[CUSTOMER/]USER",
+        Per::User if !rule.limit.has_routes => "[CUSTOMER/]USER",
+        Per::User => "AUTH/CUSTOMER/USER",
+        Per::Plan => "PLAN",
         Per::Route if !rule.limit.has_routes => "ACTION",
         Per::Route => "ROUTE",
         Per::Host => "HOST",

@@ -1,24 +1,26 @@
 //! The rules of one policy, and the path of a request through them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use http::{HeaderMap, HeaderValue, header::ACCEPT_ENCODING, request::Parts};
-use weir_model::requests::Route;
+use weir_model::requests::{Route, Terms};
 
 use super::{
     action::ActionRules,
     authentication::Access,
     bans::Ban,
+    billing::Billing,
     crowd,
     deadline::client_timeout,
     entry::Entry,
-    identity::plan,
+    identity::{Identity, plan},
     limit::{RouteRule, Rule},
+    overrides::CustomerOverrides,
     pass::{Held, Pass},
     refusal::Refusal,
     shared::Admission,
@@ -50,6 +52,7 @@ pub struct Rules {
     pub(super) limits: Vec<Arc<Rule>>,
     pub(super) routes: Vec<RouteRules>,
     unrouted: RouteRules,
+    plans: Arc<BTreeSet<String>>,
     pub(super) actions: BTreeMap<String, ActionRules>,
 }
 
@@ -70,8 +73,7 @@ impl Rules {
     pub(super) fn new(admission: &Admission, overlay: &Overlay) -> Self {
         let requests = &overlay.requests;
         admission.sweep();
-        let plans = requests.limits.iter().flat_map(|limit| limit.plans.keys());
-        let plans = Arc::new(plans.cloned().collect());
+        let plans = Arc::new(requests.plans().into_iter().map(str::to_owned).collect());
         let entries = requests.auths.iter();
         let entries: Vec<_> = entries
             .map(|auth| Arc::new(Entry::new(admission, auth, &plans)))
@@ -104,6 +106,7 @@ impl Rules {
                 .collect(),
             entries,
             limits,
+            plans,
         }
     }
 
@@ -144,7 +147,7 @@ impl Rules {
             .route(route)
             .customer_limits
             .iter()
-            .flat_map(|limit| &limit.rule.limit.per);
+            .flat_map(|limit| limit.rule.limit.all_parts());
         let mut values = BTreeMap::new();
         for part in parts.filter(|part| part.is_hashed()) {
             values.insert(
@@ -180,7 +183,28 @@ impl Rules {
             address,
             identity: None,
             plan: None,
+            terms: Terms::default(),
         }
+    }
+
+    /// Returns the plan that an override names, unless the policy no longer has it.
+    pub(super) fn overriding_plan<'a>(&self, terms: Terms<'a>) -> Option<&'a str> {
+        terms.plan().filter(|plan| self.plans.contains(*plan))
+    }
+
+    /// Returns the overrides of a client, and gives it the plan that they name.
+    pub(super) fn apply_overrides(
+        &self,
+        identity: &mut Option<Arc<Identity>>,
+    ) -> CustomerOverrides {
+        let Some(identity) = identity else {
+            return CustomerOverrides::default();
+        };
+        let overrides = self.admission.overrides().of_identity(identity);
+        if let Some(plan) = self.overriding_plan(overrides.terms()) {
+            Arc::make_mut(identity).plan = Some(plan.to_owned());
+        }
+        overrides
     }
 
     async fn decide(
@@ -237,6 +261,11 @@ impl Rules {
             Err(denial) => return Err(held.refuse(route.access.refusal(&denial), None)),
         }
         held.is_anonymous = held.identity.is_none() && route.access.admits_anonymous;
+        let overrides = self.apply_overrides(&mut held.identity);
+        subject.terms = overrides.terms();
+        if subject.terms.is_suspended() {
+            return Err(held.refuse(Refusal::SUSPENDED, None));
+        }
         subject.identity = held.identity.as_deref();
         subject.plan = plan(subject.identity, held.is_anonymous);
         route.access.count_missing_plan(subject.identity);
@@ -246,12 +275,23 @@ impl Rules {
             .customer_limits
             .iter()
             .filter(|limit| applies(limit, enrolment));
-        let taken = Step::take(limits, &subject, deadline).await;
-        if let Some(mut step) = taken.map_err(|refusal| held.refuse(refusal, None))? {
-            if let Err(refusal) = step.enforce(admission).await {
-                return Err(held.refuse(refusal, Some(&step)));
-            }
-            held.customer_step = Some(step);
+        let mut step = match Step::take(limits, &subject, deadline).await {
+            Ok(step) => step,
+            Err(refusal) => return Err(held.refuse(refusal, None)),
+        };
+        if let Some(step) = &mut step
+            && let Err(refusal) = step.enforce(admission).await
+        {
+            return Err(held.refuse(refusal, Some(step)));
+        }
+        held.customer_step = step;
+        if admission.usage().is_some() && subject.identity.is_some() && !route.metered.is_empty() {
+            let limits = route
+                .address_limits
+                .iter()
+                .chain(&route.customer_limits)
+                .filter(|limit| applies(limit, enrolment));
+            held.billing = Billing::new(limits, held.steps(), &subject);
         }
 
         self.remove_credentials(route, head);

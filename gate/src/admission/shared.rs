@@ -5,9 +5,8 @@ use std::{
     time::Duration,
 };
 
-use arc_swap::ArcSwap;
 use tokio::{runtime::Handle, sync::Semaphore, time::sleep};
-use weir_model::{exposition::Exposition, requests::ApiKey};
+use weir_model::exposition::Exposition;
 
 use super::{
     action::{self, ActionFigures, CallCounters, Tickets},
@@ -17,13 +16,14 @@ use super::{
     figures::{self, Counters, LimitFigures},
     jwt::{Issuer, KeySource},
     offenders::{Offender, Offenders},
+    overrides::Overrides,
 };
-use crate::{counting::Counting, in_use::InUse};
+use crate::{counting::Counting, in_use::InUse, usage::Usage};
 
 /// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
 const MAX_WAITING: usize = 10_000;
 
-/// A gate's bans, API keys, keys of issuers, tickets and figures. Clones share them.
+/// A gate's bans, API keys, overrides, keys of issuers, tickets, usage and figures. Clones share them.
 #[derive(Clone)]
 pub struct Admission(Arc<Shared>);
 
@@ -31,7 +31,9 @@ struct Shared {
     counting: Counting,
     runtime: Handle,
     bans: Bans,
-    api_keys: ArcSwap<ApiKeys>,
+    api_keys: ApiKeys,
+    overrides: Overrides,
+    usage: Option<Usage>,
     issuers: InUse<KeySource, Issuer>,
     counters: InUse<Arc<str>, Counters>,
     crowds: InUse<Arc<str>, Crowd>,
@@ -49,12 +51,14 @@ impl Admission {
     ///
     /// Outside a runtime of tokio.
     #[must_use]
-    pub fn new(counting: Counting) -> Self {
+    pub(crate) fn new(counting: Counting, usage: Option<Usage>) -> Self {
         Self(Arc::new(Shared {
             counting,
             runtime: Handle::current(),
             bans: Bans::default(),
-            api_keys: ArcSwap::default(),
+            api_keys: ApiKeys::default(),
+            overrides: Overrides::default(),
+            usage,
             issuers: InUse::default(),
             counters: InUse::default(),
             crowds: InUse::default(),
@@ -64,11 +68,6 @@ impl Admission {
             call_counters: InUse::default(),
             tickets: Tickets::new(),
         }))
-    }
-
-    /// Replaces all API keys.
-    pub fn set_keys(&self, keys: Vec<ApiKey>) {
-        self.0.api_keys.store(Arc::new(keys.into_iter().collect()));
     }
 
     /// Takes the persistent offenders that were found since the last call.
@@ -100,6 +99,7 @@ impl Admission {
         figures::write_metrics(page, &self.figures(), waiting);
         figures::write_tokens_without_plan(page, &self.0.tokens_without_plan.all());
         action::write_metrics(page, &self.action_figures(), self.0.tickets.count());
+        Usage::write_metrics(self.usage(), page);
     }
 
     pub(crate) fn bans(&self) -> &Bans {
@@ -110,8 +110,17 @@ impl Admission {
         &self.0.counting
     }
 
-    pub(super) fn api_keys(&self) -> arc_swap::Guard<Arc<ApiKeys>> {
-        self.0.api_keys.load()
+    pub(crate) fn api_keys(&self) -> &ApiKeys {
+        &self.0.api_keys
+    }
+
+    pub(crate) fn overrides(&self) -> &Overrides {
+        &self.0.overrides
+    }
+
+    /// Returns the usage records, if the gate writes any.
+    pub(crate) fn usage(&self) -> Option<&Usage> {
+        self.0.usage.as_ref()
     }
 
     pub(super) fn issuer(&self, source: KeySource) -> Arc<Issuer> {

@@ -74,13 +74,34 @@ impl Step {
                     Box::pin(item.share_if_displaced(charge, requester, timeout)).await?;
                 }
             }
-            let counted = requester.counting().admit(charges, enforced, timeout).await;
+            let mut counted = match items.iter().any(Item::has_minimum) {
+                // Boxed, so that the common future stays small.
+                true => {
+                    Box::pin(admit_with_minimums(
+                        items, charges, requester, enforced, timeout,
+                    ))
+                    .await
+                }
+                false => requester.counting().admit(charges, enforced, timeout).await,
+            };
             let mut can_share = false;
             for ((item, charge), outcome) in items.iter().zip(&*charges).zip(counted.outcomes()) {
                 can_share |= item.note(requester, charge, outcome);
             }
             // An owner may have less room than this gate, which the second attempt allows for.
             if !(can_share && is_first_attempt) {
+                for (index, item) in items
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, item)| item.has_minimum())
+                {
+                    item.count_minimum(
+                        &charges[index],
+                        &counted.outcomes()[index],
+                        counted.is_admitted(),
+                    );
+                    counted.apply_minimum(index);
+                }
                 return Ok(counted);
             }
             is_first_attempt = false;
@@ -174,7 +195,7 @@ impl Step {
         // The neighbours of a client may have used up a shared counter.
         for (item, outcome) in self.enforced().filter(|(item, _)| !item.is_shared) {
             if let Some(drop_for) = item.rule.limit.drop_for
-                && matches!(outcome.verdict, Verdict::Over | Verdict::OverCached)
+                && outcome.verdict.is_over()
             {
                 let suspect = Offender {
                     address: client_network(subject.address),
@@ -248,40 +269,32 @@ impl Step {
         self.refusal().map_or(Ok(()), Err)
     }
 
-    pub(super) fn set_request_bytes(&mut self, bytes: u64) {
-        self.meters()
-            .for_each(|meter| meter.set_request_bytes(bytes));
-    }
-
-    pub(super) fn read_answer(&mut self, bytes: &[u8]) {
-        self.meters().for_each(|meter| meter.read(bytes));
-    }
-
     /// Charges the costs of the answer, unless that is done.
     pub(super) fn settle(&mut self, is_complete: bool) {
         self.settle_with(|meter| meter.cost(is_complete));
     }
 
     /// Returns the settled costs, each with its source.
-    pub(super) fn costs(&self) -> impl Iterator<Item = (&CostSource, u32)> {
+    pub(super) fn costs(&self) -> impl Iterator<Item = (&CostSource, Cost)> {
         let items = self.items.iter();
         items.filter_map(|item| Some((&item.rule.limit.cost.as_ref()?.source, item.cost?)))
     }
 
     fn settle_with(&mut self, cost: impl Fn(&Meter) -> Cost) {
         for (index, item) in self.items.iter_mut().enumerate() {
-            let (event, hits) = match item.meter.take().as_deref().map(&cost) {
+            let found = item.meter.take().as_deref().map(&cost);
+            let (event, hits) = match found {
                 Some(Cost::Read(hits)) => (Event::CostRead, hits),
                 Some(Cost::Estimated(hits)) => (Event::CostEstimated, hits),
                 None => continue,
             };
             item.rule.counters.add(event, hits.into());
             self.counted.settle(index, hits.into());
-            item.cost = Some(hits);
+            item.cost = found;
         }
     }
 
-    fn meters(&mut self) -> impl Iterator<Item = &mut Meter> {
+    pub(super) fn meters(&mut self) -> impl Iterator<Item = &mut Meter> {
         self.items
             .iter_mut()
             .filter_map(|item| item.meter.as_deref_mut())
@@ -294,6 +307,26 @@ impl Step {
     fn decisions(&self) -> impl Iterator<Item = (&Item, &Outcome)> {
         self.items.iter().zip(self.counted.outcomes())
     }
+}
+
+async fn admit_with_minimums(
+    items: &[Item],
+    charges: &mut [Charge],
+    requester: &impl Requester,
+    enforced: usize,
+    timeout: Duration,
+) -> counting::Reservation {
+    let mut holders = PerLimit::new();
+    for (index, item) in items.iter().enumerate() {
+        let own = item
+            .rule
+            .holder_charge(requester, item.allowance, charges[index].hits);
+        holders.extend(own.map(|(_, charge)| (index, charge)));
+    }
+    requester
+        .counting()
+        .admit_with_minimums(charges, &holders, enforced, timeout)
+        .await
 }
 
 /// Returns the time for which a request waits for the owners of these charges.

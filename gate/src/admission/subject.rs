@@ -7,7 +7,7 @@ use percent_encoding::percent_decode;
 use weir_gate_core::{crowding, routing};
 use weir_model::{
     prefix::Prefix,
-    requests::{Per, RequestFacts, RequestLimit, Route, Spelling},
+    requests::{Per, RequestFacts, RequestLimit, Route, Spelling, Terms},
 };
 
 use super::{identity::Identity, requester::Requester};
@@ -136,6 +136,7 @@ pub(super) struct Subject<'a> {
     pub(super) address: IpAddr,
     pub(super) identity: Option<&'a Identity>,
     pub(super) plan: Option<&'a str>,
+    pub(super) terms: Terms<'a>,
 }
 
 impl Requester for Subject<'_> {
@@ -147,6 +148,14 @@ impl Requester for Subject<'_> {
         limit.key(self)
     }
 
+    fn holder_key(&self, limit: &RequestLimit) -> Option<String> {
+        limit.holder_key(self)
+    }
+
+    fn plan(&self) -> Option<&str> {
+        self.plan
+    }
+
     fn shared_key(&self, limit: &RequestLimit, network: Prefix) -> String {
         limit.shared_key(self, network)
     }
@@ -154,7 +163,7 @@ impl Requester for Subject<'_> {
     fn networks(&self, limit: &RequestLimit) -> Vec<Prefix> {
         let has_chosen_values = limit.per.iter().any(Per::is_chosen_by_client);
         let has_address = limit.per.contains(&Per::Address)
-            || self.identity.is_none() && limit.per.contains(&Per::Customer);
+            || self.identity.is_none() && limit.per.iter().any(Per::names_client);
         if !has_chosen_values && !has_address {
             return Vec::new();
         }
@@ -170,6 +179,14 @@ impl RequestFacts for Subject<'_> {
     fn customer(&self) -> Option<(&str, &str)> {
         self.identity
             .map(|identity| (&*identity.auth, &*identity.customer))
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.identity?.user.as_deref()
+    }
+
+    fn plan(&self) -> Option<&str> {
+        self.plan
     }
 
     fn route(&self) -> &str {

@@ -60,6 +60,7 @@ fn read(mut root: Table<'_>) -> Config {
         peers_tls: None,
         ratelimit: None,
         api: Api::default(),
+        usage_log: None,
         admin: Port::Default(DEFAULT_ADMIN),
     };
     set(&mut config.proxy.workers, &mut root, "workers", |value| {
@@ -320,12 +321,18 @@ fn socket_path(text: &str) -> Result<PathBuf, Diagnostic> {
 }
 
 fn log(table: &mut Table<'_>, config: &mut Config) {
-    config.proxy.access_log = table
-        .optional("access")
-        .and_then(|value| match value.string()? {
-            standard_output @ "-" => Some(standard_output.into()),
-            _ => absolute_path(value),
-        });
+    let path = |value: Value<'_>| match value.string()? {
+        standard_output @ "-" => Some(standard_output.into()),
+        _ => absolute_path(value),
+    };
+    config.proxy.access_log = table.optional("access").and_then(path);
+    config.usage_log = table.optional("usage").and_then(path);
+    if config.usage_log.is_some() && config.usage_log == config.proxy.access_log {
+        table.error(
+            Diagnostic::new("`usage` and `access` name the same file")
+                .suggest("give the usage records a file of their own"),
+        );
+    }
 }
 
 fn admin(table: &mut Table<'_>, config: &mut Config) {

@@ -51,6 +51,8 @@ pub struct Config {
     pub ratelimit: Option<RateLimit>,
     /// The ports for applications.
     pub api: Api,
+    /// The file for usage records; `-` is standard output.
+    pub usage_log: Option<PathBuf>,
     /// The address for metrics and health.
     pub admin: Port,
 }

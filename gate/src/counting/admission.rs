@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use weir_gate_core::{Charge, Limit, Outcome, Verdict};
 
-use super::{PerLimit, handle::Counting, peers::hub::Waiting};
+use super::{PerLimit, handle::Counting, minimum::Holder, peers::hub::Waiting};
 
 /// The pause before the cost of an answer is sent to the owner of a strict limit again.
 const SETTLE_PAUSE: Duration = Duration::from_millis(250);
@@ -21,13 +21,26 @@ pub struct Reservation {
     outcomes: PerLimit<Outcome>,
     /// The number of leading charges that can refuse or delay the request.
     enforced: usize,
+    /// The buckets of the request's holders in limits with minimums.
+    holders: Vec<Holder>,
 }
 
 impl Counting {
     /// Asks the owners of all charges at once, for at most `patience`. If one of the first `enforced` refuses, all
     /// get their hits back. The other charges only count.
-    pub async fn admit(
+    pub fn admit(
         &self,
+        charges: &[Charge],
+        enforced: usize,
+        patience: Duration,
+    ) -> impl Future<Output = Reservation> {
+        self.admit_after(Vec::new(), charges, enforced, patience)
+    }
+
+    /// Like [`Self::admit`], for a request that has charged these holders. They follow their limits from now on.
+    pub(super) async fn admit_after(
+        &self,
+        holders: Vec<Holder>,
         charges: &[Charge],
         enforced: usize,
         patience: Duration,
@@ -43,7 +56,13 @@ impl Counting {
             charges: PerLimit::from_slice(charges),
             outcomes,
             enforced,
+            holders,
         };
+        for holder in &admission.holders {
+            if admission.outcomes[holder.index].verdict != Verdict::Within {
+                holder.refund(self, holder.charge.hits);
+            }
+        }
         for (charge, outcome) in admission.charges.iter_mut().zip(&admission.outcomes) {
             if outcome.verdict != Verdict::Within {
                 charge.hits = 0;
@@ -97,6 +116,14 @@ impl Reservation {
         &self.outcomes
     }
 
+    /// Replaces the counts and the wait of a limit with minimums by those that apply to this client.
+    pub(crate) fn apply_minimum(&mut self, index: usize) {
+        let own = self
+            .holder(index)
+            .map(|holder| (holder.charge, holder.outcome));
+        self.outcomes[index] = self.outcomes[index].for_client(self.charges[index], own);
+    }
+
     /// Returns the time for which an admitted request has to wait, since it has overdrawn a bucket.
     #[must_use]
     pub fn delay(&self) -> Duration {
@@ -144,6 +171,9 @@ impl Reservation {
         let charge = self.charges[index];
         self.charges[index].hits = hits;
         let more = charge.with_hits(hits.saturating_sub(charge.hits));
+        if let Some(holder) = self.holder(index) {
+            holder.settle(counting, more);
+        }
         if more.hits < 0 {
             counting.refund(charge.with_hits(-more.hits), self.outcomes[index]);
         } else if more.hits > 0
@@ -152,6 +182,10 @@ impl Reservation {
         {
             counting.spawn(counting.clone().charge_strictly(more, attempt));
         }
+    }
+
+    fn holder(&self, index: usize) -> Option<&Holder> {
+        self.holders.iter().find(|holder| holder.index == index)
     }
 
     /// Returns the charges that hold a slot.

@@ -113,7 +113,10 @@ impl Counting {
 
     /// Returns the counts of keys, and changes nothing.
     pub async fn read(&self, charges: &[Charge]) -> PerLimit<Outcome> {
-        let reads: Vec<_> = charges.iter().map(|charge| charge.with_hits(0)).collect();
+        let reads: Vec<_> = charges
+            .iter()
+            .map(|charge| charge.with_hits(0).without_headroom())
+            .collect();
         self.charge_all(&reads, OPERATOR_PATIENCE).await
     }
 

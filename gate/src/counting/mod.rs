@@ -8,6 +8,7 @@ mod handle;
 mod lease;
 mod membership;
 mod metrics;
+mod minimum;
 mod peers;
 mod records;
 mod seed;

@@ -35,7 +35,7 @@ impl Entrance {
         if self
             .keyed_like
             .as_ref()
-            .is_some_and(|limit| limit.per.contains(&Per::Customer))
+            .is_some_and(|limit| limit.per.iter().any(Per::is_from_credential))
         {
             Moment::Authenticated
         } else {

@@ -1,4 +1,4 @@
-//! Receives the requests document, the API keys and the bans from the node.
+//! Receives the requests document, the API keys, the overrides and the bans from the node.
 //!
 //! They stay in force while the node is down. A gate that starts then takes them from its own copy.
 
@@ -16,12 +16,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tonic::{Status, Streaming};
-use tracing::{error, info, warn};
-use weir_durable::save_each;
-use weir_model::file::requests::{self, Scope};
-use weir_proto::gate::v1::{FeedDocument, FeedRequest, FeedUpdate, feed_client::FeedClient};
+use tracing::warn;
+use weir_durable::stream_each;
+use weir_proto::gate::v1::{FeedRequest, FeedUpdate, feed_client::FeedClient};
 
-use super::{bans, keys_file};
+use super::{bans, in_force::InForce};
 use crate::{
     node_socket::{RECONNECT_PAUSE, connect},
     proxy::Gateway,
@@ -29,18 +28,18 @@ use crate::{
 
 /// The name of the copy in the state directory.
 const FILE: &str = "requests";
-/// Maximum size of an update: the largest document, the most keys with the longest names, and the most bans.
+/// Maximum size of an update: the largest document, the most keys of an older node, and the most bans.
 const MAX_UPDATE_BYTES: usize = 36 << 20;
 /// Time limit for the first update on a connection.
 const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Keeps the gateway's document, keys and bans equal to those of the node at `socket`.
+/// Keeps the gateway's document, keys, overrides and bans equal to those of the node at `socket`.
 pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> Infallible {
-    let (in_force, changes) = watch::channel(FeedUpdate::default());
+    let (in_force, changes) = watch::channel(InForce::default());
     let file = state_dir.join(FILE);
-    tokio::spawn(save_each(
+    tokio::spawn(stream_each(
         changes,
-        |update| Ok(update.encode_to_vec()),
+        |in_force, to| in_force.write(to),
         file.clone(),
         "the document and the keys",
     ));
@@ -69,7 +68,7 @@ pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> In
                 is_reported = true;
                 let (socket, reason) = (socket.display(), status.message());
                 warn!(%socket, reason, "cannot reach weir-node; the last document, keys and bans stay in force");
-                if feed.in_force.borrow().keys.is_none() {
+                if !feed.in_force.borrow().is_complete() {
                     let saved = fs::read(&file).unwrap_or_default();
                     match FeedUpdate::decode(&*saved) {
                         Ok(update) => feed.apply(update).await,
@@ -88,7 +87,10 @@ pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> In
 async fn open(socket: &Path) -> Result<(FeedUpdate, Streaming<FeedUpdate>), Status> {
     let mut client =
         FeedClient::new(connect(socket).await?).max_decoding_message_size(MAX_UPDATE_BYTES);
-    let request = FeedRequest { wants_bans: true };
+    let request = FeedRequest {
+        wants_bans: true,
+        wants_shards: true,
+    };
     let mut updates = client.follow(request).await?.into_inner();
     let first = updates.message().await?;
     Ok((
@@ -101,59 +103,23 @@ async fn open(socket: &Path) -> Result<(FeedUpdate, Streaming<FeedUpdate>), Stat
 struct Feed {
     gateway: Gateway,
     bans: bans::Follower,
-    /// The latest keys and the latest document that could be read.
-    in_force: watch::Sender<FeedUpdate>,
+    /// Its receiver is notified of the complete states, and saves them.
+    in_force: watch::Sender<InForce>,
 }
 
 impl Feed {
     /// Applies an update in another thread, since a large document would delay the counters.
-    async fn apply(&self, update: FeedUpdate) {
+    async fn apply(&self, mut update: FeedUpdate) {
         let feed = self.clone();
         let _ended = spawn_blocking(move || {
-            // The document comes last, since it makes a starting gate ready.
-            feed.bans.apply(update.ban_shards);
-            let keys = update.keys.filter(|keys| feed.set_keys(keys));
-            let document = update
-                .document
-                .filter(|document| feed.set_document(document));
-            if keys.is_none() && document.is_none() {
-                return;
-            }
-            feed.in_force.send_modify(|in_force| {
-                in_force.keys = keys.or(in_force.keys.take());
-                in_force.document = document.or(in_force.document.take());
+            feed.bans.apply(std::mem::take(&mut update.ban_shards));
+            let mut next = feed.in_force.borrow().clone();
+            let has_changed = next.apply(update, &feed.gateway);
+            feed.in_force.send_if_modified(|in_force| {
+                *in_force = next;
+                has_changed && in_force.is_complete()
             });
         })
         .await;
-    }
-
-    fn set_keys(&self, keys: &str) -> bool {
-        let set = keys_file::parse(keys).map(|keys| self.gateway.admission().set_keys(keys));
-        set.inspect_err(|error| error!(%error, "cannot read the API keys; keeping the last ones"))
-            .is_ok()
-    }
-
-    fn set_document(&self, document: &FeedDocument) -> bool {
-        if self.in_force.borrow().document.as_ref() == Some(document) {
-            return false;
-        }
-        let version = document.version;
-        match requests::parse(&document.text, Scope::Fleet) {
-            Ok(requests) => {
-                self.gateway
-                    .set_policy(version, requests, Some(&document.text));
-                info!(version, "requests document in force");
-                true
-            }
-            Err(problems) => {
-                let problem = problems.first().map(ToString::to_string);
-                error!(
-                    version,
-                    problem,
-                    "cannot read the requests document; is weir-gate older than weir-node?"
-                );
-                false
-            }
-        }
     }
 }

@@ -4,6 +4,7 @@ mod bans;
 pub mod endpoints;
 pub(crate) mod experiments;
 pub mod feed;
-pub mod keys_file;
+mod in_force;
 pub mod offenders;
 pub(crate) mod questions;
+pub(crate) mod records_file;

@@ -1,6 +1,6 @@
 //! Errors of a start.
 
-use std::io;
+use std::{io, path::PathBuf};
 
 use thiserror::Error;
 
@@ -33,6 +33,14 @@ pub enum StartError {
     /// The proxy cannot start.
     #[error(transparent)]
     Proxy(#[from] proxy::StartError),
+    /// The file for usage records cannot be opened.
+    #[error("cannot open {} for usage records: {source}", path.display())]
+    UsageLog {
+        /// The file.
+        path: PathBuf,
+        /// The system's error.
+        source: io::Error,
+    },
     /// The process of a reload would serve worse than the one before it.
     #[error("the new process did not become ready: {0}")]
     NotReady(&'static str),
@@ -49,9 +57,8 @@ impl StartError {
         match self {
             Self::TimeNamespace(_) => true,
             Self::Listen { source, .. } => source.kind() != io::ErrorKind::AddrNotAvailable,
-            Self::Proxy(proxy::StartError::AccessLog { source, .. }) => {
-                source.kind() != io::ErrorKind::StorageFull
-            }
+            Self::Proxy(proxy::StartError::AccessLog { source, .. })
+            | Self::UsageLog { source, .. } => source.kind() != io::ErrorKind::StorageFull,
             Self::Counting(_) | Self::Proxy(_) | Self::NotReady(_) | Self::System(_) => false,
         }
     }

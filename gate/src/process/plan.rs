@@ -14,7 +14,7 @@ use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
     api::Token,
     config::{self, Api, Config, SocketAddress},
-    node::keys_file,
+    node::records_file::{KEYS, OVERRIDES},
     proxy::secrets,
     ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
     system_tls,
@@ -187,13 +187,13 @@ impl Plan {
                   add `requests = \"/etc/weir/edge.toml\"` to the host file",
             );
         }
-        if let Some(path) = self.requests.as_ref().map(RequestsFile::keys_path)
-            && let Err(error) = keys_file::read(&path)
-        {
-            add(&format!(
-                "cannot read the API keys in {}: {error}",
-                path.display()
-            ));
+        if let Some(file) = &self.requests {
+            for problem in [KEYS.problem(&file.path), OVERRIDES.problem(&file.path)]
+                .iter()
+                .flatten()
+            {
+                add(problem);
+            }
         }
         let requests = self.requests.iter().filter(|_| checks_all);
         for ca_file in requests.flat_map(RequestsFile::ca_files) {

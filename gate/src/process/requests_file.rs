@@ -48,11 +48,6 @@ impl RequestsFile {
         &self.requests
     }
 
-    /// Returns the path of its API keys.
-    pub(super) fn keys_path(&self) -> PathBuf {
-        self.path.with_extension("keys")
-    }
-
     /// Returns the files with the authorities of its services.
     pub(super) fn ca_files(&self) -> impl Iterator<Item = &Path> {
         let services = self.requests.services.iter();

@@ -1,10 +1,11 @@
 //! Start, reload and stop.
 
-use std::{io, net::TcpListener, sync::Arc, time::Duration};
+use std::{io, net::TcpListener, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use nix::sys::signal::{Signal as Number, kill};
 use tokio::{
+    runtime::Handle,
     signal::unix::{Signal, SignalKind, signal},
     time::{sleep, timeout},
 };
@@ -24,10 +25,14 @@ use super::{
 use crate::{
     admin,
     counting::{Counting, FleetSettings},
-    node::{self, endpoints, experiments, feed, keys_file, offenders},
+    node::{
+        self, endpoints, experiments, feed, offenders,
+        records_file::{KEYS, OVERRIDES},
+    },
     parts::RunningGate,
     proxy, questions,
     ratelimit::Embedded,
+    usage::Usage,
 };
 
 /// Maximum time for which connections wait until a starting gate is ready. Then it answers as it can.
@@ -116,6 +121,7 @@ async fn serve(
             clients.drain(drain),
             hand_over(applications, &parts, drain)
         );
+        close_usage(&parts).await;
     } else {
         info!("stopping");
         inheritance.systemd.notify("STOPPING=1");
@@ -124,7 +130,7 @@ async fn serve(
         drop(inheritance);
         tokio::join!(clients.drain(drain), applications.drain(drain));
         parts.gateway.admission().close_tickets();
-        parts.counting.shutdown().await;
+        tokio::join!(close_usage(&parts), parts.counting.shutdown());
     }
     Ok(())
 }
@@ -157,6 +163,7 @@ async fn start_parts(
             "counting in memory, so a restart loses the counters; set XDG_STATE_HOME, HOME or `state_dir`"
         );
     }
+    let usage = start_usage(plan)?;
     let counting = Counting::start(settings).await?;
     let ratelimit = match plan.config.ratelimit.clone() {
         Some(service) => {
@@ -167,6 +174,7 @@ async fn start_parts(
     };
     let gateway = proxy::Gateway::new(
         counting.clone(),
+        usage,
         plan.socket_directories(),
         plan.config.secrets.clone(),
     );
@@ -182,7 +190,8 @@ async fn start_parts(
     }
     closed_ports::report(plan, gateway.clone());
     if let Some(file) = plan.requests.take() {
-        tokio::spawn(keys_file::follow(file.keys_path(), gateway.clone()));
+        tokio::spawn(KEYS.follow(&file.path, gateway.admission().clone()));
+        tokio::spawn(OVERRIDES.follow(&file.path, gateway.admission().clone()));
         file.follow(gateway);
     } else if plan.needs_document() {
         let state_dir = plan.config.state_dir.clone();
@@ -201,6 +210,20 @@ async fn start_parts(
     }
     tokio::spawn(parts.clone().sample());
     Ok(parts)
+}
+
+fn start_usage(plan: &Plan) -> Result<Option<Usage>, StartError> {
+    let threads = plan.config.proxy.workers + Handle::current().metrics().num_workers();
+    let start = |path: PathBuf| {
+        Usage::start(&path, threads).map_err(|source| StartError::UsageLog { path, source })
+    };
+    plan.config.usage_log.clone().map(start).transpose()
+}
+
+async fn close_usage(parts: &RunningGate) {
+    if let Some(usage) = parts.gateway.admission().usage() {
+        usage.close().await;
+    }
 }
 
 /// Waits until the gate is ready. It fails only if it would replace a process that is ready.

@@ -8,7 +8,9 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use weir_model::{
+    customer_report::CustomerReport,
     exposition::Exposition,
+    file::{Diagnostic, requests::Catalog},
     requests::{Endpoint, Requests},
 };
 
@@ -24,6 +26,7 @@ use crate::{
     counting::Counting,
     experiments::{Live, Overlay},
     throttle::Throttles,
+    usage::Usage,
 };
 
 /// Maximum number of services outside the policy whose endpoints are kept. Further ones are forgotten.
@@ -55,8 +58,9 @@ impl Gateway {
     ///
     /// Outside a runtime of tokio.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         counting: Counting,
+        usage: Option<Usage>,
         socket_directories: Option<Arc<[PathBuf]>>,
         secrets: Option<PathBuf>,
     ) -> Self {
@@ -67,7 +71,7 @@ impl Gateway {
             sockets: socket_directories.map_or(AllowedSockets::All, AllowedSockets::Within),
             secrets: Secrets::new(secrets),
             experiments: Mutex::default(),
-            admission: Admission::new(counting.clone()),
+            admission: Admission::new(counting.clone(), usage),
             throttles: Throttles::new(counting),
             figures: Arc::default(),
         }))
@@ -221,6 +225,17 @@ impl Gateway {
                 limits: Vec::new(),
             }),
         }
+    }
+
+    /// Returns the state of a customer; `None` without a policy.
+    pub(crate) async fn report_customer(
+        &self,
+        customer: String,
+        plan: Option<String>,
+    ) -> Option<Result<CustomerReport, Diagnostic>> {
+        let policy = self.policy()?;
+        let catalog = Catalog::new(&policy.document.requests);
+        Some(policy.rules.report_customer(&catalog, customer, plan).await)
     }
 
     /// Gives a key its whole limit again; `None` without a policy.

@@ -7,7 +7,8 @@ use serde::Serialize;
 use serde_json::json;
 use tracing::info;
 use weir_proto::gate::v1::{
-    CallQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion, gate_question::Kind,
+    CallQuestion, CustomerQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion,
+    gate_question::Kind,
 };
 
 use super::text;
@@ -30,6 +31,7 @@ pub(crate) async fn answer(parts: &RunningGate, question: GateQuestion) -> GateR
         Some(Kind::Explain(question)) => explain(&parts.gateway, question).await,
         Some(Kind::Call(question)) => explain_call(&parts.gateway, question).await,
         Some(Kind::Reset(question)) => reset(&parts.gateway, question).await,
+        Some(Kind::Customer(question)) => customer(&parts.gateway, question).await,
         Some(Kind::Figures(question)) => reply(&parts.figures(&question), String::new()),
         None => Err("the gate does not know this command: it is older than this `weir`".into()),
     };
@@ -57,6 +59,7 @@ async fn explain(gateway: &Gateway, question: ExplainQuestion) -> Result<GateRep
         Ok::<_, String>(Identity {
             auth: auth.into(),
             customer: customer.into(),
+            user: None,
             plan: question.plan,
             scopes: Vec::new(),
         })
@@ -90,6 +93,20 @@ async fn explain_call(
     object["action"] = json!(action);
     object["limits"] = json!(preview.limits);
     reply(&object, text::page_of_call(&action, &preview))
+}
+
+async fn customer(
+    gateway: &Gateway,
+    CustomerQuestion { customer, plan }: CustomerQuestion,
+) -> Result<GateReply, Obstacle> {
+    let report = gateway
+        .report_customer(customer, plan)
+        .await
+        .ok_or(NO_POLICY)?;
+    reply(
+        &report.map_err(|problem| problem.to_string())?,
+        String::new(),
+    )
 }
 
 async fn reset(

@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::{
-    admission::{CallPreview, Decision, LimitPreview, Preview},
+    admission::{CallPreview, Decision, LimitPreview, MinimumPreview, Preview},
     proxy::{EndpointSnapshot, Explanation, Treatment},
 };
 
@@ -32,12 +32,7 @@ pub(super) fn page(explanation: &Explanation) -> String {
     }
     let arms = explanation.experiments.iter();
     rows.extend(arms.map(|(name, arm)| ("arm", format!("{arm}, in experiment {name}"))));
-    rows.extend(
-        admission
-            .limits
-            .iter()
-            .map(|preview| ("limit", limit(preview))),
-    );
+    rows.extend(admission.limits.iter().flat_map(limit_rows));
     rows.extend(
         explanation
             .throttle
@@ -69,7 +64,7 @@ pub(super) fn page(explanation: &Explanation) -> String {
 /// Returns a line for each limit of a call, and one for the verdict.
 pub(super) fn page_of_call(action: &str, preview: &CallPreview) -> String {
     let mut rows = vec![("action", action.escape_debug().to_string())];
-    rows.extend(preview.limits.iter().map(|one| ("limit", limit(one))));
+    rows.extend(preview.limits.iter().flat_map(limit_rows));
     rows.extend(
         preview
             .limits
@@ -175,6 +170,33 @@ fn client(
     parts.join("; ")
 }
 
+fn limit_rows(preview: &LimitPreview) -> impl Iterator<Item = (&'static str, String)> {
+    let minimum = preview
+        .minimum
+        .as_ref()
+        .map(|own| ("minimum", minimum(own)));
+    [("limit", limit(preview))].into_iter().chain(minimum)
+}
+
+fn minimum(preview: &MinimumPreview) -> String {
+    let verdict = match preview.is_within {
+        true => "the request is within it".to_owned(),
+        false => format!(
+            "the request borrows, and must leave {} in the limit",
+            preview.headroom
+        ),
+    };
+    match preview.allowance.as_ref().zip(preview.counter.as_ref()) {
+        Some((rate, own)) => format!(
+            "{rate}, {} of {} left for {}; {verdict}",
+            own.remaining,
+            own.capacity,
+            own.key.escape_debug()
+        ),
+        None => format!("none for this client; {verdict}"),
+    }
+}
+
 fn limit(preview: &LimitPreview) -> String {
     let LimitPreview {
         name,
@@ -193,6 +215,7 @@ fn limit(preview: &LimitPreview) -> String {
             "repeated_value" => {
                 format!("{name} ({allowance}): the request has different values for its key")
             }
+            "unlimited" if preview.is_override => format!("{name}: unlimited by an override"),
             "unlimited" => format!("{name}: unlimited for this plan"),
             _ => format!("{name} ({allowance}): its counter is unavailable"),
         };
@@ -219,6 +242,7 @@ fn limit(preview: &LimitPreview) -> String {
             .is_shared
             .then_some("; a shared counter, since the table of keys is nearly full"),
     );
+    text.extend(preview.is_override.then_some("; by an override"));
     text.extend(preview.is_shadow.then_some("; in shadow mode"));
     text
 }

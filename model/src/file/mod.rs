@@ -17,6 +17,7 @@ mod floods;
 mod headers;
 pub mod host;
 mod intersection;
+pub mod json_lines;
 mod keyed;
 mod language;
 mod list;

@@ -42,6 +42,15 @@ impl Requests {
         }
     }
 
+    /// Returns the plans that limits and their minimums name.
+    #[must_use]
+    pub fn plans(&self) -> BTreeSet<&str> {
+        let minimums = self.limits.iter().flat_map(|limit| &limit.minimum);
+        let of_minimums = minimums.flat_map(|minimum| minimum.plans.keys());
+        let of_limits = self.limits.iter().flat_map(|limit| limit.plans.keys());
+        of_limits.chain(of_minimums).map(String::as_str).collect()
+    }
+
     /// Returns the names of the secrets that a gate needs.
     #[must_use]
     pub fn secrets(&self) -> BTreeSet<&str> {

@@ -5,7 +5,6 @@
 //! older host keeps the record as it is, and never accepts the key.
 
 use alloc::{
-    collections::BTreeSet,
     format,
     string::{String, ToString},
     vec::Vec,
@@ -17,7 +16,7 @@ use thiserror::Error;
 use super::{auth::Credential, document::Requests};
 
 /// Maximum number of API keys of a fleet, or in a file. Further ones are refused.
-pub const MAX_KEYS: usize = 10_000;
+pub const MAX_KEYS: usize = 100_000;
 /// Maximum length of a customer's name, a plan or a scope.
 const MAX_NAME_BYTES: usize = 128;
 /// Number of leading bytes of the hash that identify a key for operators.
@@ -133,6 +132,8 @@ impl ApiKey {
     pub const MAX_SCOPES: usize = 16;
     /// The lowest level of a daemon that accepts keys with an end.
     pub const EXPIRY_LEVEL: u32 = 7;
+    /// The lowest level of a daemon that reads the table of keys.
+    pub const TABLE_LEVEL: u32 = 10;
 
     /// Returns `auth` with the key's end, if it has one.
     #[must_use]
@@ -173,18 +174,41 @@ impl ApiKey {
         hex(&hash[..ID_BYTES])
     }
 
-    /// Checks that the key has a meaning in a document, and may be added to `stored` others.
+    /// Returns the shard of the key with this hash. It must never change, since stored keys depend on it.
+    #[must_use]
+    pub fn shard_of(hash: &[u8; 32]) -> u8 {
+        fold(&hash[..ID_BYTES])
+    }
+
+    /// Returns the shard of the key with this id; `None` if the text is no id.
+    #[must_use]
+    pub fn shard_of_id(id: &str) -> Option<u8> {
+        unhex::<ID_BYTES>(id).map(|id| fold(&id))
+    }
+
+    /// Returns true if `name` is the key's `AUTH/CUSTOMER`.
+    #[must_use]
+    pub fn belongs_to(&self, name: &str) -> bool {
+        name.split_once('/') == Some((&self.auth, &self.customer))
+    }
+
+    /// Checks that the key has a meaning in a document, and may be added to a number of `stored` ones.
+    /// `neighbours` has at least those of its shard.
     ///
     /// # Errors
     ///
     /// The first problem.
-    pub fn check(&self, requests: &Requests, stored: &[Self]) -> Result<(), KeyError> {
+    pub fn check(
+        &self,
+        requests: &Requests,
+        stored: usize,
+        neighbours: &[Self],
+    ) -> Result<(), KeyError> {
         let mut auths = requests.auths.iter().filter(|auth| auth.name == self.auth);
         if !auths.any(|auth| matches!(auth.credential, Credential::ApiKeys)) {
             return Err(KeyError::Auth(self.auth.clone()));
         }
-        let plans = requests.limits.iter().flat_map(|limit| limit.plans.keys());
-        let plans: BTreeSet<&str> = plans.map(String::as_str).collect();
+        let plans = requests.plans();
         if let Some(plan) = self
             .plan
             .clone()
@@ -202,10 +226,13 @@ impl ApiKey {
         match self.scopes.iter().find(|scope| !Self::is_scope(scope)) {
             Some(scope) => Err(KeyError::Scope(scope.clone())),
             None if self.scopes.len() > Self::MAX_SCOPES => Err(KeyError::TooManyScopes),
-            None if stored.iter().any(|key| key.hash == self.hash) => {
+            None if neighbours
+                .iter()
+                .any(|key| key.hash[..ID_BYTES] == self.hash[..ID_BYTES]) =>
+            {
                 Err(KeyError::Repeated(self.id()))
             }
-            None if stored.len() >= MAX_KEYS => Err(KeyError::TooManyKeys),
+            None if stored >= MAX_KEYS => Err(KeyError::TooManyKeys),
             None => Ok(()),
         }
     }
@@ -226,7 +253,25 @@ impl ApiKey {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let mut text = String::with_capacity(2 * bytes.len());
+    for byte in bytes {
+        for digit in [byte >> 4, byte & 0xf] {
+            text.push(b"0123456789abcdef"[usize::from(digit)].into());
+        }
+    }
+    text
+}
+
+fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
+    let mut bytes = [0; N];
+    for (at, byte) in bytes.iter_mut().enumerate() {
+        *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
+    }
+    (text.len() == 2 * N).then_some(bytes)
+}
+
+fn fold(bytes: &[u8]) -> u8 {
+    bytes.iter().fold(0, |folded, byte| folded ^ byte)
 }
 
 fn write_hash<S: Serializer>(hash: &[u8; 32], serializer: S) -> Result<S::Ok, S::Error> {
@@ -235,8 +280,5 @@ fn write_hash<S: Serializer>(hash: &[u8; 32], serializer: S) -> Result<S::Ok, S:
 
 fn read_hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 32], D::Error> {
     let text = String::deserialize(deserializer)?;
-    let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    let bytes: Option<Vec<u8>> = (0..text.len()).step_by(2).map(byte).collect();
-    let hash = bytes.and_then(|bytes| bytes.try_into().ok());
-    hash.ok_or_else(|| de::Error::custom("a SHA-256 has 64 hexadecimal digits"))
+    unhex(&text).ok_or_else(|| de::Error::custom("a SHA-256 has 64 hexadecimal digits"))
 }

@@ -6,9 +6,8 @@ use tokio::task::spawn_blocking;
 use tonic::{Code, Request, Status};
 use tracing::info;
 use weir_coord::zookeeper::{
-    Ban,
     backup::{Action, Activation, Contents, Plan, Step, Subject},
-    table::{Change, ChangeError, Outcome, unix_ms},
+    table::{Change, ChangeError, Outcome, Row, unix_ms},
 };
 use weir_model::{experiment, file::splits};
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
@@ -55,14 +54,23 @@ pub(super) async fn restore(
     }
     let name = author.as_ref().map(|author| author.name.clone());
     let missing_bans = std::mem::take(&mut plan.bans);
+    // Overrides come before the requests file, or a suspended customer would pass for a moment.
+    let overrides = puts(std::mem::take(&mut plan.overrides));
+    reply.warnings.extend(lack_of_room(
+        copy.overrides().change(overrides).await,
+        "overrides",
+    )?);
+    let known_keys = copy.known_keys();
     let restored = copy
         .store()
-        .restore(plan, author.and_then(author::from_proto))
+        .restore(plan, &known_keys, author.and_then(author::from_proto))
         .await;
     restored.map_err(incomplete)?;
     // Bans come after the limits file, whose `except` may protect some of their prefixes.
-    let warning = restore_bans(&bans, missing_bans).await;
-    reply.warnings.extend(warning.map_err(incomplete)?);
+    reply.warnings.extend(lack_of_room(
+        bans.store().change(puts(missing_bans)).await,
+        "bans",
+    )?);
     info!(
         steps = reply.steps.len(),
         force,
@@ -79,14 +87,20 @@ fn incomplete(error: impl Display) -> Status {
     ))
 }
 
-/// Stores bans. Returns a warning if some have found no room.
-async fn restore_bans(bans: &Bans, missing: Vec<Ban>) -> Result<Option<String>, ChangeError> {
-    let changes = missing.into_iter().map(Change::Put).collect();
+fn puts<R: Row>(rows: Vec<R>) -> Vec<Change<R>> {
+    rows.into_iter().map(Change::Put).collect()
+}
+
+/// Returns a warning if some of the `rows` have found no room.
+fn lack_of_room<R: Row>(
+    results: Vec<Result<Outcome<R>, ChangeError>>,
+    rows: &str,
+) -> Result<Option<String>, Status> {
     let mut refused = 0;
-    for outcome in bans.store().change(changes).await {
-        refused += usize::from(outcome? == Outcome::Full);
+    for result in results {
+        refused += usize::from(result.map_err(incomplete)? == Outcome::Full);
     }
-    Ok((refused > 0).then(|| format!("the fleet has no room for {refused} of the bans")))
+    Ok((refused > 0).then(|| format!("the fleet has no room for {refused} of the {rows}")))
 }
 
 /// Checks a backup, and compares it with the fleet.
@@ -153,6 +167,11 @@ async fn check(
     if let Some(requests) = plan.requests() {
         show(Subject::Requests, copy.apply(dry_run(requests)).await)?;
     }
+    copy.check_room_for_keys(&copy.known_keys(), plan.key_count)
+        .await?;
+    if !plan.overrides.is_empty() {
+        copy.check_readers_of_overrides().await?;
+    }
     if plan.resumes_experiments() {
         let absent = copy
             .check_readers(experiment::LEVEL, "run experiments")
@@ -192,6 +211,7 @@ const fn name(subject: Subject) -> &'static str {
         Subject::ApiKeys => "api_keys",
         Subject::Experiments => "experiments",
         Subject::Bans => "bans",
+        Subject::Overrides => "overrides",
         Subject::Other => "other",
     }
 }

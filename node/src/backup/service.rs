@@ -133,7 +133,12 @@ pub(super) async fn read_fleet(
         let stored = copy.store().limits_version().await.map_err(status);
         if stored.as_ref().is_ok_and(|stored| stored.0 >= enforced) {
             bans.store().recover().await.map_err(status)?;
-            return copy.store().back_up().await.map_err(status);
+            copy.overrides().recover().await.map_err(status)?;
+            return copy
+                .store()
+                .back_up(&copy.known_keys())
+                .await
+                .map_err(status);
         }
         if Instant::now() >= deadline {
             return Err(stored.err().unwrap_or_else(|| {

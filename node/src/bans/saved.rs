@@ -114,7 +114,7 @@ impl SavedFile {
             });
             let bans = unsaved.await.ok()?.clone();
             saved = Some(state_of(&bans));
-            let rows: usize = bans.shards().iter().map(|shard| shard.rows().len()).sum();
+            let rows = bans.count();
             sender.send_replace((self.clone(), bans));
             sleep(MIN_PAUSE + PAUSE_PER_ROW * rows as u32).await;
         }

@@ -1,10 +1,13 @@
-//! This host's copy of the document and the keys: from its disk first, then from ZooKeeper.
+//! This host's copy of the document, the keys and the overrides: from its disk first, then from ZooKeeper.
 
 use std::{path::Path, sync::Arc};
 
 use tokio::{sync::watch, task::spawn_blocking};
 use tracing::{error, info};
-use weir_coord::zookeeper::{KeySet, RequestsStore, StoredRequests};
+use weir_coord::zookeeper::{
+    KeySet, RequestsStore, StoredRequests,
+    table::{Freshness, Snapshot, Table},
+};
 use weir_coord_core::trial::{Countdown, Trial};
 use weir_model::{
     experiment::Record,
@@ -12,10 +15,10 @@ use weir_model::{
         Outcome,
         requests::{self, Scope},
     },
-    requests::{Requests, Service},
+    requests::{Override, Requests, Service},
 };
 
-use super::saved::SavedFile;
+use super::saved::{Saved, SavedFile};
 
 /// A version of the document, with its meaning.
 #[derive(Debug)]
@@ -55,6 +58,8 @@ pub struct LocalCopy {
     /// The last document that this version of Weir could read.
     pub(super) document: Latest<RequestsDocument>,
     pub(super) keys: Latest<KeySet>,
+    table: Table<Override>,
+    pub(super) overrides: watch::Receiver<Snapshot<Override>>,
     experiments: RecordsWatch,
     pub(super) countdown: watch::Receiver<Option<Countdown>>,
 }
@@ -64,9 +69,14 @@ impl LocalCopy {
     #[must_use]
     pub fn start(store: RequestsStore, state_dir: &Path, fleet: &str) -> Self {
         let file = SavedFile::new(state_dir, fleet);
-        let (saved_text, saved_keys) = file.read().unzip();
-        let (text_sender, texts) = watch::channel(saved_text.map(Arc::new));
-        let (key_sender, keys) = watch::channel(saved_keys.map(Arc::new));
+        let saved = file.read();
+        let (text_sender, texts) =
+            watch::channel(saved.as_ref().map(|saved| saved.document.clone()));
+        let (key_sender, keys) = watch::channel(saved.as_ref().map(|saved| saved.keys.clone()));
+        let table = Table::start(
+            store.clone(),
+            saved.map(|saved| saved.overrides).unwrap_or_default(),
+        );
         let (document_sender, document) = watch::channel(None);
         let (countdown_sender, countdown) = watch::channel(None);
         let (trial_sender, trials) = watch::channel(None);
@@ -78,6 +88,8 @@ impl LocalCopy {
             trials: trials.clone(),
             document,
             keys,
+            overrides: table.copy(),
+            table,
             experiments,
             countdown,
         };
@@ -118,11 +130,34 @@ impl LocalCopy {
         &self.store
     }
 
-    /// Waits until the document or the keys have changed. Returns false when the copy has ended.
+    /// Returns the table of the overrides.
+    pub(crate) const fn overrides(&self) -> &Table<Override> {
+        &self.table
+    }
+
+    /// Returns the keys that this host has.
+    pub(crate) fn known_keys(&self) -> Arc<KeySet> {
+        self.keys.borrow().clone().unwrap_or_default()
+    }
+
+    /// Waits until this host has all keys and overrides, from its disk or from ZooKeeper.
+    pub(super) async fn loaded(&self) -> Option<()> {
+        self.keys.clone().wait_for(Option::is_some).await.ok()?;
+        let is_whole = |copy: &Snapshot<Override>| copy.freshness != Freshness::Incomplete;
+        self.overrides
+            .clone()
+            .wait_for(is_whole)
+            .await
+            .ok()
+            .map(drop)
+    }
+
+    /// Waits until the document, keys or overrides have changed. Returns false when the copy has ended.
     pub(super) async fn changed(&mut self) -> bool {
         tokio::select! {
             changed = self.document.changed() => changed.is_ok(),
             changed = self.keys.changed() => changed.is_ok(),
+            changed = self.overrides.changed() => changed.is_ok(),
         }
     }
 }
@@ -158,11 +193,15 @@ async fn parse_each(
 
 async fn save_each(mut copy: LocalCopy, file: SavedFile) {
     let save = file.start_saving();
-    while copy.changed().await {
+    while copy.changed().await && copy.loaded().await.is_some() {
         let document = copy.document.borrow_and_update().clone();
         let keys = copy.keys.borrow_and_update().clone();
         if let Some((document, keys)) = document.zip(keys) {
-            save(document.stored.clone(), keys);
+            save(Saved {
+                document: document.stored.clone(),
+                keys,
+                overrides: copy.overrides.borrow_and_update().clone(),
+            });
         }
     }
 }

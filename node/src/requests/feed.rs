@@ -1,18 +1,22 @@
-//! Sends the document, the keys and the bans to the gates of this host.
+//! Sends the document, the keys, the overrides and the bans to the gates of this host.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use weir_model::requests::ApiKey;
+use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot, in_background};
+use weir_model::file::json_lines;
 use weir_proto::gate::v1::{
-    FeedDocument, FeedRequest, FeedUpdate,
+    FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},
 };
 
 use super::copy::LocalCopy;
 use crate::bans::{BanFeed, Bans};
+
+/// Number of rows from which an update takes no further shard. That keeps the buffers of a gate small.
+const ROWS_PER_UPDATE: usize = 1_024;
 
 /// The gRPC service.
 #[derive(Debug)]
@@ -40,10 +44,14 @@ impl Feed for FeedService {
         // While an update waits for a slow gate, later changes merge into one.
         let (sender, updates) = mpsc::channel(1);
         let copy = self.copy.clone();
-        let bans = request.get_ref().wants_bans.then(|| self.bans.clone());
+        let FeedRequest {
+            wants_bans,
+            wants_shards,
+        } = request.into_inner();
+        let bans = wants_bans.then(|| self.bans.clone());
         tokio::spawn(async move {
             tokio::select! {
-                _ = send_changes(copy, bans, &sender) => {}
+                _ = send_changes(copy, bans, wants_shards, &sender) => {}
                 () = sender.closed() => {}
             }
         });
@@ -54,23 +62,40 @@ impl Feed for FeedService {
 async fn send_changes(
     mut copy: LocalCopy,
     bans: Option<Bans>,
+    wants_shards: bool,
     sender: &mpsc::Sender<Result<FeedUpdate, Status>>,
 ) -> Option<()> {
-    copy.keys.wait_for(Option::is_some).await.ok()?;
+    copy.loaded().await?;
     let mut bans = BanFeed::open(bans).await;
-    let (mut sent_keys, mut sent_document) = (None, None);
+    let (mut keys, mut overrides) = (ShardFeed::new(), ShardFeed::new());
+    let mut sent_document = None;
     loop {
-        let permit = sender.reserve().await.ok()?;
-        let keys = unsent(&copy.keys.borrow_and_update(), &mut sent_keys);
+        let mut permit = sender.reserve().await.ok()?;
         let document = unsent(&copy.document.borrow_and_update(), &mut sent_document);
-        let update = FeedUpdate {
-            keys: keys.map(|all| all.keys.iter().map(line).collect()),
-            document: document.map(|document| FeedDocument {
-                version: document.stored.version.0,
-                text: document.stored.text.clone(),
-            }),
+        let latest_keys = copy.keys.borrow_and_update().clone()?;
+        keys.note(&latest_keys.keys);
+        let mut update = FeedUpdate {
             ban_shards: bans.take_unsent().await,
+            ..FeedUpdate::default()
         };
+        if wants_shards {
+            overrides.note(&copy.overrides.borrow_and_update());
+            loop {
+                update.key_shards = keys.take_some().await;
+                update.override_shards = overrides.take_some().await;
+                if keys.unsent.is_empty() && overrides.unsent.is_empty() {
+                    break;
+                }
+                permit.send(Ok(mem::take(&mut update)));
+                permit = sender.reserve().await.ok()?;
+            }
+        } else if !mem::take(&mut keys.unsent).is_empty() {
+            update.keys = Some(in_background(move || json_lines::format(latest_keys.all())).await);
+        }
+        update.document = document.map(|document| FeedDocument {
+            version: document.stored.version.0,
+            text: document.stored.text.clone(),
+        });
         match update == FeedUpdate::default() {
             true => drop(permit),
             false => permit.send(Ok(update)),
@@ -89,6 +114,43 @@ fn unsent<T>(latest: &Option<Arc<T>>, sent: &mut Option<Arc<T>>) -> Option<Arc<T
     (!is_sent).then(|| Arc::clone(sent.insert(Arc::clone(latest))))
 }
 
-fn line(key: &ApiKey) -> String {
-    serde_json::to_string(key).expect("a record of numbers and text is JSON") + "\n"
+/// The shards of a table on their way to one gate.
+struct ShardFeed<R> {
+    /// The shards that are sent or in `unsent`, by index.
+    noted: Vec<Option<Arc<Shard<R>>>>,
+    unsent: Vec<(u32, Arc<Shard<R>>)>,
+}
+
+impl<R: Row> ShardFeed<R> {
+    fn new() -> Self {
+        Self {
+            noted: vec![None; SHARDS],
+            unsent: Vec::new(),
+        }
+    }
+
+    /// Adds the shards that have changed to `unsent`, which must be empty.
+    fn note(&mut self, latest: &Snapshot<R>) {
+        for ((index, shard), noted) in (0..).zip(latest.shards()).zip(&mut self.noted) {
+            self.unsent
+                .extend(unsent(&Some(shard.clone()), noted).map(|shard| (index, shard)));
+        }
+    }
+
+    /// Returns the shards for one update.
+    async fn take_some(&mut self) -> Vec<FeedShard> {
+        let mut taken = Vec::new();
+        let mut rows = 0;
+        while rows < ROWS_PER_UPDATE
+            && let Some((index, shard)) = self.unsent.pop()
+        {
+            rows += shard.rows().len();
+            taken.push((index, shard));
+        }
+        let encoded = taken.into_iter().map(|(index, shard)| FeedShard {
+            index,
+            lines: json_lines::format(shard.rows()),
+        });
+        in_background(|| encoded.collect()).await
+    }
 }

@@ -9,7 +9,6 @@ use weir_model::{
     names::join_names,
     requests::{
         Allowance, ApiKey, Auth, Credential, EntryChange, Per, RequestLimit, Requests, Route,
-        Window,
     },
 };
 use weir_proto::admin::v1::StateLoss;
@@ -52,15 +51,19 @@ impl<'r> Indexed<'r> {
 pub(super) struct Losses<'r> {
     before: Indexed<'r>,
     after: Indexed<'r>,
-    keys: &'r [ApiKey],
+    keys: Vec<&'r ApiKey>,
 }
 
 impl<'r> Losses<'r> {
-    pub(super) fn new(before: &'r Requests, after: &'r Requests, keys: &'r [ApiKey]) -> Self {
+    pub(super) fn new(
+        before: &'r Requests,
+        after: &'r Requests,
+        keys: impl IntoIterator<Item = &'r ApiKey>,
+    ) -> Self {
         Self {
             before: Indexed::new(before),
             after: Indexed::new(after),
-            keys,
+            keys: Vec::from_iter(keys),
         }
     }
 
@@ -126,7 +129,7 @@ impl<'r> Losses<'r> {
         let positions = routes
             .filter(|_| has_other_customers)
             .flat_map(|route| &route.limits);
-        let limits = self.lasting_limits(positions, &Per::Customer);
+        let limits = self.lasting_limits(positions, Per::names_client);
         parts.extend(join_names(limits.clone()).map(|limits| {
             format!("the customers of {name} start new counters in {limits} if they return under other names")
         }));
@@ -144,7 +147,7 @@ impl<'r> Losses<'r> {
             .limits_of
             .get(&(table, name))
             .filter(|_| !self.after.limits_of.contains_key(&(table, name)))?;
-        let limits = self.lasting_limits(positions.iter(), &Per::Route);
+        let limits = self.lasting_limits(positions.iter(), |part| *part == Per::Route);
         let message = format!(
             "the counters of the {table} {name} in {} are dropped; under another name it starts new ones",
             join_names(limits.clone())?
@@ -160,14 +163,14 @@ impl<'r> Losses<'r> {
     fn lasting_limits<'p>(
         &self,
         positions: impl Iterator<Item = &'p usize>,
-        per: &Per,
+        per: fn(&Per) -> bool,
     ) -> Vec<String> {
         let positions: BTreeSet<usize> = positions.copied().collect();
         let limits = positions
             .into_iter()
             .map(|at| &self.before.requests.limits[at]);
         let lasting = limits.filter(|limit| {
-            limit.per.contains(per) && self.after.limits.contains_key(&*limit.name)
+            limit.per.iter().any(per) && self.after.limits.contains_key(&*limit.name)
         });
         lasting.map(|limit| limit.name.clone()).collect()
     }
@@ -183,7 +186,7 @@ fn cause_of_new_counters(before: &RequestLimit, after: &RequestLimit) -> Option<
         ("`promise`", before.is_strict != after.is_strict),
         (
             "period",
-            !has_plans && period(before.allowance) != period(after.allowance),
+            !has_plans && before.allowance.period() != after.allowance.period(),
         ),
     ];
     causes
@@ -200,21 +203,13 @@ fn clients_with_another_period(before: &RequestLimit, after: &RequestLimit) -> O
         .collect();
     let changed = plans.into_iter().filter(|plan| {
         let both = before.allowance_for(*plan).zip(after.allowance_for(*plan));
-        both.is_some_and(|(before, after)| period(before) != period(after))
+        both.is_some_and(|(before, after)| before.period() != after.period())
     });
     let name = |plan: Option<&str>| match plan {
         Some(plan) => format!("the plan {plan:?}"),
         None => "clients without a plan".to_owned(),
     };
     join_names(changed.map(name))
-}
-
-const fn period(allowance: Allowance) -> Option<Window> {
-    match allowance {
-        Allowance::Rate { seconds, .. } => Some(Window::Seconds(seconds)),
-        Allowance::Quota { window, .. } => Some(window),
-        Allowance::Concurrent { .. } => None,
-    }
 }
 
 /// Returns the claim that names the customers, and true if their tenant comes before it; `None` for API keys.

@@ -1,9 +1,11 @@
-//! The `requests` document and the API keys on this host: their copy, the operators' service, and the
-//! feed for gates. Nothing here passes through the daemon's loop, so packet limits never wait for it.
+//! The `requests` document, the API keys and the overrides on this host: their copy, the operators' service, and
+//! the feed for gates. Nothing here passes through the daemon's loop, so packet limits never wait for it.
 
 mod copy;
 mod feed;
+mod keys;
 mod losses;
+mod overrides;
 mod saved;
 mod service;
 mod strict_since;

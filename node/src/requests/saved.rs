@@ -1,7 +1,7 @@
-//! The document and the keys on disk, with which a host serves while ZooKeeper is unreachable.
+//! The document, the keys and the overrides on disk, with which a host serves while ZooKeeper is unreachable. They
+//! share one file, so that no host has a document without the others.
 
 use std::{
-    borrow::Cow,
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -10,49 +10,66 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::error;
-use weir_coord::zookeeper::{KeySet, Revision, StoredRequests};
-use weir_model::requests::ApiKey;
+use weir_coord::zookeeper::{
+    KeySet, Revision, StoredRequests,
+    table::{Snapshot, unix_ms},
+};
+use weir_model::requests::{ApiKey, Override};
 
 const FILE: &str = "requests.json";
 
+/// The state that is saved.
+#[derive(Clone)]
+pub(super) struct Saved {
+    pub(super) document: Arc<StoredRequests>,
+    pub(super) keys: Arc<KeySet>,
+    pub(super) overrides: Snapshot<Override>,
+}
+
+/// The file's content, which is written from references.
 #[derive(Serialize, Deserialize)]
-struct Content<'c> {
-    fleet: Cow<'c, str>,
-    document: Cow<'c, StoredRequests>,
-    keys: Cow<'c, [ApiKey]>,
+struct Content<Document, Key, Row> {
+    fleet: String,
+    document: Document,
+    keys: Vec<Key>,
     #[serde(default)]
     keys_revision: Revision,
+    #[serde(default = "Vec::new")]
+    overrides: Vec<Row>,
+    /// Identifies the table in ZooKeeper of which `overrides` is a copy.
+    overrides_created_at_ms: Option<i64>,
 }
 
 /// The file in the state directory.
 pub(super) struct SavedFile {
-    directory: PathBuf,
+    path: PathBuf,
     fleet: String,
 }
 
 impl SavedFile {
     pub(super) fn new(state_dir: &Path, fleet: &str) -> Self {
         Self {
-            directory: state_dir.to_owned(),
+            path: state_dir.join(FILE),
             fleet: fleet.to_owned(),
         }
     }
 
     /// Returns the content, unless the file is missing, malformed or another fleet's.
-    pub(super) fn read(&self) -> Option<(StoredRequests, KeySet)> {
-        let path = self.directory.join(FILE);
-        let read =
-            fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Content<'_>>(&bytes)?));
+    pub(super) fn read(&self) -> Option<Saved> {
+        let read: io::Result<Content<StoredRequests, ApiKey, Override>> =
+            fs::read(&self.path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         match read {
             Ok(content) if content.fleet == self.fleet => {
-                let keys = KeySet {
-                    keys: content.keys.into_owned(),
-                    revision: content.keys_revision,
-                };
-                return Some((content.document.into_owned(), keys));
+                let mut overrides = Snapshot::from_iter(content.overrides);
+                overrides.created_at_ms = content.overrides_created_at_ms;
+                return Some(Saved {
+                    document: Arc::new(content.document),
+                    keys: Arc::new(KeySet::saved(content.keys, content.keys_revision)),
+                    overrides,
+                });
             }
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                error!(%error, path = %path.display(), "ignoring the file; ZooKeeper has its content");
+                error!(%error, path = %self.path.display(), "ignoring the file; ZooKeeper has its content");
             }
             _ => {}
         }
@@ -60,26 +77,35 @@ impl SavedFile {
     }
 
     /// Returns a function that replaces the file in the background.
-    pub(super) fn start_saving(self) -> impl Fn(Arc<StoredRequests>, Arc<KeySet>) {
+    pub(super) fn start_saving(self) -> impl Fn(Saved) {
         let (sender, contents) = watch::channel(None);
         let what = "the requests document and the API keys";
-        let path = self.directory.join(FILE);
-        tokio::spawn(weir_durable::save_each(
+        tokio::spawn(weir_durable::stream_each(
             contents,
-            |parts| encode(parts.as_ref()),
-            path,
+            |parts, to| write(parts.as_ref(), to),
+            self.path,
             what,
         ));
-        move |document, keys| drop(sender.send_replace(Some((self.fleet.clone(), document, keys))))
+        move |saved| drop(sender.send_replace(Some((self.fleet.clone(), saved))))
     }
 }
 
-fn encode(parts: Option<&(String, Arc<StoredRequests>, Arc<KeySet>)>) -> io::Result<Vec<u8>> {
-    let (fleet, document, keys) = parts.ok_or(io::ErrorKind::InvalidInput)?;
-    Ok(serde_json::to_vec(&Content {
-        fleet: Cow::Borrowed(fleet),
-        document: Cow::Borrowed(document),
-        keys: Cow::Borrowed(&keys.keys),
-        keys_revision: keys.revision,
-    })?)
+fn write(parts: Option<&(String, Saved)>, to: impl io::Write) -> io::Result<()> {
+    let (
+        fleet,
+        Saved {
+            document,
+            keys,
+            overrides,
+        },
+    ) = parts.ok_or(io::ErrorKind::InvalidInput)?;
+    let content = Content {
+        fleet: fleet.clone(),
+        document: &**document,
+        keys: keys.all().collect(),
+        keys_revision: keys.revision(),
+        overrides: overrides.rows(unix_ms()).collect(),
+        overrides_created_at_ms: overrides.created_at_ms,
+    };
+    Ok(serde_json::to_writer(to, &content)?)
 }

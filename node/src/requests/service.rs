@@ -1,9 +1,8 @@
-//! The operators' gRPC service for requests files and API keys.
+//! The operators' gRPC service for requests files, API keys and overrides.
 
-use std::collections::BTreeSet;
+use std::vec;
 
 use tonic::{Request, Response, Status};
-use tracing::info;
 use weir_model::{PolicyVersion, requests::ApiKey};
 use weir_proto::{
     MAX_MESSAGE_BYTES,
@@ -18,6 +17,7 @@ use super::{copy::LocalCopy, versions::status};
 use crate::serve::{
     admin::{check_permission, role_to_apply, set_author},
     author,
+    worker::OnWorker,
 };
 
 /// The gRPC service.
@@ -30,8 +30,8 @@ pub struct RequestsService {
 impl RequestsService {
     /// Creates the gRPC server. Without a copy it refuses all calls.
     #[must_use]
-    pub fn server(copy: Option<LocalCopy>) -> RequestsServer<Self> {
-        RequestsServer::new(Self { copy }).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub fn server(copy: Option<LocalCopy>) -> OnWorker<RequestsServer<Self>> {
+        OnWorker(RequestsServer::new(Self { copy }).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
     /// Returns the copy, if the caller has the role. Calls have no other way to it.
@@ -39,16 +39,9 @@ impl RequestsService {
         check_permission(request, role)?;
         self.copy.as_ref().ok_or_else(|| {
             Status::failed_precondition(
-                "this host has no fleet: run the file with `weir gate FILE`, and use `weir key --file FILE`",
+                "this host has no fleet: run the file with `weir gate FILE`, and use `weir key --file FILE` and `weir customer --file FILE`",
             )
         })
-    }
-}
-
-impl LocalCopy {
-    async fn stored_keys(&self) -> Result<Vec<ApiKey>, Status> {
-        let known = self.keys.borrow().clone().unwrap_or_default();
-        self.store.keys(&known).await.map_err(status)
     }
 }
 
@@ -61,6 +54,9 @@ type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Requests for RequestsService {
+    type ListOverridesStream =
+        tokio_stream::Iter<vec::IntoIter<Result<v1::OverridesReply, Status>>>;
+
     async fn apply(&self, mut request: Request<v1::ApplyRequest>) -> Answer<v1::ApplyReply> {
         let copy = self.permitted(&request, role_to_apply(request.get_ref()))?;
         set_author(&mut request, |message| &mut message.author)?;
@@ -106,34 +102,13 @@ impl Requests for RequestsService {
     async fn add_key(&self, mut request: Request<v1::AddKeyRequest>) -> Answer<v1::AddKeyReply> {
         let copy = self.permitted(&request, Role::Operate)?;
         set_author(&mut request, |message| &mut message.author)?;
-        let v1::AddKeyRequest { key, author } = request.into_inner();
-        let key = ApiKey::try_from(key.unwrap_or_default());
-        let key = key.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let version = copy.store.state().await.map_err(status)?.version;
-        if version.0 == 0 {
-            return Err(Status::invalid_argument(
-                "the fleet has no requests file; run `weir apply FILE` or `weir restore FILE` first",
-            ));
-        }
-        let in_force = copy.version(version).await?;
-        let checked = key.check(&in_force.requests, &copy.stored_keys().await?);
-        checked.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if key.expires_at_seconds.is_some() {
-            copy.check_readers(ApiKey::EXPIRY_LEVEL, "accept keys that expire")
-                .await?;
-        }
-        copy.store.add_key(&key).await.map_err(status)?;
-        let author = author.map(|author| author.name);
-        info!(
-            id = key.id(),
-            key.auth, key.customer, author, "API key added"
-        );
+        copy.add_key(request.into_inner()).await?;
         Ok(Response::new(v1::AddKeyReply {}))
     }
 
     async fn list_keys(&self, request: Request<v1::ListKeysRequest>) -> Answer<v1::KeysReply> {
         let copy = self.permitted(&request, Role::Read)?;
-        copy.stored_keys().await.map(keys_reply)
+        copy.list_keys(request.into_inner()).await.map(keys_reply)
     }
 
     async fn revoke_keys(
@@ -142,18 +117,39 @@ impl Requests for RequestsService {
     ) -> Answer<v1::KeysReply> {
         let copy = self.permitted(&request, Role::Operate)?;
         set_author(&mut request, |message| &mut message.author)?;
-        let v1::RevokeKeysRequest { ids, author } = request.into_inner();
-        let (ids, author) = (BTreeSet::from_iter(ids), author.map(|author| author.name));
-        let mut keys = copy.stored_keys().await?;
-        keys.retain(|key| ids.contains(&key.id()));
-        for key in &keys {
-            copy.store.revoke_key(key).await.map_err(status)?;
-            info!(
-                id = key.id(),
-                key.auth, key.customer, author, "API key revoked"
-            );
-        }
-        Ok(keys_reply(keys))
+        copy.revoke_keys(request.into_inner()).await.map(keys_reply)
+    }
+
+    async fn set_overrides(
+        &self,
+        mut request: Request<v1::SetOverridesRequest>,
+    ) -> Answer<v1::OverridesReply> {
+        let copy = self.permitted(&request, Role::Operate)?;
+        set_author(&mut request, |message| &mut message.author)?;
+        copy.set_overrides(request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn unset_overrides(
+        &self,
+        mut request: Request<v1::UnsetOverridesRequest>,
+    ) -> Answer<v1::OverridesReply> {
+        let copy = self.permitted(&request, Role::Operate)?;
+        set_author(&mut request, |message| &mut message.author)?;
+        copy.unset_overrides(request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn list_overrides(
+        &self,
+        request: Request<v1::ListOverridesRequest>,
+    ) -> Answer<Self::ListOverridesStream> {
+        let parts = self.permitted(&request, Role::Read)?.list_overrides()?;
+        Ok(Response::new(tokio_stream::iter(Vec::from_iter(
+            parts.into_iter().map(Ok),
+        ))))
     }
 }
 
@@ -185,6 +181,15 @@ mod tests {
         ));
         assert!(is_denied(
             service.revoke_keys(by_reader(Default::default())).await
+        ));
+        assert!(is_denied(
+            service.set_overrides(by_reader(Default::default())).await
+        ));
+        assert!(is_denied(
+            service.unset_overrides(by_reader(Default::default())).await
+        ));
+        assert!(!is_denied(
+            service.list_overrides(by_reader(Default::default())).await
         ));
         assert!(!is_denied(
             service.list_keys(by_reader(Default::default())).await

@@ -16,6 +16,7 @@ use weir_proto::admin::v1;
 use super::{
     copy::{LocalCopy, RequestsDocument, check},
     losses::Losses,
+    overrides::warn_of_misfits,
 };
 use crate::serve::{
     author,
@@ -65,7 +66,8 @@ impl LocalCopy {
             true => current,
             false => self.publish(&publication).await?,
         };
-        let changes = self.change_list(before, requests).await?;
+        let (changes, misfits) = self.change_list(before, requests).await?;
+        warnings.extend(misfits);
         // Older versions of `weir` print only the warnings.
         let losses = changes.iter().filter_map(|change| change.loss.as_ref());
         warnings.extend(losses.map(|loss| loss.message.clone()));
@@ -110,10 +112,12 @@ impl LocalCopy {
             origin: author::origin(request.author, Some(target)),
             ..Publication::new(document.stored.text.clone(), state.version)
         };
+        let PolicyVersion(version) = self.publish(&publication).await?;
+        let (changes, misfits) = self.change_list(before, document.requests.clone()).await?;
         Ok(v1::ApplyReply {
-            version: self.publish(&publication).await?.0,
-            changes: self.change_list(before, document.requests.clone()).await?,
-            warnings: Vec::new(),
+            version,
+            changes,
+            warnings: Vec::from_iter(misfits),
         })
     }
 
@@ -133,11 +137,18 @@ impl LocalCopy {
         })
     }
 
+    /// Returns the version that ZooKeeper has in force, to which new keys and overrides must fit.
+    pub(super) async fn in_force(&self) -> Result<Arc<RequestsDocument>, Status> {
+        match self.store.state().await.map_err(status)?.version {
+            PolicyVersion(0) => Err(Status::invalid_argument(
+                "the fleet has no requests file; run `weir apply FILE` or `weir restore FILE` first",
+            )),
+            version => self.version(version).await,
+        }
+    }
+
     /// Returns a stored version with its meaning.
-    pub(super) async fn version(
-        &self,
-        version: PolicyVersion,
-    ) -> Result<Arc<RequestsDocument>, Status> {
+    async fn version(&self, version: PolicyVersion) -> Result<Arc<RequestsDocument>, Status> {
         let stored: StoredRequests = self.store.document(version).await.map_err(status)?;
         let own = self.document.borrow().clone();
         if let Some(own) = own.filter(|own| *own.stored == stored) {
@@ -185,6 +196,18 @@ impl LocalCopy {
         level: u32,
         what: &str,
     ) -> Result<Option<String>, Status> {
+        let absent = self.absent_readers(level, what).await?;
+        Ok(absent.map(|names| {
+            format!("not running, and without this document until they return: {names}")
+        }))
+    }
+
+    /// Like [`Self::check_readers`], but returns the names of the members that do not run.
+    pub(super) async fn absent_readers(
+        &self,
+        level: u32,
+        what: &str,
+    ) -> Result<Option<String>, Status> {
         let (live, members) = self.store.hosts().await.map_err(status)?;
         let old = live.iter().filter(|record| record.reads < level);
         let old = old.map(|record| format!("{} (version {})", record.name, record.version));
@@ -195,29 +218,32 @@ impl LocalCopy {
         }
         let members = members.into_iter();
         let absent = members.filter(|member| live.iter().all(|record| record.node != member.node));
-        let names = join_names(absent.map(|member| member.name));
-        Ok(names.map(|names| {
-            format!("not running, and without this document until they return: {names}")
-        }))
+        Ok(join_names(absent.map(|member| member.name)))
     }
 
-    /// Lists the differences in another thread. Callers publish first, so that gates do not wait for this.
+    /// Lists the differences in another thread, with a warning about overrides that no longer fit.
+    /// Callers publish first, so that gates do not wait for this.
     async fn change_list(
         &self,
         before: Arc<RequestsDocument>,
         after: Requests,
-    ) -> Result<Vec<v1::LimitChange>, Status> {
-        let keys = self.keys.borrow().clone().unwrap_or_default();
+    ) -> Result<(Vec<v1::LimitChange>, Option<String>), Status> {
+        let keys = self.known_keys();
+        let overrides = self.overrides.borrow().clone();
         let found = spawn_blocking(move || {
-            let losses = Losses::new(&before.requests, &after, &keys.keys);
+            let losses = Losses::new(&before.requests, &after, keys.all());
             let convert = |entry: EntryChange| v1::LimitChange {
                 loss: losses.of(&entry),
                 ..change_to_proto(entry.table, entry.name, entry.change)
             };
-            changes(&before.requests, &after)
+            let changes = changes(&before.requests, &after)
                 .into_iter()
                 .map(convert)
-                .collect()
+                .collect();
+            (
+                changes,
+                warn_of_misfits(&overrides, &before.requests, &after),
+            )
         });
         found
             .await

@@ -105,7 +105,7 @@ fn authorize(request: &mut Request<GateQuestion>) -> Result<(), Status> {
     let as_operator = check_permission(request, Role::Operate);
     match &mut request.get_mut().kind {
         Some(Kind::Explain(question)) => question.hides_arms |= as_operator.is_err(),
-        Some(Kind::Figures(_) | Kind::Call(_)) => {}
+        Some(Kind::Figures(_) | Kind::Call(_) | Kind::Customer(_)) => {}
         Some(Kind::Reset(_)) => as_operator?,
         None => {
             return Err(Status::unimplemented(

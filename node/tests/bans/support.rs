@@ -117,7 +117,12 @@ impl Feed {
         let runtime = runtime();
         let updates = runtime.block_on(async {
             let mut client = FeedClient::new(connect(&node.path("gate.sock")).await.unwrap());
-            client.follow(FeedRequest { wants_bans }).await
+            client
+                .follow(FeedRequest {
+                    wants_shards: false,
+                    wants_bans,
+                })
+                .await
         });
         Self {
             updates: updates.unwrap().into_inner(),

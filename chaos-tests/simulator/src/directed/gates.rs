@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
-use crate::{gates::limits::Customer, mutation::Defect, settings::Settings, world::World};
+use crate::{
+    gates::limits::{Customer, USED_PARTITIONS},
+    mutation::Defect,
+    settings::Settings,
+    world::World,
+};
 
 /// Returns a formed fleet after 8 s, with a gate on each host, in which only the script changes something.
 fn fleet(seed: u64, hosts: usize, broken: Option<Defect>) -> World {
@@ -71,5 +76,27 @@ pub(super) fn links_stay_cut(seed: u64, broken: Option<Defect>) -> World {
     let others = others.map(|distance| (host + distance) % HOSTS);
     world.separate_gates(host, others, Duration::from_secs(60));
     world.run_until_ms(24_000);
+    world
+}
+
+/// Lets one holder flood a limit that is large enough for blocks, through all gates. The others return every half
+/// second with their whole bursts.
+pub(super) fn holders_return_in_a_flood(seed: u64, broken: Option<Defect>) -> World {
+    let mut world = fleet(seed, 3, broken);
+    let gates = Vec::from_iter(world.gates.processes.keys().copied());
+    let shared = Customer::of("large shared", 0);
+    for ms in 10_001..=12_000 {
+        world.run_until_ms(ms);
+        let returning = (1..USED_PARTITIONS)
+            .flat_map(|holder| [holder; 45])
+            .filter(|_| ms % 500 == 0);
+        for (holder, &gate) in [0; 6]
+            .into_iter()
+            .chain(returning)
+            .zip(gates.iter().cycle())
+        {
+            world.ask_as_holder(gate, shared, holder, 1);
+        }
+    }
     world
 }

@@ -8,7 +8,7 @@ use std::{
 use weir_gate_core::Charge;
 use weir_model::Nanos;
 
-use super::limits::Customer;
+use super::{limits::Customer, minimums::Round};
 
 /// Admissions that are older than this count no longer for a bucket. Every bucket refills sooner.
 const MEMORY: Duration = Duration::from_secs(15);
@@ -25,6 +25,8 @@ pub struct Request {
     pub(super) at: Nanos,
     /// The end of the latest window, and the hits that answers had confirmed in it before this request.
     pub(super) confirmed: (u64, u64),
+    /// Its round, if it is for a limit with minimums.
+    pub(super) round: Option<Round>,
 }
 
 impl Request {

@@ -28,10 +28,16 @@ pub struct RequestLimit {
     pub is_roomy: bool,
     /// The tokens beyond its burst for which a request can wait.
     pub max_overdraft: u32,
+    /// The tokens that only requests within a minimum may take.
+    pub headroom: u32,
 }
 
-/// All limits.
-pub const LIMITS: [RequestLimit; 12] = [
+/// The number of leading [`LIMITS`] that have no minimums.
+pub(super) const PLAIN_LIMITS: usize = 12;
+
+/// All limits. Each one with minimums is followed by the buckets of its holders, one in each partition. Their parts
+/// add up to 90 %.
+pub const LIMITS: [RequestLimit; PLAIN_LIMITS + 6] = [
     limit("strict day", true, quota(DAY_S, 3_000), quota(DAY_S, 2_500)),
     limit("strict window", true, quota(10, 400), quota(10, 200)).with_refunds(),
     limit("strict burst", true, bucket(10, 100), bucket(10, 12)).with_refunds(),
@@ -57,6 +63,12 @@ pub const LIMITS: [RequestLimit; 12] = [
     limit("strict wait", true, bucket(20, 10), bucket(20, 10))
         .with_overdraft(40)
         .with_refunds(),
+    shared("strict shared", true, 320, 160),
+    holders(320, 160),
+    shared("elastic shared", false, 320, 160),
+    holders(320, 160),
+    shared("large shared", false, 2_000, 400),
+    holders(2_000, 400),
 ];
 
 /// The key of one limit in one partition.
@@ -108,6 +120,7 @@ impl Customer {
             // Requests differ in the time that they have left.
             overdraft: limit.max_overdraft / (1 + u32::from(hits % 2 == 1)),
             max_overdraft: limit.max_overdraft,
+            headroom: limit.headroom,
             ..Charge::new(key, numbers, hits as i64)
         }
     }
@@ -144,6 +157,7 @@ const fn limit(name: &'static str, is_strict: bool, larger: Limit, smaller: Limi
         has_refunds: false,
         is_roomy: false,
         max_overdraft: 0,
+        headroom: 0,
     }
 }
 
@@ -152,6 +166,20 @@ const fn roomy(name: &'static str, is_strict: bool, numbers: Limit) -> RequestLi
         is_roomy: true,
         ..limit(name, is_strict, numbers, numbers)
     }
+}
+
+const fn shared(name: &'static str, is_strict: bool, rate: u32, burst: u32) -> RequestLimit {
+    let numbers = bucket(rate, burst);
+    RequestLimit {
+        headroom: burst / 2,
+        ..limit(name, is_strict, numbers, numbers)
+    }
+}
+
+const fn holders(rate: u32, burst: u32) -> RequestLimit {
+    let divisor = 10 * USED_PARTITIONS as u32;
+    let numbers = bucket(rate * 9 / divisor, burst / 2 * 9 / divisor);
+    limit("holders", false, numbers, numbers)
 }
 
 const fn quota(seconds: u64, quota: u32) -> Limit {

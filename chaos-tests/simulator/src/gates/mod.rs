@@ -6,12 +6,12 @@
 //! | `shell.rs` | the life of a process: start, tick, reports, leases, leave, end |
 //! | `links.rs` | ordered links that stall and break, and tunnels through the nodes |
 //! | `disk.rs` | files, with slow, failed and lost writes, and with damage |
-//! | `limits.rs`, `traffic.rs` | request limits, and their clients |
+//! | `limits.rs`, `traffic.rs`, `minimums.rs` | request limits, and their clients |
 //! | `faults.rs`, `churn.rs` | failures and planned changes |
 //! | `oracle.rs`, `accounts.rs` | the checks of answers |
 //! | `checks.rs`, `lineage.rs`, `second_fleet.rs`, `split.rs` | the checks of owners, files and committed tables |
 //!
-//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G10 in `docs/protocol.md`.
+//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G11 in `docs/protocol.md`.
 
 mod accounts;
 mod checks;
@@ -21,6 +21,7 @@ mod faults;
 pub mod limits;
 mod lineage;
 mod links;
+mod minimums;
 pub mod oracle;
 mod second_fleet;
 mod shell;

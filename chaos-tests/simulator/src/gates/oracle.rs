@@ -50,6 +50,8 @@ pub struct Tally {
     pub requests_without_owner: u64,
     /// Refusals of strict quotas whose counters were lost with owner and backup.
     pub requests_in_gaps: u64,
+    /// Requests within a minimum while the partitions of all holders were healthy. None may be refused.
+    pub requests_within_minimums: u64,
     /// Appointments after a failure.
     pub appointments: u64,
     /// Planned moves.
@@ -71,6 +73,8 @@ impl Add for Tally {
             requests_when_healthy: self.requests_when_healthy + other.requests_when_healthy,
             requests_without_owner: self.requests_without_owner + other.requests_without_owner,
             requests_in_gaps: self.requests_in_gaps + other.requests_in_gaps,
+            requests_within_minimums: self.requests_within_minimums
+                + other.requests_within_minimums,
             appointments: self.appointments + other.appointments,
             moves: self.moves + other.moves,
             excused_by_lost_table: self.excused_by_lost_table + other.excused_by_lost_table,
@@ -162,6 +166,7 @@ impl RequestOracle {
             is_afterwards: false,
             at,
             confirmed,
+            round: None,
         }
     }
 
@@ -226,7 +231,8 @@ impl RequestOracle {
         Ok(())
     }
 
-    /// Checks G6 and G8: a healthy partition has an owner, which admits a key with free tokens.
+    /// Checks G6, G8 and G11: a healthy partition has an owner, which admits a key with free tokens, and a request
+    /// within its minimum.
     fn judge_refusal(
         &mut self,
         Answer {
@@ -250,6 +256,14 @@ impl RequestOracle {
         }
         if request.customer.limit().is_roomy && outcome.verdict != Verdict::Within {
             return Err((check, "a key with free tokens is refused".to_owned()));
+        }
+        if request.charge.is_within_minimum
+            && (0..USED_PARTITIONS).all(|holder| self.is_recovered(holder, request.at))
+        {
+            self.tally.requests_within_minimums += 1;
+            if outcome.verdict != Verdict::Within {
+                return Err(("G11", "a request within its minimum is refused".to_owned()));
+            }
         }
         Ok(())
     }

@@ -130,6 +130,7 @@ impl World {
             GateEvent::Dial(host) => self.connect(gate, host),
             GateEvent::Write => self.finish_write(gate),
             GateEvent::Deadline(ticket) => self.give_up(gate, ticket),
+            GateEvent::RoundEnded(ended) => self.end_round(gate, *ended),
             GateEvent::Settlement(request, receipt) => self.settle(gate, *request, receipt),
         }
     }

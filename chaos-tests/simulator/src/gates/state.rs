@@ -5,7 +5,9 @@ use std::{
     time::Duration,
 };
 
-use weir_gate_core::{Engine, GateId, Key, MAX_CLOCK_SKEW, Message, Receipt, Record, Ticket};
+use weir_gate_core::{
+    Engine, GateId, Key, MAX_CLOCK_SKEW, Message, Outcome, Receipt, Record, Ticket,
+};
 use weir_model::{
     Nanos,
     message::Shared,
@@ -35,6 +37,8 @@ pub enum GateEvent {
     Deadline(Ticket),
     /// The answer to an admitted request has ended, and its true cost is known.
     Settlement(Box<Request>, Receipt),
+    /// A request for a limit with minimums has the outcome of one of its rounds.
+    RoundEnded(Box<(Request, Outcome)>),
 }
 
 /// The stages of a process.

@@ -6,7 +6,7 @@ use weir_gate_core::{Decision, GateId, Limit, Outcome, Receipt, Ticket, Verdict}
 
 use super::{
     accounts::Request,
-    limits::{Customer, LIMITS, USED_PARTITIONS},
+    limits::{Customer, PLAIN_LIMITS, USED_PARTITIONS},
     oracle::Answer,
     state::{GateEvent, Stage},
 };
@@ -33,7 +33,7 @@ impl World {
         if self.gates.rng.one_in(100) {
             self.gates.busiest = self.random_customer();
         }
-        for _ in 0..self.gates.requests_per_step {
+        for number in 0..self.gates.requests_per_step {
             let Some(&gate) = open.get(self.gates.rng.index(open.len())) else {
                 return;
             };
@@ -51,23 +51,29 @@ impl World {
                 _ => hits,
             };
             self.ask_gate(gate, customer, hits, cost);
+            if number == 0 {
+                self.send_shared_request(gate);
+            }
         }
     }
 
     fn random_customer(&mut self) -> Customer {
         Customer {
-            limit: self.gates.rng.index(LIMITS.len()),
+            limit: self.gates.rng.index(PLAIN_LIMITS),
             partition: self.gates.rng.index(USED_PARTITIONS),
         }
     }
 
     /// Sends a gate a request that takes `hits`, and turns out to have `cost`.
     pub fn ask_gate(&mut self, gate: GateId, customer: Customer, hits: u64, cost: u64) {
-        let process = self.gates.process(gate);
-        let (host, charge) = (process.host, customer.charge(hits, process.is_lowered));
+        let charge = customer.charge(hits, self.gates.process(gate).is_lowered);
         let request = self.gates.oracle.open(customer, charge, cost, self.now);
-        let now = self.gate_time(host);
-        match self.gates.process(gate).engine.charge(charge, now) {
+        self.submit(gate, request);
+    }
+
+    pub(super) fn submit(&mut self, gate: GateId, request: Request) {
+        let now = self.gate_time(self.gates.processes[&gate].host);
+        match self.gates.process(gate).engine.charge(request.charge, now) {
             Decision::Now(outcome) => self.answer_client(gate, request, outcome),
             Decision::Later(ticket) => {
                 self.gates.process(gate).waiting.insert(ticket, request);
@@ -113,6 +119,11 @@ impl World {
             let name = request.customer.limit().name;
             self.oracle
                 .report_violation(what, format!("{name}: {details}; {answer:?}"));
+        }
+        if request.round.is_some() {
+            // The engine's other outputs come first.
+            let event = GateEvent::RoundEnded(Box::new((request, outcome)));
+            return self.schedule_gate(Duration::ZERO, gate, event);
         }
         if outcome.verdict != Verdict::Within || request.is_afterwards {
             return;

@@ -3,20 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weir_coord_core::trial::Trial;
-use weir_model::{PolicyVersion, experiment::Record, requests::ApiKey};
+use weir_model::{
+    PolicyVersion,
+    experiment::Record,
+    requests::{ApiKey, Override},
+};
 use weir_proto::{admin::v1::Znode, partitions::decode_table};
 
 use super::{
-    bans::BanTable,
+    table::SavedTable,
     tree::{HIGHEST_FENCE, is_left_out},
 };
 use crate::locks::MAX_SAVED_FENCE;
 use crate::zookeeper::{
+    Ban,
     active_policy::ActivePolicy,
     link::parse,
     origin::Origin,
     path,
-    policy::RECORD_BYTES_MAX,
+    policy::{RECORD_BYTES_MAX, json},
     requests::{Experiments, RequestsState, Revision, time_of_keys},
 };
 
@@ -37,7 +42,8 @@ pub struct Contents {
     pub(super) experiments_age: Age,
     /// The results of experiments by name.
     pub(super) results: BTreeMap<String, Vec<u8>>,
-    pub(super) bans: BanTable,
+    pub(super) bans: SavedTable<Ban>,
+    pub(super) overrides: SavedTable<Override>,
     /// The seed of the partition table.
     pub(super) seed: Option<[u64; 2]>,
     /// A fence above all that locks had; 0 in a backup of an older release.
@@ -132,7 +138,11 @@ impl Contents {
                     is_recovered,
                 };
             }
-            (_, path::API_KEYS) => drop(self.keys.insert(name.to_owned(), data.clone())),
+            (_, path::API_KEYS) => {
+                // Records are compared by their bytes.
+                let record = parse::<ApiKey>(data).map_or_else(|_| data.clone(), |key| json(&key));
+                self.keys.insert(name.to_owned(), record);
+            }
             (path::EXPERIMENTS, _) => {
                 let all = Experiments::parse(data).ok()?;
                 self.experiments_age = Age {
@@ -146,6 +156,8 @@ impl Contents {
             }
             (path::BANS, _) => self.bans.set_directory(znode),
             (_, path::BANS) => self.bans.add(znode),
+            (path::CUSTOMERS, _) => self.overrides.set_directory(znode),
+            (_, path::CUSTOMERS) => self.overrides.add(znode),
             (HIGHEST_FENCE, _) => {
                 self.highest_fence = parse(data).ok().filter(|fence| *fence <= MAX_SAVED_FENCE)?;
             }

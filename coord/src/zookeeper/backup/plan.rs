@@ -8,16 +8,20 @@ use weir_model::{
     PolicyVersion,
     experiment::{Phase, Record},
     names::join_names,
-    requests::MAX_KEYS,
+    requests::{MAX_KEYS, Override},
 };
 
-use super::contents::{Contents, Stored, Versions};
+use super::{
+    contents::{Contents, Stored, Versions},
+    table::SavedTable,
+};
 use crate::zookeeper::{
     Ban,
     origin::Origin,
     path,
     policy::{HISTORY_MAX, json},
-    requests::{KeyChanges, ResultPart},
+    requests::ResultPart,
+    table::Row,
 };
 
 /// A kind of data.
@@ -37,6 +41,8 @@ pub enum Subject {
     Experiments,
     /// Bans that have not ended.
     Bans,
+    /// Overrides of customers that have not ended.
+    Overrides,
     /// All other znodes.
     Other,
 }
@@ -59,7 +65,7 @@ pub struct Step {
     pub subject: Subject,
     /// Its treatment.
     pub action: Action,
-    /// The number of versions, keys, experiments, bans or znodes.
+    /// The number of versions, keys, experiments, bans, overrides or znodes.
     pub count: usize,
     /// The data, for people. It contains names from the backup as they are.
     pub description: String,
@@ -93,9 +99,14 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// The bans to add. The caller stores them in their table.
     pub bans: Vec<Ban>,
+    /// The overrides to add, likewise.
+    pub overrides: Vec<Override>,
+    /// The number of API keys afterwards.
+    pub key_count: usize,
     pub(super) limits: DocumentPlan,
     pub(super) requests: DocumentPlan,
-    pub(super) keys: KeyChanges,
+    /// Changes of keys by id, in their order: the record to add, or `None` for a deletion.
+    pub(super) keys: Vec<(String, Option<Vec<u8>>)>,
     /// The time of the fleet's keys for which the changes were made.
     pub(super) keys_found_ms: i64,
     /// The time of the backup's keys, if they are newer than the fleet's. A host that returns with still newer keys
@@ -134,6 +145,28 @@ struct Document {
     /// Returns the part of a stored text that its author wrote.
     authored: fn(&str) -> &str,
 }
+
+/// The properties in which the two tables differ.
+struct TableKind<R> {
+    noun: &'static str,
+    subject: Subject,
+    table: fn(&Contents) -> &SavedTable<R>,
+    name: fn(&R) -> String,
+}
+
+const BANS: TableKind<Ban> = TableKind {
+    noun: "ban",
+    subject: Subject::Bans,
+    table: |contents| &contents.bans,
+    name: |ban| ban.prefix.to_string(),
+};
+
+const OVERRIDES: TableKind<Override> = TableKind {
+    noun: "override",
+    subject: Subject::Overrides,
+    table: |contents| &contents.overrides,
+    name: |one| format!("{} {}", one.customer, one.setting.subject()),
+};
 
 impl Plan {
     /// Compares a backup with a fleet. `without_arms` returns a limits document without the arms of experiments.
@@ -177,7 +210,8 @@ impl Plan {
         plan.requests = plan.compare_document(&sides, &requests)?;
         plan.compare_keys(&sides)?;
         plan.compare_experiments(&sides);
-        plan.compare_bans(&sides, now_ms);
+        plan.bans = plan.compare_table(&sides, &BANS, now_ms);
+        plan.overrides = plan.compare_table(&sides, &OVERRIDES, now_ms);
         plan.compare_other(&sides);
         if backup
             .seed
@@ -397,6 +431,7 @@ impl Plan {
                 "the fleet would have {count} API keys, and at most {MAX_KEYS} are possible; revoke some first"
             ));
         }
+        self.key_count = count;
         self.keys_found_ms = fleet.keys_age.changed_at_ms;
         self.keys.extend(deleted.into_iter().map(|id| (id, None)));
         self.keys.extend(added.into_iter().map(|id| {
@@ -491,29 +526,44 @@ impl Plan {
         }
     }
 
-    /// Compares the bans that last. Where both sides have one, that of the fleet stays.
-    fn compare_bans(&mut self, sides: &Sides<'_>, now_ms: u64) {
-        let Sides { backup, fleet, .. } = sides;
-        let (lost, lifted) = backup.bans.missing_in(&fleet.bans, now_ms);
-        let description = counted(lost.len(), "ban");
-        self.step(Subject::Bans, Action::Add, lost.len(), description);
-        self.bans = lost;
-        let action = sides.conflict(fleet.bans.is_carried_over_from(&backup.bans));
-        let prefixes = join_names(lifted.iter().map(|ban| ban.prefix.to_string()));
+    /// Compares the rows that last, and returns those to add. Where both sides have one, that of the fleet stays.
+    fn compare_table<R: Row>(
+        &mut self,
+        sides: &Sides<'_>,
+        kind: &TableKind<R>,
+        now_ms: u64,
+    ) -> Vec<R> {
+        let TableKind {
+            noun,
+            subject,
+            table,
+            name,
+        } = *kind;
+        let [backup, fleet] = [sides.backup, sides.fleet].map(table);
+        let (mut added, lifted) = backup.missing_in(fleet, now_ms);
+        self.step(
+            subject,
+            Action::Add,
+            added.len(),
+            counted(added.len(), noun),
+        );
+
+        let action = sides.conflict(fleet.is_carried_over_from(backup));
         let description = format!(
             "the removal of {} that only the backup has: {}",
-            counted(lifted.len(), "ban"),
-            prefixes.unwrap_or_default()
+            counted(lifted.len(), noun),
+            join_names(lifted.iter().map(name)).unwrap_or_default()
         );
-        self.step(Subject::Bans, action, lifted.len(), description);
+        self.step(subject, action, lifted.len(), description);
         if action == Action::Replace {
-            self.bans.extend(lifted);
+            added.extend(lifted);
         }
-        if let Some(paths) = join_names(&backup.bans.unreadable) {
+        if let Some(paths) = join_names(&backup.unreadable) {
             self.warnings.push(format!(
-                "the bans in {paths} are malformed or from a newer version of Weir, and are left out"
+                "the {noun}s in {paths} are malformed or from a newer version of Weir, and are left out"
             ));
         }
+        added
     }
 
     fn compare_other(&mut self, sides: &Sides<'_>) {

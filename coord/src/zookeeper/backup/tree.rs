@@ -14,7 +14,7 @@ use crate::{
     zookeeper::{
         path,
         policy::{self, HISTORY_MAX, PolicyError, unread},
-        requests::{RequestsStore, if_present},
+        requests::{KeySet, RequestsStore, if_present},
     },
 };
 
@@ -48,7 +48,7 @@ impl RequestsStore {
     /// # Errors
     ///
     /// If they cannot be read, or could not be restored.
-    pub async fn back_up(&self) -> Result<(Vec<Znode>, Contents), PolicyError> {
+    pub async fn back_up(&self, known: &KeySet) -> Result<(Vec<Znode>, Contents), PolicyError> {
         tokio::try_join!(self.state(), self.key_directory(), self.experiments())?;
         let mut attempts = 1;
         loop {
@@ -58,7 +58,15 @@ impl RequestsStore {
                 data: self.next_fence(0).await?.to_string().into_bytes(),
                 ..Znode::default()
             });
-            let parse = move || Contents::parse(&znodes).map(|contents| (znodes, contents));
+            let keys = self.keys(known).await?;
+            let parse = move || {
+                znodes.extend(keys.all().map(|key| Znode {
+                    path: format!("{}/{}", path::API_KEYS, key.id()),
+                    data: policy::json(key),
+                    ..Znode::default()
+                }));
+                Contents::parse(&znodes).map(|contents| (znodes, contents))
+            };
             let parsed = tokio::task::spawn_blocking(parse).await;
             match parsed.unwrap_or_else(|error| Err(error.to_string())) {
                 Ok(backup) => return Ok(backup),
@@ -70,8 +78,8 @@ impl RequestsStore {
         }
     }
 
-    /// Reads the tree level by level. The znodes of a level are in the order of their creation, by which the
-    /// oldest keys of `weir lock --once` are found.
+    /// Reads the tree level by level, without the API keys. The znodes of a level are in the order of their creation,
+    /// by which the oldest keys of `weir lock --once` are found.
     async fn read_tree(&self) -> Result<Vec<Znode>, PolicyError> {
         let mut znodes = Vec::new();
         let mut bytes = 0;
@@ -86,7 +94,9 @@ impl RequestsStore {
             if bytes > MAX_BACKUP_BYTES || znodes.len() + level.len() > MAX_ZNODES {
                 return Err(PolicyError::Refused(BackupError::TooLarge.to_string()));
             }
-            let with_children = level.iter().filter(|(_, stat)| stat.num_children > 0);
+            let with_children = level
+                .iter()
+                .filter(|(path, stat)| stat.num_children > 0 && path != path::API_KEYS);
             parents = with_children.map(|(path, _)| path.clone()).collect();
             for group in groups(level, size) {
                 let read = |client| read_group(client, &group);

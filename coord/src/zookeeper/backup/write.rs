@@ -1,17 +1,21 @@
 //! Carries out a plan. Every write can be repeated, so a second restore completes an interrupted one.
 
-use weir_model::PolicyVersion;
+use std::collections::BTreeMap;
+
+use weir_model::{PolicyVersion, requests::ApiKey};
 use weir_proto::backup::groups;
 use zookeeper_client::{Client, MultiWriter};
 
 use super::plan::{Activation, ExperimentsPlan, Plan};
 use crate::zookeeper::{
     active_policy::ActivePolicy,
+    link::parse,
     origin::{Author, Origin},
     path,
     policy::{self, PolicyError, json, unread},
-    requests::{RequestsStore, contended},
+    requests::{KeySet, RequestsStore, contended},
     restore::{add_skips, next_number},
+    table::in_background,
 };
 
 impl RequestsStore {
@@ -51,12 +55,18 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. Some changes may have been made.
-    pub async fn restore(&self, plan: Plan, author: Option<Author>) -> Result<(), PolicyError> {
+    pub async fn restore(
+        &self,
+        plan: Plan,
+        known: &KeySet,
+        author: Option<Author>,
+    ) -> Result<(), PolicyError> {
         self.next_fence(plan.highest_fence).await?;
         if !plan.keys.is_empty() {
-            let directory = self.key_directory().await?;
-            let is_unchanged = directory.revision.changed_at_ms() == plan.keys_found_ms;
-            let changed = self.change_keys(&directory, plan.keys, plan.keys_recovered_from_ms);
+            let latest = self.keys(known).await?;
+            let is_unchanged = latest.revision().changed_at_ms() == plan.keys_found_ms;
+            let wanted = in_background(|| parse_keys(plan.keys)).await;
+            let changed = self.restore_keys(latest, wanted, plan.keys_recovered_from_ms);
             if !(is_unchanged && changed.await?) {
                 return Err(changed_meanwhile("the API keys"));
             }
@@ -161,6 +171,18 @@ impl RequestsStore {
         }
         Ok(())
     }
+}
+
+/// Returns the last change of each key. A malformed record stands for no key.
+fn parse_keys(changes: Vec<(String, Option<Vec<u8>>)>) -> BTreeMap<String, Option<ApiKey>> {
+    let mut wanted = BTreeMap::new();
+    for (id, record) in changes {
+        let key = record
+            .and_then(|record| parse::<ApiKey>(&record).ok())
+            .filter(|key| key.id() == id);
+        wanted.insert(id, key);
+    }
+    wanted
 }
 
 fn changed_meanwhile(subject: &str) -> PolicyError {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use futures::future::select_all;
 use tokio::time::sleep;
 use zookeeper_client::{Client, Error, OneshotWatcher};
 
-use super::store::RequestsStore;
+use super::store::{RequestsStore, if_present};
 use crate::zookeeper::link::SharedSession;
 use crate::zookeeper::outcome::{FailureLog, explain};
 
@@ -16,7 +17,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     Data,
-    Children,
+    DataAndChildren,
 }
 
 /// Tells a reader when to read a znode again.
@@ -24,7 +25,7 @@ pub(super) struct Changes {
     session: SharedSession,
     path: &'static str,
     part: Part,
-    watcher: Option<OneshotWatcher>,
+    watchers: Vec<OneshotWatcher>,
     reported: FailureLog,
 }
 
@@ -34,7 +35,7 @@ impl Changes {
             session: store.session(),
             path,
             part,
-            watcher: None,
+            watchers: Vec::new(),
             reported: FailureLog::default(),
         }
     }
@@ -42,10 +43,14 @@ impl Changes {
     /// Waits until the znode may have changed since the last call. The next watch is set before it
     /// returns, so a read that follows misses nothing. Returns false once the shell has ended.
     pub(super) async fn next(&mut self) -> bool {
-        if let Some(watcher) = self.watcher.take() {
+        if !self.watchers.is_empty() {
+            let changes = self
+                .watchers
+                .drain(..)
+                .map(|watcher| Box::pin(watcher.changed()));
             self.reported.clear();
             tokio::select! {
-                _ = watcher.changed() => {}
+                _ = select_all(changes) => {}
                 () = self.session.changed() => {}
             }
         }
@@ -55,8 +60,8 @@ impl Changes {
                 () = self.session.changed() => continue,
             };
             match watched {
-                Ok(watcher) => {
-                    self.watcher = Some(watcher);
+                Ok(watchers) => {
+                    self.watchers = watchers;
                     return true;
                 }
                 Err(error) => self.failed(explain(&error)).await,
@@ -74,15 +79,17 @@ impl Changes {
                 "cannot read a znode; its last content stays in force"
             );
         }
-        self.watcher = None;
+        self.watchers.clear();
         sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn watch(client: Client, path: &str, part: Part) -> Result<OneshotWatcher, Error> {
-    let (stat, watcher) = client.check_and_watch_stat(path).await?;
-    if stat.is_none() || part == Part::Data {
-        return Ok(watcher);
+async fn watch(client: Client, path: &str, part: Part) -> Result<Vec<OneshotWatcher>, Error> {
+    let data = client.check_and_watch_stat(path);
+    if part == Part::Data {
+        return Ok(vec![data.await?.1]);
     }
-    Ok(client.list_and_watch_children(path).await?.1)
+    let (data, children) = tokio::join!(data, client.list_and_watch_children(path));
+    let children = if_present(children)?.map(|(_, watcher)| watcher);
+    Ok(children.into_iter().chain([data?.1]).collect())
 }

@@ -27,5 +27,5 @@ pub use revision::Revision;
 pub use store::RequestsStore;
 
 pub(super) use copies::Copies;
-pub(super) use keys::{KeyChanges, time_of_keys};
+pub(super) use keys::time_of_keys;
 pub(super) use store::{contended, if_present};

@@ -21,6 +21,9 @@ pub struct Revision {
     child_changes: i64,
     /// True if the last write stored an earlier state again. `changed_at_ms` is then the time of that state.
     is_recovered: bool,
+    /// True if the children include the table of API keys.
+    #[serde(default)]
+    pub(super) has_table: bool,
 }
 
 impl Revision {
@@ -31,6 +34,7 @@ impl Revision {
         changes: 0,
         child_changes: 0,
         is_recovered: false,
+        has_table: false,
     };
 
     pub(super) fn new(stat: &Stat, changed_at_ms: i64, is_recovered: bool) -> Self {
@@ -40,6 +44,7 @@ impl Revision {
             changes: i64::from(stat.version) + i64::from(stat.cversion),
             child_changes: stat.cversion.into(),
             is_recovered,
+            has_table: false,
         }
     }
 
@@ -60,7 +65,8 @@ impl Revision {
     /// Returns true if this state, which was read after `known`, lacks changes of it.
     pub(super) fn is_behind(self, known: Self) -> bool {
         if self.is_recovered {
-            return self.changed_at_ms < known.changed_at_ms;
+            // An older node stores the state of the same time without the table, which it cannot read.
+            return (self.changed_at_ms, self.has_table) < (known.changed_at_ms, known.has_table);
         }
         let is_successor = self != Self::MISSING
             && self.created_at_ms == known.created_at_ms
@@ -80,6 +86,7 @@ mod tests {
             changes,
             child_changes: 0,
             is_recovered: false,
+            has_table: false,
         }
     }
 
@@ -113,6 +120,10 @@ mod tests {
         ] {
             assert_eq!(found.is_behind(known), expected, "{case}");
         }
+        assert!(recovered(50, 1).is_behind(Revision {
+            has_table: true,
+            ..known
+        }));
         assert!(Revision::MISSING.is_behind(Revision::default()));
         assert!(!Revision::MISSING.is_behind(Revision::MISSING));
         assert!(!known.is_behind(Revision::default()));

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 /// Number of znodes of a table.
 pub const SHARDS: usize = 1 << u8::BITS;
-/// Maximum number of rows in a znode. Further ones are refused, and none is evicted.
+/// The usual bound of rows in a znode. Further ones are refused, and none is evicted.
 pub const MAX_ROWS_PER_SHARD: usize = 512;
 /// The version of a znode's format.
 const FORMAT: u32 = 1;
@@ -16,6 +16,8 @@ const FORMAT: u32 = 1;
 pub trait Row: Clone + Debug + Eq + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The directory of the table, below the fleet's root.
     const DIRECTORY: &'static str;
+    /// Maximum number of rows in a znode.
+    const MAX_PER_SHARD: usize = MAX_ROWS_PER_SHARD;
     /// The subject of a row.
     type Key: Clone + Debug + Ord + Send + Sync;
 
@@ -48,7 +50,7 @@ pub enum Change<R: Row> {
 pub enum Outcome<R> {
     /// The row is stored.
     Stored,
-    /// The row is not stored, because its shard has [`MAX_ROWS_PER_SHARD`].
+    /// The row is not stored, because its shard has [`Row::MAX_PER_SHARD`].
     Full,
     /// These rows were removed.
     Removed(Vec<R>),
@@ -65,7 +67,7 @@ pub(in crate::zookeeper) enum Unreadable {
 
 /// The rows of one znode, some of which may have ended.
 ///
-/// Invariant: there are at most [`MAX_ROWS_PER_SHARD`], in strict order of key and origin.
+/// Invariant: they are in strict order of key and origin, and a stored shard has at most [`Row::MAX_PER_SHARD`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shard<R>(Vec<R>);
 
@@ -113,7 +115,7 @@ impl<R: Row> Shard<R> {
     pub(super) fn put(&mut self, row: R) -> Outcome<R> {
         match self.0.binary_search_by(|one| order(one).cmp(&order(&row))) {
             Ok(at) => self.0[at] = row,
-            Err(_) if self.0.len() >= MAX_ROWS_PER_SHARD => return Outcome::Full,
+            Err(_) if self.0.len() >= R::MAX_PER_SHARD => return Outcome::Full,
             Err(at) => self.0.insert(at, row),
         }
         Outcome::Stored
@@ -145,13 +147,23 @@ impl<R: Row> Shard<R> {
                 });
             }
         };
-        let is_valid = rows.len() <= MAX_ROWS_PER_SHARD
+        let is_valid = rows.len() <= R::MAX_PER_SHARD
             && rows.is_sorted_by(|one, next| order(one) < order(next))
             && rows.iter().all(|row| R::shard_of(row.key()) == index);
         let invalid = "its rows are too many, out of order, or those of another znode";
         is_valid
             .then_some(Self(rows))
             .ok_or_else(|| Unreadable::Malformed(invalid.to_owned()))
+    }
+}
+
+/// Collects any number of rows. Of those with the same key and origin the first one counts.
+impl<R: Row> FromIterator<R> for Shard<R> {
+    fn from_iter<I: IntoIterator<Item = R>>(rows: I) -> Self {
+        let mut rows = Vec::from_iter(rows);
+        rows.sort_by(|one, other| order(one).cmp(&order(other)));
+        rows.dedup_by(|one, other| order(one) == order(other));
+        Self(rows)
     }
 }
 
@@ -177,7 +189,7 @@ pub(super) fn by_shard<R: Row>(changes: Vec<Change<R>>) -> Vec<(u8, Vec<usize>, 
 }
 
 /// Returns the path of a shard's znode.
-pub(super) fn shard_path<R: Row>(index: u8) -> String {
+pub(in crate::zookeeper) fn shard_path<R: Row>(index: u8) -> String {
     format!("{}/{index:02x}", R::DIRECTORY)
 }
 

@@ -53,6 +53,12 @@ impl<R: Row> Snapshot<R> {
         self.generation
     }
 
+    /// Returns the number of rows, with those that have ended.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.shards.iter().map(|shard| shard.rows().len()).sum()
+    }
+
     /// Returns the rows that have not ended, shard by shard.
     pub fn rows(&self, now_ms: u64) -> impl Iterator<Item = &R> {
         let rows = self.shards.iter().flat_map(|shard| shard.rows());
@@ -83,11 +89,29 @@ impl<R: Row> Snapshot<R> {
         outcomes.into_iter().map(|(_, outcome)| outcome).collect()
     }
 
-    pub(super) fn set_shard(&mut self, index: u8, shard: Arc<Shard<R>>) {
+    pub(in crate::zookeeper) fn set_shard(&mut self, index: u8, shard: Arc<Shard<R>>) {
         let present = &mut self.shards[usize::from(index)];
         if *present != shard {
             *present = shard;
             self.generation += 1;
+        }
+    }
+}
+
+/// Collects the rows of a saved copy.
+impl<R: Row> FromIterator<R> for Snapshot<R> {
+    fn from_iter<I: IntoIterator<Item = R>>(rows: I) -> Self {
+        let mut shards = vec![Vec::new(); SHARDS];
+        for row in rows {
+            shards[usize::from(R::shard_of(row.key()))].push(row);
+        }
+        Self {
+            shards: shards
+                .into_iter()
+                .map(|rows| Arc::new(Shard::from_iter(rows)))
+                .collect(),
+            freshness: Freshness::Stale,
+            ..Self::default()
         }
     }
 }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::zookeeper::{
     outcome::{Failure, explain},
-    policy::PolicyError,
+    policy::{PolicyError, RECORD_BYTES_MAX},
 };
 
 /// Maximum number of calls in the queue, and of those that the writer has taken from it. Further callers wait.
@@ -212,6 +212,11 @@ async fn write_shard<R: Row>(replica: &Replica<R>, index: u8, edit: Edit<R>) -> 
     let Some(data) = data else {
         return Attempt::Done((index, znode.clone(), None), outcomes);
     };
+    if data.len() > RECORD_BYTES_MAX {
+        return Attempt::Failed(unchanged(&format!(
+            "{path} would have more than {RECORD_BYTES_MAX} bytes"
+        )));
+    }
     let options = replica.store.persistent();
     let mut access = replica.store.access();
     let written = access.write(|writer| match version {

@@ -8,9 +8,9 @@ use std::{
 use anyhow::ensure;
 use serde::Serialize;
 use weir_model::requests::ApiKey;
+use weir_proto::admin::v1::ListKeysRequest;
 
 use super::{
-    file::KeysFile,
     secret::{self, PREFIX, hash},
     store::Store,
 };
@@ -18,6 +18,7 @@ use crate::{
     cli::{AddKey, Cli, KeyCommand, Keys},
     command::print_json,
     number::{ago, span},
+    records_file::RecordsFile,
     table::{Align, Cell, Table, output_has_colour},
 };
 
@@ -55,7 +56,7 @@ impl<'k> Shown<'k> {
 
 pub(in crate::command) fn run(cli: &Cli, arguments: &Keys) -> anyhow::Result<ExitCode> {
     let store = match &arguments.file {
-        Some(file) => Store::File(KeysFile::beside(file)?),
+        Some(file) => Store::File(RecordsFile::of_keys(file)?),
         None => Store::Fleet(cli),
     };
     match &arguments.command {
@@ -137,7 +138,7 @@ fn owner(key: &ApiKey) -> String {
 }
 
 fn list(cli: &Cli, store: &Store<'_>) -> anyhow::Result<()> {
-    let mut keys = store.list()?;
+    let mut keys = store.list(ListKeysRequest::default())?;
     keys.sort_by_cached_key(|key| (owner(key), key.created_at_seconds));
     if cli.json {
         return print_keys("keys", &keys);
@@ -195,11 +196,25 @@ fn revoke(
         None if target.starts_with(PREFIX) => ApiKey::id_of(&hash(target)),
         None => target.to_owned(),
     };
-    let mut keys = store.list()?;
+
     // A key from standard input has no prefix.
     let as_key = hash(&target);
+    // The target may be a key, so only a text that has the form of an id or of a known owner leaves this process.
+    let as_id = ApiKey::shard_of_id(&target).map(|_| target.to_ascii_lowercase());
+    let selection = match target.split_once('/') {
+        None => ListKeysRequest {
+            ids: as_id.into_iter().chain([ApiKey::id_of(&as_key)]).collect(),
+            owner: None,
+        },
+        Some((auth, _)) if store.has_auth(auth) => ListKeysRequest {
+            ids: vec![ApiKey::id_of(&as_key)],
+            owner: Some(target.clone()),
+        },
+        Some(_) => ListKeysRequest::default(),
+    };
+    let mut keys = store.list(selection)?;
     keys.retain(|key| {
-        key.hash == as_key || key.id().eq_ignore_ascii_case(&target) || owner(key) == target
+        key.hash == as_key || key.id().eq_ignore_ascii_case(&target) || key.belongs_to(&target)
     });
     ensure!(
         !keys.is_empty(),

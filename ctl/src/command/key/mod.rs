@@ -1,7 +1,6 @@
 //! `weir key`.
 
 mod commands;
-mod file;
 mod secret;
 mod store;
 

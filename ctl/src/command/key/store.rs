@@ -1,5 +1,7 @@
 //! The place of the keys: a fleet, or a file.
 
+use std::collections::BTreeSet;
+
 use anyhow::bail;
 use weir_model::{
     file::requests::{self, Scope},
@@ -7,20 +9,23 @@ use weir_model::{
 };
 use weir_proto::admin::v1;
 
-use super::file::KeysFile;
-use crate::{author::author, cli::Cli, command::ask_requests};
+use crate::{author::author, cli::Cli, command::ask_requests, records_file::RecordsFile};
 
 /// A store of hashes.
 pub(super) enum Store<'c> {
     Fleet(&'c Cli),
-    File(KeysFile),
+    File(RecordsFile<ApiKey>),
 }
 
 impl Store<'_> {
     /// Adds a key, if it has a meaning in the requests document.
     pub(super) fn add(&self, key: ApiKey) -> anyhow::Result<()> {
         match self {
-            Self::File(file) => file.add(key),
+            Self::File(file) => file.change(|keys| {
+                key.check(&file.requests()?, keys.len(), keys)?;
+                keys.push(key);
+                Ok(())
+            }),
             Self::Fleet(cli) => {
                 // An older node refuses this form of a key that expires, instead of storing it without its end.
                 let auth = key.stored_auth();
@@ -56,11 +61,16 @@ impl Store<'_> {
         }
     }
 
-    pub(super) fn list(&self) -> anyhow::Result<Vec<ApiKey>> {
+    pub(super) fn has_auth(&self, name: &str) -> bool {
+        self.requests()
+            .is_some_and(|requests| requests.auths.iter().any(|auth| auth.name == name))
+    }
+
+    /// Returns at least the keys that a request selects.
+    pub(super) fn list(&self, request: v1::ListKeysRequest) -> anyhow::Result<Vec<ApiKey>> {
         match self {
             Self::File(file) => file.read(),
             Self::Fleet(cli) => {
-                let request = v1::ListKeysRequest {};
                 let reply = ask_requests(cli, async |mut client| client.list_keys(request).await)?;
                 reply
                     .keys
@@ -73,7 +83,11 @@ impl Store<'_> {
 
     pub(super) fn revoke(&self, keys: &[ApiKey]) -> anyhow::Result<()> {
         match self {
-            Self::File(file) => file.remove(keys),
+            Self::File(file) => file.change(|stored| {
+                let revoked = BTreeSet::from_iter(keys.iter().map(|key| key.hash));
+                stored.retain(|key| !revoked.contains(&key.hash));
+                Ok(())
+            }),
             Self::Fleet(cli) => {
                 let request = v1::RevokeKeysRequest {
                     ids: keys.iter().map(ApiKey::id).collect(),

@@ -8,7 +8,7 @@ use crate::{
     counter::Excess,
     crowding::Room,
     deciding,
-    fleet::EngineState,
+    fleet::{EngineState, Fleet},
     limit::{Charge, Outcome, Receipt, Verdict},
     links::{MAX_HOPS, Output, Ticket},
     message::{Answer, Ask, Block, Message},
@@ -209,7 +209,8 @@ impl Engine {
             self.counts.shadows.make_room(&mut self.counts.elastic, 1);
         }
         let servers = self.ownership.servers(&self.links);
-        let answer = deciding::answer(&mut self.counts.elastic, ask, epoch, servers, now);
+        let rules = self.ownership.fleet().map(Fleet::rules).unwrap_or_default();
+        let answer = deciding::answer(&mut self.counts.elastic, ask, epoch, servers, rules, now);
         if answer.outcome.verdict != Verdict::TooManyKeys {
             self.note_change(charge.key, now);
         }

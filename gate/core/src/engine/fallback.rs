@@ -148,7 +148,7 @@ impl Engine {
             return self.noted(Outcome::unavailable(ask.charge));
         }
         self.statistics.without_owner += 1;
-        let charge = ask.charge.with_hits(ask.charge.hits);
+        let charge = ask.charge.with_hits(ask.charge.hits).without_headroom();
         let share = Charge {
             limit: charge.limit.share(self.ownership.servers(&self.links)),
             ..charge

@@ -196,6 +196,7 @@ impl Role {
             pending.ask,
             epoch,
             core::num::NonZeroU32::MIN,
+            cx.common.rules,
             cx.now,
         )
         .outcome;

@@ -189,6 +189,10 @@ impl Fleet {
         })?
     }
 
+    pub(crate) const fn rules(&self) -> Rules {
+        self.common.rules
+    }
+
     pub(crate) fn refund_strict(&mut self, charge: Charge, block: Block, parts: EngineState<'_>) {
         self.with_role(charge.key.partition(), parts, |role, _, cx| {
             role.refund_strict(charge, block, cx)

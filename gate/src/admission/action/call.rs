@@ -1,12 +1,13 @@
 //! A call of an action, and the keys and charges that follow from it.
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use weir_gate_core::crowding;
 use weir_model::{
     file::quantity,
     prefix::Prefix,
-    requests::{Action, Allowance, Per, RequestLimit, push_attribute},
+    requests::{Action, Allowance, Per, RequestLimit, Terms, push_attribute},
+    usage::Sums,
 };
 
 use super::{
@@ -28,13 +29,14 @@ pub(super) struct Call<'a> {
     counting: &'a Counting,
     action: &'a Action,
     fields: &'a [Field<'a>],
-    customer: Option<&'a str>,
+    pub(super) customer: Option<&'a str>,
     user: Option<&'a [u8]>,
     address: Option<IpAddr>,
     cost: u64,
     tokens: Option<u64>,
     pub(super) plan: Option<&'a str>,
     pub(super) hold: Option<Duration>,
+    pub(super) terms: Terms<'a>,
 }
 
 impl<'a> Call<'a> {
@@ -63,6 +65,7 @@ impl<'a> Call<'a> {
             address: address
                 .unless_empty()
                 .parse("an IP address without a port", |text| text.parse().ok())?,
+            terms: Terms::default(),
             cost: cost.amount()?.unwrap_or(1),
             tokens: tokens.amount()?,
             hold: hold.parse(
@@ -91,6 +94,24 @@ impl<'a> Call<'a> {
                 .unwrap_or_else(|| cost.reserve.map_or(1, |reserve| reserve.get().into())),
             (None, Allowance::Concurrent { .. }) => 1,
             (None, _) => self.cost,
+        }
+    }
+
+    /// Returns the usage of an admitted call. Without `tokens`, the largest `reserve` of its limits is the estimate.
+    pub(super) fn usage(&self, limits: &[Arc<Rule>]) -> Sums {
+        let reserves = limits
+            .iter()
+            .filter_map(|rule| rule.limit.cost.as_ref()?.reserve);
+        let estimate = reserves
+            .max()
+            .filter(|_| self.tokens.is_none())
+            .map_or(0, |reserve| reserve.get().into());
+        Sums {
+            requests: 1,
+            cost: self.cost,
+            tokens: self.tokens.unwrap_or(estimate),
+            estimated_tokens: estimate,
+            ..Sums::default()
         }
     }
 
@@ -126,7 +147,7 @@ impl<'a> Call<'a> {
 
     fn has(&self, part: &Per) -> bool {
         match part {
-            Per::Route => true,
+            Per::Route | Per::Plan => true,
             Per::Address => self.address.is_some(),
             Per::Customer => self.customer.is_some(),
             Per::User => self.user.is_some(),
@@ -144,16 +165,27 @@ impl<'a> Call<'a> {
     }
 
     /// Returns a key as [`RequestLimit::key`] writes it, with `shared` in place of the address and the attributes.
-    fn join_key(&self, limit: &RequestLimit, shared: Option<Prefix>) -> String {
+    fn join_key(
+        &self,
+        limit: &RequestLimit,
+        parts: &[Per],
+        plan: Option<&str>,
+        shared: Option<Prefix>,
+    ) -> String {
         let mut key = String::with_capacity(EXPECTED_KEY_BYTES);
-        for part in &limit.per {
+        for part in parts {
             if !key.is_empty() {
                 key.push(',');
             }
             match (part, shared, self.address) {
                 (Per::Route, ..) => key.push_str(&self.action.name),
                 (Per::Customer, ..) => key.extend(self.customer),
-                (Per::User, ..) => self.push_user(&mut key),
+                (Per::User, ..) => RequestLimit::push_user(
+                    &mut key,
+                    self.customer.as_slice(),
+                    self.user.unwrap_or_default(),
+                ),
+                (Per::Plan, ..) => RequestLimit::push_plan(&mut key, plan),
                 (_, Some(network), _) => RequestLimit::push_network(&mut key, network),
                 (Per::Attribute(name), ..) => push_attribute(&mut key, self.attribute(name)),
                 (_, _, Some(address)) => {
@@ -164,17 +196,6 @@ impl<'a> Call<'a> {
         }
         key
     }
-
-    /// Appends the user within its customer. The last slash separates the two.
-    fn push_user(&self, key: &mut String) {
-        if let Some(customer) = self.customer {
-            push_attribute(key, customer.as_bytes());
-            key.push('/');
-        }
-        let mut user = String::new();
-        push_attribute(&mut user, self.user.unwrap_or_default());
-        key.push_str(&user.replace('/', "%2F"));
-    }
 }
 
 impl Requester for Call<'_> {
@@ -183,11 +204,29 @@ impl Requester for Call<'_> {
     }
 
     fn key(&self, limit: &RequestLimit) -> String {
-        self.join_key(limit, None)
+        self.join_key(limit, &limit.per, self.plan, None)
+    }
+
+    /// A call that lacks a value of the minimum borrows, so that a new `minimum` breaks no application.
+    fn holder_key(&self, limit: &RequestLimit) -> Option<String> {
+        let minimum = limit.minimum.as_ref()?;
+        let has = |part| match part {
+            &Per::Plan => self.plan.or(self.customer).is_some(),
+            part => self.has(part),
+        };
+        minimum
+            .per
+            .iter()
+            .all(has)
+            .then(|| self.join_key(limit, &minimum.per, minimum.class(self.plan), None))
+    }
+
+    fn plan(&self) -> Option<&str> {
+        self.plan
     }
 
     fn shared_key(&self, limit: &RequestLimit, network: Prefix) -> String {
-        self.join_key(limit, Some(network))
+        self.join_key(limit, &limit.per, self.plan, Some(network))
     }
 
     fn networks(&self, limit: &RequestLimit) -> Vec<Prefix> {

@@ -84,6 +84,10 @@ impl Decision {
         Self::refusal("too_many_tickets", None, RETRY_PAUSE)
     }
 
+    pub(super) fn suspended() -> Self {
+        Self::refusal("suspended", None, Duration::ZERO)
+    }
+
     pub(super) fn unknown_ticket() -> Self {
         Self::refusal("unknown_ticket", None, Duration::ZERO)
     }
@@ -160,7 +164,7 @@ impl Serialize for Decision {
 impl Finding {
     fn reason(&self) -> Option<&'static str> {
         let (_, _, reason) = refusal_of(self.outcome.verdict)?;
-        let is_too_large = self.amount > self.allowance.capacity().into();
+        let is_too_large = self.amount > self.rule.limit.largest_amount(self.allowance).into();
         Some(if is_too_large { TOO_LARGE } else { reason })
     }
 

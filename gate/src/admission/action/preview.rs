@@ -11,7 +11,9 @@ use super::{
     error::CallError,
     fields::Field,
 };
-use crate::admission::{limit::Rule, preview::LimitPreview, rules::Rules};
+use crate::admission::{
+    limit::Rule, overrides::CustomerOverrides, preview::LimitPreview, rules::Rules,
+};
 
 /// The result of [`Rules::preview_call`].
 #[derive(Serialize)]
@@ -30,12 +32,15 @@ impl Rules {
     ) -> Result<CallPreview, CallError> {
         let action = self.action(action)?;
         let mut call = Call::parse(self.admission.counting(), &action.declared, fields)?;
+        let mut overrides = CustomerOverrides::default();
+        self.override_call(&mut call, &mut overrides);
         let lacks_ticket = call.hold.is_some() && self.admission.tickets().are_exhausted();
         // A preview takes no slot, so it needs no `hold`.
         call.hold.get_or_insert_default();
         let read = try_join_all(action.limits.iter().map(|rule| read(rule, &call))).await?;
         let (limits, findings): (_, Vec<_>) = read.into_iter().unzip();
         let decision = match lacks_ticket {
+            _ if call.terms.is_suspended() => Decision::suspended(),
             true => Decision::too_many_tickets(),
             false => Decision::new(findings.into_iter().flatten().collect(), false),
         };
@@ -48,16 +53,17 @@ async fn read(
     rule: &Arc<Rule>,
     call: &Call<'_>,
 ) -> Result<(LimitPreview, Option<Finding>), CallError> {
-    let allowance = rule.limit.allowance_for(call.plan);
+    let allowance = call.terms.allowance(&rule.limit, call.plan);
     let amount = call.amount(&rule.limit);
     let mut preview = LimitPreview::unread(rule, allowance, amount.try_into().unwrap_or(u32::MAX));
     preview.left_out_by = call.exemption(rule)?;
+    preview.is_override = call.terms.of_limit(&rule.limit).is_some();
     let mut finding = None;
     if preview.left_out_by.is_some() {
         preview.verdict = "left_out";
     } else if let Some(allowance) = allowance {
         let outcome = preview
-            .read_counter(rule, call.charge(rule, allowance), call)
+            .read_counter(rule, allowance, call.charge(rule, allowance), call)
             .await;
         finding = (!rule.limit.is_shadow).then(|| Finding {
             rule: rule.clone(),

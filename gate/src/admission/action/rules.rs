@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use weir_model::requests::Action;
+use weir_model::{requests::Action, usage::Sums};
 
 use super::{
     call::Call,
@@ -15,11 +15,13 @@ use crate::{
     admission::{
         item::{DISPLACED_RETRY_AFTER, Item},
         limit::Rule,
+        overrides::CustomerOverrides,
         rules::{Rules, enforced_first},
         shared::Admission,
         step::Step,
     },
     counting::{Charge, PerLimit},
+    usage::Account,
 };
 
 /// The rules of one action.
@@ -37,9 +39,22 @@ impl Rules {
         fields: &[Field<'_>],
     ) -> Result<Decision, CallError> {
         let action = self.action(action)?;
-        let result = action.take(&self.admission, fields).await;
+        let result = action.take(self, fields).await;
         action.counters.count(&result);
         result
+    }
+
+    /// Gives a call the overrides of its customer, which are kept in `overrides`.
+    pub(super) fn override_call<'a>(
+        &self,
+        call: &mut Call<'a>,
+        overrides: &'a mut CustomerOverrides,
+    ) {
+        if let Some(customer) = call.customer {
+            *overrides = self.admission.overrides().of(customer.as_bytes());
+            call.terms = overrides.terms();
+            call.plan = self.overriding_plan(call.terms).or(call.plan);
+        }
     }
 
     pub(super) fn action(&self, name: &[u8]) -> Result<&ActionRules, CallError> {
@@ -64,12 +79,14 @@ impl ActionRules {
         }
     }
 
-    async fn take(
-        &self,
-        admission: &Admission,
-        fields: &[Field<'_>],
-    ) -> Result<Decision, CallError> {
-        let call = Call::parse(admission.counting(), &self.declared, fields)?;
+    async fn take(&self, rules: &Rules, fields: &[Field<'_>]) -> Result<Decision, CallError> {
+        let admission = &rules.admission;
+        let mut overrides = CustomerOverrides::default();
+        let mut call = Call::parse(admission.counting(), &self.declared, fields)?;
+        rules.override_call(&mut call, &mut overrides);
+        if call.terms.is_suspended() {
+            return Ok(Decision::suspended());
+        }
         let (mut items, mut charges) = self.charges(admission, &call)?;
         let blank = match call.hold.map(|hold| admission.tickets().reserve(hold)) {
             Some(None) => return Ok(Decision::too_many_tickets()),
@@ -78,6 +95,7 @@ impl ActionRules {
         let mut step = match Step::charge(&mut items, &mut charges, &call, Duration::MAX).await {
             Ok(counted) => Step { items, counted },
             Err(displaced) => {
+                self.record(admission, &call, false);
                 return Ok(Decision::refusal(
                     displaced.reason,
                     displaced.limit,
@@ -98,9 +116,43 @@ impl ActionRules {
         let is_admitted = step.counted.is_admitted();
         let mut decision = Decision::new(findings, is_admitted);
         if let Some(blank) = blank.filter(|_| is_admitted) {
-            decision.ticket = Some(admission.tickets().issue(blank, &step.items, step.counted));
+            let usage = admission
+                .usage()
+                .zip(self.account(&call))
+                .map(|(usage, account)| usage.defer(account, call.usage(&self.limits)));
+            decision.ticket = Some(admission.tickets().issue(
+                blank,
+                &step.items,
+                step.counted,
+                usage,
+            ));
+        } else {
+            self.record(admission, &call, is_admitted);
         }
         Ok(decision)
+    }
+
+    /// Adds a call without a ticket to the usage records.
+    fn record(&self, admission: &Admission, call: &Call<'_>, is_admitted: bool) {
+        if let Some((usage, account)) = admission.usage().zip(self.account(call)) {
+            usage.add(
+                account,
+                if is_admitted {
+                    call.usage(&self.limits)
+                } else {
+                    Sums::REFUSAL
+                },
+            );
+        }
+    }
+
+    fn account<'a>(&'a self, call: &Call<'a>) -> Option<Account<'a>> {
+        Some(Account {
+            auth: None,
+            customer: call.customer?,
+            plan: call.plan,
+            route: &self.declared.name,
+        })
     }
 
     /// Returns the limits that count a call, and the charge of each.
@@ -114,7 +166,7 @@ impl ActionRules {
         for rule in &self.limits {
             if call.exemption(rule)?.is_none()
                 && !rule.is_suspended(admission.counting())
-                && let Some(allowance) = rule.limit.allowance_for(call.plan)
+                && let Some(allowance) = call.terms.allowance(&rule.limit, call.plan)
             {
                 items.push(Item::of(rule, allowance, None));
                 charges.push(call.charge(rule, allowance));

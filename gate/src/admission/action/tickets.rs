@@ -24,6 +24,7 @@ use crate::{
         shared::Admission,
     },
     counting::{Reservation, Verdict},
+    usage::Deferred,
 };
 
 /// Maximum number of tickets of a gate. Further calls with `hold` are refused before anything is charged.
@@ -57,11 +58,12 @@ struct Open {
     is_swept: bool,
 }
 
-/// The hits of one call. Dropping it frees the slots, and leaves the rest charged.
+/// The hits of one call. Dropping it frees the slots, leaves the rest charged, and records the usage.
 struct Holding {
     counted: Reservation,
     /// The position and the figures of each limit that has counted tokens.
     token_limits: Vec<(usize, Arc<Counters>)>,
+    usage: Option<Box<Deferred>>,
     ends_at: Instant,
     _place: OwnedSemaphorePermit,
 }
@@ -78,6 +80,9 @@ impl Admission {
             .amount()?
             .map(|tokens| u32::try_from(tokens).unwrap_or(u32::MAX));
         Ok(self.tickets().redeem(ticket, |holding| {
+            if let Some(usage) = &mut holding.usage {
+                usage.settle(tokens.map(u64::from));
+            }
             let Some(tokens) = tokens else { return };
             for (index, counters) in &holding.token_limits {
                 counters.add(Event::CostRead, tokens.into());
@@ -93,9 +98,12 @@ impl Admission {
         fields: &[Field<'_>],
     ) -> Result<Decision, CallError> {
         values(fields, [], &[])?;
-        Ok(self
-            .tickets()
-            .redeem(ticket, |holding| holding.counted.refund()))
+        Ok(self.tickets().redeem(ticket, |holding| {
+            holding.counted.refund();
+            if let Some(usage) = &mut holding.usage {
+                usage.cancel();
+            }
+        }))
     }
 
     /// Lets all tickets expire.
@@ -145,6 +153,7 @@ impl Tickets {
         }: Blank,
         items: &[Item],
         counted: Reservation,
+        usage: Option<Deferred>,
     ) -> Ticket {
         let token_limits = (items.iter().zip(counted.outcomes()).enumerate())
             .filter(|(_, (item, outcome))| {
@@ -154,6 +163,7 @@ impl Tickets {
         let holding = Holding {
             token_limits: token_limits.collect(),
             counted,
+            usage: usage.map(Box::new),
             ends_at: Instant::now() + hold,
             _place: place,
         };

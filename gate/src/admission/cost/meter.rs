@@ -38,6 +38,13 @@ pub(crate) enum Cost {
     Estimated(u32),
 }
 
+impl Cost {
+    pub(crate) const fn tokens(self) -> u32 {
+        let (Self::Read(tokens) | Self::Estimated(tokens)) = self;
+        tokens
+    }
+}
+
 /// The way in which a body holds JSON documents.
 enum Framing {
     /// One document, an array of them, or one on each line.

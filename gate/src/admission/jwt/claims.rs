@@ -53,6 +53,11 @@ impl Claims {
         customer.ok_or(TokenError::NoCustomer)
     }
 
+    /// Returns the claim `sub`, unless it is too long.
+    pub(super) fn user(&self) -> Option<String> {
+        name(self.0.get("sub")?).ok()?
+    }
+
     /// Returns the plan. From a list it takes the first `known` one, or else the first one.
     pub(super) fn plan(
         &self,

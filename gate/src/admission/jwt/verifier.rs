@@ -78,6 +78,7 @@ impl Verifier {
         Ok(Identity {
             auth: auth.to_owned(),
             customer,
+            user: claims.user(),
             plan,
             scopes: claims.scopes(&self.rules),
         })

@@ -284,6 +284,8 @@ fn encode_charge(charge: Charge) -> v1::Charge {
         is_shadow: charge.is_shadow,
         overdraft: charge.overdraft,
         max_overdraft: charge.max_overdraft,
+        headroom: charge.headroom,
+        is_within_minimum: charge.is_within_minimum,
     }
 }
 
@@ -317,6 +319,8 @@ fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
         is_shadow: charge.is_shadow,
         overdraft: charge.overdraft,
         max_overdraft: charge.max_overdraft,
+        headroom: charge.headroom,
+        is_within_minimum: charge.is_within_minimum,
     })
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Call<'a> {
     pub(super) head: &'a mut Parts,
     pub(super) upload: Upload,
     /// True once an endpoint may have processed the request.
-    pub(super) is_sent: bool,
+    pub(super) is_sent: &'a mut bool,
 }
 
 #[expect(clippy::large_enum_variant, reason = "the large one is the common one")]
@@ -158,14 +158,14 @@ impl Call<'_> {
     /// Fails if the client's body does. With `keeps_head`, another attempt may follow any result.
     async fn attempt(&mut self, keeps_head: bool) -> Result<Attempt, Refusal> {
         let is_http2 = self.protocol.uses_http2(&self.target);
-        let was_sent = self.is_sent;
+        let was_sent = *self.is_sent;
         // Each further round has used up a closed connection of the pool.
         let mut attempt = loop {
             let mut lease = match self.pools.lease(&self.target, is_http2).await {
                 Ok(lease) => lease,
                 Err(cause) => break Attempt::Unsent(cause),
             };
-            self.is_sent = true;
+            *self.is_sent = true;
             let sending = lease.send(self.take_request(keeps_head, is_http2));
             let failure = match sending.await {
                 Ok(response) => {
@@ -178,7 +178,7 @@ impl Call<'_> {
             if let Some(error) = self.upload.report().and_then(|report| report.error.get()) {
                 return Err(error.into());
             }
-            self.is_sent = was_sent || matches!(failure, Failure::Broken);
+            *self.is_sent = was_sent || matches!(failure, Failure::Broken);
             if let Some(attempt) = self.recover(failure, lease.is_reused) {
                 break attempt;
             }

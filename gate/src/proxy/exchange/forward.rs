@@ -111,7 +111,7 @@ pub(super) async fn forward(
         begun: exchange.begun,
         head,
         upload: upload.unwrap_or_default(),
-        is_sent: false,
+        is_sent: &mut exchange.is_sent,
     };
     let result = {
         let running = pin!(match has_uncounted_prompt {
@@ -124,14 +124,9 @@ pub(super) async fn forward(
             None => timed.await,
         }
     };
-    let Call {
-        target,
-        upload,
-        is_sent,
-        ..
-    } = call;
+    let Call { target, upload, .. } = call;
     exchange.log("endpoint", &target.url);
-    if !is_sent {
+    if !exchange.is_sent {
         exchange.pass.refund();
     }
     if matches!(result, Err(Expired::Route)) {

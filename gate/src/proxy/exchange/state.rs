@@ -14,7 +14,7 @@ use http::{
 };
 use weir_experiment::Outcome;
 use weir_gate_core::routing::host_name;
-use weir_model::requests::Route;
+use weir_model::{requests::Route, usage::Sums};
 
 use super::{
     cors,
@@ -37,6 +37,7 @@ use crate::{
         watch::{Phase, Watch},
         worker::Worker,
     },
+    usage::{Account, Usage},
 };
 
 /// The longest `X-Request-Id` of a service in the log. The rest is left out.
@@ -46,6 +47,12 @@ const MAX_LOGGED_ID_BYTES: usize = 200;
 pub(crate) struct Client {
     pub(crate) worker: Rc<Worker>,
     pub(crate) peer: Peer,
+}
+
+impl Client {
+    fn usage(&self) -> Option<&Usage> {
+        self.worker.shared.gateway.admission().usage()
+    }
 }
 
 pub(super) struct Exchange {
@@ -63,6 +70,8 @@ pub(super) struct Exchange {
     pub(super) pass: Pass,
     /// True if the response permits a request at another proxy, which takes its headers for that request.
     pub(super) is_permission: bool,
+    /// True once an endpoint may have processed the request.
+    pub(super) is_sent: bool,
     pub(super) enrolment: Enrolment,
     pub(super) upload: Option<Rc<UploadReport>>,
     /// The phase in which the response waits for the service's next bytes.
@@ -71,6 +80,8 @@ pub(super) struct Exchange {
     pub(super) bytes: u64,
     /// The treatment of the request, from the head of its response on.
     verdict: Option<Verdict>,
+    /// The status in the log, once the request is counted.
+    status: u16,
     line: Option<Line>,
 }
 
@@ -110,6 +121,8 @@ impl Exchange {
             origin: head.headers.get(ORIGIN).cloned(),
             pass: Pass::default(),
             is_permission: false,
+            is_sent: false,
+            status: 0,
             enrolment: Enrolment::default(),
             upload: None,
             pause: Phase::Downloading,
@@ -208,9 +221,16 @@ impl Exchange {
             Ok(pass) => pass.identity(),
             Err(refusal) => refusal.identity.as_deref(),
         };
-        if let Some(Identity { auth, customer, .. }) = identity {
+        if let Some(Identity {
+            auth,
+            customer,
+            user,
+            ..
+        }) = identity
+        {
             self.log("auth", &**auth);
             self.log("customer", &**customer);
+            self.log("user", user.as_deref().unwrap_or_default());
         }
         if let Some(plan) = decision
             .as_ref()
@@ -230,9 +250,10 @@ impl Exchange {
             }
         }
         if let Err(refusal) = &decision
-            && self
-                .route()
-                .is_some_and(|route| !route.response_headers.set.is_empty())
+            && (refusal.identity.is_some() && self.client.usage().is_some()
+                || self
+                    .route()
+                    .is_some_and(|route| !route.response_headers.set.is_empty()))
         {
             self.pass = Pass::of_refused(refusal);
         }
@@ -270,6 +291,7 @@ impl Exchange {
     }
 
     fn count(&mut self, status: u16, verdict: Verdict, headers: &HeaderMap) {
+        self.status = status;
         let waited = self.begun.elapsed();
         if self.enrolment.takes_part() {
             self.count_in_experiments(outcome::of(status, verdict, headers, waited), waited);
@@ -297,6 +319,41 @@ impl Exchange {
             Some((policy, index)) => &policy.figures[index],
             None => &self.client.worker.shared.gateway.figures().unrouted,
         }
+    }
+
+    /// Adds the request of an authenticated customer to the usage records.
+    fn record_usage(&mut self) -> Option<()> {
+        let usage = self.client.usage()?;
+        let route = &self.policy.as_ref()?.requests.routes[self.route?];
+        let sums = match self.verdict {
+            Some(Verdict::Refused(
+                "over_limit" | "too_many_waiting" | "too_many_keys" | "limit_unavailable"
+                | "throttled",
+            )) => Sums::REFUSAL,
+            _ if self.is_sent || self.is_permission => Sums {
+                requests: 1,
+                failed: (self.status >= 500).into(),
+                cost: route.cost.into(),
+                ..self.pass.tokens()
+            },
+            _ => return None,
+        };
+        let Identity {
+            auth,
+            customer,
+            plan,
+            ..
+        } = self.pass.identity()?;
+        usage.add(
+            Account {
+                auth: Some(auth),
+                customer,
+                plan: plan.as_deref(),
+                route: &route.name,
+            },
+            sums,
+        );
+        Some(())
     }
 
     #[cold]
@@ -334,6 +391,7 @@ impl Drop for Exchange {
                 &HeaderMap::new(),
             );
         }
+        self.record_usage();
         if let Some((line, log)) = self
             .line
             .as_mut()

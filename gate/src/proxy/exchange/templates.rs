@@ -190,6 +190,7 @@ mod tests {
             let identity = Identity {
                 auth: "staff".into(),
                 customer: customer.into(),
+                user: None,
                 plan: None,
                 scopes: Vec::new(),
             };

@@ -39,6 +39,7 @@ pub(super) const REFUSALS: &[&str] = &[
     "origin",
     "over_limit",
     "repeated_value",
+    "suspended",
     "throttled",
     "too_many_keys",
     "too_many_preflights",

@@ -7,9 +7,10 @@ use std::{
 
 use serde::Serialize;
 
+use crate::utc::Utc;
+
 /// Room for a common line.
 const EXPECTED_BYTES: usize = 384;
-const SECONDS_PER_DAY: u64 = 86_400;
 
 pub(crate) struct Line(Vec<u8>);
 
@@ -20,13 +21,11 @@ impl Line {
     }
 
     fn at(unix: Duration) -> Self {
-        let (year, month, day) = date(unix.as_secs() / SECONDS_PER_DAY);
-        let second = unix.as_secs() % SECONDS_PER_DAY;
-        let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
         let mut text = Vec::with_capacity(EXPECTED_BYTES);
         let _ = write!(
             text,
-            r#"{{"time":"{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z""#,
+            r#"{{"time":"{}.{:03}Z""#,
+            Utc(unix.as_secs()),
             unix.subsec_millis()
         );
         Self(text)
@@ -44,20 +43,6 @@ impl Line {
         lines.extend_from_slice(&self.0);
         lines.extend_from_slice(b"}\n");
     }
-}
-
-/// Returns the year, month and day of a number of days since 1970.
-fn date(days: u64) -> (u64, u64, u64) {
-    // Counted from 1 March of the year 0, a leap day is the last of its year.
-    let days = days + 719_468;
-    let (centuries, day) = ((4 * days + 3) / 146_097, (4 * days + 3) % 146_097 / 4);
-    let (years, day) = ((4 * day + 3) / 1_461, (4 * day + 3) % 1_461 / 4);
-    let (months, day) = ((5 * day + 2) / 153, (5 * day + 2) % 153 / 5);
-    (
-        100 * centuries + years + months / 10,
-        (months + 2) % 12 + 1,
-        day + 1,
-    )
 }
 
 #[cfg(test)]

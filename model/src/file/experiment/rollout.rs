@@ -129,7 +129,7 @@ fn request_edits(text: &str, in_force: &Documents<'_>) -> Result<(Vec<Edit>, Uni
     // The requests of a customer, a network or a value come from many addresses, and must all meet the same limit.
     let spanning = limits.iter().find(|one| !one.has_one_client_per_key());
     let unit = match splittable::common_key(&limits) {
-        Some(per) if spanning.is_some() || per.contains(&Per::Customer) => Unit::Key,
+        Some(per) if spanning.is_some() || per.iter().any(Per::is_from_credential) => Unit::Key,
         _ => Unit::Source,
     };
     if let Some(limit) = spanning.filter(|_| unit == Unit::Source) {

@@ -304,7 +304,9 @@ fn check_descriptors(experiment: &Experiment, has_overrides: bool, unit: &Value<
 /// Checks that the unit fits what the arms change. `limits` are the changed request limits.
 fn check_unit(experiment: &mut Experiment, limits: &[RequestLimit], place: &Value<'_>) {
     let key = splittable::common_key(&limits.iter().collect::<Vec<_>>());
-    let counts_customers = limits.iter().any(|one| one.per.contains(&Per::Customer));
+    let counts_customers = limits
+        .iter()
+        .any(|one| one.per.iter().any(Per::is_from_credential));
     let counts_clients = limits.iter().all(RequestLimit::has_one_client_per_key);
     let has_packets = experiment.changes_packets();
     // Otherwise each arm has counters of its own.

@@ -65,8 +65,21 @@ pub(super) fn check_request_change(
                 "experiments cannot change limit \"{name}\", since it has `actions` and calls have no arms; apply the change with --confirm-within"
             ));
         }
+        ("limit", _)
+            if request_limits(name, both)
+                .iter()
+                .any(|limit| limit.minimum.is_some()) =>
+        {
+            return Err(format!(
+                "experiments cannot change limit \"{name}\", since it has a `minimum` and its holders affect each other; apply the change with --confirm-within"
+            ));
+        }
         ("limit", _) => {
-            let is_shared = |one: &&RequestLimit| one.per.iter().all(|per| *per == Per::Route);
+            let is_shared = |one: &&RequestLimit| {
+                one.per
+                    .iter()
+                    .all(|per| matches!(per, Per::Route | Per::Plan))
+            };
             if request_limits(name, both).iter().any(is_shared) {
                 return Err(aggregate(name));
             }

@@ -11,6 +11,8 @@ pub(super) const CONDITIONS_LEVEL: u32 = 8;
 
 /// The lowest level with `[[action]]`.
 pub(super) const ACTIONS_LEVEL: u32 = 9;
+/// The lowest level with `minimum`, with `plan` in `per`, and with `user` on routes.
+pub(super) const MINIMUMS_LEVEL: u32 = 10;
 
 /// Maximum number of actions.
 pub(super) const MAX_ACTIONS: usize = 5_000;

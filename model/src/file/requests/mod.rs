@@ -14,6 +14,7 @@ mod language;
 mod limit;
 mod names;
 mod overlaps;
+mod overrides;
 mod root;
 mod route;
 mod service;
@@ -21,4 +22,5 @@ mod surprises;
 pub(super) mod web;
 
 pub use language::{LEVEL, Scope};
+pub use overrides::{Catalog, Edit};
 pub use root::{check, is_requests_file, parse};

@@ -12,7 +12,7 @@ use crate::{
     requests::{Allowance, AnswerCost, Conditions, RefusalTemplate, RequestLimit},
 };
 
-pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<21> {
+pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<22> {
     let RequestLimit {
         name: _,
         // `routes` is empty for a limit on all routes.
@@ -37,6 +37,7 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> 
         is_strict,
         wait,
         drop_for,
+        minimum,
     } = limit;
     let numbers = |key| text((allowance.key() == key).then(|| limit.describe(*allowance)));
     let amount = |amount: u32| format!("{amount} {}", limit.unit());
@@ -86,6 +87,7 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> 
         ("promise", promise.to_string()),
         ("wait", time(*wait)),
         ("drop_for", time(*drop_for)),
+        ("minimum", text(minimum.as_ref())),
     ]
 }
 

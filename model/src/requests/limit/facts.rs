@@ -11,6 +11,10 @@ pub trait RequestFacts {
     fn address(&self) -> IpAddr;
     /// Returns the name of the `[[auth]]` entry and of the customer.
     fn customer(&self) -> Option<(&str, &str)>;
+    /// Returns the customer's user: the claim `sub` of a token, or the id of an API key.
+    fn user(&self) -> Option<&str>;
+    /// Returns the plan, which an anonymous client has too.
+    fn plan(&self) -> Option<&str>;
     /// Returns the name of the route.
     fn route(&self) -> &str;
     /// Returns the method.

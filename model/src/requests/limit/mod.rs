@@ -2,6 +2,7 @@
 
 mod conditions;
 mod facts;
+mod minimum;
 mod per;
 mod responses;
 
@@ -15,6 +16,7 @@ use core::{
 pub use self::{
     conditions::Conditions,
     facts::{RequestFacts, Spelling},
+    minimum::{Minimum, Part},
     per::{Per, PrefixLengths},
     responses::{RefusalTemplate, Statuses},
 };
@@ -63,6 +65,8 @@ pub struct RequestLimit {
     pub wait: Option<Duration>,
     /// The time for which a persistent offender's packets are dropped. Only for address limits.
     pub drop_for: Option<Duration>,
+    /// The parts of the rate that are guaranteed to its clients. Only with [`Allowance::Rate`], and without `wait`.
+    pub minimum: Option<Minimum>,
 }
 
 impl RequestLimit {
@@ -102,6 +106,13 @@ impl RequestLimit {
     pub fn allowance_for(&self, plan: Option<&str>) -> Option<Allowance> {
         let of_plan = plan.and_then(|plan| self.plans.get(plan));
         of_plan.copied().unwrap_or(Some(self.allowance))
+    }
+
+    /// Returns the numbers of the limit, followed by those of its plans.
+    pub fn allowances(&self) -> impl Iterator<Item = Allowance> + Clone {
+        [self.allowance]
+            .into_iter()
+            .chain(self.plans.values().flatten().copied())
     }
 
     /// Returns the time of the earliest request that may still count at `now_s`. Both are seconds since the Unix epoch.
@@ -194,6 +205,37 @@ impl Allowance {
             Self::Rate { .. } => "rate",
             Self::Quota { .. } => "quota",
             Self::Concurrent { .. } => "concurrent",
+        }
+    }
+
+    /// Returns the period of a rate or a quota. Each period of a limit has counters of its own.
+    #[must_use]
+    pub const fn period(self) -> Option<Window> {
+        match self {
+            Self::Rate { seconds, .. } => Some(Window::Seconds(seconds)),
+            Self::Quota { window, .. } => Some(window),
+            Self::Concurrent { .. } => None,
+        }
+    }
+
+    /// Gives a rate the burst that has the same ratio to it as `base_burst` to the rate of `base`.
+    pub(crate) fn scale_burst(&mut self, base_burst: u32, base: Self) {
+        if let Self::Rate {
+            seconds,
+            tokens,
+            burst,
+        } = self
+            && let Self::Rate {
+                seconds: base_seconds,
+                tokens: base_tokens,
+                ..
+            } = base
+        {
+            let product =
+                |tokens: NonZeroU32, seconds: u64| u128::from(tokens.get()) * u128::from(seconds);
+            let scaled = u128::from(base_burst) * product(*tokens, base_seconds.get())
+                / product(base_tokens, seconds.get());
+            *burst = u32::try_from(scaled).unwrap_or(u32::MAX).max(1);
         }
     }
 

@@ -11,7 +11,7 @@ use core::{
 };
 
 use super::{RequestLimit, facts::RequestFacts};
-use crate::prefix::Prefix;
+use crate::{prefix::Prefix, requests::push_attribute};
 
 /// Maximum length of a host or a segment in a key. The address counts in place of a longer one.
 const MAX_READABLE_BYTES: usize = 256;
@@ -35,8 +35,10 @@ pub enum Per {
     Cookie(String),
     /// The parameter of the query with this name.
     Query(String),
-    /// The user that a call names. Only in limits without routes.
+    /// The user, within its customer.
     User,
+    /// The plan. Clients without one have one value together.
+    Plan,
     /// The attribute of a call with this name. Only in limits without routes.
     Attribute(String),
 }
@@ -47,8 +49,25 @@ impl Per {
     pub const fn is_chosen_by_client(&self) -> bool {
         !matches!(
             self,
-            Self::Address | Self::Customer | Self::Route | Self::User | Self::Attribute(_)
+            Self::Address
+                | Self::Customer
+                | Self::Route
+                | Self::User
+                | Self::Plan
+                | Self::Attribute(_)
         )
+    }
+
+    /// Returns true if a request has the value only after its authentication.
+    #[must_use]
+    pub const fn is_from_credential(&self) -> bool {
+        matches!(self, Self::Customer | Self::User | Self::Plan)
+    }
+
+    /// Returns true if the value stands for an authenticated client, or for the address of an anonymous one.
+    #[must_use]
+    pub const fn names_client(&self) -> bool {
+        matches!(self, Self::Customer | Self::User)
     }
 
     /// Returns true if the value may be a credential, so that only its hash is shown.
@@ -62,6 +81,7 @@ impl Per {
     pub const fn label(&self) -> &'static str {
         match self {
             Self::Address | Self::Customer | Self::Route | Self::User | Self::Attribute(_) => "",
+            Self::Plan => "plan:",
             Self::Host => "host:",
             Self::Path(_) => "path:",
             Self::Header(_) | Self::Cookie(_) | Self::Query(_) => "hash:",
@@ -87,7 +107,12 @@ impl Per {
 
     fn chosen_value(&self, request: &impl RequestFacts) -> Option<String> {
         match self {
-            Self::Address | Self::Customer | Self::Route | Self::User | Self::Attribute(_) => None,
+            Self::Address
+            | Self::Customer
+            | Self::Route
+            | Self::User
+            | Self::Plan
+            | Self::Attribute(_) => None,
             Self::Host => self.encode(request.host().as_bytes()),
             Self::Path(name) => self.encode(&request.variable(name)?),
             Self::Header(_) | Self::Cookie(_) | Self::Query(_) => request.hashed_value(self),
@@ -108,6 +133,7 @@ impl fmt::Display for Per {
             Self::Cookie(name) => write!(f, "cookie:{name}"),
             Self::Query(name) => write!(f, "query:{name}"),
             Self::User => f.write_str("user"),
+            Self::Plan => f.write_str("plan"),
             Self::Attribute(name) => f.write_str(name),
         }
     }
@@ -143,12 +169,35 @@ impl RequestLimit {
     /// Returns the key of a request's counter.
     pub fn key(&self, request: &impl RequestFacts) -> String {
         let network = self.prefix.network(request.address());
-        self.join_key(request, network, |part| part.chosen_value(request))
+        Self::join_key(&self.per, request, request.plan(), network, |part| {
+            part.chosen_value(request)
+        })
+    }
+
+    /// Returns the key of a request's holder within its counter; `None` without a `minimum` or a credential.
+    pub fn holder_key(&self, request: &impl RequestFacts) -> Option<String> {
+        let minimum = request.customer().and(self.minimum.as_ref())?;
+        let network = self.prefix.network(request.address());
+        let class = minimum.class(request.plan());
+        Some(Self::join_key(
+            &minimum.per,
+            request,
+            class,
+            network,
+            |part| part.chosen_value(request),
+        ))
+    }
+
+    /// Returns the parts of `per`, followed by those of `minimum`.
+    pub fn all_parts(&self) -> impl Iterator<Item = &Per> {
+        self.per
+            .iter()
+            .chain(self.minimum.iter().flat_map(|minimum| &minimum.per))
     }
 
     /// Returns the key that has `network` in place of the address and of all values that the client has chosen.
     pub fn shared_key(&self, request: &impl RequestFacts, network: Prefix) -> String {
-        self.join_key(request, network, |_| None)
+        Self::join_key(&self.per, request, request.plan(), network, |_| None)
     }
 
     /// Returns true if all requests of a key come from one client's address.
@@ -166,15 +215,34 @@ impl RequestLimit {
         };
     }
 
+    /// Appends a user after the pieces of its customer's name. The last slash separates the two.
+    pub fn push_user(key: &mut String, customer: &[&str], user: &[u8]) {
+        for piece in customer {
+            push_attribute(key, piece.as_bytes());
+            key.push('/');
+        }
+        for (position, piece) in user.split(|&byte| byte == b'/').enumerate() {
+            key.extend((position > 0).then_some("%2F"));
+            push_attribute(key, piece);
+        }
+    }
+
+    /// Appends a plan as keys have it.
+    pub fn push_plan(key: &mut String, plan: Option<&str>) {
+        key.push_str(Per::Plan.label());
+        push_attribute(key, plan.unwrap_or_default().as_bytes());
+    }
+
     fn join_key(
-        &self,
+        parts: &[Per],
         request: &impl RequestFacts,
+        plan: Option<&str>,
         network: Prefix,
         chosen_value: impl Fn(&Per) -> Option<String>,
     ) -> String {
         const EXPECTED_BYTES: usize = 48;
         let mut key = String::new();
-        for part in &self.per {
+        for part in parts {
             match key.is_empty() {
                 true => key.reserve(EXPECTED_BYTES),
                 false => key.push(','),
@@ -182,6 +250,11 @@ impl RequestLimit {
             match (part, request.customer()) {
                 (Per::Route, _) => key.push_str(request.route()),
                 (Per::Customer, Some((auth, customer))) => key.extend([auth, "/", customer]),
+                (Per::User, Some((auth, customer))) => {
+                    let user = request.user().unwrap_or_default();
+                    Self::push_user(&mut key, &[auth, customer], user.as_bytes());
+                }
+                (Per::Plan, _) => Self::push_plan(&mut key, plan),
                 _ => match chosen_value(part) {
                     Some(value) => key.push_str(&value),
                     None => Self::push_network(&mut key, network),

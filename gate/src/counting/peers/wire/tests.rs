@@ -36,6 +36,8 @@ fn messages_survive_the_wire() {
         is_shadow: true,
         overdraft: 3,
         max_overdraft: 5,
+        headroom: 7,
+        is_within_minimum: true,
     };
     let ask = Ask {
         charge: charge(Limit::Window { seconds, quota: 8 }),

@@ -2,6 +2,7 @@
 
 mod actions;
 mod conditions;
+mod minimum;
 mod per;
 mod reach;
 mod responses;
@@ -65,13 +66,15 @@ pub(super) fn read<'d>(
     let numbers = keys.numbers(&table);
     let is_strict = keys.is_strict(scope);
     let cost = keys.cost();
-    let per = if_present(&keys.per, |value| {
+    let read_per = |value: &Value<'_>| {
         let own = all_actions.at(actions.as_ref()?)?;
-        per::parts(value, |text| match own[..] {
+        per::parts(value, keys.has_routes(), |text| match own[..] {
             [] => per::part(text, version).map_err(|error| all_actions.advise_on(text, error)),
             _ => per::part_of_calls(text, &own, keys.has_routes(), version),
         })
-    });
+    };
+    let per = if_present(&keys.per, read_per);
+    let minimum = if_present(&keys.minimum, |value| minimum::read(value, read_per));
     let prefix = if_present(&keys.prefix, per::prefix);
     let only = if_present(&keys.only, |value| {
         conditions::read(value, route_names, version)
@@ -115,6 +118,7 @@ pub(super) fn read<'d>(
         is_strict: is_strict?,
         wait: wait?,
         drop_for: drop_for?,
+        minimum: minimum?,
     };
     keys.check_combination(&limit);
     keys.check_consequences(&limit, scope);
@@ -158,6 +162,7 @@ struct Keys<'d> {
     excess: Option<Value<'d>>,
     wait: Option<Value<'d>>,
     drop_for: Option<Value<'d>>,
+    minimum: Option<Value<'d>>,
 }
 
 type Plans = BTreeMap<String, Option<Allowance>>;
@@ -191,6 +196,7 @@ impl<'d> Keys<'d> {
             excess: table.optional("excess"),
             wait: table.optional("wait"),
             drop_for: table.optional("drop_for"),
+            minimum: table.optional("minimum"),
         }
     }
 
@@ -251,7 +257,7 @@ impl<'d> Keys<'d> {
         if let (Some(burst), Some(allowance), Some(plans)) = (burst, &mut allowance, &mut plans) {
             let (burst, base) = (burst?.get(), *allowance);
             for allowance in plans.values_mut().flatten().chain([allowance]) {
-                scale_burst(allowance, burst, base);
+                allowance.scale_burst(burst, base);
             }
         }
         allowance.zip(plans)
@@ -374,8 +380,9 @@ impl<'d> Keys<'d> {
         let is_concurrent = matches!(limit.allowance, Allowance::Concurrent { .. });
         let is_address = limit.is_address_limit();
         // The address stands in for a value that a request lacks. A call must have all values.
-        let can_be_address =
-            |part: &Per| *part == Per::Address || limit.has_routes && *part != Per::Route;
+        let can_be_address = |part: &Per| {
+            *part == Per::Address || limit.has_routes && !matches!(part, Per::Route | Per::Plan)
+        };
         for (value, is_allowed, message) in [
             (
                 &self.burst,
@@ -399,7 +406,7 @@ impl<'d> Keys<'d> {
             ),
             (
                 &self.prefix,
-                limit.per.iter().any(can_be_address),
+                limit.all_parts().any(can_be_address),
                 "\"prefix\" needs a limit that counts addresses, as with `per = [\"address\"]`",
             ),
             (
@@ -429,6 +436,21 @@ impl<'d> Keys<'d> {
                 &self.excess,
                 !limit.is_strict,
                 "a strict limit has no excess",
+            ),
+            (
+                &self.minimum,
+                is_rate,
+                "only a limit with \"rate\" has minimums",
+            ),
+            (
+                &self.minimum,
+                limit.wait.is_none(),
+                "a limit with \"wait\" has no minimums, since the requests that wait would take their tokens",
+            ),
+            (
+                &self.minimum,
+                !is_address,
+                "a limit per address applies before authentication, so it has no minimums",
             ),
         ] {
             if let Some(value) = value.as_ref().filter(|_| !is_allowed) {
@@ -498,25 +520,4 @@ fn shortfall(limit: &RequestLimit, hits: u32) -> Option<(Severity, String)> {
     };
     let own = describe(&limit.allowance).map(|text| (Severity::Error, text));
     own.or_else(|| limit.plans.iter().find_map(of_plan))
-}
-
-/// Gives a rate the burst that has the same ratio to it as `base_burst` to the rate of `base`.
-fn scale_burst(allowance: &mut Allowance, base_burst: u32, base: Allowance) {
-    if let Allowance::Rate {
-        seconds,
-        tokens,
-        burst,
-    } = allowance
-        && let Allowance::Rate {
-            seconds: base_seconds,
-            tokens: base_tokens,
-            ..
-        } = base
-    {
-        let product =
-            |tokens: NonZeroU32, seconds: u64| u128::from(tokens.get()) * u128::from(seconds);
-        let scaled = u128::from(base_burst) * product(*tokens, base_seconds.get())
-            / product(base_tokens, seconds.get());
-        *burst = u32::try_from(scaled).unwrap_or(u32::MAX).max(1);
-    }
 }

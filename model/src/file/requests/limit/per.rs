@@ -13,7 +13,7 @@ use crate::{
         Diagnostic, Value,
         requests::{
             action,
-            language::{CONDITIONS_LEVEL, MAX_LIST},
+            language::{CONDITIONS_LEVEL, MAX_LIST, MINIMUMS_LEVEL},
             web,
         },
         suggest::closest,
@@ -21,10 +21,10 @@ use crate::{
     requests::{Action, Per, PrefixLengths, Version},
 };
 
-const KINDS: [&str; 8] = [
-    "address", "customer", "route", "host", "header", "cookie", "query", "path",
+const KINDS: [&str; 10] = [
+    "address", "customer", "user", "plan", "route", "host", "header", "cookie", "query", "path",
 ];
-const KINDS_OF_CALLS: [&str; 4] = ["address", "customer", "user", "route"];
+const KINDS_OF_CALLS: [&str; 5] = ["address", "customer", "user", "plan", "route"];
 /// The beginnings of variables in nginx, with their counterparts.
 const NGINX_VARIABLES: [(&str, &str); 3] = [
     ("$http_", "header"),
@@ -34,12 +34,15 @@ const NGINX_VARIABLES: [(&str, &str); 3] = [
 
 pub(super) fn parts(
     value: &Value<'_>,
+    has_routes: bool,
     parse: impl Fn(&str) -> Result<Per, Diagnostic>,
 ) -> Option<Vec<Per>> {
     value.each(MAX_LIST, |element| {
         let part = element.parsed(&parse)?;
         if part.is_chosen_by_client() {
             element.needs(CONDITIONS_LEVEL, &format!("`{part}` in `per`"));
+        } else if part == Per::Plan || part == Per::User && has_routes {
+            element.needs(MINIMUMS_LEVEL, &format!("`{part}` in `per`"));
         }
         Some(part)
     })
@@ -54,8 +57,7 @@ pub(super) fn part_of_calls(
 ) -> Result<Per, Diagnostic> {
     let word = web::bounded(text)?.trim();
     let declares = |action: &&Action| action.attributes.iter().any(|name| name == word);
-    let is_user = word.eq_ignore_ascii_case("user");
-    if !is_user && !actions.iter().any(declares) {
+    if !actions.iter().any(declares) {
         return match part(text, version) {
             Ok(part) if part.is_chosen_by_client() => Err(Diagnostic::new(format!(
                 "\"{part}\" is a part of an HTTP request, so the calls of actions do not have it"
@@ -71,9 +73,7 @@ pub(super) fn part_of_calls(
         ))
         .suggest("give the routes a limit of their own, or count by \"customer\" or \"address\""));
     }
-    if is_user {
-        return Ok(Per::User);
-    }
+
     match actions.iter().find(|action| !declares(action)) {
         Some(Action { name, .. }) => Err(Diagnostic::new(format!(
             "action \"{name}\" has no attribute \"{word}\""
@@ -117,6 +117,8 @@ pub(super) fn part(text: &str, version: Version) -> Result<Per, Diagnostic> {
         _ if text.ends_with(':') => Err(unknown(text, &kind, "")),
         ("address", "") => Ok(Per::Address),
         ("customer", "") => Ok(Per::Customer),
+        ("user", "") => Ok(Per::User),
+        ("plan", "") => Ok(Per::Plan),
         ("route", "") => Ok(Per::Route),
         ("host", "") => Ok(Per::Host),
         (_, "") => Err(unknown(text, &kind, "")),
@@ -154,18 +156,18 @@ fn unknown(text: &str, kind: &str, name: &str) -> Diagnostic {
     let (kind, name) = of_nginx.unwrap_or((kind, name));
     let meant = match kind.trim_start_matches('$') {
         "ip" | "source" | "client" | "remote_addr" | "binary_remote_addr" => Some("address"),
-        "consumer" | "credential" | "user" | "key" => Some("customer"),
+        "consumer" | "credential" | "key" => Some("customer"),
         "server_name" => Some("host"),
         "arg" | "param" | "parameter" => Some("query"),
         kind => closest(kind, KINDS),
     };
     let advice = match (meant, name) {
-        (Some(kind @ ("address" | "customer" | "route" | "host")), _) => format!("did you mean \"{kind}\"?"),
+        (Some(kind @ ("address" | "customer" | "user" | "plan" | "route" | "host")), _) => format!("did you mean \"{kind}\"?"),
         (Some("path"), "") => "write \"route\", or \"path:id\" for the segment {id} of a route".to_string(),
         (Some(kind), "") => format!("write \"{kind}:NAME\""),
         (Some("header"), name) => format!("did you mean \"header:{}\"?", name.replace('_', "-")),
         (Some(kind), name) => format!("did you mean \"{kind}:{name}\"?"),
-        (None, _) => "known are address, customer, route, host, header:NAME, cookie:NAME, query:NAME and path:NAME".to_string(),
+        (None, _) => "known are address, customer, user, plan, route, host, header:NAME, cookie:NAME, query:NAME and path:NAME".to_string(),
     };
     web::is_not(text, "a value to count by").suggest(advice)
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, format, string::String, vec::Vec};
 
-use super::{LimitText, reach, shortfall};
+use super::{LimitText, minimum, reach, shortfall};
 use crate::{
     file::{
         Diagnostic,
@@ -45,6 +45,7 @@ pub(in crate::file::requests) fn attach(
     for (text, own) in attached {
         let own: Vec<&Route> = own.iter().map(|&index| &routes[index].route).collect();
         check_wait(text, &own);
+        minimum::check(text, &own);
         if is_complete {
             reach::check(text, &own);
             check_per(text, &own, limits);
@@ -158,6 +159,6 @@ fn bounds_clients(limit: &RequestLimit, route: &Route) -> bool {
         && limit
             .per
             .iter()
-            .any(|part| matches!(part, Per::Address | Per::Customer))
+            .any(|part| *part == Per::Address || part.names_client())
         && free_part(limit, route).is_none()
 }

@@ -1,0 +1,133 @@
+//! `weir customer set`, `unset`, `show` and `list`.
+
+use std::{collections::BTreeMap, env, process::ExitCode};
+
+use anyhow::Context as _;
+use serde::Serialize;
+use weir_model::{customer_report::OverrideReport, time::millis};
+use weir_proto::{
+    admin::v1::{self, r#override::Setting},
+    gate::{
+        socket_of_user,
+        v1::{CustomerQuestion, gate_question::Kind},
+    },
+};
+
+use super::{
+    store::{Store, now_ms},
+    text,
+};
+use crate::{
+    address::Address,
+    author::author,
+    cli::{Cli, CustomerCommand, Customers, SetOverrides, UnsetOverrides},
+    command::{print_json, questions},
+    table::printable,
+};
+
+/// The output of `--json`: the overrides that were set, removed or listed.
+#[derive(Serialize)]
+struct Listing {
+    ok: bool,
+    overrides: Vec<OverrideReport>,
+    warnings: Vec<String>,
+}
+
+pub(in crate::command) fn run(cli: &Cli, arguments: &Customers) -> anyhow::Result<ExitCode> {
+    let store = arguments
+        .file
+        .as_deref()
+        .map_or(Store::Fleet(cli), Store::File);
+    match &arguments.command {
+        CustomerCommand::Set(arguments) => print(cli, store.set(to_set(arguments))?, text::set),
+        CustomerCommand::Unset(arguments) => {
+            print(cli, store.unset(to_unset(arguments))?, text::removed)
+        }
+        CustomerCommand::List => print(cli, store.list()?, text::list),
+        CustomerCommand::Show { customer, plan } => show(
+            cli,
+            store,
+            CustomerQuestion {
+                customer: customer.clone(),
+                plan: plan.clone(),
+            },
+        ),
+    }?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn to_set(arguments: &SetOverrides) -> v1::SetOverridesRequest {
+    let limits = BTreeMap::from_iter(arguments.limit.clone()).into_iter();
+    let settings = (arguments.plan.clone().map(Setting::Plan).into_iter())
+        .chain(arguments.suspend.then_some(Setting::Suspended(true)))
+        .chain(limits.map(|(name, numbers)| Setting::Limit(v1::LimitOverride { name, numbers })));
+    let ends_at_ms = arguments
+        .lifetime
+        .map(|time| now_ms().saturating_add(millis(time)));
+    let overrides = settings.map(|setting| v1::Override {
+        customer: arguments.customer.clone(),
+        setting: Some(setting),
+        reason: arguments.reason.clone().unwrap_or_default(),
+        ends_at_ms,
+        ..v1::Override::default()
+    });
+    v1::SetOverridesRequest {
+        overrides: overrides.collect(),
+        author: author(),
+    }
+}
+
+fn to_unset(arguments: &UnsetOverrides) -> v1::UnsetOverridesRequest {
+    v1::UnsetOverridesRequest {
+        customer: arguments.customer.clone(),
+        plan: arguments.plan,
+        suspension: arguments.suspend,
+        limits: arguments.limit.clone(),
+        all: arguments.all,
+        author: author(),
+    }
+}
+
+fn print(
+    cli: &Cli,
+    reply: v1::OverridesReply,
+    text: fn(&[OverrideReport]) -> String,
+) -> anyhow::Result<()> {
+    let listing = Listing {
+        ok: true,
+        overrides: reply.overrides.into_iter().map(Into::into).collect(),
+        warnings: reply.warnings,
+    };
+    for warning in &listing.warnings {
+        eprintln!("weir: warning: {}", printable(warning));
+    }
+    if cli.json {
+        return print_json(&listing);
+    }
+    print!("{}", text(&listing.overrides));
+    Ok(())
+}
+
+fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Result<()> {
+    let question = Kind::Customer(question);
+    let reply = match store {
+        // A node of this host has other customers.
+        Store::File(_) if Address::DEFAULT.parse().as_ref() == Ok(&cli.address) => {
+            let socket = socket_of_user(|name| env::var_os(name)).filter(|socket| socket.exists());
+            let socket = socket.context(
+                "only a gate has the counts, and this user runs none; start `weir gate`, or name its socket with \
+                 --address. `weir customer list` shows the overrides without a gate",
+            )?;
+            questions::reply_at(cli, &Address::Socket(socket), question)
+        }
+        Store::File(_) | Store::Fleet(_) => questions::reply_to(cli, question),
+    }?;
+    if cli.json {
+        println!("{}", reply.json);
+    } else {
+        let report = serde_json::from_str(&reply.json)
+            .context("the gate is newer than this `weir`; use --json")?;
+        print!("{}", text::customer(&report));
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! The document, the keys and the overrides that a gate has from its node, and their form on the disk.
+
+use std::{collections::BTreeMap, io, sync::Arc};
+
+use prost::Message as _;
+use serde::de::DeserializeOwned;
+use tracing::{error, info};
+use weir_model::{
+    file::{
+        json_lines,
+        requests::{self, Scope},
+    },
+    requests::{ApiKey, Override},
+};
+use weir_proto::gate::v1::{FeedDocument, FeedShard, FeedUpdate};
+
+use crate::{admission::by_shard, proxy::Gateway};
+
+/// The number of shards of the keys, and of the overrides.
+const SHARDS: usize = 1 << u8::BITS;
+
+/// The byte with which the field `keys` of a [`FeedUpdate`] begins.
+const KEYS_TAG: u8 = 1 << 3 | 2;
+
+/// The latest parts that could be read. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct InForce {
+    document: Option<Arc<FeedDocument>>,
+    /// The lines of each shard that has arrived.
+    keys: BTreeMap<u8, Arc<str>>,
+    overrides: BTreeMap<u8, Arc<Vec<Override>>>,
+}
+
+impl InForce {
+    /// Returns true once all keys and overrides have arrived.
+    pub(super) fn is_complete(&self) -> bool {
+        self.keys.len() == SHARDS && self.overrides.len() == SHARDS
+    }
+
+    /// Puts all of an update in force, except for its bans. Returns true if anything may have changed.
+    pub(super) fn apply(&mut self, mut update: FeedUpdate, gateway: &Gateway) -> bool {
+        let admission = gateway.admission();
+        if let Some(keys) = update.keys.and_then(|lines| parse(&lines, "API keys")) {
+            for (index, keys) in by_shard(keys, |key: &ApiKey| ApiKey::shard_of(&key.hash)) {
+                self.keys.insert(index, json_lines::format(&keys).into());
+                admission.api_keys().replace(index, keys);
+            }
+            // A node that is too old for overrides would never remove those that this gate still has.
+            if update.override_shards.is_empty() {
+                update
+                    .override_shards
+                    .extend((0..=u8::MAX).map(|index| shard(index, &[])));
+            }
+        }
+        let has_shards = !(update.key_shards.is_empty() && update.override_shards.is_empty());
+        for FeedShard { index, lines } in update.key_shards {
+            if let (Ok(index), Some(keys)) = (index.try_into(), parse(&lines, "API keys")) {
+                admission.api_keys().replace(index, keys);
+                self.keys.insert(index, lines.into());
+            }
+        }
+        for FeedShard { index, lines } in update.override_shards {
+            if let (Ok(index), Some(overrides)) = (index.try_into(), parse(&lines, "overrides")) {
+                self.overrides
+                    .insert(index, admission.overrides().replace(index, overrides));
+            }
+        }
+        // The document comes last, since it makes a starting gate ready.
+        update
+            .document
+            .is_some_and(|document| self.set_document(document, gateway))
+            || has_shards
+    }
+
+    fn set_document(&mut self, document: FeedDocument, gateway: &Gateway) -> bool {
+        if self.document.as_deref() == Some(&document) {
+            return false;
+        }
+        let version = document.version;
+        match requests::parse(&document.text, Scope::Fleet) {
+            Ok(requests) => {
+                gateway.set_policy(version, requests, Some(&document.text));
+                info!(version, "requests document in force");
+                self.document = Some(Arc::new(document));
+                true
+            }
+            Err(problems) => {
+                let problem = problems.first().map(ToString::to_string);
+                error!(
+                    version,
+                    problem,
+                    "cannot read the requests document; is weir-gate older than weir-node?"
+                );
+                false
+            }
+        }
+    }
+
+    /// Writes one [`FeedUpdate`] with everything, shard by shard. Joined messages are one message, and the keys are
+    /// in the field that every release reads.
+    pub(super) fn write(&self, mut to: impl io::Write) -> io::Result<()> {
+        let mut head = vec![KEYS_TAG];
+        prost::encode_length_delimiter(
+            self.keys.values().map(|lines| lines.len()).sum(),
+            &mut head,
+        )?;
+        to.write_all(&head)?;
+        for lines in self.keys.values() {
+            to.write_all(lines.as_bytes())?;
+        }
+        for (&index, overrides) in &self.overrides {
+            let part = FeedUpdate {
+                override_shards: vec![shard(index, overrides)],
+                ..FeedUpdate::default()
+            };
+            to.write_all(&part.encode_to_vec())?;
+        }
+        let last = FeedUpdate {
+            document: self.document.as_deref().cloned(),
+            ..FeedUpdate::default()
+        };
+        to.write_all(&last.encode_to_vec())
+    }
+}
+
+fn shard(index: u8, overrides: &[Override]) -> FeedShard {
+    FeedShard {
+        index: index.into(),
+        lines: json_lines::format(overrides),
+    }
+}
+
+fn parse<T: DeserializeOwned>(lines: &str, content: &str) -> Option<Vec<T>> {
+    json_lines::parse(lines)
+        .inspect_err(|error| error!(%error, "cannot read the {content}; keeping the last ones"))
+        .ok()
+}

@@ -1,0 +1,104 @@
+//! The API keys and the overrides of a gate without a node: the files that `weir key --file` and
+//! `weir customer --file` write beside the requests file.
+
+use std::{
+    convert::Infallible, fs, io, os::unix::fs::MetadataExt as _, path::Path, time::Duration,
+};
+
+use serde::de::DeserializeOwned;
+use tokio::{task::spawn_blocking, time::sleep};
+use tracing::{error, info};
+use weir_model::{
+    file::{decoded, json_lines},
+    requests::{ApiKey, Override},
+};
+
+use crate::admission::Admission;
+
+/// Time between two looks at the file.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// One of these files. A missing one has no records.
+pub(crate) struct RecordsFile<T> {
+    extension: &'static str,
+    /// The name of the records in messages.
+    content: &'static str,
+    put_in_force: fn(&Admission, Vec<T>),
+}
+
+pub(crate) const KEYS: RecordsFile<ApiKey> = RecordsFile {
+    extension: "keys",
+    content: "API keys",
+    put_in_force: |admission, keys| admission.api_keys().replace_all(keys),
+};
+
+pub(crate) const OVERRIDES: RecordsFile<Override> = RecordsFile {
+    extension: "customers",
+    content: "overrides",
+    put_in_force: |admission, overrides| admission.overrides().replace_all(overrides),
+};
+
+impl<T: DeserializeOwned> RecordsFile<T> {
+    /// Returns the reason why the file beside `requests` cannot be used, if there is one.
+    pub(crate) fn problem(&self, requests: &Path) -> Option<String> {
+        let path = requests.with_extension(self.extension);
+        let error = Self::read(&path).err()?;
+        Some(format!(
+            "cannot read the {} in {}: {error}",
+            self.content,
+            path.display()
+        ))
+    }
+
+    /// Puts the records beside `requests` in force at once. The future follows their changes, and a file with
+    /// errors changes nothing.
+    pub(crate) fn follow(
+        &'static self,
+        requests: &Path,
+        admission: Admission,
+    ) -> impl Future<Output = Infallible> + use<T> {
+        let stamp = |path: &Path| {
+            let found = fs::metadata(path).ok()?;
+            Some((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
+        };
+        let path = requests.with_extension(self.extension);
+        let mut last = stamp(&path);
+        self.load(&path, &admission);
+        async move {
+            loop {
+                sleep(POLL_INTERVAL).await;
+                let now = stamp(&path);
+                if std::mem::replace(&mut last, now) != now {
+                    let (path, admission) = (path.clone(), admission.clone());
+                    // A large file would delay the counters.
+                    let _ended = spawn_blocking(move || self.load(&path, &admission)).await;
+                }
+            }
+        }
+    }
+
+    fn read(path: &Path) -> io::Result<Vec<T>> {
+        match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            bytes => Ok(json_lines::parse(
+                &decoded(bytes?).map_err(io::Error::other)?,
+            )?),
+        }
+    }
+
+    fn load(&self, path: &Path, admission: &Admission) {
+        let file = path.display();
+        match Self::read(path) {
+            Ok(records) => {
+                let count = records.len();
+                (self.put_in_force)(admission, records);
+                if path.exists() {
+                    info!(%file, count, "{} in force", self.content);
+                }
+            }
+            Err(error) => {
+                error!(%file, %error, "cannot read the {}; keeping the last ones", self.content)
+            }
+        }
+    }
+}

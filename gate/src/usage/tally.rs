@@ -1,0 +1,119 @@
+//! The sums of each thread since the collector last took them.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    mem,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::{Duration, UNIX_EPOCH},
+};
+
+use weir_model::usage::Sums;
+
+/// The length of an interval. It divides a day, so no interval lies in two months.
+const INTERVAL_S: u64 = 10;
+/// The number of a thread's sums at which they are written early.
+const MAX_SUMS: usize = 100_000;
+/// The size of their keys at which the same happens, since calls can name very long customers.
+const MAX_KEY_BYTES: usize = 16 << 20;
+
+/// The sums of one interval, by encoded account.
+pub(super) type Accounts = HashMap<Box<[u8]>, Sums>;
+
+/// A tally for each thread. Only the collector competes for its lock, and only to take whole maps.
+pub(super) struct Tallies(Box<[Mutex<Tally>]>);
+
+/// Aligned, so that threads share no cache line.
+#[derive(Default)]
+#[repr(align(128))]
+struct Tally {
+    /// The sums by the start of their interval, each with the size of its keys.
+    intervals: BTreeMap<u64, (Accounts, usize)>,
+    /// Room for the key of the present request.
+    key: Vec<u8>,
+}
+
+impl Tallies {
+    pub(super) fn new(threads: usize) -> Self {
+        Self((0..threads.max(1)).map(|_| Mutex::default()).collect())
+    }
+
+    /// Adds sums to an account in the present interval. Returns true if that has made the thread's tally full.
+    pub(super) fn add(&self, encode: impl FnOnce(&mut Vec<u8>), sums: Sums) -> bool {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static THREAD: usize = THREADS.fetch_add(1, Relaxed));
+
+        let Tally { intervals, key } =
+            &mut *lock(&self.0[THREAD.with(|number| number % self.0.len())]);
+        key.clear();
+        encode(key);
+        // The clock is read under the lock, so nothing is added to an interval that the collector has taken.
+        let (accounts, key_bytes) = intervals.entry(present_interval().0).or_default();
+        if let Some(present) = accounts.get_mut(&**key) {
+            *present += sums;
+            return false;
+        }
+        accounts.insert(key[..].into(), sums);
+        let had_room = mem::replace(key_bytes, *key_bytes + key.len()) < MAX_KEY_BYTES;
+        accounts.len() == MAX_SUMS || had_room && *key_bytes >= MAX_KEY_BYTES
+    }
+
+    /// Takes the sums of all intervals but the one that starts at `except`, joined over all threads.
+    pub(super) fn take(&self, except: Option<u64>) -> BTreeMap<u64, Accounts> {
+        let mut joined = BTreeMap::<u64, Accounts>::new();
+        for tally in &self.0 {
+            let taken = Vec::from_iter(
+                lock(tally)
+                    .intervals
+                    .extract_if(.., |start, _| Some(*start) != except),
+            );
+            for (start, (accounts, _)) in taken {
+                let all = joined.entry(start).or_default();
+                for (account, sums) in accounts {
+                    *all.entry(account).or_default() += sums;
+                }
+            }
+        }
+        joined
+    }
+}
+
+/// Returns the start of the present interval in seconds since 1970, and the time until its end.
+pub(super) fn present_interval() -> (u64, Duration) {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let start = now.as_secs() - now.as_secs() % INTERVAL_S;
+    (
+        start,
+        Duration::from_secs(start + INTERVAL_S).saturating_sub(now),
+    )
+}
+
+fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
+    tally.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_or_long_accounts_fill_a_tally_and_none_is_lost() {
+        for (key_bytes, room) in [(8, MAX_SUMS), (1 << 16, MAX_KEY_BYTES >> 16)] {
+            let tallies = Tallies::new(2);
+            let fills = |number: &usize| {
+                let encode = |key: &mut Vec<u8>| {
+                    key.extend(number.to_le_bytes());
+                    key.resize(key_bytes, 0);
+                };
+                tallies.add(encode, Sums::REFUSAL)
+            };
+            // An interval may end meanwhile.
+            let added = (1..=2 * room).find(fills).unwrap();
+            let sizes = Vec::from_iter(tallies.take(None).values().map(Accounts::len));
+            assert_eq!((sizes.iter().sum(), sizes.last()), (added, Some(&room)));
+            assert!(tallies.take(None).is_empty());
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Overrides: exceptions for single customers, which are stored apart from the document.
+
+use alloc::{boxed::Box, vec::Vec};
+use core::fmt;
+
+use thiserror::Error;
+
+use super::limit::{Allowance, Per, RequestLimit};
+
+/// One setting of one customer. The customer and [`Setting::subject`] identify it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Override {
+    /// The customer as `AUTH/NAME`, or as the calls of actions name it.
+    pub customer: Box<str>,
+    /// The exception.
+    pub setting: Setting,
+    /// The operator who has set it; empty if that is unknown.
+    pub author: Box<str>,
+    /// The operator's note, which may be empty.
+    pub reason: Box<str>,
+    /// The end, in milliseconds since 1970.
+    pub ends_at_ms: Option<u64>,
+}
+
+/// The content of an override.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// This plan replaces that of the credential.
+    Plan(Box<str>),
+    /// All requests and calls are refused.
+    Suspension,
+    /// The limit with this name has other numbers.
+    Limit(Box<str>, Numbers),
+}
+
+/// A customer's own numbers for a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Numbers {
+    /// The limit does not count the customer.
+    Unlimited,
+    /// Numbers of requests. The burst of a rate has no meaning here, since it follows from the limit's.
+    Requests(Allowance),
+    /// Numbers of tokens, likewise.
+    Tokens(Allowance),
+}
+
+/// The reason why an override has no meaning in a document, so that gates ignore it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Misfit {
+    /// The `[[auth]]` in the customer's name does not exist.
+    #[error("there is no such [[auth]]")]
+    Auth,
+    /// No limit names the plan.
+    #[error("no limit has this plan")]
+    Plan,
+    /// The limit does not exist.
+    #[error("there is no such limit")]
+    Limit,
+    /// The customer has no counter of its own.
+    #[error("the limit's `per` lacks \"customer\"")]
+    Per,
+    /// One is a rate and the other a quota, for example.
+    #[error("the limit is of another kind")]
+    Kind,
+    /// One counts requests, and the other tokens.
+    #[error("the limit has another unit")]
+    Unit,
+    /// Neither the limit nor one of its plans has the period.
+    #[error("the limit has another period")]
+    Period,
+}
+
+impl Override {
+    /// The lowest level of a daemon that passes overrides to its gates.
+    pub const LEVEL: u32 = 10;
+    /// Maximum number of overrides of a fleet, or in a file. Further ones are refused.
+    pub const MAX_COUNT: usize = 100_000;
+    /// Maximum number of overrides of one customer. Further ones are refused.
+    pub const MAX_PER_CUSTOMER: usize = 32;
+    /// Maximum length of a reason. A longer one is refused.
+    pub const MAX_REASON_BYTES: usize = 64;
+
+    /// Returns the shard of a customer: FNV-1a with a final mix. It must never change, since stored overrides depend
+    /// on it.
+    #[must_use]
+    pub fn shard_of(customer: &[u8]) -> u8 {
+        let add = |hash: u64, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        let hash = customer.iter().fold(0xcbf2_9ce4_8422_2325, add);
+        (hash ^ (hash >> 32))
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            .to_be_bytes()[0]
+    }
+
+    /// Returns the values that identify the override, and by which overrides are sorted.
+    #[must_use]
+    pub fn identity(&self) -> (&str, &str) {
+        (&self.customer, self.setting.subject())
+    }
+
+    /// Sorts overrides. Of those with the same identity only the last one stays.
+    pub fn sort(overrides: &mut Vec<Self>) {
+        overrides.reverse();
+        overrides.sort_by(|one, other| one.identity().cmp(&other.identity()));
+        overrides.dedup_by(|one, other| one.identity() == other.identity());
+    }
+
+    /// Returns true if the override has not ended.
+    #[must_use]
+    pub fn lasts_at(&self, now_ms: u64) -> bool {
+        self.ends_at_ms.is_none_or(|end| now_ms < end)
+    }
+}
+
+impl Setting {
+    /// The subject of a plan. No limit has such a name.
+    pub const PLAN: &str = "(plan)";
+    /// The subject of a suspension.
+    pub const SUSPENSION: &str = "(suspension)";
+
+    /// Returns the name of the thing that is set. A customer has one override for each.
+    #[must_use]
+    pub fn subject(&self) -> &str {
+        match self {
+            Self::Plan(_) => Self::PLAN,
+            Self::Suspension => Self::SUSPENSION,
+            Self::Limit(name, _) => name,
+        }
+    }
+}
+
+impl Numbers {
+    /// Returns the numbers that a limit or one of its plans has.
+    #[must_use]
+    pub const fn of(limit: &RequestLimit, allowance: Option<Allowance>) -> Self {
+        match (allowance, &limit.cost) {
+            (None, _) => Self::Unlimited,
+            (Some(allowance), None) => Self::Requests(allowance),
+            (Some(allowance), Some(_)) => Self::Tokens(allowance),
+        }
+    }
+
+    /// Returns the numbers in force in a limit; `None` if they are unlimited.
+    ///
+    /// # Errors
+    ///
+    /// The reason why they do not apply to this limit.
+    pub fn in_limit(self, limit: &RequestLimit) -> Result<Option<Allowance>, Misfit> {
+        if !limit.per.contains(&Per::Customer) {
+            return Err(Misfit::Per);
+        }
+        let (Self::Requests(mut own) | Self::Tokens(mut own)) = self else {
+            return Ok(None);
+        };
+        if own.key() != limit.allowance.key() {
+            return Err(Misfit::Kind);
+        }
+        if self != Self::of(limit, Some(own)) {
+            return Err(Misfit::Unit);
+        }
+        let base = limit
+            .allowances()
+            .find(|base| base.period() == own.period());
+        let base = base.ok_or(Misfit::Period)?;
+        own.scale_burst(base.capacity(), base);
+        Ok(Some(own))
+    }
+}
+
+/// Formats the numbers as in a file, such as `250k requests/month`.
+impl fmt::Display for Numbers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (allowance, unit) = match *self {
+            Self::Unlimited => return f.write_str("unlimited"),
+            Self::Requests(allowance) => (allowance, "requests"),
+            Self::Tokens(allowance) => (allowance, "tokens"),
+        };
+        let amount = match allowance {
+            Allowance::Rate { tokens, .. } => tokens.get(),
+            Allowance::Quota { .. } | Allowance::Concurrent { .. } => allowance.capacity(),
+        };
+        let mut prefixes = [(1_000_000, "M"), (1_000, "k")].into_iter();
+        let prefix =
+            prefixes.find(|(factor, _)| amount >= 10_000 && amount.is_multiple_of(*factor));
+        let (factor, prefix) = prefix.unwrap_or((1, ""));
+        write!(f, "{}{prefix} {unit}", amount / factor)?;
+        allowance
+            .period()
+            .map_or(Ok(()), |period| write!(f, "/{period}"))
+    }
+}
+
+/// The overrides of one customer at one time. The default has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Terms<'a> {
+    /// The overrides, some of which may have ended.
+    pub overrides: &'a [Override],
+    /// The time, in milliseconds since 1970.
+    pub now_ms: u64,
+}
+
+impl<'a> Terms<'a> {
+    /// Returns the overrides that have not ended.
+    pub fn lasting(self) -> impl Iterator<Item = &'a Override> {
+        self.overrides
+            .iter()
+            .filter(move |one| one.lasts_at(self.now_ms))
+    }
+
+    /// Returns the override with a [`Setting::subject`].
+    #[must_use]
+    pub fn find(self, subject: &str) -> Option<&'a Override> {
+        self.lasting().find(|one| one.setting.subject() == subject)
+    }
+
+    /// Returns true if the customer is suspended.
+    #[must_use]
+    pub fn is_suspended(self) -> bool {
+        self.find(Setting::SUSPENSION).is_some()
+    }
+
+    /// Returns the plan that an override names. It applies only if the document has it.
+    #[must_use]
+    pub fn plan(self) -> Option<&'a str> {
+        match &self.find(Setting::PLAN)?.setting {
+            Setting::Plan(plan) => Some(plan),
+            Setting::Suspension | Setting::Limit(..) => None,
+        }
+    }
+
+    /// Returns the override that applies to a limit, with its numbers.
+    #[must_use]
+    pub fn of_limit(self, limit: &RequestLimit) -> Option<(&'a Override, Option<Allowance>)> {
+        let found = self.find(&limit.name)?;
+        let Setting::Limit(_, numbers) = found.setting else {
+            return None;
+        };
+        Some((found, numbers.in_limit(limit).ok()?))
+    }
+
+    /// Returns the customer's numbers in a limit, given the plan that applies; `None` if they are unlimited.
+    #[must_use]
+    pub fn allowance(self, limit: &RequestLimit, plan: Option<&str>) -> Option<Allowance> {
+        self.of_limit(limit)
+            .map_or_else(|| limit.allowance_for(plan), |(_, own)| own)
+    }
+}

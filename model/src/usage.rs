@@ -1,0 +1,93 @@
+//! Usage records, which gates write and `weir usage` adds up. Each is a CloudEvent in its JSON format.
+
+use alloc::borrow::Cow;
+use core::ops::AddAssign;
+
+use serde::{Deserialize, Serialize};
+
+/// The usage of one customer with one plan on one route, in one interval of one gate.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record<'a> {
+    /// The version of CloudEvents: [`Record::SPEC_VERSION`].
+    #[serde(borrow)]
+    pub specversion: Cow<'a, str>,
+    /// The type of the event: [`Record::TYPE`].
+    #[serde(borrow, rename = "type")]
+    pub kind: Cow<'a, str>,
+    /// A random name of the gate's process.
+    #[serde(borrow)]
+    pub source: Cow<'a, str>,
+    /// The number of the record within its source, from 1 on.
+    #[serde(borrow)]
+    pub id: Cow<'a, str>,
+    /// The start of the interval in which the requests ended, in UTC.
+    #[serde(borrow)]
+    pub time: Cow<'a, str>,
+    /// The customer.
+    #[serde(borrow)]
+    pub subject: Cow<'a, str>,
+    /// The usage.
+    #[serde(borrow)]
+    pub data: Data<'a>,
+}
+
+impl Record<'_> {
+    /// The value of `specversion`.
+    pub const SPEC_VERSION: &'static str = "1.0";
+    /// The value of `type`.
+    pub const TYPE: &'static str = "weir.usage";
+}
+
+/// The content of a record.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Data<'a> {
+    /// The route, or the action.
+    #[serde(borrow)]
+    pub route: Cow<'a, str>,
+    /// The plan that applied, if any.
+    pub plan: Option<Cow<'a, str>>,
+    /// The sums.
+    #[serde(flatten)]
+    pub sums: Sums,
+}
+
+/// The sums over some requests. They saturate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sums {
+    /// Requests that a service received, or that forward authentication or an action admitted.
+    pub requests: u64,
+    /// Those of them with a status of 500 or above.
+    pub failed: u64,
+    /// Requests that a limit or the throttle refused.
+    pub refused: u64,
+    /// The `cost` of `requests`.
+    pub cost: u64,
+    /// The settled costs of their responses.
+    pub tokens: u64,
+    /// The part of `tokens` that was estimated.
+    pub estimated_tokens: u64,
+}
+
+impl Sums {
+    /// The sums of one refused request.
+    pub const REFUSAL: Self = Self {
+        requests: 0,
+        failed: 0,
+        refused: 1,
+        cost: 0,
+        tokens: 0,
+        estimated_tokens: 0,
+    };
+}
+
+impl AddAssign for Sums {
+    #[inline]
+    fn add_assign(&mut self, other: Self) {
+        self.requests = self.requests.saturating_add(other.requests);
+        self.failed = self.failed.saturating_add(other.failed);
+        self.refused = self.refused.saturating_add(other.refused);
+        self.cost = self.cost.saturating_add(other.cost);
+        self.tokens = self.tokens.saturating_add(other.tokens);
+        self.estimated_tokens = self.estimated_tokens.saturating_add(other.estimated_tokens);
+    }
+}

@@ -1,0 +1,166 @@
+//! The operators' changes of overrides, and their list.
+
+use std::collections::BTreeSet;
+
+use tonic::Status;
+use tracing::info;
+use weir_coord::zookeeper::table::{Change, Freshness, Outcome, Snapshot, unix_ms};
+use weir_model::{
+    file::{
+        Diagnostic,
+        requests::{Catalog, Edit},
+    },
+    names::join_names,
+    requests::{Override, Requests},
+};
+use weir_proto::admin::v1;
+
+use super::{copy::LocalCopy, versions::status};
+
+/// Maximum number of overrides in one part of a list.
+const OVERRIDES_PER_PART: usize = 512;
+
+impl LocalCopy {
+    pub(super) async fn set_overrides(
+        &self,
+        request: v1::SetOverridesRequest,
+    ) -> Result<v1::OverridesReply, Status> {
+        let shards = request
+            .overrides
+            .iter()
+            .map(|one| Override::shard_of(one.customer.as_bytes()))
+            .collect();
+        let (new, reply) = self.check_edit(shards, |edit| request.add_to(edit)).await?;
+        self.change_overrides(new.iter().cloned().map(Change::Put).collect())
+            .await?;
+        log(&new, request.author, "override set");
+        Ok(reply)
+    }
+
+    pub(super) async fn unset_overrides(
+        &self,
+        request: v1::UnsetOverridesRequest,
+    ) -> Result<v1::OverridesReply, Status> {
+        let shards = BTreeSet::from([Override::shard_of(request.customer.as_bytes())]);
+        let (old, reply) = self.check_edit(shards, |edit| request.add_to(edit)).await?;
+        let removal = |one: &Override| Change::Remove {
+            key: one.customer.clone(),
+            origin: Some(one.setting.subject().to_owned()),
+        };
+        self.change_overrides(old.iter().map(removal).collect())
+            .await?;
+        log(&old, request.author, "override removed");
+        Ok(reply)
+    }
+
+    /// Returns all overrides by customer, in parts.
+    pub(super) fn list_overrides(&self) -> Result<Vec<v1::OverridesReply>, Status> {
+        let copy = self.overrides.borrow().clone();
+        if copy.freshness == Freshness::Incomplete {
+            return Err(Status::unavailable(
+                "this node has not read the overrides from ZooKeeper yet",
+            ));
+        }
+        let document = self.document.borrow().clone();
+        let none = Requests::default();
+        let catalog = Catalog::new(
+            document
+                .as_ref()
+                .map_or(&none, |document| &document.requests),
+        );
+        let mut all = Vec::from_iter(copy.rows(unix_ms()));
+        all.sort_by_key(|one| one.identity());
+        let part = |some: &[&Override]| {
+            v1::OverridesReply::new(some.iter().copied(), &catalog, Vec::new())
+        };
+        let mut parts = Vec::from_iter(all.chunks(OVERRIDES_PER_PART).map(part));
+        if copy.freshness == Freshness::Stale || copy.unreadable > 0 {
+            let warning =
+                "the node cannot read all overrides from ZooKeeper, so the list may be outdated";
+            parts.push(v1::OverridesReply::new(
+                [],
+                &catalog,
+                vec![warning.to_owned()],
+            ));
+        }
+        Ok(parts)
+    }
+
+    /// Returns an error if a running member is too old for overrides, and a warning if members do not run.
+    pub(crate) async fn check_readers_of_overrides(&self) -> Result<Option<String>, Status> {
+        let absent = self
+            .absent_readers(Override::LEVEL, "apply overrides")
+            .await?;
+        Ok(absent.map(|names| {
+            format!("not running, and without this change until they return: {names}")
+        }))
+    }
+
+    /// Checks an edit of these shards against the latest state. Returns its overrides, and the reply for its success.
+    async fn check_edit(
+        &self,
+        shards: BTreeSet<u8>,
+        fill: impl FnOnce(&mut Edit<'_>) -> Result<Vec<Override>, Diagnostic>,
+    ) -> Result<(Vec<Override>, v1::OverridesReply), Status> {
+        let latest = async { self.overrides().latest(shards).await.map_err(status) };
+        let (document, absent, copy) =
+            tokio::try_join!(self.in_force(), self.check_readers_of_overrides(), latest)?;
+        let invalid = |problem: Diagnostic| Status::invalid_argument(problem.to_string());
+        let now_ms = unix_ms();
+        let catalog = Catalog::new(&document.requests);
+        let stored = |customer: &str| copy.rows_of(&customer.into(), now_ms).cloned().collect();
+        let mut edit = Edit::new(&catalog, &stored, now_ms);
+        let changed = fill(&mut edit).map_err(invalid)?;
+        let mut warnings = edit
+            .finish(copy.rows(now_ms).count(), self.known_keys().all())
+            .map_err(invalid)?;
+        warnings.extend(absent);
+        let reply = v1::OverridesReply::new(&changed, &catalog, warnings);
+        Ok((changed, reply))
+    }
+
+    async fn change_overrides(&self, changes: Vec<Change<Override>>) -> Result<(), Status> {
+        for result in self.overrides().change(changes).await {
+            if result.map_err(|error| Status::unavailable(error.to_string()))? == Outcome::Full {
+                return Err(Status::resource_exhausted(
+                    "not all overrides are stored, since their znode is full; unset some first",
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn log(overrides: &[Override], author: Option<v1::Author>, event: &str) {
+    let author = author.map(|author| author.name);
+    for one in overrides {
+        info!(record = %serde_json::json!(one), author, "{event}");
+    }
+}
+
+/// Returns a warning if overrides apply under one document, and not under the next.
+pub(super) fn warn_of_misfits(
+    copy: &Snapshot<Override>,
+    before: &Requests,
+    after: &Requests,
+) -> Option<String> {
+    let [before, after] = [before, after].map(Catalog::new);
+    let fitting = copy
+        .rows(unix_ms())
+        .filter(|one| before.misfit(one).is_none());
+    let mut ignored = Vec::from_iter(
+        fitting
+            .filter(|one| after.misfit(one).is_some())
+            .map(Override::identity),
+    );
+    ignored.sort_unstable();
+    let names = join_names(
+        ignored
+            .iter()
+            .map(|(customer, subject)| format!("{customer} {subject}")),
+    )?;
+    Some(match ignored.len() {
+        1 => format!("1 override no longer fits, and is ignored: {names}"),
+        count => format!("{count} overrides no longer fit, and are ignored: {names}"),
+    })
+}
