@@ -21,6 +21,8 @@ mod requests_costs;
 mod requests_file;
 mod requests_limits;
 mod requests_matching;
+mod requests_minimums;
+mod requests_overrides;
 mod requests_routes;
 mod requests_services;
 mod requests_versions;

@@ -114,12 +114,11 @@ fn each_mistake_in_a_limit_gets_one_error() {
         ("per = 'teamid'", r#"did you mean "teamId"?"#),
         ("per = 'attribute:phone'", r#"did you mean "phone"?"#),
         ("per = 'email'", "add it to `attributes`"),
-        ("per = 'plan'", "known are phone, teamId, address"),
+        ("per = 'hold'", "known are phone, teamId, address"),
         ("per = 'action'", r#"write "route""#),
         ("per = 'host'", "a part of an HTTP request"),
         ("per = 'header:a'; routes = 'chat'", "an HTTP request"),
         ("per = 'phone'; routes = 'chat'", "also has `routes`"),
-        ("per = 'user'; routes = 'chat'", "also has `routes`"),
         ("per = 'phone'; prefix.v4 = 24", "counts addresses"),
         ("routes = []", "to count only the actions"),
         ("drop_for = '1min'", "does not apply to actions"),
@@ -288,7 +287,7 @@ proptest! {
     fn routes_and_actions_get_only_limits_whose_values_they_have(keys in subsequence(&KEYS, 0..5)) {
         let Some(requests) = check(&file(&keys.join(";")), Scope::Fleet).value else { return Ok(()) };
         let limit = &requests.limits[0];
-        let needs_call = limit.cost.is_some() || matches!(limit.per[..], [Per::User | Per::Attribute(_)]);
+        let needs_call = limit.cost.is_some() || matches!(limit.per[..], [Per::Attribute(_)]);
         prop_assert!(!needs_call || requests.routes[0].limits.is_empty());
         for action in requests.actions.iter().filter(|action| !action.limits.is_empty()) {
             for part in &limit.per {

@@ -70,7 +70,7 @@ const QUICK: [Step; 10] = [
     }),
 ];
 
-const FLEETS: [Step; 9] = [
+const FLEETS: [Step; 10] = [
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
@@ -92,7 +92,10 @@ const FLEETS: [Step; 9] = [
         lab("weir-chaos", &["demo", "--seconds", DEMO_SECONDS])
     }),
     ("benchmark of decisions, short", || {
-        command(programs::decisions_bench("debug")?.arg("--short"))
+        command(programs::loopback_bench(&programs::DECISIONS, "debug")?.arg("--short"))
+    }),
+    ("benchmark of customers, short", || {
+        command(programs::loopback_bench(&programs::CUSTOMERS, "debug")?.arg("--short"))
     }),
     ("benchmark of the data plane, short", || {
         let short = [

@@ -123,6 +123,11 @@ enum Bench {
     /// Example: cargo xtask bench decisions --parts cpu --servers weir,redis-increx
     #[command(disable_help_flag = true)]
     Decisions(ForwardedArguments),
+    /// Measure minimums beside nginx, and overrides, usage records and API keys
+    ///
+    /// Example: cargo xtask bench customers --parts minimums,usage
+    #[command(disable_help_flag = true)]
+    Customers(ForwardedArguments),
     /// Measure request limits in a fleet of three hosts
     ///
     /// Example: cargo xtask bench fleet
@@ -230,7 +235,12 @@ fn measure(bench: Bench) -> Result<bool> {
             programs::become_lab("weir-chaos", env::args_os().skip(2).collect())
         }
         Bench::Control(rest) => programs::become_pure("weir-control-bench", &rest.arguments, true),
-        Bench::Decisions(rest) => programs::become_decisions_bench(&rest.arguments),
+        Bench::Decisions(rest) => {
+            programs::become_loopback_bench(&programs::DECISIONS, &rest.arguments)
+        }
+        Bench::Customers(rest) => {
+            programs::become_loopback_bench(&programs::CUSTOMERS, &rest.arguments)
+        }
         Bench::Fleet(rest) => programs::become_fleet_bench(&rest.arguments),
         Bench::Gateway(rest) => {
             programs::become_proxy_bench("weir-gateway-bench", &[], &rest.arguments)

@@ -234,13 +234,29 @@ pub(crate) fn become_proxy_bench(
     replace(bench.args(arguments))
 }
 
-/// Installs Redis and throttlecrab, builds a fleet's programs and the benchmark of decisions, and replaces this
-/// process with the benchmark. Returns only on failure.
-pub(crate) fn become_decisions_bench(arguments: &[OsString]) -> Result<bool> {
-    const BENCH: &str = "weir-decisions-bench";
-    const PROGRAMS: [&str; 4] = [BENCH, "weir-gate", "weir-node", "weir"];
+/// A benchmark that runs fleets on loopback, and has a short form.
+pub(crate) struct LoopbackBench {
+    program: &'static str,
+    /// The further needs of its full form.
+    rivals: &'static [Need],
+}
+
+pub(crate) const DECISIONS: LoopbackBench = LoopbackBench {
+    program: "weir-decisions-bench",
+    rivals: &[Need::RivalRedis, Need::RivalLimiter],
+};
+
+pub(crate) const CUSTOMERS: LoopbackBench = LoopbackBench {
+    program: "weir-customers-bench",
+    rivals: &[Need::Proxies, Need::RivalProxies, Need::Valgrind],
+};
+
+/// Installs the rivals of a benchmark, builds it and a fleet's programs, and replaces this process with it. Returns
+/// only on failure.
+pub(crate) fn become_loopback_bench(bench: &LoopbackBench, arguments: &[OsString]) -> Result<bool> {
+    let programs = [bench.program, "weir-gate", "weir-node", "weir"];
     if only_prints(arguments) {
-        return become_pure(BENCH, arguments, false);
+        return become_pure(bench.program, arguments, false);
     }
     let is_short = arguments.iter().any(|word| word == "--short");
     let mut needs = vec![
@@ -250,26 +266,26 @@ pub(crate) fn become_decisions_bench(arguments: &[OsString]) -> Result<bool> {
         Need::ZooKeeper,
     ];
     if !is_short {
-        needs.extend([Need::RivalRedis, Need::RivalLimiter]);
+        needs.extend(bench.rivals);
     }
     setup::check(&needs)?;
-    exit_on_wrong_usage(BENCH, arguments)?;
+    exit_on_wrong_usage(bench.program, arguments)?;
     setup::run(&needs)?;
     let profile = if is_short {
-        build(&PROGRAMS)?;
+        build(&programs)?;
         "debug"
     } else {
-        let targets = PROGRAMS.map(|name| ["--package", name, "--bin", name]);
+        let targets = programs.map(|name| ["--package", name, "--bin", name]);
         shell::run(shell::cargo("build --release").args(targets.as_flattened()))?;
         "release"
     };
-    replace(decisions_bench(profile)?.args(arguments))
+    replace(loopback_bench(bench, profile)?.args(arguments))
 }
 
-/// Returns the command of the benchmark of decisions, which is built.
-pub(crate) fn decisions_bench(profile: &str) -> Result<Command> {
+/// Returns the command of a benchmark that is built.
+pub(crate) fn loopback_bench(bench: &LoopbackBench, profile: &str) -> Result<Command> {
     let built = shell::beside(profile)?;
-    let mut bench = Command::new(built.join("weir-decisions-bench"));
+    let mut bench = Command::new(built.join(bench.program));
     bench
         .env("WEIR_GATE", built.join("weir-gate"))
         .env("WEIR_TOOLS", setup::tools());

@@ -5,6 +5,7 @@
 
 mod decisions;
 mod host;
+mod pages;
 mod sandbox;
 mod trials;
 

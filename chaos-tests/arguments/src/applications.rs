@@ -36,6 +36,10 @@ pub enum Trial {
     Paths,
     /// The manual's two web applications share a strict quota while gates are killed
     Quota,
+    /// Customers of a language model behind three gates: a flood, minimums, a raised quota, and the month's usage
+    Customers,
+    /// The manual's page for sellers of an API
+    Selling,
     /// redis-cli, redis-py, ioredis, node-redis and curl ask a gate, with and without a token
     Calls,
     /// The examples of the manual for applications

@@ -3,6 +3,7 @@
 use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
 };
 
 use tempfile::TempDir;
@@ -16,15 +17,17 @@ const PARTITIONS: u64 = 256;
 /// A gate whose ports and state directory outlast its process.
 #[derive(Debug)]
 pub struct Gate {
-    /// The current process.
+    /// The process of the last start.
     pub process: Process,
+    /// The port for the requests of clients.
+    pub proxy: SocketAddr,
     /// The port for calls in the Redis protocol.
     pub redis: SocketAddr,
     /// The port for calls over HTTP.
     pub http: SocketAddr,
     admin: SocketAddr,
     launcher: GateLauncher,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl Gate {
@@ -39,10 +42,11 @@ impl Gate {
         Self {
             process: launcher.start(&[]),
             redis,
+            proxy,
             http,
             admin,
             launcher,
-            _directory: directory,
+            directory,
         }
     }
 
@@ -51,6 +55,20 @@ impl Gate {
         self.process.kill();
         self.process = self.launcher.start(&[]);
         self.wait_until_ready();
+    }
+
+    /// Starts the gate of a node, and does not wait.
+    pub fn beside(node: &Node, configure: impl FnOnce(&mut GateLauncher)) -> Self {
+        Self::start(|launcher| {
+            launcher.set_path("node.socket", &node.path("gate.sock"));
+            launcher.set_text("peers.listen", &free_address().to_string());
+            configure(launcher);
+        })
+    }
+
+    /// Returns a path in the gate's directory.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
     }
 
     /// Waits until the gate has a policy, and can count.
@@ -85,7 +103,8 @@ pub struct Fleet<const HOSTS: usize = 3> {
     pub gates: [Gate; HOSTS],
     /// The nodes.
     pub nodes: [Node; HOSTS],
-    _zookeeper: ZooKeeperServer,
+    /// The only server.
+    pub zookeeper: ZooKeeperServer,
 }
 
 impl Fleet {
@@ -102,18 +121,12 @@ impl<const HOSTS: usize> Fleet<HOSTS> {
         let zookeeper = ZooKeeperServer::start(Options::default()).expect("ZooKeeper starts");
         let nodes = Node::fleet(&zookeeper.connect_string());
         apply(&nodes[0], requests);
-        let mut gates = nodes.each_ref().map(|node| {
-            Gate::start(|launcher| {
-                launcher.set_path("node.socket", &node.path("gate.sock"));
-                launcher.set_text("peers.listen", &free_address().to_string());
-                configure(launcher);
-            })
-        });
+        let mut gates = nodes.each_ref().map(|node| Gate::beside(node, &configure));
         gates.iter_mut().for_each(Gate::wait_until_ready);
         let fleet = Self {
             gates,
             nodes,
-            _zookeeper: zookeeper,
+            zookeeper,
         };
         fleet.wait_until_settled();
         fleet

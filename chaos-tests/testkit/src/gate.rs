@@ -8,7 +8,13 @@ use std::{
     process::Command,
 };
 
-use crate::{Process, program};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use serde_json::Value;
+
+use crate::{Process, program, wait_until};
 
 /// The settings of a gate. Its directory always has them as the host file `gate.toml`.
 #[derive(Debug)]
@@ -52,6 +58,11 @@ impl GateLauncher {
     /// Sets a key of the host file to a path.
     pub fn set_path(&mut self, key: &str, path: &Path) {
         self.set_text(key, &path.to_string_lossy());
+    }
+
+    /// Lets the gate write `usage.log` in its directory.
+    pub fn record_usage(&mut self) {
+        self.set_path("log.usage", &self.directory.join("usage.log"));
     }
 
     /// Removes a key of the host file.
@@ -98,4 +109,24 @@ impl GateLauncher {
         fs::write(&next, lines.collect::<String>()).expect("a host file");
         fs::rename(next, self.host_file()).expect("a host file");
     }
+}
+
+/// Sends a signal to the newest process of a gate, and waits until that has ended. After a reload that is no child of
+/// the caller any more.
+pub fn end_gate(gate: &Process, signal: Signal) {
+    let announced = |line: &str| line.parse::<Value>().ok()?["pid"].as_i64();
+    let pid = gate
+        .log()
+        .lines()
+        .rev()
+        .find_map(announced)
+        .expect("the gate has announced itself");
+    kill(Pid::from_raw(pid as i32), signal).expect("the gate runs");
+    // Nothing in a sandbox reaps the process. Its ports are closed when the last other thread has ended.
+    wait_until("the process ends", || {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).ok();
+        status.is_none_or(|status| {
+            status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+        })
+    });
 }

@@ -4,6 +4,7 @@
 //! Functions that return no error panic instead, which fails the test.
 
 mod command;
+mod distance;
 mod ensemble;
 mod fleet;
 mod gate;
@@ -14,21 +15,25 @@ mod proxy;
 mod rerun;
 mod server;
 mod wait;
+mod znodes;
 
 use std::{error::Error, thread, time::Duration};
 
 use zookeeper_client::{Acls, Client, CreateMode};
 
 pub use command::{Ran, closed_pipe, program};
+pub use distance::distant;
 pub use ensemble::Ensemble;
 pub use fleet::{Fleet, Gate};
-pub use gate::GateLauncher;
+pub use gate::{GateLauncher, end_gate};
+pub use nix::sys::signal::Signal;
 pub use nodes::Node;
 pub use process::Process;
 pub use proxy::{Fault, Proxy, request};
 pub use rerun::{is_own_process, rerun_in_own_process};
 pub use server::{Options, ZooKeeperServer, free_port};
 pub use wait::{DEADLINE, until, until_within, wait_until, wait_within};
+pub use znodes::Znodes;
 
 /// A session timeout that suffices for the first answer of a new server on a busy machine.
 const SLOW_MACHINE: Duration = Duration::from_secs(60);

@@ -2,12 +2,9 @@
 
 use std::fs;
 
-use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, wait_until};
 
-use super::{
-    support::{Gate, add_key, document, lone_node, service, weir, with_file},
-    znodes::Znodes,
-};
+use super::support::{Gate, add_key, document, lone_node, service, weir, with_file};
 
 /// Waits until `weir status` has this exit code and this text. Returns its first line.
 #[track_caller]

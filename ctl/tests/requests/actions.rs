@@ -24,7 +24,7 @@ limit = [
 ]"#;
 
 /// Sends `WEIR.TAKE` with the arguments of `weir explain`, and returns true if the call is allowed.
-fn take(gate: &Gate, call: &str) -> bool {
+pub(super) fn take(gate: &Gate, call: &str) -> bool {
     let words: Vec<_> = call
         .split(' ')
         .flat_map(|word| word.splitn(2, '='))
@@ -43,7 +43,7 @@ fn take(gate: &Gate, call: &str) -> bool {
         .starts_with("*6\r\n:1\r\n")
 }
 
-fn ask(gate: &Gate, words: &str) -> Ran {
+pub(super) fn ask(gate: &Gate, words: &str) -> Ran {
     let here = gate.directory.path();
     weir_in(
         here,

@@ -3,13 +3,10 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, thread, time::Duration};
 
 use serde_json::{Value, json};
-use weir_testkit::{Node, Options, Ran, ZooKeeperServer, closed_pipe, wait_until};
+use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, closed_pipe, wait_until};
 
-use super::{
-    support::{
-        Client, Gate, add_key, customers, document, lone_node, old_daemon, service, weir, with_file,
-    },
-    znodes::Znodes,
+use super::support::{
+    Client, Gate, add_key, customers, document, lone_node, old_daemon, service, weir, with_file,
 };
 use crate::support::Daemon;
 

@@ -1,62 +1,15 @@
-//! A host far from ZooKeeper, in a fleet with the most API keys and a full history.
+//! A host far from ZooKeeper, in a fleet with the most single API keys and a full history.
 
-use std::{
-    fs,
-    io::{self, Read as _, Write as _},
-    net::{Ipv4Addr, Shutdown, TcpListener, TcpStream},
-    sync::mpsc,
-    thread,
-    time::{Duration, Instant},
-};
+use std::fs;
 
 use serde_json::json;
 use weir_coord::zookeeper::HISTORY_MAX;
-use weir_model::requests::MAX_KEYS;
-use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, distant, wait_until};
 
 use super::{
+    key_table::MAX_SINGLE_KEYS,
     support::{customers, document, lone_node, service, weir},
-    znodes::Znodes,
 };
-
-const ROUND_TRIP: Duration = Duration::from_millis(150);
-
-/// Starts a relay that delays the server's replies, and returns its address. It runs until the tests end.
-fn distant(server: String) -> String {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            if let Ok(server) = TcpStream::connect(&server) {
-                relay(&client, &server, Duration::ZERO).unwrap();
-                relay(&server, &client, ROUND_TRIP).unwrap();
-            }
-        }
-    });
-    address
-}
-
-fn relay(from: &TcpStream, to: &TcpStream, delay: Duration) -> io::Result<()> {
-    let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
-    to.set_nodelay(true)?;
-    let (sender, under_way) = mpsc::channel();
-    thread::spawn(move || {
-        let mut buffer = vec![0; 1 << 16];
-        while let Ok(length @ 1..) = from.read(&mut buffer)
-            && sender
-                .send((Instant::now() + delay, buffer[..length].to_vec()))
-                .is_ok()
-        {}
-    });
-    thread::spawn(move || {
-        for (due, bytes) in under_way {
-            thread::sleep(due.saturating_duration_since(Instant::now()));
-            to.write_all(&bytes)?;
-        }
-        to.shutdown(Shutdown::Both)
-    });
-    Ok(())
-}
 
 #[test]
 fn the_most_keys_and_a_full_history_reach_a_distant_host_and_fit_a_backup() {
@@ -75,22 +28,19 @@ fn the_most_keys_and_a_full_history_reach_a_distant_host_and_fit_a_backup() {
     }
     let state = json!({"version": HISTORY_MAX, "before": HISTORY_MAX - 1});
     znodes.write("/requests", state.to_string().as_bytes());
-    znodes.create(&Vec::from_iter((0..MAX_KEYS).map(|number| {
-        let key = json!({"sha256": format!("{number:012x}{:052}", 0), "auth": "partners", "customer": "acme"});
-        (format!("/api-keys/{number:012x}"), key.to_string())
-    })));
+    znodes.create_single_keys(MAX_SINGLE_KEYS as u64);
 
     let far = Node::start(&distant(zookeeper.connect_string()), "far", "");
     wait_until("the distant host has all keys", || {
         let saved = fs::read_to_string(far.path("state/requests.json")).unwrap_or_default();
-        saved.matches("acme").count() == MAX_KEYS
+        saved.matches("seeded").count() == MAX_SINGLE_KEYS
     });
 
     let backup = near.path("backup.json").display().to_string();
     weir(&near, &format!("backup {backup} --timeout 60s")).text();
     let other = lone_node(&zookeeper, "/other");
     weir(&other, &format!("restore {backup} --timeout 60s")).text();
-    assert_eq!(customers(&other).len(), MAX_KEYS);
+    assert_eq!(customers(&other).len(), MAX_SINGLE_KEYS);
 
     for node in [&far, &other] {
         let history = weir(node, "history --document requests --json").json();

@@ -4,12 +4,9 @@ use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 use weir_model::requests::ApiKey;
-use weir_testkit::{Node, Options, Ran, ZooKeeperServer, program, wait_until};
+use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, program, wait_until};
 
-use super::{
-    support::{Gate, customers, document, old_daemon, service, weir, weir_in, with_file},
-    znodes::Znodes,
-};
+use super::support::{Gate, customers, document, old_daemon, service, weir, weir_in, with_file};
 
 const KEY: &str = "sk-of/another+gateway-0123";
 

@@ -1,11 +1,8 @@
 //! Messages that have to name the real cause.
 
-use weir_testkit::{Options, Ran, ZooKeeperServer};
+use weir_testkit::{Options, Ran, Znodes, ZooKeeperServer};
 
-use super::{
-    support::{document, lone_node, service, weir, with_file},
-    znodes::Znodes,
-};
+use super::support::{document, lone_node, service, weir, with_file};
 
 #[test]
 fn a_fleet_with_only_a_requests_file_has_a_policy_and_its_rollback_an_author() {

@@ -3,15 +3,12 @@
 use std::fs;
 
 use serde_json::json;
-use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, wait_until};
 
-use super::{
-    support::{add_key, customers, document, lone_node, service, weir, with_file},
-    znodes::Znodes,
-};
+use super::support::{add_key, customers, document, lone_node, service, weir, with_file};
 
 /// Waits until a node has saved a text in its copy of the document and the keys, and not another.
-fn has_saved(node: &Node, present: &str, absent: &str) {
+pub(super) fn has_saved(node: &Node, present: &str, absent: &str) {
     wait_until(&format!("the node has saved {present}"), || {
         let saved = fs::read_to_string(node.path("state/requests.json")).unwrap_or_default();
         saved.contains(present) && !saved.contains(absent)

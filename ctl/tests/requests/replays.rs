@@ -232,3 +232,14 @@ fn a_replay_of_the_file_in_force_agrees_with_the_gate() {
     assert_eq!(outcome["not_evaluated"], json!([]));
     assert_eq!(outcome["address_not_allowed"], REQUESTS / targets.len());
 }
+
+#[test]
+fn a_replay_keeps_minimums_by_the_logged_user() {
+    let limit =
+        "routes = 'closed'\nrate = '8 requests/day'\nminimum = { per = 'user', part = '25%' }";
+    let of = |user| json!({"path": "/closed", "auth": "keys", "customer": "acme", "user": user});
+    let users = [&[Some("ada"); 7][..], &[Some("bob"), Some("bob"), None]].concat();
+    let (outcome, _) = replay(&[limit], &users.into_iter().map(of).collect());
+    assert_eq!(outcome["limited"], 4);
+    assert_eq!(outcome["not_evaluated"][0]["requests"], 1);
+}

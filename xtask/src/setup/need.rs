@@ -57,6 +57,8 @@ pub(crate) enum Need {
     RivalLimiter,
     /// Redis 8 and rate-limiter-flexible, for the benchmark of decisions.
     RivalRedis,
+    /// Valgrind, for figures that are too small for a clock.
+    Valgrind,
 }
 
 /// A Debian package.
@@ -200,6 +202,7 @@ impl Need {
                 ("npm", "npm", "installs them, and is a client of the gate"),
                 ("git", "git", "a client of the gate"),
             ],
+            Self::Valgrind => &[("valgrind", "callgrind_control", "counts instructions")],
             Self::RivalProxies => &[
                 ("nghttp2-client", "h2load", "the load of a benchmark"),
                 LUA,

@@ -35,6 +35,7 @@ weir-bench: weir-chaos weir-loader weir-model
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
+weir-customers-bench: weir-bench-servers weir-proto weir-testkit
 weir-decisions-bench: weir-bench-servers weir-testkit
 weir-gateway-bench: weir-bench-servers
 weir-ratelimit-bench: weir-bench-servers

@@ -1,16 +1,17 @@
 //! Follows the manual's pages for applications: writes their files, runs their commands, and compares the output.
 
 use std::{
-    env,
     fs::{self, File},
     io::Write as _,
-    process::Command,
 };
 
-use weir_testkit::{Process, Ran, program, wait_until};
+use weir_testkit::{Process, Ran, wait_until};
 
 use super::{REDIS, avoid_midnight};
-use crate::host::{command, serve_with};
+use crate::{
+    host::serve_with,
+    pages::{blocks, shell, steps, title},
+};
 
 const PAGES: [&str; 2] = [
     include_str!("../../../../docs/applications.md"),
@@ -42,8 +43,7 @@ fn follow(pages: impl IntoIterator<Item = &'static str>) -> usize {
     let mut servers = Vec::new();
     for (language, text) in blocks(pages) {
         if language == "console" {
-            for step in format!("\n{text}").split("\n$ ").skip(1) {
-                let (line, shown) = step.split_once('\n').unwrap_or((step, ""));
+            for (line, shown) in steps(text) {
                 servers.extend(enter(line, shown));
             }
         } else if let Some(title) = title(text) {
@@ -67,24 +67,6 @@ pub(super) fn file(name: &str) -> &'static str {
 /// Writes a file of the manual to the working directory.
 pub(super) fn write_file(name: &str) {
     fs::write(name, file(name)).expect("a file");
-}
-
-/// Returns the language and the text of each block of code.
-fn blocks(
-    pages: impl IntoIterator<Item = &'static str>,
-) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let blocks = pages
-        .into_iter()
-        .flat_map(|page| page.split("```").skip(1).step_by(2));
-    blocks.filter_map(|block| block.split_once('\n'))
-}
-
-/// Returns the comment in the first line of a block.
-fn title(text: &str) -> Option<&str> {
-    let first = text.lines().next()?;
-    first
-        .strip_prefix("# ")
-        .or_else(|| first.strip_prefix("// "))
 }
 
 /// Appends entries to the requests file, and waits until the running gate has read them.
@@ -114,17 +96,6 @@ fn enter(line: &str, shown: &str) -> Option<Process> {
         "the manual shows:\n{shown}\nThe command has printed:\n{printed}"
     );
     None
-}
-
-fn shell(line: &str) -> Command {
-    let weir = program("weir");
-    let programs = weir.parent().expect("a directory").display();
-    let path = env::var("PATH").expect("a search path");
-    let mut bash = command("bash -c");
-    bash.arg(line)
-        .env("PATH", format!("{programs}:{path}"))
-        .env("XDG_RUNTIME_DIR", "/run");
-    bash
 }
 
 /// Divides an output at each `wait_ms`, and removes the values that depend on the time of day.

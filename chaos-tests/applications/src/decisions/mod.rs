@@ -48,7 +48,7 @@ pub(crate) fn throttle(test: &Test) {
 }
 
 /// Waits for the next day if daily quotas would begin anew during a trial.
-fn avoid_midnight() {
+pub(crate) fn avoid_midnight() {
     const DAY_SECONDS: u64 = 86_400;
     const MARGIN: Duration = Duration::from_mins(4);
     let now = UNIX_EPOCH.elapsed().expect("a time after 1970");

@@ -1,22 +1,19 @@
 //! Clients keep calling while the gate reloads. None may get an error, and each call must count once.
 
 use std::{
-    path::Path,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     thread,
     time::{Duration, Instant},
 };
 
-use serde_json::Value;
 use weir_chaos_arguments::applications::Test;
-use weir_testkit::{Process, Ran, wait_until};
+use weir_testkit::{Signal, end_gate, wait_until};
 
 use super::{
     TOKEN, avoid_midnight,
     client::{Client, Kind},
     gate,
 };
-use crate::host::command;
 
 const QUOTA: usize = 1_000_000;
 /// Each client with its calls per second, and the pause between its pipelines in milliseconds.
@@ -45,7 +42,7 @@ pub(crate) fn run(test: &Test) {
         let reloader = scope.spawn(|| {
             wait_for_calls(&admitted);
             for _ in 0..reloads {
-                reload(&gate);
+                end_gate(&gate, Signal::SIGHUP);
                 wait_for_calls(&admitted);
             }
         });
@@ -66,18 +63,6 @@ fn wait_for_calls(admitted: &[AtomicUsize; LOAD.len()]) {
             admitted[index].load(Relaxed) >= before[index] + rate / 2
         });
     }
-}
-
-/// Reloads the gate, and waits until the old process has ended.
-fn reload(gate: &Process) {
-    let announced = |line: &str| line.parse::<Value>().ok()?["pid"].as_u64();
-    let old = gate.log().lines().rev().find_map(announced);
-    let old = old.expect("the gate has announced itself");
-    Ran::of(command("sh -c").arg(format!("kill -HUP {old}"))).text();
-    // Nothing in the sandbox reaps the process, but a zombie has no program.
-    wait_until("the old process ends", || {
-        !Path::new(&format!("/proc/{old}/exe")).exists()
-    });
 }
 
 /// Makes calls at a steady rate, and then compares their number with the gate's counter.

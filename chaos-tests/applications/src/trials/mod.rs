@@ -1,6 +1,8 @@
 //! The trials. Each program runs behind the smallest requests file that a user would write for it.
 
+mod customers;
 mod paths;
+mod selling;
 mod servers;
 mod spellings;
 
@@ -48,6 +50,8 @@ pub(crate) fn run(trial: Trial, test: &Test) {
         Trial::Haproxy => haproxy(),
         Trial::Oidc => oidc(),
         Trial::Models => models(),
+        Trial::Customers => customers::run(test),
+        Trial::Selling => selling::run(),
         Trial::Quota => decisions::quota::run(test),
         Trial::Calls => decisions::calls::run(),
         Trial::Manual => decisions::manual::run(),

@@ -45,12 +45,12 @@ pub(crate) async fn of_gates(
     }
     let row = finish("weir-fleet-strict", crowd, arguments).await?;
     let admitted = f64::from(row.admitted);
-    report.guarantee(
+    report.checks.guarantee(
         "strict quota, owner killed: admitted",
         admitted,
         ..=f64::from(quota),
     );
-    report.bar(
+    report.checks.bar(
         "… unused",
         f64::from(quota) - admitted,
         ..=f64::from(quota / 100),

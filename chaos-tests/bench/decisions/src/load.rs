@@ -111,7 +111,7 @@ impl Load {
         let without_owner = by_share + self.repeated.get() as u64;
         let name = self.contender;
         if without_owner > 0 {
-            report.bar(
+            report.checks.bar(
                 &format!("{name}: calls that no owner decided"),
                 without_owner as f64,
                 0.0..=0.0,
@@ -119,7 +119,7 @@ impl Load {
         }
         // Counts are estimates once a gate has decided by its own share.
         if wrong > 0 && by_share == 0 {
-            report.guarantee(
+            report.checks.guarantee(
                 &format!("{name}: sampled keys with a wrong count"),
                 wrong.into(),
                 0.0..=0.0,

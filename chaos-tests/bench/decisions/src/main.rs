@@ -8,7 +8,6 @@ mod load;
 mod memory;
 mod redis;
 mod report;
-mod sandbox;
 mod servers;
 mod slots;
 mod speed;
@@ -17,7 +16,7 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
-use weir_bench_servers::Programs;
+use weir_bench_servers::{Programs, in_sandbox};
 use weir_testkit::Fleet;
 
 use crate::{report::Report, servers::Contender};
@@ -107,14 +106,7 @@ impl Arguments {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match sandbox::around(run(&arguments)).await {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    in_sandbox(run(&arguments)).await
 }
 
 /// Returns false if a check has failed.
@@ -140,7 +132,7 @@ async fn run(arguments: &Arguments) -> Result<bool> {
     } else {
         print!("{report}");
     }
-    Ok(report.has_passed())
+    Ok(report.checks.has_passed())
 }
 
 async fn fleet_trials(arguments: &Arguments, report: &mut Report) -> Result<()> {

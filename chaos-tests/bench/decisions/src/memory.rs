@@ -27,7 +27,9 @@ pub(crate) async fn run(arguments: &Arguments, report: &mut Report) -> Result<()
                 stored == keys as u64,
                 "{name} stores {stored} of {keys} keys"
             );
-            report.bar(&format!("peak memory of {name}, MB"), peak_mb, ..=100.0);
+            report
+                .checks
+                .bar(&format!("peak memory of {name}, MB"), peak_mb, ..=100.0);
         }
         report.memory.push(MemoryRow {
             name,

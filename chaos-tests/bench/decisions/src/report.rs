@@ -1,9 +1,9 @@
 //! The results of a run, as JSON and as tables in Markdown.
 
-use std::{collections::BTreeMap, fmt, ops::RangeBounds};
+use std::{collections::BTreeMap, fmt};
 
 use serde::Serialize;
-use weir_bench_servers::Check;
+use weir_bench_servers::Checks;
 
 use crate::servers::Contender;
 
@@ -15,34 +15,17 @@ pub(crate) struct Report {
     pub(crate) latency: Vec<LatencyRow>,
     pub(crate) memory: Vec<MemoryRow>,
     pub(crate) kills: Vec<KillsRow>,
-    checks: Vec<Check>,
-    #[serde(skip)]
-    has_bars: bool,
+    #[serde(flatten)]
+    pub(crate) checks: Checks,
 }
 
 impl Report {
     /// Begins a report. Without bars, it checks only guarantees.
     pub(crate) fn new(has_bars: bool) -> Self {
         Self {
-            has_bars,
+            checks: Checks::new(has_bars),
             ..Self::default()
         }
-    }
-
-    /// Checks a figure that must be in its range on any machine.
-    pub(crate) fn guarantee(&mut self, name: &str, measured: f64, range: impl RangeBounds<f64>) {
-        self.checks.push(Check::new(name, measured, range));
-    }
-
-    /// Checks a figure that needs a release build and a quiet machine.
-    pub(crate) fn bar(&mut self, name: &str, measured: f64, range: impl RangeBounds<f64>) {
-        if self.has_bars {
-            self.guarantee(name, measured, range);
-        }
-    }
-
-    pub(crate) fn has_passed(&self) -> bool {
-        self.checks.iter().all(|check| check.passed)
     }
 }
 
@@ -64,7 +47,7 @@ impl fmt::Display for Report {
             "server | quota | kills | admitted | calls without a verdict",
             &self.kills,
         )?;
-        table(f, "figure | bar | measured", &self.checks)
+        self.checks.fmt(f)
     }
 }
 

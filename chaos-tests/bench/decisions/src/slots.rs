@@ -73,12 +73,12 @@ pub(crate) async fn run(fleet: &Fleet, arguments: &Arguments, report: &mut Repor
     tenures.extend(try_join_all(clients).await?.concat());
 
     let most = most_at_once(&tenures) as f64;
-    report.guarantee(
+    report.checks.guarantee(
         "concurrent calls, holders killed: most at once",
         most,
         ..=SLOTS as f64,
     );
-    report.bar(
+    report.checks.bar(
         "… slowest return of a slot after `hold`, ms",
         delay_ms,
         ..=200.0,

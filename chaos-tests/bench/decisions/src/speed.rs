@@ -103,7 +103,7 @@ fn judge(report: &mut Report) {
         if weir == Weir {
             report.ratio.insert(rival, ratio);
         }
-        report.bar(
+        report.checks.bar(
             &format!("decisions for each CPU second, {weir} ÷ {rival}"),
             ratio,
             least..,
@@ -135,7 +135,7 @@ pub(crate) async fn latency(arguments: &Arguments, report: &mut Report) -> Resul
         };
         eprintln!("{row}");
         if name == WeirFleet {
-            report.bar(
+            report.checks.bar(
                 "p99 of three gates at 5,000 calls/s, ms",
                 row.p99_ms,
                 ..=2.0,
@@ -173,6 +173,6 @@ mod tests {
             serde_json::json!(report.ratio),
             serde_json::json!({"redis-script": 1.5})
         );
-        assert!(!report.has_passed());
+        assert!(!report.checks.has_passed());
     }
 }

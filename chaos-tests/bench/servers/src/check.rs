@@ -58,3 +58,55 @@ pub fn median(figures: impl Iterator<Item = f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
     figures[figures.len() / 2]
 }
+
+/// The checks of a benchmark with a short form.
+#[derive(Debug, Default, Serialize)]
+pub struct Checks {
+    checks: Vec<Check>,
+    #[serde(skip)]
+    has_bars: bool,
+}
+
+impl Checks {
+    /// Begins a list. Without bars, it has only guarantees.
+    pub const fn new(has_bars: bool) -> Self {
+        Self {
+            checks: Vec::new(),
+            has_bars,
+        }
+    }
+
+    /// Checks a figure that must be in its range on any machine.
+    pub fn guarantee(&mut self, name: &str, measured: f64, range: impl RangeBounds<f64>) {
+        self.checks.push(Check::new(name, measured, range));
+    }
+
+    /// Checks a figure that needs a release build and a quiet machine.
+    pub fn bar(&mut self, name: &str, measured: f64, range: impl RangeBounds<f64>) {
+        if self.has_bars {
+            self.guarantee(name, measured, range);
+        }
+    }
+
+    /// Adds a figure that has no bar.
+    pub fn show(&mut self, name: &str, measured: f64) {
+        self.bar(name, measured, ..);
+    }
+
+    /// Returns true if all figures are in their ranges.
+    pub fn has_passed(&self) -> bool {
+        self.checks.iter().all(|check| check.passed)
+    }
+}
+
+/// Formats a table in Markdown, after an empty line.
+impl fmt::Display for Checks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.checks.is_empty() {
+            writeln!(f, "\n| figure | bar | measured |\n| --- | ---: | ---: |")?;
+        }
+        self.checks
+            .iter()
+            .try_for_each(|check| writeln!(f, "{check}"))
+    }
+}

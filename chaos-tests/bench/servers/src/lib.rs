@@ -4,9 +4,11 @@ mod check;
 pub mod envoy;
 mod pace;
 mod process;
+mod sandbox;
 mod setup;
 
-pub use check::{Check, median};
+pub use check::{Check, Checks, median};
 pub use pace::{LAST_ANSWERS, paced};
 pub use process::{Cpus, Process, command, cpu_time, free_ports, peak_memory, wait_until};
+pub use sandbox::in_sandbox;
 pub use setup::{Programs, Server, Setup};

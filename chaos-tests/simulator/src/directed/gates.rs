@@ -79,24 +79,18 @@ pub(super) fn links_stay_cut(seed: u64, broken: Option<Defect>) -> World {
     world
 }
 
-/// Lets one holder flood a limit that is large enough for blocks, through all gates. The others return every half
-/// second with their whole bursts.
+/// Lets all holders use most of their minimums in a limit that is large enough for blocks, with a burst every half
+/// second. A client without a minimum floods all gates meanwhile.
 pub(super) fn holders_return_in_a_flood(seed: u64, broken: Option<Defect>) -> World {
     let mut world = fleet(seed, 3, broken);
     let gates = Vec::from_iter(world.gates.processes.keys().copied());
     let shared = Customer::of("large shared", 0);
     for ms in 10_001..=12_000 {
         world.run_until_ms(ms);
-        let returning = (1..USED_PARTITIONS)
-            .flat_map(|holder| [holder; 45])
-            .filter(|_| ms % 500 == 0);
-        for (holder, &gate) in [0; 6]
-            .into_iter()
-            .chain(returning)
-            .zip(gates.iter().cycle())
-        {
-            world.ask_as_holder(gate, shared, holder, 1);
-        }
-    }
-    world
+        for (holder, &gate) in (0..USED_PARTITIONS).zip(gates.iter().cycle()) {
+let requests = if ms % 500 == 0 { 30 } else { u64::from(ms % 3 == 0) };
+(0..requests).for_each(|_| world.ask_as_holder(gate, shared, holder, 1));
+world.ask_gate(gate, shared, 2, 2);
+}}
+world
 }

@@ -99,3 +99,40 @@ fn a_strict_limit_refuses_without_a_fleet() {
         Verdict::Unavailable
     );
 }
+
+#[test]
+fn only_a_charge_within_its_minimum_takes_the_headroom() {
+    let mut engine = single(10);
+    let borrowing = Charge {
+        headroom: 50,
+        ..hit(1, bucket(100, 100))
+    };
+    let within = Charge {
+        is_within_minimum: true,
+        ..borrowing
+    };
+    for (charge, hits, verdict, reset_ms) in [
+        (borrowing, 50, Verdict::Within, 500),
+        (borrowing, 1, Verdict::Over, 10),
+        (within, 50, Verdict::Within, 1_000),
+        (borrowing, 1, Verdict::Over, 510),
+        (within, 2, Verdict::Over, 20),
+    ] {
+        let charge = charge.with_hits(hits);
+        let read = decide(
+            &mut engine,
+            charge.with_hits(0).without_headroom(),
+            at_ms(0),
+        );
+        for outcome in [
+            read.projected(charge),
+            decide(&mut engine, charge, at_ms(0)),
+        ] {
+            assert_eq!(
+                (outcome.verdict, outcome.reset.as_millis()),
+                (verdict, reset_ms),
+                "{charge:?}"
+            );
+        }
+    }
+}

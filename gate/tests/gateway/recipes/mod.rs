@@ -5,4 +5,4 @@ mod login;
 mod migration;
 mod model;
 mod plans;
-mod site;
+pub(super) mod site;

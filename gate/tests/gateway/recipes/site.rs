@@ -42,7 +42,7 @@ pub(super) fn file(name: &str, backend: &Backend) -> String {
 }
 
 /// Stores the API key `key-of-CUSTOMER` for each customer, with its plan.
-pub(super) fn add_keys(gate: &Gate, auth: &str, customers: &[(&str, Option<&str>)]) {
+pub(in crate::gateway) fn add_keys(gate: &Gate, auth: &str, customers: &[(&str, Option<&str>)]) {
     let lines = customers.iter().map(|(customer, plan)| {
         let hash = digest(&SHA256, format!("key-of-{customer}").as_bytes());
         let hex: String = hash

@@ -13,7 +13,7 @@ use serde::{
 use crate::{
     file::{
         Diagnostic,
-        quantity::Reading,
+        quantity::{LONGEST_PERIOD, Reading},
         requests::amount::{self, Counted},
     },
     requests::{Allowance, Numbers, Override, Setting},
@@ -54,6 +54,12 @@ pub(super) fn numbers(kind: &str, text: &str) -> Result<(Numbers, Option<Diagnos
             let amount::Rate {
                 seconds, tokens, ..
             } = meaning;
+            // A fraction lengthens the period, and the stored form has to be readable.
+            if seconds.get() > LONGEST_PERIOD.as_secs() {
+                return Err(Diagnostic::new(
+                    "a rate with such a long period needs a whole number",
+                ));
+            }
             (
                 Allowance::Rate {
                     seconds,

@@ -1,11 +1,16 @@
 //! The namespaces and the directory of a run.
 //!
-//! Redis has no password here, so nothing else on the machine may reach it. The benchmark is the first process of
+//! Servers have no password here, so nothing else may reach them. The benchmark is the first process of
 //! its namespace, so the kernel ends all servers with it.
 
-use std::{env, fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
+use std::{
+    env, fs,
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
+    process::{Command, ExitCode},
+};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -15,21 +20,35 @@ use tokio::{
     signal::unix::{SignalKind, signal},
     task::spawn_blocking,
 };
-use weir_bench_servers::{command, wait_until};
-use weir_testkit::Ran;
+
+use crate::{command, wait_until};
 
 /// The variable that is set in the sandbox.
 const INSIDE: &str = "WEIR_BENCH_SANDBOX";
 
-/// Starts this program again in a sandbox, and does the work there. Returns true if it has succeeded.
-pub(crate) async fn around(work: impl Future<Output = Result<bool>>) -> Result<bool> {
+/// Starts this program again in a sandbox, and does the work there. The work returns true if it has succeeded.
+pub async fn in_sandbox(work: impl Future<Output = Result<bool>>) -> ExitCode {
+    match around(work).await {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn around(work: impl Future<Output = Result<bool>>) -> Result<bool> {
     if env::var_os(INSIDE).is_some() {
-        Ran::of(Command::new("ip").args(["link", "set", "lo", "up"])).text();
+        let status = Command::new("ip")
+            .args(["link", "set", "lo", "up"])
+            .status()?;
+        ensure!(status.success(), "cannot bring up loopback");
         return work.await;
     }
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let files = TempDir::with_prefix("weir-decisions-")?;
+    let files = TempDir::with_prefix("weir-bench-")?;
     // A node that root starts continues as another user.
     fs::set_permissions(&files, fs::Permissions::from_mode(0o755))?;
     let mut child = command(Path::new("unshare"))

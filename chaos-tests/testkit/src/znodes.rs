@@ -1,0 +1,141 @@
+//! Direct access to the znodes of a fleet, to look at them and to damage them.
+
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Runtime};
+use zookeeper_client::{Acls, Client, CreateMode, Error};
+
+use crate::wait_until;
+
+/// Number of znodes that one transaction creates.
+const PER_TRANSACTION: usize = 1_000;
+
+/// A client whose paths begin at the root of the fleet `test`.
+pub struct Znodes {
+    client: Client,
+    runtime: Runtime,
+}
+
+impl Znodes {
+    /// Connects a client.
+    pub fn connect(servers: &str) -> Self {
+        Self::below(servers, "/weir/test")
+    }
+
+    /// Connects a client whose paths begin at another root.
+    pub fn below(servers: &str, root: &str) -> Self {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .expect("a runtime");
+        let connector = Client::connector().with_session_timeout(Duration::from_secs(60));
+        let root = format!("{servers}{root}");
+        let client = runtime
+            .block_on(connector.connect(&root))
+            .expect("ZooKeeper carries out the request");
+        Self { client, runtime }
+    }
+
+    /// Returns the data of a znode; `None` if it does not exist.
+    pub fn read(&self, path: &str) -> Option<Vec<u8>> {
+        match self.runtime.block_on(self.client.get_data(path)) {
+            Err(Error::NoNode) => None,
+            read => Some(read.expect("ZooKeeper carries out the request").0),
+        }
+    }
+
+    /// Returns the names in a directory; none if it does not exist.
+    pub fn children(&self, path: &str) -> Vec<String> {
+        match self.runtime.block_on(self.client.list_children(path)) {
+            Err(Error::NoNode) => Vec::new(),
+            listed => listed.expect("ZooKeeper carries out the request"),
+        }
+    }
+
+    /// Replaces the data of a znode.
+    pub fn write(&self, path: &str, data: &[u8]) {
+        self.runtime
+            .block_on(self.client.set_data(path, data, None))
+            .expect("ZooKeeper carries out the request");
+    }
+
+    /// Creates znodes with their data, in this order.
+    pub fn create(&self, znodes: &[(impl AsRef<str>, impl AsRef<[u8]>)]) {
+        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+        for znodes in znodes.chunks(PER_TRANSACTION) {
+            let mut writer = self.client.new_multi_writer();
+            for (path, data) in znodes {
+                writer
+                    .add_create(path.as_ref(), data.as_ref(), &options)
+                    .expect("ZooKeeper carries out the request");
+            }
+            self.runtime
+                .block_on(writer.commit())
+                .expect("ZooKeeper carries out the request");
+        }
+    }
+
+    /// Stores a table of API keys in a fleet that has no keys. They belong to `partners/seeded-N`, and nobody can use
+    /// them.
+    pub fn create_key_table(&self, count: u64) {
+        let mut shards = vec![Vec::new(); 256];
+        for number in 0..count {
+            let shard = number
+                .to_le_bytes()
+                .into_iter()
+                .fold(0, |shard, byte| shard ^ byte);
+            shards[usize::from(shard)].push(seeded_key(number));
+        }
+        self.create(&[("/api-keys", "")]);
+        for (index, rows) in shards.iter().enumerate() {
+            self.create(&[(
+                format!("/api-keys/{index:02x}"),
+                format!(r#"{{"format":1,"rows":[{}]}}"#, rows.join(",")),
+            )]);
+        }
+        self.write("/api-keys", b"{}");
+    }
+
+    /// Adds such keys with a znode each, as every release stores them.
+    pub fn create_single_keys(&self, count: u64) {
+        self.create(&Vec::from_iter((0..count).map(|number| {
+            (format!("/api-keys/{number:012x}"), seeded_key(number))
+        })));
+    }
+
+    /// Deletes znodes with all below them, in one transaction.
+    pub fn delete(&self, paths: &[&str]) {
+        wait_until(
+            "nobody changes the znodes between their listing and their deletion",
+            || self.try_delete(paths),
+        );
+    }
+
+    fn try_delete(&self, paths: &[&str]) -> bool {
+        let mut all = Vec::from_iter(paths.iter().map(|path| (*path).to_owned()));
+        let mut next = 0;
+        while let Some(parent) = all.get(next).cloned() {
+            all.extend(
+                self.children(&parent)
+                    .iter()
+                    .map(|name| format!("{parent}/{name}")),
+            );
+            next += 1;
+        }
+        let mut writer = self.client.new_multi_writer();
+        for path in all.iter().rev() {
+            writer
+                .add_delete(path, None)
+                .expect("ZooKeeper carries out the request");
+        }
+        self.runtime.block_on(writer.commit()).is_ok()
+    }
+}
+
+fn seeded_key(number: u64) -> String {
+    format!(
+        r#"{{"sha256":"{number:012x}{:052}","auth":"partners","customer":"seeded-{number}","plan":null,"scopes":[],"created_at_seconds":1798000000}}"#,
+        0
+    )
+}

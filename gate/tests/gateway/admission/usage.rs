@@ -1,0 +1,195 @@
+//! Usage records.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+};
+
+use nix::sys::signal::Signal;
+use weir_model::usage::{Record, Sums};
+
+use crate::gateway::{
+    api::client::{Redis, file},
+    recipes::site::add_keys,
+    support::{Backend, Gate, Received, answer, until},
+};
+
+fn recording(requests: &str) -> Gate {
+    let gate = Gate::new(requests).with_api();
+    let path = gate.directory().join("usage.log");
+    gate.set_text("log.usage", path.display())
+}
+
+/// Returns `CUSTOMER PLAN ROUTE` with its sums in the order of their fields, and the number of broken lines.
+fn totals(file: &Path) -> (Vec<String>, usize) {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let mut totals = BTreeMap::<String, Sums>::new();
+    let mut broken = 0;
+    for line in text.lines() {
+        let Ok(Record {
+            subject,
+            time,
+            data,
+            ..
+        }) = serde_json::from_str(line)
+        else {
+            broken += 1;
+            continue;
+        };
+        assert!(time.ends_with("0Z"), "{line}");
+        *totals
+            .entry(format!(
+                "{subject} {} {}",
+                data.plan.unwrap_or("-".into()),
+                data.route
+            ))
+            .or_default() += data.sums;
+    }
+    let row = |(account, sums): (String, Sums)| {
+        format!(
+            "{account} {:?}",
+            [
+                sums.requests,
+                sums.failed,
+                sums.refused,
+                sums.cost,
+                sums.tokens,
+                sums.estimated_tokens
+            ]
+        )
+    };
+    (totals.into_iter().map(row).collect(), broken)
+}
+
+async fn totals_after_stop(mut gate: Gate) -> Vec<String> {
+    gate.signal(Signal::SIGTERM);
+    assert!(gate.ended().await.success());
+    let (rows, broken) = totals(&gate.directory().join("usage.log"));
+    assert_eq!(broken, 0);
+    rows
+}
+
+#[tokio::test]
+async fn requests_count_by_their_outcome_also_beyond_all_limits() {
+    let backend = Backend::with(async |request: Received| match &*request.target {
+        "/error" => answer(500, ""),
+        "/silent" => answer(200, ""),
+        _ => answer(200, r#"{"tokens": 70}"#),
+    })
+    .await;
+    let gate = recording(&backend.requests(
+        "auth = ['keys', 'anonymous']\ncost = 2\n\
+         [[auth]]\nname = 'keys'\napi_keys = {}\n\
+         [[route]]\nname = 'own'\npath = '/own'\nauth = 'keys'\nrespond.status = 200\n\
+         [[limit]]\nname = 'calls'\nper = 'customer'\nrate = '1 requests/day'\nburst = '6 requests'\n\
+         [[limit]]\nname = 'tokens'\nper = 'customer'\nrate = '1 tokens/day'\nburst = '9 tokens'\nmode = 'shadow'\n\
+         plans.gold = 'unlimited'\ncost.response_json = 'tokens'\nreserve = '9 tokens'",
+    ));
+    add_keys(
+        &gate,
+        "keys",
+        &[("a\"b", None), ("large", Some("gold")), ("proxied", None)],
+    );
+    let gate = gate
+        .set("client.trusted_proxies", "['127.0.0.0/8']")
+        .start()
+        .await;
+    let described = [
+        ("x-forwarded-method", "GET"),
+        ("x-forwarded-host", "gate.test"),
+        ("x-forwarded-uri", "/"),
+    ];
+    for (customer, paths) in [
+        ("a\"b", "/ / /error /"),
+        ("large", "/ /silent /own"),
+        ("proxied", "/weir/authorize"),
+        ("unknown", "/"),
+    ] {
+        let key = format!("key-of-{customer}");
+        for path in paths.split(' ') {
+            gate.get(path, &[&described[..], &[("x-api-key", &key)]].concat())
+                .await;
+        }
+    }
+    assert_eq!(gate.get("/", &[]).await.status, 200);
+    assert_eq!(
+        totals_after_stop(gate).await,
+        [
+            "keys/a\"b - all [3, 1, 1, 6, 140, 0]",
+            "keys/large gold all [2, 0, 0, 4, 79, 9]",
+            "keys/proxied - all [1, 0, 0, 2, 0, 0]"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn a_call_with_a_ticket_is_recorded_as_its_ticket_ends() {
+    let gate = recording(&file(&[(
+        "model",
+        "quota = '900 tokens/month'; reserve = '30 tokens'",
+    )]))
+    .start()
+    .await;
+    let mut redis = Redis::to(&gate).await;
+    for (fields, end) in [
+        ("tokens 5", "PING"),
+        ("customer plain plan gold cost 3 tokens 5", "PING"),
+        ("customer refused tokens 900", "PING"),
+        ("customer settled hold 1h", "WEIR.SETTLE # tokens 7"),
+        ("customer cancelled hold 1h", "WEIR.CANCEL #"),
+        ("customer open hold 1h", "WEIR.PEEK send customer open"),
+    ] {
+        let reply = redis.call(format!("WEIR.TAKE send {fields}")).await;
+        redis
+            .call(end.replace('#', reply[5].as_str().unwrap()))
+            .await;
+    }
+    drop(redis);
+    assert_eq!(
+        totals_after_stop(gate).await,
+        [
+            "open - send [1, 0, 0, 1, 30, 30]",
+            "plain gold send [1, 0, 0, 3, 5, 0]",
+            "refused - send [0, 0, 1, 0, 0, 0]",
+            "settled - send [1, 0, 0, 1, 7, 0]"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn a_full_disk_and_a_rotation_lose_no_record() {
+    const CUSTOMERS: usize = 100;
+    let mut gate = recording(&file(&[]));
+    let disk = gate.directory().join("disk").display().to_string();
+    gate = gate.set_text("log.usage", format!("{disk}/usage.log"));
+    // Only the gate has the mount. An earlier process has left half a line, and the disk has room for a few more.
+    let script = format!(
+        "mkdir {disk} && mount -t tmpfs -o size=256k tmpfs {disk} && printf '{{' > {disk}/usage.log && \
+         ! cp /dev/zero {disk}/ballast && exec \"$@\""
+    );
+    gate.spawn_as(gate.command(&["unshare", "--mount", "sh", "-c", &script, "sh"]));
+    gate.serving().await;
+    let disk = Path::new(&format!("/proc/{}/root{disk}", gate.running()[0])).to_owned();
+    let mut redis = Redis::to(&gate).await;
+    for number in 0..CUSTOMERS {
+        redis
+            .call(format!("WEIR.TAKE send customer {number}"))
+            .await;
+    }
+    gate.logs("cannot write usage records").await;
+    redis.expect(&[("WEIR.TAKE send", "allowed -1")]).await;
+    assert!(gate.metric("weir_usage_waiting_bytes").await > 0.0);
+
+    let files = ["usage.log.1", "usage.log"].map(|name| disk.join(name));
+    fs::rename(&files[1], &files[0]).unwrap();
+    fs::remove_file(disk.join("ballast")).unwrap();
+    let rows = || BTreeSet::from_iter(files.iter().flat_map(|file| totals(file).0));
+    until("all records are written", async || {
+        rows().len() == CUSTOMERS
+    })
+    .await;
+    assert!(rows().iter().all(|row| row.ends_with("[1, 0, 0, 1, 0, 0]")));
+    assert!(files.iter().all(|file| !totals(file).0.is_empty()));
+    assert_eq!(gate.metric("weir_usage_lost_total").await, 0.0);
+}
