@@ -88,9 +88,14 @@ pub(super) fn holders_return_in_a_flood(seed: u64, broken: Option<Defect>) -> Wo
     for ms in 10_001..=12_000 {
         world.run_until_ms(ms);
         for (holder, &gate) in (0..USED_PARTITIONS).zip(gates.iter().cycle()) {
-let requests = if ms % 500 == 0 { 30 } else { u64::from(ms % 3 == 0) };
-(0..requests).for_each(|_| world.ask_as_holder(gate, shared, holder, 1));
-world.ask_gate(gate, shared, 2, 2);
-}}
-world
+            let requests = if ms % 500 == 0 {
+                30
+            } else {
+                u64::from(ms % 3 == 0)
+            };
+            (0..requests).for_each(|_| world.ask_as_holder(gate, shared, holder, 1));
+            world.ask_gate(gate, shared, 2, 2);
+        }
+    }
+    world
 }

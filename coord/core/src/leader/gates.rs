@@ -49,15 +49,13 @@ impl Leader {
     /// Changes rows, unless this leader's own pause may be the reason why leases have ended.
     pub(super) fn update_partitions(&mut self, now: Nanos) {
         // Rule 18, *new fleets*: a node that stays out of this term may have the table that ZooKeeper has lost.
-        // Such a node makes no repair once this fleet has a policy.
-        let may_be_second =
-            self.policies.version.0 == 0 && self.partitions.awaits_nodes(self.timing, now);
-        if may_be_second
-            && self
-                .roster
-                .awaited
-                .values()
-                .any(|has_reported| !has_reported)
+        // Once this fleet has a policy, only its members can still bring that table.
+        let is_awaited = |(node, has_reported): (&NodeId, &bool)| {
+            !has_reported
+                && (self.policies.version.0 == 0 || self.roster.members.contains_key(node))
+        };
+        if self.partitions.awaits_nodes(self.timing, now)
+            && self.roster.awaited.iter().any(is_awaited)
         {
             return;
         }
