@@ -605,3 +605,49 @@ tests:
               summary: "eu: the gate on a cannot write its state directory"
               description: "Strict limits refuse the requests whose keys it counts, and elastic quotas would not outlast a power cut."
               runbook: "docs/runbook.md#requests-cannot-be-counted"
+
+  - name: "WeirMinimumMissed"
+    interval: 10s
+    input_series:
+      - { series: 'weir_limit_minimum_total{fleet="eu",instance="a",limit="provider",outcome="missed"}', values: "0x5 1+1x30" }
+      - { series: 'weir_limit_minimum_total{fleet="eu",instance="a",limit="other",outcome="borrowed"}', values: "0+9x36" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirMinimumMissed, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirMinimumMissed
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, limit: provider }
+            exp_annotations:
+              summary: "eu: provider refuses requests within their minimums"
+              description: "The parts of the active customers add up to more than 90 %, or responses cost more than their reserve."
+              runbook: "docs/runbook.md#a-minimum-is-missed"
+
+  - name: "WeirUsageUnwritten"
+    interval: 10s
+    input_series:
+      - { series: 'weir_usage_waiting_bytes{fleet="eu",instance="a"}', values: "0x5 300+300x30" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirUsageUnwritten, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirUsageUnwritten
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a }
+            exp_annotations:
+              summary: "eu: the gate on a cannot write its usage records"
+              description: "They wait in its memory, and are lost if it stops."
+              runbook: "docs/runbook.md#usage-is-not-recorded"
+
+  - name: "WeirUsageLost"
+    interval: 10s
+    input_series:
+      - { series: 'weir_usage_lost_total{fleet="eu",instance="a"}', values: "0x5 40x30" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirUsageLost, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirUsageLost
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a }
+            exp_annotations:
+              summary: "eu: the gate on a has lost usage records"
+              description: "Invoices will lack these requests."
+              runbook: "docs/runbook.md#usage-is-not-recorded"

@@ -220,3 +220,27 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} cannot write its state directory"
           description: "Strict limits refuse the requests whose keys it counts, and elastic quotas would not outlast a power cut."
           runbook: "docs/runbook.md#requests-cannot-be-counted"
+      - alert: WeirMinimumMissed
+        expr: sum by (fleet, limit) (rate(weir_limit_minimum_total{outcome="missed"}[1m])) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.limit }} refuses requests within their minimums"
+          description: "The parts of the active customers add up to more than 90 %, or responses cost more than their reserve."
+          runbook: "docs/runbook.md#a-minimum-is-missed"
+      - alert: WeirUsageUnwritten
+        expr: max by (fleet, instance) (weir_usage_waiting_bytes) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} cannot write its usage records"
+          description: "They wait in its memory, and are lost if it stops."
+          runbook: "docs/runbook.md#usage-is-not-recorded"
+      - alert: WeirUsageLost
+        expr: sum by (fleet, instance) (increase(weir_usage_lost_total[10m])) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} has lost usage records"
+          description: "Invoices will lack these requests."
+          runbook: "docs/runbook.md#usage-is-not-recorded"
