@@ -23,7 +23,10 @@ impl TryFrom<String> for Time {
 
 impl Time {
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (minutes, seconds) = text.strip_suffix('Z')?.rsplit_once(':')?;
+        let utc = text
+            .strip_suffix('Z')
+            .or_else(|| text.strip_suffix("+00:00"))?;
+        let (minutes, seconds) = utc.rsplit_once(':')?;
         let numbers = minutes
             .split(['-', 'T', ':'])
             .map(|part| part.parse::<u16>().ok().map(u64::from));
@@ -60,6 +63,7 @@ mod tests {
     fn times_count_from_the_epoch() {
         for (text, expected_ms) in [
             ("1970-01-01T00:00:00Z", Some(0)),
+            ("1970-01-01T00:00:01+00:00", Some(1_000)),
             ("2024-02-29T23:59:59.5Z", Some(1_709_251_199_500)),
             ("2026-12-25T22:03:16.125Z", Some(1_798_236_196_125)),
             ("2026-13-25T22:03:16Z", None),

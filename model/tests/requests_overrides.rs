@@ -209,7 +209,7 @@ proptest! {
         let all = Vec::from_iter(settings.map(|setting| Override {
             reason: text.as_str().into(),
             ends_at_ms,
-            ..of(&text, setting)
+            ..of(text.trim(), setting)
         }));
         prop_assert_eq!(json_lines::parse::<Override>(&json_lines::format(&all)).unwrap(), all);
     }

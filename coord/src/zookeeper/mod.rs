@@ -73,7 +73,7 @@ pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
 pub use requests::{
-    Experiments, InForce, KeySet, RequestsState, RequestsStore, ResultPart, Revision,
+    Experiments, InForce, KeySet, Registration, RequestsState, RequestsStore, ResultPart, Revision,
     StoredRequests,
 };
 pub use roster::RosterError;
@@ -432,6 +432,7 @@ impl ZooKeeperHandle {
     pub fn requests(&self) -> RequestsStore {
         let leader_term = self.leader_term.clone();
         RequestsStore::new(
+            self.node,
             self.link.clone(),
             self.acls,
             leader_term,

@@ -3,6 +3,9 @@
 use std::fs;
 
 use serde_json::json;
+use tokio::runtime::Runtime;
+use tonic::transport::Endpoint;
+use weir_proto::gate::v1::{FeedRequest, feed_client::FeedClient};
 use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, wait_until};
 
 use super::{
@@ -119,9 +122,35 @@ fn a_gate_alone_follows_its_file_and_ends_overrides_by_its_clock() {
         "explain GET http://a/closed --customer partners/acme",
     )
     .expect(0, &["403 Forbidden (suspended)"]);
-    customer("set partners/acme --suspend --for 2s").text();
+    customer("set partners/acme --suspend --for 2s").expect(0, &["does not return"]);
     gate.answers("/closed", key, "200 plan:");
 
+    customer("set org/12 --suspend").expect(0, &["only in the calls of actions"]);
+    wait_until("the gate has the override", || {
+        customer("show org/12").output.contains("suspended")
+    });
+    assert!(!take(&gate, "sms customer=org/12"));
+    fs::write(
+        gate.directory.path().join("other.toml"),
+        file().replace("exports", "imports"),
+    )
+    .unwrap();
+    ask(&gate, "customer --file other.toml show partners/acme")
+        .fails_with("has other limits than other.toml");
+
+    for (line, cause) in [
+        (
+            r#"{"customer":"partners/acme ","suspended":true}"#,
+            "begins or ends with a blank",
+        ),
+        (
+            r#"{"customer":"a","suspended":true,"ends_at_ms":1801094400}"#,
+            "not seconds",
+        ),
+    ] {
+        fs::write(gate.directory.path().join("edge.customers"), line).unwrap();
+        customer("list").fails_with(cause);
+    }
     fs::write(gate.directory.path().join("edge.customers"), "{}").unwrap();
     customer("list").fails_with("edge.customers: missing field `customer` at line 1");
 }
@@ -219,4 +248,36 @@ fn concurrent_commands_lose_no_override_of_a_file() {
             .len(),
         8
     );
+}
+
+#[test]
+fn an_old_gate_beside_a_new_node_is_named() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [first, second] = Node::fleet(&zookeeper.connect_string());
+    with_file(&first, "apply -", &file()).text();
+    let runtime = Runtime::new().unwrap();
+    let old_gate = runtime.block_on(async {
+        let socket = format!("unix:{}", second.path("gate.sock").display());
+        let channel = Endpoint::from_shared(socket)
+            .unwrap()
+            .connect()
+            .await
+            .unwrap();
+        FeedClient::new(channel)
+            .follow(FeedRequest::default())
+            .await
+            .unwrap()
+    });
+    let suspend = || weir(&first, "customer set partners/acme --suspend").output;
+    wait_until("the override is refused", || {
+        suspend().contains("cannot apply overrides")
+    });
+    let newer = file().replace("per = 'customer'", "per = 'plan'");
+    with_file(&first, "apply -", &newer).fails_with("the gate on ");
+    with_file(&first, "apply -", &file().replace("gold", "silver")).text();
+
+    drop(old_gate);
+    wait_until("the override is accepted", || {
+        suspend().contains("partners/acme: suspended")
+    });
 }

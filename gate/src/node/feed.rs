@@ -89,7 +89,7 @@ async fn open(socket: &Path) -> Result<(FeedUpdate, Streaming<FeedUpdate>), Stat
         FeedClient::new(connect(socket).await?).max_decoding_message_size(MAX_UPDATE_BYTES);
     let request = FeedRequest {
         wants_bans: true,
-        wants_shards: true,
+        reads: weir_model::file::LANGUAGE_LEVEL,
     };
     let mut updates = client.follow(request).await?.into_inner();
     let first = updates.message().await?;

@@ -7,7 +7,7 @@ use std::{
 
 use serde::de::DeserializeOwned;
 use tokio::{task::spawn_blocking, time::sleep};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 use weir_model::{
     file::{decoded, json_lines},
     requests::{ApiKey, Override},
@@ -69,6 +69,9 @@ impl<T: DeserializeOwned> RecordsFile<T> {
                 sleep(POLL_INTERVAL).await;
                 let now = stamp(&path);
                 if std::mem::replace(&mut last, now) != now {
+                    if now.is_none() {
+                        warn!(file = %path.display(), "the file is gone, and with it all {}", self.content);
+                    }
                     let (path, admission) = (path.clone(), admission.clone());
                     // A large file would delay the counters.
                     let _ended = spawn_blocking(move || self.load(&path, &admission)).await;

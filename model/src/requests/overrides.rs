@@ -1,7 +1,7 @@
 //! Overrides: exceptions for single customers, which are stored apart from the document.
 
 use alloc::{boxed::Box, vec::Vec};
-use core::fmt;
+use core::{fmt, mem::discriminant};
 
 use thiserror::Error;
 
@@ -83,6 +83,7 @@ impl Override {
     /// Returns the shard of a customer: FNV-1a with a final mix. It must never change, since stored overrides depend
     /// on it.
     #[must_use]
+    #[inline]
     pub fn shard_of(customer: &[u8]) -> u8 {
         let add = |hash: u64, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         let hash = customer.iter().fold(0xcbf2_9ce4_8422_2325, add);
@@ -106,6 +107,7 @@ impl Override {
 
     /// Returns true if the override has not ended.
     #[must_use]
+    #[inline]
     pub fn lasts_at(&self, now_ms: u64) -> bool {
         self.ends_at_ms.is_none_or(|end| now_ms < end)
     }
@@ -119,6 +121,7 @@ impl Setting {
 
     /// Returns the name of the thing that is set. A customer has one override for each.
     #[must_use]
+    #[inline]
     pub fn subject(&self) -> &str {
         match self {
             Self::Plan(_) => Self::PLAN,
@@ -144,6 +147,7 @@ impl Numbers {
     /// # Errors
     ///
     /// The reason why they do not apply to this limit.
+    #[inline]
     pub fn in_limit(self, limit: &RequestLimit) -> Result<Option<Allowance>, Misfit> {
         if !limit.per.contains(&Per::Customer) {
             return Err(Misfit::Per);
@@ -151,10 +155,10 @@ impl Numbers {
         let (Self::Requests(mut own) | Self::Tokens(mut own)) = self else {
             return Ok(None);
         };
-        if own.key() != limit.allowance.key() {
+        if discriminant(&own) != discriminant(&limit.allowance) {
             return Err(Misfit::Kind);
         }
-        if self != Self::of(limit, Some(own)) {
+        if matches!(self, Self::Tokens(_)) != limit.cost.is_some() {
             return Err(Misfit::Unit);
         }
         let base = limit
@@ -208,27 +212,32 @@ impl<'a> Terms<'a> {
 
     /// Returns the override with a [`Setting::subject`].
     #[must_use]
+    #[inline]
     pub fn find(self, subject: &str) -> Option<&'a Override> {
         self.lasting().find(|one| one.setting.subject() == subject)
     }
 
     /// Returns true if the customer is suspended.
     #[must_use]
+    #[inline]
     pub fn is_suspended(self) -> bool {
-        self.find(Setting::SUSPENSION).is_some()
+        self.lasting()
+            .any(|one| matches!(one.setting, Setting::Suspension))
     }
 
     /// Returns the plan that an override names. It applies only if the document has it.
     #[must_use]
+    #[inline]
     pub fn plan(self) -> Option<&'a str> {
-        match &self.find(Setting::PLAN)?.setting {
-            Setting::Plan(plan) => Some(plan),
+        self.lasting().find_map(|one| match &one.setting {
+            Setting::Plan(plan) => Some(&**plan),
             Setting::Suspension | Setting::Limit(..) => None,
-        }
+        })
     }
 
     /// Returns the override that applies to a limit, with its numbers.
     #[must_use]
+    #[inline]
     pub fn of_limit(self, limit: &RequestLimit) -> Option<(&'a Override, Option<Allowance>)> {
         let found = self.find(&limit.name)?;
         let Setting::Limit(_, numbers) = found.setting else {
@@ -239,6 +248,7 @@ impl<'a> Terms<'a> {
 
     /// Returns the customer's numbers in a limit, given the plan that applies; `None` if they are unlimited.
     #[must_use]
+    #[inline]
     pub fn allowance(self, limit: &RequestLimit, plan: Option<&str>) -> Option<Allowance> {
         self.of_limit(limit)
             .map_or_else(|| limit.allowance_for(plan), |(_, own)| own)

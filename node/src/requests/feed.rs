@@ -6,13 +6,13 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot, in_background};
-use weir_model::file::json_lines;
+use weir_model::{file::json_lines, requests::Override};
 use weir_proto::gate::v1::{
     FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},
 };
 
-use super::copy::LocalCopy;
+use super::{copy::LocalCopy, old_gates::OldGates};
 use crate::bans::{BanFeed, Bans};
 
 /// Number of rows from which an update takes no further shard. That keeps the buffers of a gate small.
@@ -23,13 +23,19 @@ const ROWS_PER_UPDATE: usize = 1_024;
 pub struct FeedService {
     copy: LocalCopy,
     bans: Bans,
+    old_gates: OldGates,
 }
 
 impl FeedService {
     /// Creates the gRPC server.
     #[must_use]
     pub fn server(copy: LocalCopy, bans: Bans) -> FeedServer<Self> {
-        FeedServer::new(Self { copy, bans })
+        let old_gates = OldGates::start(copy.store().clone());
+        FeedServer::new(Self {
+            copy,
+            bans,
+            old_gates,
+        })
     }
 }
 
@@ -44,17 +50,16 @@ impl Feed for FeedService {
         // While an update waits for a slow gate, later changes merge into one.
         let (sender, updates) = mpsc::channel(1);
         let copy = self.copy.clone();
-        let FeedRequest {
-            wants_bans,
-            wants_shards,
-        } = request.into_inner();
+        let FeedRequest { wants_bans, reads } = request.into_inner();
         let bans = wants_bans.then(|| self.bans.clone());
-        tokio::spawn(async move {
+        let feed = async move {
             tokio::select! {
-                _ = send_changes(copy, bans, wants_shards, &sender) => {}
+                _ = send_changes(copy, bans, reads >= Override::LEVEL, &sender) => {}
                 () = sender.closed() => {}
             }
-        });
+        };
+        let old_gates = self.old_gates.clone();
+        tokio::spawn(async move { old_gates.count_during(reads, feed).await });
         Ok(Response::new(ReceiverStream::new(updates)))
     }
 }

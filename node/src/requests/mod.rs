@@ -5,6 +5,7 @@ mod copy;
 mod feed;
 mod keys;
 mod losses;
+mod old_gates;
 mod overrides;
 mod saved;
 mod service;

@@ -189,7 +189,7 @@ impl LocalCopy {
         }
     }
 
-    /// Returns an error if a running daemon is below a level, which it needs to do `what`, and a warning if
+    /// Returns an error if a running daemon or gate is below a level, which it needs to do `what`, and a warning if
     /// members do not run.
     pub(crate) async fn check_readers(
         &self,
@@ -209,15 +209,21 @@ impl LocalCopy {
         what: &str,
     ) -> Result<Option<String>, Status> {
         let (live, members) = self.store.hosts().await.map_err(status)?;
-        let old = live.iter().filter(|record| record.reads < level);
-        let old = old.map(|record| format!("{} (version {})", record.name, record.version));
+        let old = live.iter().filter_map(|host| {
+            let daemon = &host.daemon;
+            if daemon.reads < level {
+                return Some(format!("{} (version {})", daemon.name, daemon.version));
+            }
+            (host.gates_read? < level).then(|| format!("the gate on {}", daemon.name))
+        });
         if let Some(names) = join_names(old) {
             return Err(Status::failed_precondition(format!(
                 "{names} cannot {what}; upgrade Weir there first"
             )));
         }
         let members = members.into_iter();
-        let absent = members.filter(|member| live.iter().all(|record| record.node != member.node));
+        let absent =
+            members.filter(|member| live.iter().all(|host| host.daemon.node != member.node));
         Ok(join_names(absent.map(|member| member.name)))
     }
 

@@ -119,7 +119,7 @@ impl Feed {
             let mut client = FeedClient::new(connect(&node.path("gate.sock")).await.unwrap());
             client
                 .follow(FeedRequest {
-                    wants_shards: false,
+                    reads: 0,
                     wants_bans,
                 })
                 .await

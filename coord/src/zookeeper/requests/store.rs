@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use weir_coord_core::record::{LiveRecord, MemberRecord};
+use weir_model::NodeId;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter};
 
 use super::copies::Copies;
@@ -12,7 +12,6 @@ use crate::locks::FenceBase;
 use crate::zookeeper::leader_term::LeaderTerm;
 use crate::zookeeper::link::{Access, Link, SharedSession, parse, read_all};
 use crate::zookeeper::outcome::{Failure, explain};
-use crate::zookeeper::path;
 use crate::zookeeper::policy::{PolicyError, unread};
 
 /// Time limit for one operation.
@@ -23,6 +22,7 @@ pub(super) const MAX_ATTEMPTS: usize = 8;
 /// The store of one fleet. Clones share the node's session.
 #[derive(Clone, Debug)]
 pub struct RequestsStore {
+    pub(super) node: NodeId,
     pub(super) link: watch::Receiver<Link>,
     pub(super) leader_term: watch::Receiver<Option<LeaderTerm>>,
     pub(super) copies: Copies,
@@ -31,12 +31,14 @@ pub struct RequestsStore {
 
 impl RequestsStore {
     pub(in crate::zookeeper) const fn new(
+        node: NodeId,
         link: watch::Receiver<Link>,
         acls: Acls<'static>,
         leader_term: watch::Receiver<Option<LeaderTerm>>,
         copies: Copies,
     ) -> Self {
         Self {
+            node,
             link,
             leader_term,
             copies,
@@ -44,19 +46,10 @@ impl RequestsStore {
         }
     }
 
-    /// Returns the running daemons, and the members.
-    ///
-    /// # Errors
-    ///
-    /// If they cannot be read.
-    pub async fn hosts(&self) -> Result<(Vec<LiveRecord>, Vec<MemberRecord>), PolicyError> {
-        Ok((
-            self.records(path::LIVE).await?,
-            self.records(path::ROSTER).await?,
-        ))
-    }
-
-    async fn records<T: DeserializeOwned>(&self, directory: &str) -> Result<Vec<T>, PolicyError> {
+    pub(super) async fn records<T: DeserializeOwned>(
+        &self,
+        directory: &str,
+    ) -> Result<Vec<T>, PolicyError> {
         let names = self.children(directory).await?.unwrap_or_default();
         self.named_records(directory, &names).await
     }

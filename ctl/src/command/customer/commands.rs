@@ -1,10 +1,14 @@
 //! `weir customer set`, `unset`, `show` and `list`.
 
-use std::{collections::BTreeMap, env, process::ExitCode};
+use std::{collections::BTreeMap, env, path::Path, process::ExitCode};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use serde::Serialize;
-use weir_model::{customer_report::OverrideReport, time::millis};
+use weir_model::{
+    customer_report::{CustomerReport, OverrideReport},
+    requests::Per,
+    time::millis,
+};
 use weir_proto::{
     admin::v1::{self, r#override::Setting},
     gate::{
@@ -22,6 +26,7 @@ use crate::{
     author::author,
     cli::{Cli, CustomerCommand, Customers, SetOverrides, UnsetOverrides},
     command::{print_json, questions},
+    records_file::RecordsFile,
     table::printable,
 };
 
@@ -122,12 +127,32 @@ fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Resu
         }
         Store::File(_) | Store::Fleet(_) => questions::reply_to(cli, question),
     }?;
+    let report = || {
+        serde_json::from_str(&reply.json).context("the gate is newer than this `weir`; use --json")
+    };
+    if let (Store::File(path), Ok(report)) = (store, report()) {
+        check_same_limits(path, &report)?;
+    }
     if cli.json {
         println!("{}", reply.json);
     } else {
-        let report = serde_json::from_str(&reply.json)
-            .context("the gate is newer than this `weir`; use --json")?;
-        print!("{}", text::customer(&report));
+        print!("{}", text::customer(&report()?));
     }
+    Ok(())
+}
+
+/// Returns an error if the report is of a gate with another requests file, as far as its limits show that.
+fn check_same_limits(path: &Path, report: &CustomerReport) -> anyhow::Result<()> {
+    let requests = RecordsFile::of_overrides(path)?.requests()?;
+    let own = requests
+        .limits
+        .iter()
+        .filter(|limit| limit.per.contains(&Per::Customer));
+    ensure!(
+        own.map(|limit| &limit.name)
+            .eq(report.limits.iter().map(|limit| &limit.name)),
+        "the gate that answers has other limits than {}; reload it, or name the right gate with --address",
+        path.display()
+    );
     Ok(())
 }

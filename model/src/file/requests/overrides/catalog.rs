@@ -77,7 +77,12 @@ impl<'r> Catalog<'r> {
             auths().next(),
         ) {
             (Some(name), ..) => name,
-            (None, Some((auth, _)), Some(_)) => return Err(unknown("[[auth]]", auth, auths())),
+            // The customer of a call may have a slash of its own.
+            (None, Some((auth, _)), Some(_))
+                if actions.is_empty() || closest(auth, auths()).is_some() =>
+            {
+                return Err(unknown("[[auth]]", auth, auths()));
+            }
             _ if !actions.is_empty() => customer,
             (.., Some(auth)) => {
                 let error = Diagnostic::new(format!(

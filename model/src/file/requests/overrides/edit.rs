@@ -84,8 +84,17 @@ impl<'a> Edit<'a> {
         {
             self.warnings.insert(format!("{customer:?} is a customer only in the calls of actions; those of routes are named AUTH/NAME"));
         }
+        let subject = new.setting.subject();
+        let replaced = self.unset(customer, Some(subject));
+        if new
+            .ends_at_ms
+            .is_some_and(|end| replaced.iter().any(|old| old.lasts_at(end)))
+        {
+            self.warnings.insert(format!(
+                "{customer:?} had a longer override of {subject}, which is replaced and does not return when this one ends"
+            ));
+        }
         let own = self.overrides_of(customer);
-        own.retain(|old| old.identity() != new.identity());
         if own.len() >= Override::MAX_PER_CUSTOMER {
             let error = format!(
                 "{customer:?} would have more than {} overrides",

@@ -3,6 +3,7 @@
 
 use std::{
     boxed::Box,
+    ops::Range,
     string::{String, ToString},
 };
 
@@ -18,6 +19,9 @@ use crate::{
     },
     requests::{Allowance, Numbers, Override, Setting},
 };
+
+/// The seconds since 1970 of the years 2001 to 2286. As milliseconds they have passed long ago.
+const TIMES_IN_SECONDS: Range<u64> = 1_000_000_000..10_000_000_000;
 
 /// Unknown fields are errors, since a misspelt end would make an override last for ever.
 #[derive(Deserialize)]
@@ -95,6 +99,20 @@ pub(super) fn numbers(kind: &str, text: &str) -> Result<(Numbers, Option<Diagnos
 
 impl Record {
     fn into_override(self) -> Result<Override, Diagnostic> {
+        if self.customer.trim() != &*self.customer {
+            return Err(Diagnostic::new(
+                "the customer's name begins or ends with a blank",
+            ));
+        }
+        if self
+            .ends_at_ms
+            .is_some_and(|end| TIMES_IN_SECONDS.contains(&end))
+        {
+            return Err(Diagnostic::new(
+                "\"ends_at_ms\" counts milliseconds since 1970, not seconds",
+            ));
+        }
+
         let numbers = match (self.rate, self.quota, self.concurrent, self.unlimited) {
             (None, None, None, false) => None,
             (Some(text), None, None, false) => Some(numbers("rate", &text)?.0),
