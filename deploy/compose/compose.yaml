@@ -38,7 +38,7 @@ x-zookeeper: &zookeeper
   user: "0:0"
   depends_on: [zookeeper1]
   environment:
-    JAVA_TOOL_OPTIONS: "-Xmx64m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=${WEIR_ZOOKEEPER_LOG:-warn}"
+    JAVA_TOOL_OPTIONS: "-Xms32m -Xmx512m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=${WEIR_ZOOKEEPER_LOG:-warn}"
 
 x-script: &script
   <<: *weir

@@ -118,7 +118,12 @@ impl Fleet {
 impl<const HOSTS: usize> Fleet<HOSTS> {
     /// Starts any number of hosts, as [`Fleet::start`] does.
     pub fn of_size(requests: &str, configure: impl Fn(&mut GateLauncher)) -> Self {
-        let zookeeper = ZooKeeperServer::start(Options::default()).expect("ZooKeeper starts");
+        // The heap has room for the most API keys and overrides.
+        let options = Options {
+            heap_mib: 512,
+            ..Options::default()
+        };
+        let zookeeper = ZooKeeperServer::start(options).expect("ZooKeeper starts");
         let nodes = Node::fleet(&zookeeper.connect_string());
         apply(&nodes[0], requests);
         let mut gates = nodes.each_ref().map(|node| Gate::beside(node, &configure));
