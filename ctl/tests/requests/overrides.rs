@@ -268,16 +268,14 @@ fn an_old_gate_beside_a_new_node_is_named() {
             .await
             .unwrap()
     });
-    let suspend = || weir(&first, "customer set partners/acme --suspend").output;
+    let suspend = || weir(&first, "customer set partners/acme --suspend");
     wait_until("the override is refused", || {
-        suspend().contains("cannot apply overrides")
+        suspend().errors.contains("cannot apply overrides")
     });
     let newer = file().replace("per = 'customer'", "per = 'plan'");
     with_file(&first, "apply -", &newer).fails_with("the gate on ");
     with_file(&first, "apply -", &file().replace("gold", "silver")).text();
 
     drop(old_gate);
-    wait_until("the override is accepted", || {
-        suspend().contains("partners/acme: suspended")
-    });
+    wait_until("the override is accepted", || suspend().code == Some(0));
 }

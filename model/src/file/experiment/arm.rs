@@ -303,7 +303,15 @@ mod tests {
     use crate::file::Problem;
 
     /// The keys of limits that arms must not change.
-    const FIXED_KEYS: [&str; 6] = ["name", "block", "floor", "on_expiry", "prefer", "ban_for"];
+    const FIXED_KEYS: [&str; 7] = [
+        "name",
+        "block",
+        "floor",
+        "on_expiry",
+        "prefer",
+        "ban_for",
+        "minimum",
+    ];
 
     /// Returns the keys that a reader asked for, which it lists in its error about an unknown key.
     fn known_keys(problems: &[Problem]) -> impl Iterator<Item = &str> {
