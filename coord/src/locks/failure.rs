@@ -23,10 +23,13 @@ pub enum LockFailure {
          like /app/locks/job"
     )]
     Name(String),
+    /// The name is a relative path, as in Consul. This is the name to use instead.
+    #[error("a lock's name has no `/`, unless it is an absolute path in ZooKeeper: write `{0}`")]
+    Slashes(String),
     /// The path is not in a directory that the node file names.
     #[error(
         "{path} is outside the directories of locks: add `paths = [{directory:?}]` to `[locks]` in the \
-         node file"
+         node file. A lock is not a file: a name without `/` needs no setting"
     )]
     Outside {
         /// The lock's path.

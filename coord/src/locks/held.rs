@@ -14,6 +14,7 @@ use super::{
     kept::{Countdown, KeptRecord, keeper_of, renamed},
     lock::{Lock, REVOKED, children, commit, data_with_fence},
     name::{kept_directory, split},
+    note::Note,
 };
 use crate::zookeeper::{
     member_path,
@@ -45,6 +46,7 @@ pub struct Held {
     /// The first place among the commands of the keeper.
     pub(super) turn: Option<Contender>,
     beat: Beat,
+    note: Option<Note>,
 }
 
 impl Held {
@@ -69,6 +71,7 @@ impl Held {
             fence,
             contender: Some(acquired.contender),
             turn: None,
+            note: None,
         })
     }
 
@@ -89,6 +92,7 @@ impl Held {
             fence,
             contender: None,
             turn: None,
+            note: None,
         })
     }
 
@@ -138,6 +142,7 @@ impl Held {
             fence,
             contender: Some(contender),
             turn: None,
+            note: None,
         })
     }
 
@@ -182,6 +187,13 @@ impl Held {
     #[must_use]
     pub const fn is_kept(&self) -> bool {
         self.contender.is_none()
+    }
+
+    /// Names the processes that hold the lock after the command has ended, for those who list its holders.
+    pub fn note_left_behind(&mut self, processes: &str) {
+        self.note
+            .get_or_insert_with(|| Note::start(self.lock.clone(), &self.place))
+            .set(processes);
     }
 
     /// Runs a future while the lock is held.

@@ -23,6 +23,7 @@ mod held;
 mod kept;
 mod lock;
 mod name;
+mod note;
 mod once;
 mod places;
 mod slots;

@@ -13,10 +13,12 @@ const SLOTS: &str = "lock-slots";
 const KEPT: &str = "kept-locks";
 const COMMANDS: &str = "kept-commands";
 const DONE: &str = "done-jobs";
+/// The directory of the notes of holders.
+const NOTES: &str = "lock-notes";
 /// The znode with the base of all fences.
 pub(super) const FENCE_BASE: &str = "fence-base";
 /// The znodes that describe holders, which a backup leaves out.
-pub(crate) const HOLDER_ZNODES: [&str; 4] = [NAMED, KEPT, COMMANDS, FENCE_BASE];
+pub(crate) const HOLDER_ZNODES: [&str; 5] = [NAMED, KEPT, COMMANDS, NOTES, FENCE_BASE];
 /// The znodes of the servers themselves.
 const SERVERS: &str = "/zookeeper";
 
@@ -39,6 +41,13 @@ impl Directories {
 
     /// Checks a name or an absolute path.
     pub(super) fn resolve(&self, name: &str) -> Result<LockName, LockFailure> {
+        let relative = name.trim_end_matches('/');
+        if name.len() <= LOCK_NAME_MAX
+            && name.contains('/')
+            && relative.split('/').all(is_znode_name)
+        {
+            return Err(LockFailure::Slashes(relative.replace('/', ".")));
+        }
         if name.len() > LOCK_NAME_MAX || !(is_znode_name(name) || is_znode_path(name)) {
             return Err(LockFailure::Name(name.to_owned()));
         }
@@ -93,6 +102,16 @@ impl LockName {
     /// Returns the queue of the commands that use the slot of one keeper.
     pub(super) fn commands(&self, keeper: NodeId) -> String {
         format!("{}/{COMMANDS}/{keeper}-{}", self.fleet, key(&self.name))
+    }
+
+    /// Returns the znode with the note of a place.
+    pub(super) fn note(&self, place: &str) -> String {
+        format!(
+            "{}/{NOTES}/{}-{}",
+            self.fleet,
+            key(&self.name),
+            split(place).1
+        )
     }
 
     /// Returns the directory of the jobs that are done.
@@ -178,7 +197,11 @@ mod tests {
             let message = path(outside).unwrap_err().to_string();
             assert!(message.contains(&format!("paths = {advice}")), "{message}");
         }
-        for malformed in ["/", "/app/", "/app//job", "/app/../job", "app/job"] {
+        assert_eq!(
+            path("service/web/"),
+            Err(LockFailure::Slashes("service.web".into()))
+        );
+        for malformed in ["/", "/app/", "/app//job", "/app/../job"] {
             assert_eq!(path(malformed), Err(LockFailure::Name(malformed.into())));
         }
     }

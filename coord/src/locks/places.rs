@@ -45,6 +45,8 @@ pub struct Place {
     pub fence: u64,
     /// Set if a host keeps the slot.
     pub kept: Option<KeptPlace>,
+    /// The processes that hold the slot after the command has ended; empty while it runs.
+    pub left_behind: String,
 }
 
 /// The state of a slot that a host keeps.
@@ -123,6 +125,11 @@ impl Lock {
             is_revoked,
             since_ms: stat.ctime,
             fence: self.fence_of(&data, &stat).await?,
+            left_behind: if holds {
+                self.note(path).await?
+            } else {
+                String::new()
+            },
             kept,
         }))
     }

@@ -50,7 +50,7 @@ async fn one_client_holds_a_lock_until_it_lets_go() {
 async fn malformed_names_are_refused_at_once() {
     let server = ZooKeeperServer::stopped(Options::default()).expect("a port");
     let locks = locks(&server.connect_string(), "one");
-    for name in ["", ".", "..", "a/b", "a b", "ä", &"x".repeat(101)] {
+    for name in ["", ".", "..", "a//b", "a b", "ä", &"x".repeat(101)] {
         let refused = locks.lock(name).await.err();
         assert_eq!(refused, Some(LockFailure::Name(name.to_owned())));
     }

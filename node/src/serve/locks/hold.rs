@@ -107,6 +107,9 @@ impl Hold {
             };
             held.keep(&terms).await?;
         }
+        if !request.left_behind.is_empty() {
+            held.note_left_behind(&request.left_behind);
+        }
         if request.gives_back {
             self.service
                 .locks()

@@ -64,6 +64,7 @@ pub(super) fn status(failure: LockFailure) -> Status {
     let message = failure.to_string();
     match failure {
         LockFailure::Name(_)
+        | LockFailure::Slashes(_)
         | LockFailure::Outside { .. }
         | LockFailure::Reserved(_)
         | LockFailure::Key(_)

@@ -89,6 +89,7 @@ fn place_message(place: Place) -> v1::Place {
         holder: place.holder,
         since_ms: place.since_ms,
         fence: place.fence,
+        left_behind: place.left_behind,
         kept: place.kept.map(|kept| v1::Kept {
             is_gone: kept.is_gone,
             left_ms: kept.left.map(millis),
