@@ -63,6 +63,9 @@ impl AddressError {
         Self {
             hint: if is_host_and_port {
                 format!(": try {completed}, or https://{text}")
+            } else if text.parse::<weir_model::prefix::Prefix>().is_ok() {
+                ": this names a node; `weir tail` and `weir explain` take a client as --client"
+                    .to_owned()
             } else {
                 String::new()
             },

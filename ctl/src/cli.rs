@@ -4,9 +4,11 @@ mod backup;
 mod ban;
 mod customer;
 mod experiment;
+mod help;
 mod key;
 mod questions;
 mod register;
+mod tail;
 mod usage;
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
@@ -19,15 +21,19 @@ pub(crate) use self::{
     ban::{Ban, Targets, Unban},
     customer::{CustomerCommand, Customers, SetOverrides, UnsetOverrides},
     experiment::{ExperimentCommand, Experiments, Rollout},
+    help::parse,
     key::{AddKey, KeyCommand, Keys},
     questions::{Explain, Explained, LimitsCommand},
     register::RegisterArguments,
+    tail::Tail,
     usage::{Month, Usage},
 };
 use crate::{address::Address, source::Source};
 
 /// The shortest interval of a live view. Hosts do not count more often.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(100);
+/// Help is wrapped at the width of the terminal, or at this one if that is larger or unknown.
+const MAX_HELP_WIDTH: usize = 100;
 /// The longest interval.
 pub(crate) const MAX_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -43,7 +49,7 @@ const MIN_KEEPING_TIME: Duration = Duration::from_secs(5);
 #[command(
     name = "weir",
     version,
-    max_term_width = 100,
+    max_term_width = MAX_HELP_WIDTH,
     after_help = "Example: weir check limits.toml && weir apply limits.toml && weir status"
 )]
 pub(crate) struct Cli {
@@ -179,7 +185,7 @@ pub(crate) enum Command {
                       weir unlock reboot edge-3          for a host that does not come back\n  \
                       weir unlock reboot --after-boot    in a unit of every host")]
     Unlock(UnlockArguments),
-    /// Show the state of the fleet. Exits with 1, and begins with cause and remedy, while the fleet does not work.
+    /// Show the state of the fleet, or of a gate alone. If that does not work, name cause and remedy, and exit with 1.
     #[command(after_help = "Example: weir --address http://edge-1:7946 status")]
     Status,
     /// List every limit and action, summed over the fleet.
@@ -196,7 +202,7 @@ pub(crate) enum Command {
     /// List every limit on every node: share, floor, traffic, remaining lease.
     #[command(after_help = "Example: weir nodes")]
     Nodes,
-    /// Watch the fleet on a full screen: limits, nodes, heaviest sources.
+    /// Watch limits, routes, nodes and the heaviest clients on a full screen.
     #[command(
         after_help = "Examples:\n  weir top                              ? lists the keys, q quits\n  \
                       weir top --json --ticks 1 --limit dns  one line, with every node's share of dns\n\n\
@@ -204,6 +210,8 @@ pub(crate) enum Command {
                       Sources are those of the answering node."
     )]
     Top(Top),
+    /// Print the requests and calls that gates refuse, as they happen.
+    Tail(Tail),
     /// Explain how the answering node treats a source of packets, or its gate a request or a call.
     #[command(after_help = "Examples:\n  weir explain 198.51.100.7\n  \
                       weir --address http://edge-1:7946 explain 2001:db8::7\n  \
@@ -235,7 +243,8 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  weir gate edge.toml\n  \
                       weir gate edge.toml --listen [::]:8080\n  \
                       WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with other gates\n\n\
-                      If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis\n\
+                      It prints the address of its console, which shows the traffic.\n\n\
+        If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis \
                       client, and 127.0.0.1:9602 over HTTP. [api] in a host file sets other addresses.\n\n\
                       A changed file is in force within a second. If it has errors, the old one stays.")]
     Gate(Gate),
@@ -328,13 +337,14 @@ pub(crate) struct LockArguments {
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
     /// Give up if the lock is not free within this time. Default: wait as long as necessary.
-    #[arg(long, value_parser = timeout, value_name = "DURATION", conflicts_with = "no_wait")]
+    /// A number without a unit is seconds.
+    #[arg(long, short = 'w', value_parser = wait, value_name = "DURATION", conflicts_with = "no_wait")]
     pub(crate) wait: Option<Duration>,
     /// Give up at once if the lock is not free.
-    #[arg(long)]
+    #[arg(long, short = 'n', aliases = ["nonblock", "nb"])]
     no_wait: bool,
     /// Exit code if the lock was not free.
-    #[arg(long, default_value = "75", value_name = "CODE")]
+    #[arg(long, short = 'E', default_value = "75", value_name = "CODE")]
     pub(crate) if_busy: u8,
     /// Number of holders at once [default: the number that the lock had last, or 1].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -356,12 +366,41 @@ pub(crate) struct LockArguments {
     /// sessions are short].
     #[arg(long, value_parser = timeout, value_name = "DURATION")]
     pub(crate) kill_after: Option<Duration>,
+    /// Free the lock when the command itself ends. Processes that it has started go on without the lock, and may run
+    /// beside the next holder.
+    #[arg(long, short = 'o')]
+    pub(crate) close: bool,
+    /// Run this line with $SHELL, or else /bin/sh, in place of a command after `--`.
+    #[arg(
+        long = "command",
+        short = 'c',
+        value_name = "LINE",
+        conflicts_with = "words"
+    )]
+    script: Option<OsString>,
     /// The command and its arguments, without a shell.
-    #[arg(value_name = "COMMAND", required = true, last = true)]
-    pub(crate) command: Vec<OsString>,
+    #[arg(
+        value_name = "COMMAND",
+        required_unless_present = "script",
+        last = true
+    )]
+    words: Vec<OsString>,
 }
 
 impl LockArguments {
+    /// Returns the program and its arguments.
+    pub(crate) fn command(&self) -> Vec<OsString> {
+        let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty());
+        match &self.script {
+            Some(line) => vec![
+                shell.unwrap_or_else(|| "/bin/sh".into()),
+                "-c".into(),
+                line.clone(),
+            ],
+            None => self.words.clone(),
+        }
+    }
+
     /// Returns the time to wait for the lock; `None` is for ever.
     pub(crate) fn patience(&self) -> Option<Duration> {
         if self.no_wait {
@@ -406,7 +445,8 @@ pub(crate) struct Rollback {
 
 #[derive(Args, Debug)]
 pub(crate) struct Limits {
-    /// Show the N heaviest sources of each limit on the answering node, heavy networks, and the unlisted rest.
+    /// Show the N heaviest sources and networks of each packet limit on the answering node, and the N most refused and
+    /// nearest keys of each request limit on all gates.
     #[arg(
         long,
         value_name = "N",
@@ -588,6 +628,14 @@ fn file_name(text: &str) -> Result<String, String> {
 
 fn timeout(text: &str) -> Result<Duration, String> {
     quantity::duration(text).map_err(|complaint| complaint.to_string())
+}
+
+/// Parses a duration, or seconds without a unit as `flock` takes them.
+fn wait(text: &str) -> Result<Duration, String> {
+    match text.parse::<f64>() {
+        Ok(seconds) => timeout(&format!("{seconds}s")),
+        Err(_) => timeout(text),
+    }
 }
 
 fn at_most(text: &str) -> Result<Duration, String> {

@@ -34,9 +34,9 @@ pub(crate) type Client = AdminClient<Channel>;
 pub(crate) enum ClientError {
     /// The socket does not exist.
     #[error(
-        "no daemon listens at {0}: there is no such socket; start weir-node, or set --address to the socket \
-         in `[admin] socket`, or to another node. A gate without a node accepts only `weir explain`, \
-         `weir limits reset` and `weir customer show`; its keys and overrides need --file"
+        "no daemon listens at {0}: there is no such socket; start weir-node or `weir gate`, or set --address to \
+         the socket in `[admin] socket`, or to another node. A gate without a node accepts only status, limits, top, \
+         tail, explain and `customer show`; its keys and overrides need --file"
     )]
     NoSocket(Address),
     /// Only the local daemon keeps locks and registrations.

@@ -21,8 +21,6 @@ mod view;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
-
 /// Exit code for a failed check, a broken guarantee, or an unreachable fleet.
 const FAILED: u8 = 1;
 
@@ -31,11 +29,13 @@ fn main() -> ExitCode {
 }
 
 fn run() -> ExitCode {
-    let cli = cli::Cli::parse();
+    let cli = cli::parse();
     match command::run(cli) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("weir: {error:#}");
+            for line in format!("weir: {error:#}").lines() {
+                eprintln!("{}", table::printable(line));
+            }
             ExitCode::from(FAILED)
         }
     }

@@ -2,6 +2,8 @@
 
 use std::{env, fmt, io::IsTerminal as _};
 
+pub(crate) use weir_model::names::printable;
+
 /// The gap between two columns.
 const GAP: &str = "  ";
 
@@ -30,15 +32,6 @@ impl Tone {
 /// Returns true if standard output shows colours: it is a terminal and `NO_COLOR` is not set.
 pub(crate) fn output_has_colour() -> bool {
     std::io::stdout().is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
-}
-
-/// Returns a text from elsewhere with escapes for the characters that would control a terminal or hide text.
-pub(crate) fn printable(text: &str) -> String {
-    let shown = |letter: char| match letter {
-        '"' | '\'' | '\\' => letter.to_string(),
-        letter => letter.escape_debug().to_string(),
-    };
-    text.chars().map(shown).collect()
 }
 
 /// The text of one cell.
@@ -112,9 +105,29 @@ impl Table {
         }
     }
 
-    /// Adds a row. Cells beyond the columns are not shown; missing ones are empty.
+    /// Adds a row, with escapes. Cells beyond the columns are not shown; missing ones are empty.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = Cell>) {
-        self.rows.push(cells.into_iter().collect());
+        let cells = cells
+            .into_iter()
+            .map(|cell| Cell::new(printable(&cell.text), cell.tone));
+        self.rows.push(cells.collect());
+    }
+
+    /// Removes a column if it has nothing but zeros.
+    pub(crate) fn without_zeros(mut self, title: &str) -> Self {
+        if let Some(index) = self.columns.iter().position(|(name, _)| *name == title)
+            && self
+                .rows
+                .iter()
+                .filter_map(|row| row.get(index))
+                .all(|cell| matches!(&*cell.text, "" | "0"))
+        {
+            self.columns.remove(index);
+            for row in self.rows.iter_mut().filter(|row| index < row.len()) {
+                row.remove(index);
+            }
+        }
+        self
     }
 
     fn write_row(

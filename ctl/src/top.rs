@@ -6,6 +6,7 @@
 mod draw;
 mod history;
 mod keys;
+mod requests;
 mod screen;
 mod theme;
 

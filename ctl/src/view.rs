@@ -11,6 +11,7 @@ mod nodes;
 mod overview;
 pub(crate) mod problems;
 mod requests;
+mod routes;
 mod status;
 
 pub(crate) use ban::Ban;
@@ -25,6 +26,7 @@ pub(crate) use lists::ListProblems;
 pub(crate) use nodes::{NodeLimit, NodeLimits, Nodes};
 pub(crate) use overview::{LimitState, Overview, Source};
 pub(crate) use requests::Summary;
+pub(crate) use routes::RouteRow;
 pub(crate) use status::{HotSource, LimitStatus, Member, Status};
 #[cfg(test)]
 pub(crate) use {changes::Field, status::ZooKeeper};

@@ -22,17 +22,25 @@ fn fed(nodes: u32, limits: u32) -> Daemon {
 }
 
 /// A terminal with one command, on its own tmux server. It ends when this is dropped.
-struct Tmux {
+pub(crate) struct Tmux {
     server: String,
 }
 
 impl Tmux {
-    fn start(daemon: &Daemon, name: &str, (columns, rows): (u32, u32), arguments: &str) -> Self {
+    fn start(daemon: &Daemon, name: &str, size: (u32, u32), arguments: &str) -> Self {
+        Self::at(&daemon.address(), name, size, arguments)
+    }
+
+    pub(crate) fn at(
+        address: &str,
+        name: &str,
+        (columns, rows): (u32, u32),
+        arguments: &str,
+    ) -> Self {
         let server = format!("weir-{name}-{}", std::process::id());
         let command = format!(
-            "exec env -u WEIR_ADDRESS LC_ALL=C.UTF-8 {} --address {} {arguments}",
+            "exec env -u WEIR_ADDRESS LC_ALL=C.UTF-8 {} --address {address} {arguments}",
             env!("CARGO_BIN_EXE_weir"),
-            daemon.address(),
         );
         let tmux = Self { server };
         let [columns, rows] = [columns.to_string(), rows.to_string()];
@@ -66,13 +74,13 @@ impl Tmux {
             .then(|| text(&output.stdout).to_owned())
     }
 
-    fn press(&self, keys: &[&str]) {
+    pub(crate) fn press(&self, keys: &[&str]) {
         self.run(&[&["send-keys"], keys].concat())
             .expect("the session lives");
     }
 
     /// Waits for the expected screen and returns it.
-    fn screen(&self, is_as_it_should_be: impl Fn(&str) -> bool) -> String {
+    pub(crate) fn screen(&self, is_as_it_should_be: impl Fn(&str) -> bool) -> String {
         let by = Instant::now() + SHOWN_WITHIN;
         loop {
             let screen = self

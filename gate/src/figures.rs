@@ -1,14 +1,21 @@
 //! The figures of this gate, for `weir status` and the console.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
-use weir_model::{
+use tokio::time::{interval, sleep};
+use weir_console::in_background;
+use weir_model::requests::{RequestLimit, Requests};
+use weir_proto::gate::v1::FiguresQuestion;
+use weir_traffic::{
     figures::{Action, Count, Endpoint, Figures, Gate, Limit, Route, Service, Throttle},
-    requests::{RequestLimit, Requests},
+    heavy_keys,
+    history::until_next,
+    outcome::Outcome,
+    rates::{SAMPLE_INTERVAL, Samples},
 };
 
 use crate::{
@@ -17,35 +24,96 @@ use crate::{
     throttle,
 };
 
-/// Time between two samples. Rates are means over one to two of these.
-pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+/// The number of keys of all limits up to which a reply has more than were asked for. A key that is heavy in the
+/// fleet need not be among the heaviest of each gate.
+const SPARE_KEYS: usize = 2_000;
 
-/// The last two samples of the figures, oldest first.
-#[derive(Default)]
-pub(crate) struct Samples(Mutex<VecDeque<(Instant, Figures)>>);
+/// The source of a gateway's figures.
+pub(crate) struct Sampler {
+    gateway: Gateway,
+    begun: Instant,
+    samples: Mutex<Samples>,
+}
 
-impl Samples {
-    pub(crate) fn add(&self, figures: Figures) {
-        let mut samples = self.lock();
-        if samples.len() == 2 {
-            samples.pop_front();
-        }
-        samples.push_back((Instant::now(), figures));
+impl Sampler {
+    pub(crate) fn new(gateway: Gateway) -> Arc<Self> {
+        Arc::new(Self {
+            gateway,
+            begun: Instant::now(),
+            samples: Mutex::default(),
+        })
     }
 
-    pub(crate) fn set_rates(&self, figures: &mut Figures) {
-        if let Some((time, before)) = self.lock().front() {
-            figures.set_rates(before, time.elapsed().max(SAMPLE_INTERVAL).as_secs_f64());
+    /// Takes the samples from which rates are computed, for ever. They fall on the ends of the history's steps.
+    pub(crate) async fn sample(self: Arc<Self>) {
+        loop {
+            let this = self.clone();
+            in_background(move || this.take_sample()).await;
+            sleep(until_next(
+                SAMPLE_INTERVAL,
+                UNIX_EPOCH.elapsed().unwrap_or_default(),
+            ))
+            .await;
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Instant, Figures)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Forgets old heavy keys, for ever.
+    pub(crate) async fn rotate_keys(self: Arc<Self>) {
+        let mut periods = interval(heavy_keys::PERIOD);
+        loop {
+            periods.tick().await;
+            let admission = self.gateway.admission().clone();
+            in_background(move || admission.visit_heavy_keys(|_, keys| keys.rotate())).await;
+        }
+    }
+
+    /// Returns the present figures. This takes milliseconds with thousands of routes.
+    pub(crate) fn figures(&self, question: &FiguresQuestion, problem: Option<&str>) -> Figures {
+        let now = self.begun.elapsed();
+        let mut figures = totals(&self.gateway, problem);
+        if !question.with_routes {
+            figures.routes.clear();
+            figures.services.clear();
+        }
+        self.samples().set_rates(
+            &mut figures,
+            now,
+            Duration::from_secs(question.window_seconds.into()),
+        );
+        if question.top > 0 {
+            let most = (question.top as usize).max(SPARE_KEYS / figures.limits.len().max(1));
+            self.gateway.admission().visit_heavy_keys(|name, keys| {
+                if let Some(limit) = figures
+                    .limits
+                    .get_mut(name)
+                    .filter(|limit| !limit.per.is_empty())
+                {
+                    limit.top = Some(keys.top(most));
+                }
+            });
+        }
+        figures
+    }
+
+    fn take_sample(&self) {
+        let now = self.begun.elapsed();
+        let mut figures = totals(&self.gateway, None);
+        self.gateway.take_latencies(|name, latency| {
+            if let Some(route) = figures.routes.get_mut(name) {
+                route.latency = latency;
+            }
+        });
+        self.samples().add(now, figures);
+        self.gateway.admission().tail().sweep(Instant::now());
+    }
+
+    fn samples(&self) -> MutexGuard<'_, Samples> {
+        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the present totals, without rates.
-pub(crate) fn totals(gateway: &Gateway, problem: Option<&str>) -> Figures {
+fn totals(gateway: &Gateway, problem: Option<&str>) -> Figures {
     let snapshot = gateway.snapshot();
     let mut figures = Figures::default();
     let has_unrouted = !snapshot.unrouted.refused.is_empty();
@@ -75,8 +143,8 @@ pub(crate) fn totals(gateway: &Gateway, problem: Option<&str>) -> Figures {
         .iter()
         .flat_map(|document| &document.requests.limits)
     {
-        let counted = counted.iter().find(|one| one.limit == declared.name);
-        let entry = counted.map(|counted| (declared.name.clone(), limit(declared, counted)));
+        let found = counted.binary_search_by(|one| one.limit.cmp(&declared.name));
+        let entry = found.map(|at| (declared.name.clone(), limit(declared, &counted[at])));
         figures.limits.extend(entry);
     }
     if let Some(document) = &document {
@@ -108,11 +176,20 @@ fn route(route: RouteSnapshot) -> (String, Route) {
     let reasons = route.refused.into_iter().chain(route.failed);
     let reasons = reasons.map(|(reason, total)| (reason.to_owned(), Count::of(total)));
     let (methods, hosts) = (route.methods.join(","), route.hosts.join(","));
+    let successes = route.admitted.saturating_sub(route.statuses.iter().sum());
+    let statuses = Outcome::ALL
+        .into_iter()
+        .zip([successes].into_iter().chain(route.statuses));
+    let statuses = statuses.filter(|(_, total)| *total > 0);
     let figures = Route {
         matches: format!("{methods} {hosts}{}", route.path).trim().to_owned(),
         service: route.service,
         forwarded: Count::of(route.admitted),
         refused: reasons.collect(),
+        statuses: statuses
+            .map(|(class, total)| (class.name().to_owned(), Count::of(total)))
+            .collect(),
+        ..Route::default()
     };
     (route.name, figures)
 }
@@ -153,5 +230,7 @@ fn limit(declared: &RequestLimit, counted: &LimitFigures) -> Limit {
         would_refuse: Count::of(counted.would_refuse),
         undecided: Count::of(counted.too_many_keys + counted.unavailable),
         too_many_keys: Count::of(counted.too_many_keys),
+        refused_elsewhere: Count::of(counted.refused_elsewhere),
+        top: None,
     }
 }

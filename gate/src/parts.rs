@@ -5,16 +5,16 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use tokio::{task::spawn_blocking, time::sleep};
-use weir_model::{exposition::Exposition, figures::Figures};
+use weir_console::in_background;
+use weir_model::exposition::Exposition;
 use weir_proto::gate::v1::FiguresQuestion;
-
-use weir_model::figures::NO_DOCUMENT;
+use weir_traffic::figures::{Figures, NO_DOCUMENT};
 
 use crate::{
+    console::Versions,
     counting::{self, Counting},
     experiments::Live,
-    figures::{self, SAMPLE_INTERVAL, Samples},
+    figures::Sampler,
     proxy::Gateway,
     ratelimit::Embedded,
 };
@@ -27,7 +27,9 @@ pub(crate) struct RunningGate {
     needs_document: bool,
     pub ratelimit: Option<Embedded>,
     is_stopping: AtomicBool,
-    samples: Samples,
+    pub sampler: Arc<Sampler>,
+    /// The versions of its own requests file.
+    pub versions: Versions,
 }
 
 impl RunningGate {
@@ -38,12 +40,13 @@ impl RunningGate {
         ratelimit: Option<Embedded>,
     ) -> Self {
         Self {
+            sampler: Sampler::new(gateway.clone()),
             gateway,
             counting,
             needs_document,
             ratelimit,
             is_stopping: AtomicBool::new(false),
-            samples: Samples::default(),
+            versions: Versions::default(),
         }
     }
 
@@ -89,28 +92,18 @@ impl RunningGate {
     }
 
     /// Returns the figures for operators.
-    pub(crate) fn figures(&self, question: &FiguresQuestion) -> Figures {
+    pub(crate) async fn figures(&self, question: FiguresQuestion) -> Figures {
         let is_cut_off = self.counting.unreached_partitions() > 0;
         let cut_off = is_cut_off.then_some("it cannot reach the gates of some partitions");
-        let mut figures = figures::totals(&self.gateway, self.obstacle().or(cut_off));
-        self.samples.set_rates(&mut figures);
-        if !question.with_routes {
-            figures.routes.clear();
-            figures.services.clear();
-        }
-        if let Some(service) = &self.ratelimit {
-            figures.descriptor_limits = service.paths(&question.descriptor_limits);
-        }
-        figures
-    }
-
-    /// Takes the samples from which rates are computed, for ever.
-    pub(crate) async fn sample(self: Arc<Self>) {
-        loop {
-            let parts = self.clone();
-            // This takes milliseconds with thousands of routes, for which no call should wait.
-            spawn_blocking(move || parts.samples.add(figures::totals(&parts.gateway, None)));
-            sleep(SAMPLE_INTERVAL).await;
+        let problem = self.obstacle().or(cut_off);
+        let paths = self
+            .ratelimit
+            .as_ref()
+            .map(|service| service.paths(&question.descriptor_limits));
+        let sampler = self.sampler.clone();
+        Figures {
+            descriptor_limits: paths.unwrap_or_default(),
+            ..in_background(move || sampler.figures(&question, problem)).await
         }
     }
 

@@ -16,7 +16,7 @@ pub mod customer_report;
 mod document;
 pub mod experiment;
 pub mod exposition;
-pub mod figures;
+
 pub mod hot;
 pub mod identity;
 pub mod message;

@@ -13,7 +13,7 @@ const FAST: Duration = Duration::from_millis(20);
 /// The limit in the daemon, `MAX_STREAMS`.
 const STREAMS: usize = 32;
 
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 11] = [
     "/",
     "/nodes",
     "/limits/dns-0000",
@@ -21,6 +21,9 @@ const PAGES: [&str; 8] = [
     "/changes",
     "/requests",
     "/experiments",
+    "/requests/routes/orders",
+    "/bans",
+    "/customers",
     "/login",
 ];
 
@@ -64,6 +67,28 @@ async fn every_page_has_security_headers() {
 }
 
 #[tokio::test]
+async fn pages_have_no_inline_scripts() {
+    let served = serve(SMALL, None, FAST).await;
+    for path in PAGES {
+        let page = get(&served, path).await;
+        assert_eq!(
+            page.matches("<script src=\"/static/").count(),
+            page.matches("<script").count()
+        );
+        for word in [
+            "style=",
+            "onclick",
+            "onload",
+            "src=\"http",
+            "href=\"http",
+            "javascript:",
+        ] {
+            assert!(!page.contains(word), "{word} in {page}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn pages_have_a_log_out_after_a_log_in() {
     let open = serve(SMALL, None, FAST).await;
     let locked = serve(SMALL, Some(TOKEN), FAST).await;
@@ -79,9 +104,10 @@ async fn pages_have_a_log_out_after_a_log_in() {
 
 #[tokio::test]
 async fn nothing_can_be_changed() {
-    let served = serve(SMALL, None, FAST).await;
     let read_only = PAGES.into_iter().filter(|path| *path != "/login");
     for path in read_only.chain(["/events", "/past/dns-0000"]) {
+        // One server would limit the rate of all these requests.
+        let served = serve(SMALL, None, FAST).await;
         for method in ["POST", "PUT", "DELETE", "PATCH"] {
             let answer = ask(served.address, method, path, "").await;
             assert!(is(&answer, 405), "{method} {path}: {answer}");
@@ -97,6 +123,7 @@ async fn names_in_urls_are_escaped() {
         let answer = get(&served, &format!("{path}{hostile}")).await;
         assert!(is(&answer, 200), "{answer}");
         assert!(!answer.contains("<script>"), "{answer}");
+        assert!(answer.contains("&lt;script&gt;"), "{answer}");
     }
     let long = "a".repeat(256);
     let answer = get(&served, &format!("/events/limits/{long}")).await;
@@ -114,7 +141,12 @@ async fn pages_need_the_token_or_a_session() {
         assert_eq!(header(&answer, "location"), Some("/login"));
         assert!(!answer.contains("dns-0000"), "{answer}");
     }
-    for path in ["/events", "/events/limits/dns-0000", "/past/dns-0000"] {
+    for path in [
+        "/events",
+        "/events/limits/dns-0000",
+        "/past/dns-0000",
+        "/history/all",
+    ] {
         for more in ["", "Cookie: weir-session=", "Authorization: Bearer correct"] {
             assert!(
                 is(&asked(path, more.to_owned()).await, 401),

@@ -3,9 +3,9 @@
 use std::{fs, time::Duration};
 
 use serde_json::json;
-use weir_testkit::{is_own_process, rerun_in_own_process};
+use weir_testkit::{Browser, is_own_process, rerun_in_own_process};
 
-use crate::console_support::{Mood, Served, browser::Browser, feed::Feed, serve};
+use crate::console_support::{Mood, Served, feed::Feed, serve};
 
 const FLEET: Feed = Feed {
     nodes: 100,
@@ -174,10 +174,10 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
         browser.until("document.getElementById('live')?.textContent === 'live'");
         // A gate that replies late is missing until the next refresh.
         let parts = json!([
-            "3792",
+            "4.07k",
             "2 of 4",
-            "20 requests/s\t3876\t183",
-            "no_credential 5400",
+            "20 requests/s\t4.06k\t3.88k\t183",
+            "no_credential 5,400",
             "http://192.0.2.22:8080 is out at 1 of 3 gates",
             "108\t108\t15\tlevel 41",
             "edge-03\tit cannot write its state directory",
@@ -190,7 +190,7 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
         served.is(Mood::Silent);
         browser.until("document.querySelector('main > .notice')");
         served.is(Mood::Well);
-        browser.until("document.querySelectorAll('table').length === 4");
+        browser.until("document.querySelectorAll('table').length === 5");
         assert_well(browser, &served);
     })
     .await;
@@ -251,6 +251,8 @@ async fn pages_fit_all_window_sizes() {
                 browser.until(&updates(30));
             }
             browser.picture(&format!("wide-{name}"));
+let unexplained = "[...document.querySelectorAll('th, [role=columnheader]')].filter((one) => !one.title.endsWith('.')).map((one) => one.textContent)";
+assert_eq!(browser.value(unexplained), json!([]), "{path}");
             // The window's size changes while the page is open, as when a phone is rotated.
             for (width, height) in [(1_024, 768), (844, 390), (390, 844), (320, 640)] {
                 browser.looks(width, height, "dark");
@@ -338,6 +340,7 @@ async fn problems_are_shown() {
             .until("document.getElementById('policy').innerText.includes('on trial, 42 s left')");
         browser.until("document.querySelector('.rows')?.innerText.includes('promise broken')");
         browser.picture("state-troubled");
+browser.until("[...document.querySelectorAll('.rows .row')].some((row) => /360\\s130\\s130\\s100\\s.*\\sper key/.test(row.innerText))");
         served.is(Mood::Idle);
         browser.until("document.querySelector('.none').textContent === 'No limits are in force.'");
         browser.until(quiet);

@@ -224,6 +224,27 @@ fn heaviest_sources_come_first_and_can_be_explained() {
 }
 
 #[test]
+fn the_history_has_the_drops_by_another_limit() {
+    let stage = Stage::with(&format!(
+        "{LIMITS}[[limit]]\nname = 'wide'\nproto = 'udp'\nrate = '1M packets/s'\n"
+    ));
+    let sender = [(stage.sender(31), 1)];
+    wait_until("the history has drops", || {
+        send(&sender, 50);
+        let response = get(
+            stage.host.socket_address(9_100),
+            "/history/packets/*",
+            "host: localhost\r\n",
+        );
+        let chart: serde_json::Value = response.unwrap().body.parse().unwrap();
+        let has = |limit: &str, line: &str| {
+            chart["subjects"][format!("packets/{limit}")]["decisions"][line].is_array()
+        };
+        has("per-client", "dropped") && has("wide", "dropped_elsewhere")
+    });
+}
+
+#[test]
 fn the_last_minutes_are_available() {
     const SENT: u32 = 4_000;
     let stage = Stage::new();

@@ -13,6 +13,11 @@ pub mod v1 {
     tonic::include_proto!("weir.gate.v1");
 }
 
+/// The name of the socket of a gate without a node. If its user has no directory, it is in the state directory.
+pub const SOCKET_NAME: &str = "weir-gate.sock";
+/// The state directory of a gate whose host file names none.
+pub const DEFAULT_STATE_DIR: &str = "/var/lib/weir-gate";
+
 /// Returns the path of the socket for gates, beside that of operators: `gate.sock` beside `node.sock`.
 #[must_use]
 pub fn socket_beside(admin: &Path) -> PathBuf {
@@ -24,7 +29,7 @@ pub fn socket_beside(admin: &Path) -> PathBuf {
 #[must_use]
 pub fn socket_of_user(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     [
-        ("XDG_RUNTIME_DIR", "weir-gate.sock"),
+        ("XDG_RUNTIME_DIR", SOCKET_NAME),
         ("HOME", ".weir-gate.sock"),
     ]
     .into_iter()

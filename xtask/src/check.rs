@@ -70,7 +70,7 @@ const QUICK: [Step; 10] = [
     }),
 ];
 
-const FLEETS: [Step; 10] = [
+const FLEETS: [Step; 11] = [
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
@@ -96,6 +96,9 @@ const FLEETS: [Step; 10] = [
     }),
     ("benchmark of customers, short", || {
         command(programs::loopback_bench(&programs::CUSTOMERS, "debug")?.arg("--short"))
+    }),
+    ("benchmark of the views, short", || {
+        command(programs::loopback_bench(&programs::VIEWS, "debug")?.arg("--short"))
     }),
     ("benchmark of the data plane, short", || {
         let short = [

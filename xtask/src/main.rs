@@ -128,6 +128,11 @@ enum Bench {
     /// Example: cargo xtask bench customers --parts minimums,usage
     #[command(disable_help_flag = true)]
     Customers(ForwardedArguments),
+    /// Measure the console in a browser, the heaviest keys, and the cost of being watched
+    ///
+    /// Example: cargo xtask bench views --parts screen,cost
+    #[command(disable_help_flag = true)]
+    Views(ForwardedArguments),
     /// Measure request limits in a fleet of three hosts
     ///
     /// Example: cargo xtask bench fleet
@@ -238,6 +243,7 @@ fn measure(bench: Bench) -> Result<bool> {
         Bench::Decisions(rest) => {
             programs::become_loopback_bench(&programs::DECISIONS, &rest.arguments)
         }
+        Bench::Views(rest) => programs::become_loopback_bench(&programs::VIEWS, &rest.arguments),
         Bench::Customers(rest) => {
             programs::become_loopback_bench(&programs::CUSTOMERS, &rest.arguments)
         }

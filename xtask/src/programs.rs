@@ -251,6 +251,11 @@ pub(crate) const CUSTOMERS: LoopbackBench = LoopbackBench {
     rivals: &[Need::Proxies, Need::RivalProxies, Need::Valgrind],
 };
 
+pub(crate) const VIEWS: LoopbackBench = LoopbackBench {
+    program: "weir-views-bench",
+    rivals: &[Need::Browser, Need::RivalProxies, Need::Valgrind],
+};
+
 /// Installs the rivals of a benchmark, builds it and a fleet's programs, and replaces this process with it. Returns
 /// only on failure.
 pub(crate) fn become_loopback_bench(bench: &LoopbackBench, arguments: &[OsString]) -> Result<bool> {

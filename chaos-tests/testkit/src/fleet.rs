@@ -4,12 +4,14 @@ use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
+    process::Command,
 };
 
 use tempfile::TempDir;
 
 use crate::{
-    GateLauncher, Node, Options, Process, Ran, ZooKeeperServer, free_port, http, wait_until,
+    GateLauncher, Node, Options, Process, Ran, ZooKeeperServer, free_port, http, program,
+    wait_until,
 };
 
 const PARTITIONS: u64 = 256;
@@ -25,7 +27,8 @@ pub struct Gate {
     pub redis: SocketAddr,
     /// The port for calls over HTTP.
     pub http: SocketAddr,
-    admin: SocketAddr,
+    /// The port for metrics, health and the console.
+    pub admin: SocketAddr,
     launcher: GateLauncher,
     directory: TempDir,
 }
@@ -50,10 +53,34 @@ impl Gate {
         }
     }
 
+    /// Starts a gate without a node, whose requests file is `edge.toml` in its directory, and waits until it is ready.
+    pub fn alone(requests: &str, configure: impl FnOnce(&mut GateLauncher)) -> Self {
+        let mut gate = Self::start(|launcher| {
+            launcher.set_requests(requests);
+            configure(launcher);
+        });
+        gate.wait_until_ready();
+        gate
+    }
+
+    /// Returns the command `weir` with these arguments, for a gate without a node.
+    pub fn weir(&self, arguments: &[&str]) -> Command {
+        let mut weir = Command::new(program("weir"));
+        weir.env("WEIR_ADDRESS", self.path("weir-gate.sock"))
+            .current_dir(&self.directory)
+            .args(arguments);
+        weir
+    }
+
     /// Kills the gate if it runs, starts it again, and waits until it is ready.
     pub fn restart(&mut self) {
+        self.restart_within(&[]);
+    }
+
+    /// Restarts the gate as the child of a command.
+    pub fn restart_within(&mut self, wrapper: &[&str]) {
         self.process.kill();
-        self.process = self.launcher.start(&[]);
+        self.process = self.launcher.start(wrapper);
         self.wait_until_ready();
     }
 

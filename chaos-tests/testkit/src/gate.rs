@@ -60,6 +60,18 @@ impl GateLauncher {
         self.set_text(key, &path.to_string_lossy());
     }
 
+    /// Gives the gate a requests file of its own.
+    pub(crate) fn set_requests(&mut self, text: &str) {
+        let file = self.directory.join("edge.toml");
+        fs::write(&file, text).expect("a requests file");
+        self.set_path("requests", &file);
+    }
+
+    /// Lets requests from loopback name their client in `X-Forwarded-For`.
+    pub fn trust_loopback(&mut self) {
+        self.set("client.trusted_proxies", "['127.0.0.1/32']");
+    }
+
     /// Lets the gate write `usage.log` in its directory.
     pub fn record_usage(&mut self) {
         self.set_path("log.usage", &self.directory.join("usage.log"));

@@ -3,6 +3,7 @@
 //!
 //! Functions that return no error panic instead, which fails the test.
 
+mod browser;
 mod command;
 mod distance;
 mod ensemble;
@@ -14,6 +15,7 @@ mod process;
 mod proxy;
 mod rerun;
 mod server;
+mod shop;
 mod wait;
 mod znodes;
 
@@ -21,6 +23,7 @@ use std::{error::Error, thread, time::Duration};
 
 use zookeeper_client::{Acls, Client, CreateMode};
 
+pub use browser::{Browser, Row};
 pub use command::{Ran, closed_pipe, program};
 pub use distance::distant;
 pub use ensemble::Ensemble;
@@ -32,6 +35,7 @@ pub use process::Process;
 pub use proxy::{Fault, Proxy, request};
 pub use rerun::{is_own_process, rerun_in_own_process};
 pub use server::{Options, ZooKeeperServer, free_port};
+pub use shop::Shop;
 pub use wait::{DEADLINE, until, until_within, wait_until, wait_within};
 pub use znodes::Znodes;
 

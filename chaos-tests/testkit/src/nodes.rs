@@ -19,7 +19,8 @@ use crate::{Process, free_port, http, program, read, wait_until};
 pub struct Node {
     process: Option<Process>,
     directory: TempDir,
-    http: SocketAddr,
+    /// The port for metrics and the console.
+    pub http: SocketAddr,
 }
 
 impl Node {

@@ -27,9 +27,27 @@ use tokio::{
     signal::unix::{self, SignalKind},
     time::{sleep, timeout},
 };
+use weir_model::names::{join_names, printable};
 
 /// The pause between two checks for processes that were killed.
 const POLL: Duration = Duration::from_millis(20);
+
+/// The signals that would end this process, but do not ask a job to stop. The real-time signals belong to them.
+const NOTIFICATIONS: [i32; 13] = [
+    libc::SIGUSR1,
+    libc::SIGUSR2,
+    libc::SIGALRM,
+    libc::SIGVTALRM,
+    libc::SIGPROF,
+    libc::SIGIO,
+    libc::SIGPWR,
+    libc::SIGXCPU,
+    libc::SIGXFSZ,
+    libc::SIGSTKFLT,
+    libc::SIGABRT,
+    libc::SIGTRAP,
+    libc::SIGSYS,
+];
 
 /// The command.
 pub(super) struct Child {
@@ -46,44 +64,69 @@ pub(super) struct Child {
 pub(super) struct Signals {
     child: unix::Signal,
     forwarded: Vec<(Signal, unix::Signal)>,
+    /// These are caught from the start of the command on.
+    notifications: Vec<(i32, unix::Signal)>,
+}
+
+/// A signal that this process has received.
+enum Received {
+    Stop(Signal),
+    Notification(i32),
+    ChildEnded,
 }
 
 impl Signals {
-    /// Catches the signals that would end this process.
+    /// Catches the signals that ask a job to stop.
     pub(super) fn new() -> io::Result<Self> {
         let forwarded = |number: Signal| {
             let kind = SignalKind::from_raw(number as i32);
             Ok::<_, io::Error>((number, unix::signal(kind)?))
         };
         // Under `nohup` the command has to inherit that SIGHUP is ignored.
-        let hangup = (!is_ignored(Signal::SIGHUP)).then_some(Signal::SIGHUP);
+        let hangup = (!is_ignored(libc::SIGHUP)).then_some(Signal::SIGHUP);
         let numbers = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT]
             .into_iter()
             .chain(hangup);
         Ok(Self {
             child: unix::signal(SignalKind::child())?,
             forwarded: numbers.map(forwarded).collect::<io::Result<_>>()?,
+            notifications: Vec::new(),
         })
     }
 
-    /// Waits for a signal that would end this process.
+    fn catch_notifications(&mut self) -> io::Result<()> {
+        let numbers = NOTIFICATIONS
+            .into_iter()
+            .chain(libc::SIGRTMIN()..=libc::SIGRTMAX());
+        for number in numbers.filter(|number| !is_ignored(*number)) {
+            self.notifications
+                .push((number, unix::signal(SignalKind::from_raw(number))?));
+        }
+        Ok(())
+    }
+
+    /// Waits for one of them.
     pub(super) async fn interruption(&mut self) -> Signal {
         loop {
-            if let Some(signal) = self.next().await {
+            if let Received::Stop(signal) = self.next().await {
                 return signal;
             }
         }
     }
 
-    /// Waits for a signal. Returns the one to pass on, or `None` if a process has ended.
-    async fn next(&mut self) -> Option<Signal> {
+    async fn next(&mut self) -> Received {
         poll_fn(|context| {
             for (number, signal) in &mut self.forwarded {
                 if signal.poll_recv(context).is_ready() {
-                    return Poll::Ready(Some(*number));
+                    return Poll::Ready(Received::Stop(*number));
                 }
             }
-            self.child.poll_recv(context).map(|_| None)
+            for (number, signal) in &mut self.notifications {
+                if signal.poll_recv(context).is_ready() {
+                    return Poll::Ready(Received::Notification(*number));
+                }
+            }
+            self.child.poll_recv(context).map(|_| Received::ChildEnded)
         })
         .await
     }
@@ -94,10 +137,11 @@ impl Child {
     pub(super) fn start(
         words: &[OsString],
         variables: &[(&str, Option<String>)],
-        signals: Signals,
+        mut signals: Signals,
     ) -> io::Result<Self> {
         let (program, arguments) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         prctl::set_child_subreaper(true)?;
+        signals.catch_notifications()?;
         let mut command = Command::new(program);
         command.args(arguments);
         for (name, value) in variables {
@@ -137,14 +181,54 @@ impl Child {
         Ok(self.code.unwrap_or_default())
     }
 
-    /// Waits for a signal that would end this process. Returns `None` once all processes have ended.
+    /// Waits until the command itself has ended, and passes signals on. Returns its exit code.
+    pub(super) async fn exited(&mut self) -> io::Result<u8> {
+        while !self.reap()? && self.code.is_none() {
+            if let Some(signal) = self.next_signal().await {
+                self.pass_on(signal);
+            }
+        }
+        Ok(self.code.unwrap_or_default())
+    }
+
+    /// Waits for a signal that asks to stop. Returns `None` once all processes have ended.
     pub(super) async fn interruption(&mut self) -> io::Result<Option<Signal>> {
         while !self.reap()? {
-            if let Some(signal) = self.signals.next().await {
+            if let Some(signal) = self.next_signal().await {
                 return Ok(Some(signal));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the names and ids of the processes that this one has adopted. Their arguments may hold credentials.
+    pub(super) fn left_behind(&self) -> Option<String> {
+        join_names(self.started().into_iter().filter_map(|pid| {
+            let name = fs::read(format!("/proc/{pid}/comm")).ok()?;
+            Some(format!(
+                "{} (pid {pid})",
+                printable(String::from_utf8_lossy(&name).trim_end())
+            ))
+        }))
+    }
+
+    /// Waits for any signal, and returns it if it asks to stop.
+    async fn next_signal(&mut self) -> Option<Signal> {
+        match self.signals.next().await {
+            Received::Stop(signal) => return Some(signal),
+            Received::Notification(number) => self.notify(number),
+            Received::ChildEnded => {}
+        }
+        None
+    }
+
+    /// Sends a signal to the command, or to the daemons that it has left. It would kill their unprepared helpers.
+    fn notify(&self, number: i32) {
+        let started = self.started().into_iter().map(u32::cast_signed);
+        for pid in started.filter(|pid| self.code.is_some() || *pid == self.pid.as_raw()) {
+            // SAFETY: the call takes no pointer. The wrapper of `nix` has no real-time signals.
+            unsafe { libc::kill(pid, number) };
+        }
     }
 
     /// Passes a signal that this process has received to the command.
@@ -224,11 +308,11 @@ fn children(pid: u32) -> Vec<u32> {
 }
 
 /// Returns true if this process has inherited that a signal is ignored.
-fn is_ignored(signal: Signal) -> bool {
+fn is_ignored(signal: i32) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| (mask >> (signal as i32 - 1)) & 1 == 1)
+    mask.is_some_and(|mask| (mask >> (signal - 1)) & 1 == 1)
 }
 
 /// Returns the process group to which this process' terminal sends signals, if it is this process' group.

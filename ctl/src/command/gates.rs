@@ -2,18 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Context as _;
 use serde::Serialize;
-use weir_model::figures::{Action, Figures, Gate, Limit};
-use weir_proto::gate::v1::{FiguresQuestion, gate_question::Kind};
+use tonic::transport::Channel;
+use weir_proto::{
+    admin::v1::StatusReply,
+    gate::v1::{FiguresQuestion, gate_question::Kind},
+};
+use weir_traffic::{
+    figures::{Action, Figures, Gate, Limit},
+    history::STEP,
+};
 
-use super::questions::reply_to;
+use super::{
+    questions::{connect, gate_without_node, object_on},
+    with_runtime,
+};
 use crate::{
     cli::Cli,
     client::ClientError,
     number::short,
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
+    view::RouteRow,
 };
+
+/// Maximum number of routes in a table. The others are counted.
+const MAX_ROUTES: usize = 20;
 
 /// A command's object with the keys about gates.
 #[derive(Serialize)]
@@ -27,6 +40,8 @@ pub(super) struct WithGates<'a, T> {
     request_limits: Vec<Named<'a, Limit>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     actions: Vec<Named<'a, Action>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    routes: Vec<RouteRow<'a>>,
 }
 
 #[derive(Serialize)]
@@ -52,10 +67,56 @@ pub(super) struct Gates {
 }
 
 impl Gates {
-    pub(super) fn ask(cli: &Cli) -> Self {
-        let figures = reply_to(cli, Kind::Figures(FiguresQuestion::default())).and_then(|reply| {
-            serde_json::from_str(&reply.json).context("the node's reply is malformed")
-        });
+    /// Returns false if the fleet is known to have no gate. Only a leader's reply lists the members' gates.
+    pub(super) fn may_exist(status: &StatusReply) -> bool {
+        let is_from_leader = status
+            .members
+            .iter()
+            .any(|member| member.last_report_ms.is_some());
+        !is_from_leader || status.members.iter().any(|member| member.gate.is_some())
+    }
+
+    pub(super) fn ask(cli: &Cli, question: FiguresQuestion) -> Self {
+        with_runtime(async { Ok(Self::ask_on(connect(cli).await?, question).await) })
+            .unwrap_or_else(|error| Self::of(Err(error)))
+    }
+
+    pub(super) async fn ask_on(channel: Channel, question: FiguresQuestion) -> Self {
+        let top = question.top as usize;
+        let mut gates = Self::of(object_on(channel, Kind::Figures(question)).await);
+        gates.figures.keep_top(top);
+        gates
+    }
+
+    /// Asks a gate without a node, after a request for a node has failed with `error`. Returns that if there is none.
+    pub(super) fn alone(
+        cli: &Cli,
+        question: FiguresQuestion,
+        error: anyhow::Error,
+    ) -> anyhow::Result<Self> {
+        let may_be_gate = matches!(error.downcast_ref(), Some(ClientError::Unknown))
+            || gate_without_node(&cli.address).is_some();
+        let gates = may_be_gate.then(|| Self::ask(cli, question));
+        gates
+            .filter(|gates| !gates.figures.gates.is_empty())
+            .ok_or(error)
+    }
+
+    /// Returns the question for routes and `top` keys, with rates as in the console.
+    pub(super) fn with_routes(top: u32) -> FiguresQuestion {
+        FiguresQuestion {
+            with_routes: true,
+            top,
+            window_seconds: STEP.as_secs() as u32,
+            ..FiguresQuestion::default()
+        }
+    }
+
+    pub(super) fn into_parts(self) -> (Figures, Option<String>) {
+        (self.figures, self.error)
+    }
+
+    fn of(figures: anyhow::Result<Figures>) -> Self {
         match figures {
             Ok(figures) => Self {
                 figures,
@@ -101,6 +162,7 @@ impl Gates {
             gates_error: self.error.as_deref(),
             request_limits: named(&self.figures.limits),
             actions: named(&self.figures.actions),
+            routes: RouteRow::all(&self.figures),
         }
     }
 
@@ -132,6 +194,41 @@ impl Gates {
         }
         if !self.figures.gates.is_empty() {
             print!("\n{table}");
+        }
+    }
+
+    /// Prints the failing and the busiest routes after an empty line, if there are any.
+    pub(super) fn print_routes(&self) {
+        let columns = RouteRow::TITLES.map(|title| {
+            (
+                title,
+                if title == "ROUTE" {
+                    Align::Left
+                } else {
+                    Align::Right
+                },
+            )
+        });
+        let mut table = Table::new(&columns, output_has_colour());
+        let routes = RouteRow::all(&self.figures);
+        for route in routes.iter().take(MAX_ROUTES) {
+            let tone = |title| {
+                if title == "ERRORS" && route.is_failing() {
+                    Tone::Bad
+                } else {
+                    Tone::Plain
+                }
+            };
+            table.row(RouteRow::TITLES.map(|title| Cell::new(route.cell(title), tone(title))));
+        }
+        if !routes.is_empty() {
+            print!("\n{}", table.without_zeros("OTHER"));
+        }
+        if routes.len() > MAX_ROUTES {
+            println!(
+                "and {} more; `weir top` lists all",
+                routes.len() - MAX_ROUTES
+            );
         }
     }
 

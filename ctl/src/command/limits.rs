@@ -3,12 +3,11 @@
 use std::process::ExitCode;
 
 use weir_model::prefix::Prefix;
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
-use super::{ask, gates::Gates, print_json, questions::gate_without_node};
+use super::{ask, gates::Gates, heavy_keys, print_json};
 use crate::{
     cli::{self, Cli},
-    client::ClientError,
     number::{about, for_each, short},
     table::{Align, Cell, Table, Tone, output_has_colour},
     view::{Breakdown, HeavySource, Key, Limit, Limits, Top, is_block},
@@ -53,23 +52,25 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
         }
     }
     gates.print_limits();
+    heavy_keys::print(gates.figures());
     gates.print_error();
     Ok(ExitCode::SUCCESS)
 }
 
 /// Asks a node, or else a gate without a node, which has no packet limits.
 fn limits_and_gates(cli: &Cli, top: u32) -> anyhow::Result<(v1::LimitsReply, Gates)> {
-    let error = match ask(cli, async |mut client| {
+    let question = FiguresQuestion {
+        top,
+        ..FiguresQuestion::default()
+    };
+    match ask(cli, async |mut client| {
         client.limits(v1::LimitsRequest { top }).await
     }) {
-        Ok(reply) => return Ok((reply, Gates::ask(cli))),
-        Err(error) => error,
-    };
-    let may_be_gate = matches!(error.downcast_ref(), Some(ClientError::Unknown))
-        || gate_without_node(&cli.address).is_some();
-    match may_be_gate.then(|| Gates::ask(cli)) {
-        Some(gates) if !gates.figures().gates.is_empty() => Ok((v1::LimitsReply::default(), gates)),
-        _ => Err(error),
+        Ok(reply) => Ok((reply, Gates::ask(cli, question))),
+        Err(error) => Ok((
+            v1::LimitsReply::default(),
+            Gates::alone(cli, question, error)?,
+        )),
     }
 }
 
@@ -78,11 +79,12 @@ const NAMES: [(&str, Align); 3] = [
     ("PROMISE", Align::Left),
     ("MODE", Align::Left),
 ];
-const NUMBERS: [(&str, Align); 7] = [
+const NUMBERS: [(&str, Align); 8] = [
     ("RATE", Align::Right),
     ("OFFERED", Align::Right),
     ("ADMITTED", Align::Right),
     ("DROPPED", Align::Right),
+    ("BY OTHERS", Align::Right),
     ("UNIT", Align::Left),
     ("BURST", Align::Right),
     ("NODES", Align::Right),
@@ -100,7 +102,7 @@ fn table(limits: &Limits, has_colour: bool) -> Table {
             table.row(cells);
         }
     }
-    table
+    table.without_zeros("BY OTHERS")
 }
 
 fn row(limit: &Limit, has_keys: bool) -> Vec<Cell> {
@@ -114,6 +116,7 @@ fn row(limit: &Limit, has_keys: bool) -> Vec<Cell> {
         short(limit.offered),
         short(limit.admitted),
         short(limit.dropped),
+        short(limit.dropped_elsewhere),
         format!("{}/s", limit.unit),
         for_each(limit.burst, limit.per.is_some()),
         limit.nodes.to_string(),

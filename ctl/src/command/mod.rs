@@ -11,6 +11,7 @@ mod customer;
 mod experiment;
 mod explain;
 mod gates;
+mod heavy_keys;
 mod history;
 mod key;
 mod limits;
@@ -25,6 +26,7 @@ mod replay_requests;
 mod rollback;
 mod run;
 mod status;
+mod tail;
 mod top;
 mod usage;
 mod voters;
@@ -34,6 +36,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use serde::Serialize;
 use tonic::{Response, Status, transport::Channel};
+use weir_model::names::is_deceptive;
 use weir_proto::admin::v1::{DocumentRequest, requests_client::RequestsClient};
 
 use crate::{
@@ -79,6 +82,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             }
             None => limits::run(&cli, arguments),
         },
+        Command::Tail(arguments) => tail::run(&cli, arguments),
         Command::Nodes => nodes::run(&cli),
         Command::Top(arguments) => top::run(&cli, arguments),
         Command::Explain(arguments) => questions::explain(&cli, arguments),
@@ -159,6 +163,26 @@ fn with_runtime<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Res
 /// Prints an object on one line.
 fn print_json(object: &impl Serialize) -> anyhow::Result<()> {
     let line = serde_json::to_string(object).context("cannot encode the reply as JSON")?;
-    println!("{line}");
+    println!("{}", printable_json(&line));
     Ok(())
+}
+
+/// Returns the same JSON value, with escapes for the characters that would mislead a reader at a terminal.
+fn printable_json(line: &str) -> String {
+    if line.is_ascii() {
+        return line.to_owned();
+    }
+    let mut shown = String::with_capacity(line.len());
+    for letter in line.chars() {
+        match is_deceptive(letter) {
+            true => shown.extend(
+                letter
+                    .encode_utf16(&mut [0; 2])
+                    .iter()
+                    .map(|unit| format!("\\u{unit:04x}")),
+            ),
+            false => shown.push(letter),
+        }
+    }
+    shown
 }

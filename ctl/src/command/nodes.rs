@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
 use super::{ask, gates::Gates, print_json};
 use crate::{
@@ -18,7 +18,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         client.nodes(v1::NodesRequest {}).await
     })?;
     let nodes = Nodes::from(reply);
-    let gates = Gates::ask(cli);
+    let gates = Gates::ask(cli, FiguresQuestion::default());
     if cli.json {
         print_json(&gates.beside(&nodes))?;
     } else if nodes.nodes.is_empty() {
@@ -49,6 +49,7 @@ fn table(nodes: &Nodes, has_colour: bool) -> Table {
         ("OFFERED", Align::Right),
         ("ADMITTED", Align::Right),
         ("DROPPED", Align::Right),
+        ("BY OTHERS", Align::Right),
         ("UNIT", Align::Left),
         ("LEASE LEFT", Align::Right),
     ];
@@ -67,12 +68,13 @@ fn table(nodes: &Nodes, has_colour: bool) -> Table {
                 short(limit.offered).into(),
                 short(limit.admitted).into(),
                 short(limit.dropped).into(),
+                short(limit.dropped_elsewhere).into(),
                 format!("{}/s", limit.unit).into(),
                 lease(limit),
             ]);
         }
     }
-    table
+    table.without_zeros("BY OTHERS")
 }
 
 fn versions(nodes: &Nodes, has_colour: bool) -> Table {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
 use super::{ask, ask_requests_version, gates::Gates, print_json, requests_version};
 use crate::{
@@ -17,15 +17,13 @@ use crate::{
 pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let reply = ask(cli, async |mut client| {
         client.status(v1::StatusRequest {}).await
-    })?;
-    let has_gates = reply.members.iter().any(|member| member.gate.is_some());
-    // Only a leader's reply lists the members' gates.
-    let is_from_leader = reply
-        .members
-        .iter()
-        .any(|member| member.last_report_ms.is_some());
-    let gates = if has_gates || !is_from_leader {
-        Gates::ask(cli)
+    });
+    let reply = match reply {
+        Ok(reply) => reply,
+        Err(error) => return of_gate(cli, &Gates::alone(cli, Gates::with_routes(0), error)?),
+    };
+    let gates = if Gates::may_exist(&reply) {
+        Gates::ask(cli, FiguresQuestion::default())
     } else {
         Gates::default()
     };
@@ -58,18 +56,50 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         gates.print_limits();
         gates.print_error();
     }
-    Ok(if status.problems.is_empty() {
+    Ok(exit_code(&status))
+}
+
+/// Prints the state of a gate without a node.
+fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
+    let gate = &gates.figures().gates[0];
+    let problem = gate
+        .problem
+        .as_ref()
+        .map(|problem| format!("the gate is not ready: {problem}"));
+    let status = Status {
+        problems: Vec::from_iter(problem.or_else(|| problems::of_gates(&[], gates.figures()))),
+        ..Status::from(v1::StatusReply::default())
+    };
+    if cli.json {
+        print_json(&gates.beside(&status))?;
+    } else {
+        print!("{}", problem_lines(&status));
+        println!("answered by  a gate without a node");
+        println!("policy       version {} of the requests file", gate.version);
+        gates.print_routes();
+        gates.print_limits();
+    }
+    Ok(exit_code(&status))
+}
+
+fn exit_code(status: &Status) -> ExitCode {
+    if status.problems.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(FAILED)
-    })
+    }
 }
 
-fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> String {
+fn problem_lines(status: &Status) -> String {
     let mut text = String::new();
     for problem in &status.problems {
         text += &format!("{:<12} {}\n", "PROBLEM", printable(problem));
     }
+    text
+}
+
+fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> String {
+    let mut text = problem_lines(status);
     for (title, line) in [
         (
             "answered by",

@@ -15,10 +15,10 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
-use tonic::Status;
-use weir_proto::admin::v1;
+use tonic::{Code, Status, transport::Channel};
+use weir_proto::admin::{MAX_REPLY_BYTES, v1};
 
-use super::with_client;
+use super::{gates::Gates, printable_json, questions::connect, with_runtime};
 use crate::{
     cli::{self, Cli},
     client::{Client, ClientError},
@@ -33,10 +33,11 @@ const SOURCES: u32 = 20;
 
 /// Shows the fleet until the user quits, or prints a line for each tick.
 pub(super) fn run(cli: &Cli, arguments: &cli::Top) -> anyhow::Result<ExitCode> {
-    if cli.json {
-        return with_client(cli, async |client| lines(client, arguments).await);
-    }
-    with_client(cli, async |client| {
+    with_runtime(async {
+        let client = connect(cli).await?;
+        if cli.json {
+            return lines(client, arguments).await;
+        }
         let theme = Theme::of_environment();
         let pause = match arguments.flat_out {
             true => Duration::ZERO,
@@ -50,13 +51,40 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Top) -> anyhow::Result<ExitCode> {
     })
 }
 
-async fn overview(mut client: Client, request: v1::OverviewRequest) -> Result<Overview, Status> {
-    let reply = client.overview(request).await?;
-    Ok(Overview::from(reply.into_inner()))
+/// The state of the fleet, and for a tick that of its gates.
+type Reply = (Overview, Option<Gates>);
+
+/// Asks a node, or a gate without a node, whose overview is empty.
+async fn overview(
+    channel: Channel,
+    request: v1::OverviewRequest,
+    is_tick: bool,
+) -> Result<Reply, Status> {
+    let gates = Gates::ask_on(channel.clone(), Gates::with_routes(request.top));
+    let reply = match Client::new(channel)
+        .max_decoding_message_size(MAX_REPLY_BYTES)
+        .overview(request)
+        .await
+    {
+        Err(status) if status.code() == Code::Unimplemented => {
+            let gates = Some(gates.await).filter(|gates| !gates.figures().gates.is_empty());
+            return Ok((
+                v1::OverviewReply::default().into(),
+                Some(gates.ok_or(status)?),
+            ));
+        }
+        reply => reply?.into_inner(),
+    };
+    let gates = match (is_tick, reply.fleet.as_ref().is_some_and(Gates::may_exist)) {
+        (false, _) => None,
+        (true, false) => Some(Gates::default()),
+        (true, true) => Some(gates.await),
+    };
+    Ok((reply.into(), gates))
 }
 
 /// Prints a line for each tick. A tick without an answer ends it, so that scripts notice.
-async fn lines(client: Client, arguments: &cli::Top) -> anyhow::Result<ExitCode> {
+async fn lines(client: Channel, arguments: &cli::Top) -> anyhow::Result<ExitCode> {
     let mut ticks = interval(arguments.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let request = v1::OverviewRequest {
@@ -68,20 +96,23 @@ async fn lines(client: Client, arguments: &cli::Top) -> anyhow::Result<ExitCode>
     let mut left = arguments.ticks;
     while left != Some(0) {
         ticks.tick().await;
-        let overview = overview(client.clone(), request.clone()).await;
-        let overview = overview.map_err(ClientError::from)?;
+        let overview = overview(client.clone(), request.clone(), true).await;
+        let (overview, gates) = overview.map_err(ClientError::from)?;
+        let gates = gates.unwrap_or_default();
         let is_named = |name: &String| {
             overview
                 .limits
                 .iter()
                 .any(|state| state.limit.name == *name)
+                || gates.figures().limits.contains_key(name)
         };
         if let Some(name) = arguments.limit.as_ref().filter(|name| !is_named(name)) {
             anyhow::bail!("there is no limit \"{name}\" in force; `weir limits` lists them all");
         }
-        let line = serde_json::to_string(&overview).context("cannot encode the reply as JSON")?;
+        let line = serde_json::to_string(&gates.beside(&overview))
+            .context("cannot encode the reply as JSON")?;
         // A closed pipe is a regular end.
-        if writeln!(output, "{line}")
+        if writeln!(output, "{}", printable_json(&line))
             .and_then(|()| output.flush())
             .is_err()
         {
@@ -93,11 +124,11 @@ async fn lines(client: Client, arguments: &cli::Top) -> anyhow::Result<ExitCode>
 }
 
 /// A pending request. The flag is true if its answer counts as a tick.
-type PendingRequest = (JoinHandle<Result<Overview, Status>>, bool);
+type PendingRequest = (JoinHandle<Result<Reply, Status>>, bool);
 
 async fn show(
     terminal: &mut ratatui::DefaultTerminal,
-    client: Client,
+    client: Channel,
     mut screen: Screen,
     ticks: Option<u64>,
 ) -> anyhow::Result<ExitCode> {
@@ -120,7 +151,7 @@ async fn show(
             let due = screen.interval().filter(|_| Instant::now() >= next);
             if due.is_some() || screen.needs_other_request_than(&answered) {
                 answered = screen.needed_request();
-                let question = overview(client.clone(), answered.clone());
+                let question = overview(client.clone(), answered.clone(), due.is_some());
                 asked = Some((tokio::spawn(question), due.is_some()));
             }
             if let Some(pause) = due {
@@ -135,7 +166,12 @@ async fn show(
             },
             (answer, is_tick) = answer(&mut asked) => {
                 match answer {
-                    Ok(overview) => screen.observe(overview, is_tick),
+                    Ok((overview, gates)) => {
+                        if let Some((figures, error)) = gates.map(Gates::into_parts) {
+                            screen.observe_gates(figures, error);
+                        }
+                        screen.observe(overview, is_tick);
+                    }
                     Err(status) => screen.fail(ClientError::from(status).to_string()),
                 }
                 left = left.map(|left| left - u64::from(is_tick));
@@ -157,7 +193,7 @@ fn handle(event: Option<Event>, screen: &mut Screen) -> Outcome {
 }
 
 /// Waits for the answer. Never returns without a pending request.
-async fn answer(asked: &mut Option<PendingRequest>) -> (Result<Overview, Status>, bool) {
+async fn answer(asked: &mut Option<PendingRequest>) -> (Result<Reply, Status>, bool) {
     let Some((question, is_tick)) = asked else {
         return std::future::pending().await;
     };

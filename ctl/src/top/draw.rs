@@ -8,6 +8,7 @@ mod limit;
 mod limits;
 mod nodes;
 mod page_table;
+mod requests;
 mod sources;
 mod trend;
 
@@ -40,6 +41,7 @@ pub(crate) fn draw(screen: &Screen, frame: &mut Frame<'_>) {
         match &screen.page().kind {
             Kind::Limits => limits::draw(screen, body, &mut pen),
             Kind::Limit(name) => limit::draw(screen, name, body, &mut pen),
+            Kind::Routes => requests::draw_routes(screen, body, &mut pen),
             Kind::Nodes => nodes::draw_members(screen, body, &mut pen),
             Kind::Node(name) => nodes::draw_node(screen, name, body, &mut pen),
         }
@@ -92,6 +94,7 @@ fn indented(area: Rect) -> Rect {
 fn per_second(unit: &str) -> &'static str {
     match unit {
         "packets" => "pkt/s",
+        "requests" => "req/s",
         "bits" => "bit/s",
         "connections" => "conn/s",
         _ => "/s",

@@ -16,7 +16,10 @@ pub(super) const KEYS: [(&str, &str); 13] = [
     ("PgUp PgDn, Home End", "move it further"),
     ("Enter", "open the selected row"),
     ("Esc, Backspace", "go back"),
-    ("l, n", "all limits, all nodes"),
+    (
+        "l, n, t",
+        "all limits, all nodes, the traffic of all routes",
+    ),
     ("/", "show only names that contain a word"),
     ("s, r", "change the sort column, reverse the order"),
     ("o d a u", "sort by offered, dropped, admitted, part used"),
@@ -103,6 +106,7 @@ impl Screen {
             KeyCode::Enter | KeyCode::Right => self.open_selected(),
             KeyCode::Esc | KeyCode::Backspace | KeyCode::Left => self.back(),
             KeyCode::Char('l') => self.pages.truncate(1),
+            KeyCode::Char('t') => self.open(Kind::Routes),
             KeyCode::Char('n') => self.open(Kind::Nodes),
             KeyCode::Char('/') => {
                 self.page_mut().filter.clear();
@@ -132,6 +136,7 @@ impl Screen {
         self.open(match self.page().kind {
             Kind::Limits | Kind::Node(_) => Kind::Limit(name),
             Kind::Nodes | Kind::Limit(_) => Kind::Node(name),
+            Kind::Routes => return,
         });
     }
 

@@ -3,8 +3,9 @@
 use std::{cmp::Ordering, time::Duration};
 
 use weir_proto::admin::v1;
+use weir_traffic::figures::{Figures, Route};
 
-use super::{history::History, theme::Theme};
+use super::{history::History, requests::Requests, theme::Theme};
 use crate::view::{LimitState, Member, NodeLimit, NodeLimits, Overview};
 
 /// Number of heaviest sources to request.
@@ -19,6 +20,7 @@ pub(crate) struct Screen {
     /// `None` before the first answer.
     pub(super) overview: Option<Overview>,
     pub(super) history: History,
+    pub(super) requests: Requests,
     /// The open pages. Never empty; the last one is visible.
     pub(super) pages: Vec<Page>,
     /// The filter while it is typed after `/`.
@@ -52,6 +54,8 @@ pub(super) enum Kind {
     Nodes,
     /// One member, with its share of every limit.
     Node(String),
+    /// All routes of the gates.
+    Routes,
 }
 
 /// The order of rows.
@@ -127,6 +131,7 @@ impl Screen {
             theme,
             overview: None,
             history: History::default(),
+            requests: Requests::default(),
             pages: [Page::new(Kind::Limits)].into_iter().chain(limit).collect(),
             typed: None,
             is_helping: false,
@@ -136,8 +141,16 @@ impl Screen {
         }
     }
 
+    /// Stores the figures of the gates, which the next answer adds to the limits.
+    pub(crate) fn observe_gates(&mut self, figures: Figures, error: Option<String>) {
+        self.requests = Requests::new(figures, error);
+    }
+
     /// Stores an answer. Only answers to ticks enter the history.
-    pub(crate) fn observe(&mut self, overview: Overview, is_tick: bool) {
+    pub(crate) fn observe(&mut self, mut overview: Overview, is_tick: bool) {
+        overview
+            .limits
+            .extend(self.requests.rows_beside(&overview.limits));
         self.trouble = None;
         if is_tick {
             self.history.observe(&overview.limits);
@@ -158,7 +171,7 @@ impl Screen {
                 String::new(),
             ),
             Kind::Limit(limit) => (limit.clone(), String::new()),
-            Kind::Nodes => (String::new(), String::new()),
+            Kind::Routes | Kind::Nodes => (String::new(), String::new()),
             Kind::Node(node) => (String::new(), node.clone()),
         };
         v1::OverviewRequest {
@@ -291,6 +304,7 @@ impl Screen {
                     .map(|(node, share)| of_share(node.node.name.as_str(), share))
                     .collect()
             }
+            Kind::Routes => self.requests.routes.iter().map(Row::of_route).collect(),
             Kind::Nodes => overview.members.iter().map(Row::of_member).collect(),
             Kind::Node(node) => {
                 let held = self.held(node).iter();
@@ -314,6 +328,17 @@ impl<'a> Row<'a> {
             offered: limit.offered,
             admitted: limit.admitted,
             dropped: limit.dropped,
+        }
+    }
+
+    fn of_route((name, route): &'a (String, Route)) -> Self {
+        Self {
+            index: 0,
+            name,
+            used: 0.0,
+            offered: route.requests().rate,
+            admitted: route.forwarded.rate,
+            dropped: route.all_refused().rate,
         }
     }
 

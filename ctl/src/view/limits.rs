@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use weir_proto::admin::v1;
+use weir_traffic::outcome::dropped_elsewhere;
 
 use super::basic::{Key, Node, UNKNOWN};
 
@@ -27,6 +28,8 @@ pub(crate) struct Limit {
     pub(crate) offered: f64,
     pub(crate) admitted: f64,
     pub(crate) dropped: f64,
+    /// The rest of `offered`, which other limits have dropped.
+    pub(crate) dropped_elsewhere: f64,
     pub(crate) nodes: u32,
     /// The likely reason why it has never matched a packet on the answering node.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -118,6 +121,7 @@ impl Limits {
             offered: row.offered,
             admitted: row.admitted,
             dropped: row.dropped,
+            dropped_elsewhere: dropped_elsewhere(row.offered, row.admitted, row.dropped),
             nodes: row.nodes,
             never_matched: (!row.never_matched.is_empty()).then_some(row.never_matched),
             top: has_top.then(|| Top {

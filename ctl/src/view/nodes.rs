@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use weir_proto::admin::v1;
+use weir_traffic::outcome::dropped_elsewhere;
 
 use super::basic::{Key, Node, UNKNOWN};
 
@@ -41,6 +42,8 @@ pub(crate) struct NodeLimit {
     pub(crate) offered: f64,
     pub(crate) admitted: f64,
     pub(crate) dropped: f64,
+    /// The rest of `offered`, which other limits have dropped.
+    pub(crate) dropped_elsewhere: f64,
     pub(crate) lease_left_ms: Option<u64>,
     pub(crate) on_floor: bool,
 }
@@ -80,6 +83,7 @@ impl From<v1::NodeLimit> for NodeLimit {
             offered: row.offered,
             admitted: row.admitted,
             dropped: row.dropped,
+            dropped_elsewhere: dropped_elsewhere(row.offered, row.admitted, row.dropped),
             lease_left_ms: row.lease_left_ms,
             on_floor: row.on_floor,
         }

@@ -1,10 +1,8 @@
 //! The reasons why a fleet does not work, each in one line with its remedy.
 
-use weir_model::{
-    figures::{Count, Figures, Gate, Limit, NO_DOCUMENT},
-    names::join_names,
-};
+use weir_model::names::join_names;
 use weir_proto::admin::v1;
+use weir_traffic::figures::{Count, Figures, Gate, Limit, NO_DOCUMENT};
 
 /// The problem of a fleet that has begun anew while its gates ran.
 pub(crate) const LOST_REQUESTS_FILE: &str = "the fleet has no requests file, so gates go on with their last one, and refuse \

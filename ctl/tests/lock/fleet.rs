@@ -171,6 +171,7 @@ async fn serve(
         sender,
         Security::Plain,
         Some(service),
+        http::Stores::default(),
     ));
     tokio::spawn(async move {
         while let Some(DaemonRequest::Ready(reply_to)) = requests.recv().await {

@@ -3,6 +3,7 @@
 mod command;
 mod fences;
 mod fleet;
+mod habits;
 mod kept;
 mod once;
 mod other_clients;

@@ -2,6 +2,8 @@
 
 use std::{fs, process::Command};
 
+use weir_testkit::Ran;
+
 use super::fleet::{Fleet, Holder, text};
 
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lock/clients");
@@ -106,4 +108,28 @@ fn three_languages_count_without_a_lost_step() {
     assert_eq!(others.map(|mut other| other.finish()), [Some(0); 2]);
     let count = fs::read_to_string(counter).expect("a file");
     assert_eq!(count.trim(), (3 * STEPS).to_string());
+}
+
+#[test]
+fn the_manuals_client_of_the_socket_takes_a_lock() {
+    let fleet = Fleet::start();
+    let mut blocks = include_str!("../../../docs/locks.md").split("```");
+    let program = blocks
+        .find_map(|block| block.strip_prefix("python\n# report.py"))
+        .expect("the example");
+    fs::write(fleet.file("report.py"), program.replace("/run/weir", "one")).expect("a file");
+    let messages = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/proto/weir/locks/v1");
+    let run = |program, arguments: &[&str]| {
+        Ran::of(
+            Command::new(program)
+                .args(arguments)
+                .current_dir(fleet.file("")),
+        )
+    };
+    run("protoc", &["--python_out=.", "-I", messages, "locks.proto"]).text();
+    let mut holder = fleet.holder("two", &["report"]);
+    run("/usr/bin/python3", &["report.py"]).expect(1, &["ABORTED"]);
+    assert_eq!(holder.finish(), Some(0));
+    run("/usr/bin/python3", &["report.py"]).expect(0, &["step 2 with fence "]);
+    assert!(fleet.places("report").is_empty());
 }

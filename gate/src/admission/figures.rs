@@ -7,6 +7,7 @@ use std::sync::{
 
 use serde::Serialize;
 use weir_model::exposition::{Exposition, Kind};
+use weir_traffic::heavy_keys::HeavyKeys;
 
 /// An event that is counted for a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +15,7 @@ pub(super) enum Event {
     Admitted,
     Delayed,
     Refused,
+    RefusedElsewhere,
     TooManyKeys,
     Unavailable,
     WouldRefuse,
@@ -30,6 +32,7 @@ pub(super) enum Event {
 pub(super) struct Counters {
     counts: [AtomicU64; Event::CostEstimated as usize + 1],
     has_minimum: AtomicBool,
+    pub(super) keys: HeavyKeys,
 }
 
 impl Counters {
@@ -48,6 +51,7 @@ impl Counters {
             admitted: count(Event::Admitted),
             delayed: count(Event::Delayed),
             refused: count(Event::Refused),
+            refused_elsewhere: count(Event::RefusedElsewhere),
             too_many_keys: count(Event::TooManyKeys),
             unavailable: count(Event::Unavailable),
             would_refuse: count(Event::WouldRefuse),
@@ -73,6 +77,9 @@ pub struct LimitFigures {
     pub delayed: u64,
     /// Requests over the limit.
     pub refused: u64,
+    /// Requests within the limit that another limit of the same step refused.
+    #[serde(skip)]
+    pub refused_elsewhere: u64,
     /// Requests with a new key above the bound of keys.
     pub too_many_keys: u64,
     /// Requests for which a strict limit had no owner or no disk.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::StatusCode;
-use weir_model::requests::Allowance;
+use weir_model::{names::clipped, requests::Allowance};
 
 use super::{
     cost::{Cost, Meter},
@@ -18,6 +18,9 @@ use crate::counting::{Charge, Outcome, Verdict};
 
 /// The `Retry-After` for a client whose network gets no further keys of a strict limit.
 pub(super) const DISPLACED_RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// Maximum length of a key among the heavy keys, in characters. A hash stands for the rest.
+const MAX_SHOWN_KEY_CHARS: usize = 160;
 
 /// One limit of a step.
 pub(super) struct Item {
@@ -129,6 +132,45 @@ impl Item {
         let Rule { limit, crowd, .. } = &*self.rule;
         crowd.note(limit, requester, charge, outcome);
         outcome.verdict == Verdict::TooManyKeys && !self.is_shared && can_share(limit)
+    }
+
+    /// Passes the final outcome to the views of operators.
+    pub(super) fn observe(
+        &self,
+        requester: &impl Requester,
+        charge: &Charge,
+        outcome: &Outcome,
+        is_admitted: bool,
+    ) {
+        let Rule {
+            limit, counters, ..
+        } = &*self.rule;
+        if outcome.verdict == Verdict::Within && !is_admitted {
+            return self.count(Event::RefusedElsewhere);
+        }
+        if limit.per.is_empty() {
+            return;
+        }
+        // A shared counter belongs to no single client.
+        let id = if self.is_shared { 0 } else { charge.key.0[0] };
+        let name = || match requester.key(limit) {
+            _ if self.is_shared => "(shared counters)".to_owned(),
+            key if key.chars().nth(MAX_SHOWN_KEY_CHARS).is_none() => key,
+            key => format!("{}{:08x}", clipped(&key, MAX_SHOWN_KEY_CHARS), id as u32),
+        };
+        if outcome.verdict.is_over() {
+            counters.keys.refuse(id, name);
+        } else if outcome.verdict == Verdict::Within {
+            // A limit with `count` gives back the hits of most requests.
+            let used = if limit.counted_statuses.is_empty() {
+                outcome.after
+            } else {
+                outcome.before
+            };
+            counters
+                .keys
+                .admit(id, used, self.allowance.capacity(), name);
+        }
     }
 
     pub(super) fn is_shadow(&self) -> bool {

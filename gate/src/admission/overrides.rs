@@ -43,6 +43,13 @@ impl Overrides {
         self.0.replace(index, overrides)
     }
 
+    /// Returns all shards as they are now.
+    pub(crate) fn shards(&self) -> Vec<Arc<Vec<Override>>> {
+        (0..=u8::MAX)
+            .map(|index| Arc::clone(&self.0.load(index)))
+            .collect()
+    }
+
     pub(super) fn of_identity(&self, identity: &Identity) -> CustomerOverrides {
         let mut name = SmallVec::<[u8; INLINE_NAME_BYTES]>::from_slice(identity.auth.as_bytes());
         name.push(b'/');

@@ -7,6 +7,7 @@ use std::{
 
 use tokio::{runtime::Handle, sync::Semaphore, time::sleep};
 use weir_model::exposition::Exposition;
+use weir_traffic::heavy_keys::HeavyKeys;
 
 use super::{
     action::{self, ActionFigures, CallCounters, Tickets},
@@ -18,7 +19,7 @@ use super::{
     offenders::{Offender, Offenders},
     overrides::Overrides,
 };
-use crate::{counting::Counting, in_use::InUse, usage::Usage};
+use crate::{counting::Counting, in_use::InUse, tail::Tail, usage::Usage};
 
 /// Maximum number of requests that a gate holds for `wait`. Further ones are refused at once.
 const MAX_WAITING: usize = 10_000;
@@ -42,6 +43,7 @@ struct Shared {
     waiting_room: Semaphore,
     call_counters: InUse<String, CallCounters>,
     tickets: Tickets,
+    tail: Tail,
 }
 
 impl Admission {
@@ -67,6 +69,7 @@ impl Admission {
             waiting_room: Semaphore::new(MAX_WAITING),
             call_counters: InUse::default(),
             tickets: Tickets::new(),
+            tail: Tail::default(),
         }))
     }
 
@@ -100,6 +103,17 @@ impl Admission {
         figures::write_tokens_without_plan(page, &self.0.tokens_without_plan.all());
         action::write_metrics(page, &self.action_figures(), self.0.tickets.count());
         Usage::write_metrics(self.usage(), page);
+    }
+
+    /// Visits the heavy keys of each limit.
+    pub(crate) fn visit_heavy_keys(&self, mut visit: impl FnMut(&str, &HeavyKeys)) {
+        for (name, counters) in self.0.counters.all() {
+            visit(&name, &counters.keys);
+        }
+    }
+
+    pub(crate) fn tail(&self) -> &Tail {
+        &self.0.tail
     }
 
     pub(crate) fn bans(&self) -> &Bans {

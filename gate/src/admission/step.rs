@@ -90,16 +90,17 @@ impl Step {
             }
             // An owner may have less room than this gate, which the second attempt allows for.
             if !(can_share && is_first_attempt) {
+                let is_admitted = counted.is_admitted();
+                for ((item, charge), outcome) in items.iter().zip(&*charges).zip(counted.outcomes())
+                {
+                    item.observe(requester, charge, outcome, is_admitted);
+                }
                 for (index, item) in items
                     .iter()
                     .enumerate()
                     .filter(|(_, item)| item.has_minimum())
                 {
-                    item.count_minimum(
-                        &charges[index],
-                        &counted.outcomes()[index],
-                        counted.is_admitted(),
-                    );
+                    item.count_minimum(&charges[index], &counted.outcomes()[index], is_admitted);
                     counted.apply_minimum(index);
                 }
                 return Ok(counted);

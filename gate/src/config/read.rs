@@ -62,6 +62,7 @@ fn read(mut root: Table<'_>) -> Config {
         api: Api::default(),
         usage_log: None,
         admin: Port::Default(DEFAULT_ADMIN),
+        admin_token_file: None,
     };
     set(&mut config.proxy.workers, &mut root, "workers", |value| {
         value.integer(1..=MAX_WORKERS)?.try_into().ok()
@@ -336,6 +337,7 @@ fn log(table: &mut Table<'_>, config: &mut Config) {
 }
 
 fn admin(table: &mut Table<'_>, config: &mut Config) {
+    config.admin_token_file = table.optional("token_file").and_then(absolute_path);
     let address = |text: &str| host::socket_address(text, DEFAULT_ADMIN.port()).map(Port::Given);
     set(&mut config.admin, table, "listen", |value| {
         value.parsed(address)

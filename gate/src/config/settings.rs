@@ -7,6 +7,7 @@ use std::{
 };
 
 use serde::{Serialize, Serializer};
+pub(super) use weir_proto::gate::DEFAULT_STATE_DIR;
 
 use crate::{counting::PeerTlsFiles, proxy};
 
@@ -15,7 +16,7 @@ pub const DEFAULT_PATH: &str = "/etc/weir/gate.toml";
 /// The usual port between gates.
 pub const PEERS_PORT: u16 = 7947;
 pub(super) const DEFAULT_NODE_SOCKET: &str = "/run/weir/gate.sock";
-pub(super) const DEFAULT_STATE_DIR: &str = "/var/lib/weir-gate";
+
 pub(super) const DEFAULT_ADMIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9601);
 
 /// A checked host file.
@@ -55,6 +56,8 @@ pub struct Config {
     pub usage_log: Option<PathBuf>,
     /// The address for metrics and health.
     pub admin: Port,
+    /// The file with the token for the console.
+    pub admin_token_file: Option<PathBuf>,
 }
 
 /// An address with a default.

@@ -9,7 +9,7 @@ use std::{
 use serde::Serialize;
 use weir_model::requests::{Allowance, Per, Requests};
 
-use crate::config::SocketAddress;
+use crate::{config::SocketAddress, console::FIRST_PAGE};
 
 /// The addresses on which a gate listens. As text, they end with a command for a first call.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -26,6 +26,9 @@ pub struct Addresses {
     pub api_http: Option<SocketAddress>,
     /// For metrics and health.
     pub admin: Option<SocketAddress>,
+    /// The URL of the console, if the gate has no node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub console: Option<String>,
     #[serde(skip)]
     pub(super) first_call: Option<FirstCall>,
 }
@@ -47,6 +50,9 @@ impl fmt::Display for Addresses {
                 Some(socket) => writeln!(f, "decisions on {scheme}+{socket}")?,
                 None => {}
             }
+        }
+        if let Some(url) = &self.console {
+            writeln!(f, "console on {url}")?;
         }
         if let Some(at) = &self.admin {
             writeln!(f, "metrics on http://{at}/metrics")?;
@@ -140,6 +146,21 @@ impl FirstCall {
         );
         format!("{token}redis-cli {server} WEIR.TAKE {}", words.join(" "))
     }
+}
+
+/// Returns the URL of the console on an admin port; `None` if no client could use it there.
+pub(super) fn console_url(admin: &SocketAddress, has_token: bool) -> Option<String> {
+    let SocketAddress::Tcp(address) = admin else {
+        return None;
+    };
+    let address = reachable(*address);
+    if !has_token && !address.ip().is_loopback() {
+        tracing::info!(
+            "the console on {address} needs `token_file` in [admin], since that is not a loopback address"
+        );
+        return None;
+    }
+    Some(format!("http://{address}{FIRST_PAGE}"))
 }
 
 /// Returns an address at which this host reaches a port.

@@ -7,8 +7,11 @@ use std::{
     sync::Arc,
 };
 
+use nix::unistd::{AccessFlags, access};
+use weir_console::access::{MIN_TOKEN_BYTES, Secret};
 use weir_model::file::requests::Scope;
-use weir_tls::{Credentials, TlsFiles};
+use weir_proto::gate::SOCKET_NAME;
+use weir_tls::{Credentials, SecretFile, TlsFiles};
 
 use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
@@ -37,7 +40,7 @@ pub struct Arguments {
     pub requests: Option<PathBuf>,
     /// The address for HTTP.
     pub listen: Option<SocketAddr>,
-    /// The socket for `weir explain` and `weir limits reset`, if there is no fleet.
+    /// The socket for the commands of `weir`, if there is no fleet.
     pub socket: Option<PathBuf>,
     /// The directory for the state of this user's programs. A gate with `requests` keeps its counters below it.
     pub state_home: Option<PathBuf>,
@@ -54,6 +57,8 @@ pub struct Plan {
     pub(super) socket: Option<PathBuf>,
     /// The content of `[api] token_file`.
     pub(super) token: Option<Token>,
+    /// The content of `[admin] token_file`.
+    pub(super) admin_token: Option<Secret>,
     /// True if the addresses for applications are defaults.
     pub(super) has_usual_api: bool,
 }
@@ -103,12 +108,25 @@ impl Plan {
         let requests = config.requests.clone();
         let requests = requests.map(|path| RequestsFile::read(path, scope, problems));
         let is_broken = requests.as_ref().is_some_and(Option::is_none);
+        // The user of a service has no directory of its own.
+        let socket = arguments.socket.filter(|socket| {
+            socket
+                .parent()
+                .is_some_and(|directory| access(directory, AccessFlags::W_OK).is_ok())
+        });
+        let socket = socket.or_else(|| {
+            config
+                .state_dir
+                .is_dir()
+                .then(|| config.state_dir.join(SOCKET_NAME))
+        });
         let mut plan = Self {
             config,
             environment,
             requests: requests.flatten(),
-            socket: arguments.socket,
+            socket,
             token: None,
+            admin_token: None,
             has_usual_api: false,
         };
         plan.add_default_ports(is_from_command_line);
@@ -116,7 +134,7 @@ impl Plan {
             problems.push(format!("warning: {NO_CLIENTS}"));
         }
         let mut errors = plan.errors_of_other_files(arguments.checks_all, problems);
-        errors.extend(plan.read_token(arguments.checks_all, problems).err());
+        errors.extend(plan.read_tokens(arguments.checks_all, problems).err());
         let is_valid = errors.is_empty() && !is_broken;
         problems.extend(errors.iter().map(|error| format!("error: {error}")));
         is_valid.then_some(plan)
@@ -162,19 +180,27 @@ impl Plan {
         self.serves_http() || self.config.api.has_port() && has_source
     }
 
-    fn read_token(&mut self, is_check: bool, problems: &mut Vec<String>) -> Result<(), String> {
-        let Some(path) = &self.config.api.token_file else {
-            return Ok(());
-        };
-        if is_check && path.starts_with(SYSTEMD_CREDENTIALS) && !path.exists() {
-            let shown = path.display();
-            problems.push(format!(
-                "warning: the token in {shown} was not checked, since only the running gate sees it"
-            ));
-            return Ok(());
+    fn read_tokens(&mut self, is_check: bool, problems: &mut Vec<String>) -> Result<(), String> {
+        if self.is_in_fleet() && self.config.admin_token_file.is_some() {
+            problems.push("warning: `token_file` of [admin] has no effect, since the node serves the console of a fleet".to_owned());
         }
-        let token = Token::read(path).map_err(|error| format!("`token_file` of [api]: {error}"))?;
-        self.token = Some(token);
+        let mut is_visible = |path: &&PathBuf| {
+            let is_hidden = is_check && path.starts_with(SYSTEMD_CREDENTIALS) && !path.exists();
+            let shown = path.display();
+            problems.extend(is_hidden.then(|| format!("warning: the token in {shown} was not checked, since only the running gate sees it")));
+            !is_hidden
+        };
+        if let Some(path) = self.config.api.token_file.as_ref().filter(&mut is_visible) {
+            self.token =
+                Some(Token::read(path).map_err(|error| format!("`token_file` of [api]: {error}"))?);
+        }
+        if let Some(path) = self.config.admin_token_file.as_ref().filter(is_visible) {
+            let file = SecretFile::load(path.clone(), MIN_TOKEN_BYTES);
+            self.admin_token = Some(
+                file.map_err(|error| format!("`token_file` of [admin]: {error}"))?
+                    .into(),
+            );
+        }
         Ok(())
     }
 

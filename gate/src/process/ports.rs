@@ -9,7 +9,7 @@ use std::{
 use tracing::warn;
 
 use super::{
-    announcement::{Addresses, FirstCall},
+    announcement::{Addresses, FirstCall, console_url},
     error::StartError,
     plan::Plan,
     sockets::{Socket, Sockets},
@@ -66,6 +66,10 @@ impl Ports {
                 api_redis: api_redis.as_ref().map(shown),
                 api_http: api_http.as_ref().map(shown),
                 admin: admin.as_ref().map(shown),
+                console: admin
+                    .as_ref()
+                    .filter(|_| !plan.is_in_fleet())
+                    .and_then(|socket| console_url(&socket.address, plan.admin_token.is_some())),
                 first_call: file
                     .and_then(|file| FirstCall::new(file.content(), plan.token.is_some())),
             },

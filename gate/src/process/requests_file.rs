@@ -10,13 +10,14 @@ use std::{
 };
 
 use tracing::{error, info, warn};
+use weir_console::Differences;
 use weir_model::{
     file::requests::{self, Scope},
     requests::Requests,
 };
 
 use super::system::read_checked;
-use crate::proxy::Gateway;
+use crate::{console::Versions, proxy::Gateway};
 
 /// Time between two looks at the file. A change counts when the next look finds no further one, so that a
 /// half-written file is not read.
@@ -60,16 +61,17 @@ impl RequestsFile {
     }
 
     /// Puts the content in force as version 1, and starts a thread that follows changes.
-    pub(super) fn follow(self, gateway: Gateway) {
+    pub(super) fn follow(self, gateway: Gateway, versions: Versions) {
         gateway.set_policy(1, self.requests, None);
         thread::spawn(move || {
+            note_version(&Requests::default(), &gateway, &versions);
             let (mut read, mut last) = (self.stamp, self.stamp);
             loop {
                 thread::sleep(POLL_INTERVAL);
                 let now = stamp(&self.path);
                 if now == last && now != read {
                     read = now;
-                    load(&self.path, self.scope, &gateway);
+                    load(&self.path, self.scope, &gateway, &versions);
                 }
                 last = now;
             }
@@ -77,17 +79,31 @@ impl RequestsFile {
     }
 }
 
-fn load(path: &Path, scope: Scope, gateway: &Gateway) {
+fn load(path: &Path, scope: Scope, gateway: &Gateway, versions: &Versions) {
     let (mut problems, name) = (Vec::new(), path.display());
     let file = RequestsFile::read(path.to_owned(), scope, &mut problems);
     problems.iter().for_each(|problem| warn!("{problem}"));
     let version = gateway.policy_version().unwrap_or(0);
     match file {
         Some(file) => {
+            let before = gateway.document();
             gateway.set_policy(version + 1, file.requests, None);
+            if let Some(before) = before {
+                note_version(&before.requests, gateway, versions);
+            }
             info!("{name} has changed; version {} is in force", version + 1);
         }
         None => error!("{name} cannot be used; version {version} stays in force"),
+    }
+}
+
+/// Adds the document in force to the console's list.
+fn note_version(before: &Requests, gateway: &Gateway, versions: &Versions) {
+    if let Some(document) = gateway.document() {
+        versions.add(
+            document.version,
+            Differences::of_requests(before, &document.requests),
+        );
     }
 }
 

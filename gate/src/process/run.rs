@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     admin,
+    console::Console,
     counting::{Counting, FleetSettings},
     node::{
         self, endpoints, experiments, feed, offenders,
@@ -98,7 +99,9 @@ async fn serve(
         return started.unwrap_or(Ok(()));
     }
     if let Some(listener) = admin {
-        operators.spawn(|closing| admin::serve(listener, parts.clone(), closing));
+        let console =
+            (!plan.is_in_fleet()).then(|| Console::start(parts.clone(), plan.admin_token.clone()));
+        operators.spawn(|closing| admin::serve(listener, parts.clone(), console, closing));
     }
     let channel = (inheritance
         .predecessor
@@ -192,7 +195,7 @@ async fn start_parts(
     if let Some(file) = plan.requests.take() {
         tokio::spawn(KEYS.follow(&file.path, gateway.admission().clone()));
         tokio::spawn(OVERRIDES.follow(&file.path, gateway.admission().clone()));
-        file.follow(gateway);
+        file.follow(gateway, parts.versions.clone());
     } else if plan.needs_document() {
         let state_dir = plan.config.state_dir.clone();
         let trusted = plan.config.proxy.trusted_proxies.clone();
@@ -208,7 +211,8 @@ async fn start_parts(
         ));
         tokio::spawn(feed::follow(node_socket, state_dir, gateway));
     }
-    tokio::spawn(parts.clone().sample());
+    tokio::spawn(parts.sampler.clone().sample());
+    tokio::spawn(parts.sampler.clone().rotate_keys());
     Ok(parts)
 }
 

@@ -13,6 +13,7 @@ use weir_model::{
     file::{Diagnostic, requests::Catalog},
     requests::{Endpoint, Requests},
 };
+use weir_traffic::latency::Latency;
 
 use super::{
     exchange::explain::{DescribedRequest, Explanation},
@@ -184,6 +185,14 @@ impl Gateway {
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         Snapshot::new(self.policy().as_deref(), &self.0.figures, &self.0.throttles)
+    }
+
+    /// Takes the latencies of each route since the previous call.
+    pub(crate) fn take_latencies(&self, mut receive: impl FnMut(&str, Latency)) {
+        let Some(policy) = self.policy() else { return };
+        for (route, figures) in policy.requests.routes.iter().zip(&policy.figures) {
+            receive(&route.name, figures.latency.take());
+        }
     }
 
     /// Returns the path that a request would take; `None` without a policy.

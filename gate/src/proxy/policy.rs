@@ -20,7 +20,7 @@ use crate::{
 
 /// A version of the requests document, without the arms of experiments.
 pub(crate) struct Document {
-    pub(super) version: u64,
+    pub(crate) version: u64,
     pub(crate) requests: Requests,
     /// The text that arms edit; empty without a fleet.
     pub(super) text: String,

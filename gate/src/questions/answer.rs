@@ -6,9 +6,11 @@ use http::{HeaderName, HeaderValue};
 use serde::Serialize;
 use serde_json::json;
 use tracing::info;
+use weir_console::in_background;
+use weir_model::file::experiment::no_such;
 use weir_proto::gate::v1::{
     CallQuestion, CustomerQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion,
-    gate_question::Kind,
+    TailQuestion, gate_question::Kind,
 };
 
 use super::text;
@@ -32,7 +34,12 @@ pub(crate) async fn answer(parts: &RunningGate, question: GateQuestion) -> GateR
         Some(Kind::Call(question)) => explain_call(&parts.gateway, question).await,
         Some(Kind::Reset(question)) => reset(&parts.gateway, question).await,
         Some(Kind::Customer(question)) => customer(&parts.gateway, question).await,
-        Some(Kind::Figures(question)) => reply(&parts.figures(&question), String::new()),
+        Some(Kind::Figures(question)) => {
+            let figures = parts.figures(question).await;
+            in_background(move || reply(&figures, String::new())).await
+        }
+        Some(Kind::Tail(question)) => tail(&parts.gateway, question),
+        Some(Kind::Traffic(_)) => Err("only a node answers this question".into()),
         None => Err("the gate does not know this command: it is older than this `weir`".into()),
     };
     reply.unwrap_or_else(|obstacle| GateReply {
@@ -120,6 +127,40 @@ async fn reset(
         key => format!("{} has the whole limit {limit} again", key.escape_debug()),
     };
     reply(&json!({ "limit": limit, "key": key }), text)
+}
+
+fn tail(gateway: &Gateway, question: TailQuestion) -> Result<GateReply, Obstacle> {
+    if let Some(document) = gateway.document() {
+        let requests = &document.requests;
+        let routes = requests.routes.iter().map(|route| &*route.name);
+        check_name(
+            "route or action",
+            question.route.as_deref(),
+            routes.chain(requests.actions.iter().map(|action| &*action.name)),
+        )?;
+        check_name(
+            "limit",
+            question.limit.as_deref(),
+            requests.limits.iter().map(|limit| &*limit.name),
+        )?;
+    }
+    let client = question.client.as_deref().map(str::parse).transpose()?;
+    reply(
+        &gateway.admission().tail().read(question, client)?,
+        String::new(),
+    )
+}
+
+/// Refuses a filter that nothing could match.
+fn check_name<'a>(
+    kind: &str,
+    name: Option<&str>,
+    known: impl Iterator<Item = &'a str> + Clone,
+) -> Result<(), String> {
+    match name.filter(|name| known.clone().all(|one| one != *name)) {
+        Some(name) => Err(no_such(kind, name, &Vec::from_iter(known)).to_string()),
+        None => Ok(()),
+    }
 }
 
 fn reply(object: &impl Serialize, text: String) -> Result<GateReply, Obstacle> {

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration, vec};
 
 use tonic::{Request, Response, Status};
 use tracing::info;
+use weir_console::{Filter, Listing};
 use weir_coord::zookeeper::{
     Ban,
     table::{Change, Freshness, Outcome, unix_ms},
@@ -37,6 +38,25 @@ const BANS_PER_PART: usize = 1_024;
 pub struct BansService {
     bans: Bans,
     request_sender: RequestSender,
+}
+
+impl Bans {
+    /// Returns the fleet's bans for the console. Those that end last come first, since they are usually the newest.
+    pub(crate) async fn listing(&self, filter: Filter) -> Listing<v1::Ban> {
+        let in_force = self.in_force.borrow().clone();
+        weir_console::in_background(move || {
+            let now_ms = unix_ms();
+            let rows = in_force.stored.rows(now_ms);
+            let mut found = Vec::from_iter(
+                rows.filter(|ban| filter.matches_ban(ban.prefix, &ban.origin, &ban.reason)),
+            );
+            found.sort_unstable_by_key(|ban| (std::cmp::Reverse(ban.ends_at_ms), ban.prefix));
+            let mut listing = Listing::new(found, |ban| in_force.describe(ban, now_ms));
+            listing.is_stale = in_force.stored.freshness != Freshness::Current;
+            listing
+        })
+        .await
+    }
 }
 
 impl BansService {

@@ -111,6 +111,27 @@ impl Daemon {
         });
     }
 
+    /// Returns the text of a stored version, which every node can read.
+    pub(super) fn document(
+        &self,
+        version: PolicyVersion,
+        reply_to: oneshot::Sender<Result<String, String>>,
+    ) {
+        let zookeeper = self
+            .coordination
+            .fleet()
+            .map(|fleet| fleet.zookeeper().clone());
+        tokio::spawn(async move {
+            let _ = reply_to.send(match zookeeper {
+                Some(zookeeper) => zookeeper
+                    .document(version)
+                    .await
+                    .map_err(|error| error.to_string()),
+                None => Err(ALONE.to_owned()),
+            });
+        });
+    }
+
     /// Returns the version that is on trial, as far as this node knows.
     pub(super) fn trial(&self) -> Option<v1::Version> {
         let trial = match self.coordination.fleet() {

@@ -447,6 +447,11 @@ impl Daemon {
             DaemonRequest::TimeLine(limit, reply_to) => {
                 let _ = reply_to.send(self.view().time_line(&limit));
             }
+            DaemonRequest::PacketStep(reply_to) => {
+                let _ = reply_to.send(self.view().packet_step());
+                self.traffic_history.begin_step();
+            }
+            DaemonRequest::Document(version, reply_to) => self.document(version, reply_to),
             DaemonRequest::Nodes(reply_to) => {
                 let _ = reply_to.send(self.with_leader(self.view().nodes()));
             }

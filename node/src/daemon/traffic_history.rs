@@ -9,6 +9,7 @@ use weir_abi::{LimitCounters, TokenTally};
 use weir_loader::LimitCount;
 use weir_model::{Limit, LimitId, Nanos, PolicyDocument, Revision};
 use weir_proto::admin::v1;
+use weir_traffic::history::Tally;
 
 use super::enforcement::Enforcement;
 
@@ -42,6 +43,32 @@ pub(super) struct LimitHistory {
     last: Option<(Nanos, LimitCounters)>,
     pub(super) spans: VecDeque<Span>,
     minutes: VecDeque<Minute>,
+    pub(super) step: Step,
+}
+
+/// The tokens since the recorder's last step.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    seconds: f64,
+    offered: u64,
+    admitted: u64,
+    dropped: u64,
+}
+
+impl Step {
+    pub(super) fn tally(&self) -> Tally {
+        let elsewhere = self.offered.saturating_sub(self.admitted + self.dropped);
+        let columns = [
+            ("offered", self.offered),
+            ("admitted", self.admitted),
+            ("dropped", self.dropped),
+            ("dropped_elsewhere", elsewhere),
+        ];
+        Tally::of(
+            columns
+                .map(|(name, tokens)| (name, tokens as f64 / self.seconds.max(f64::MIN_POSITIVE))),
+        )
+    }
 }
 
 /// A time during which the rate stayed the same.
@@ -110,6 +137,12 @@ impl TrafficHistory {
         }
     }
 
+    pub(super) fn begin_step(&mut self) {
+        self.limits
+            .values_mut()
+            .for_each(|past| past.step = Step::default());
+    }
+
     fn next_limits(&mut self, length: usize, now: Nanos) -> std::ops::Range<usize> {
         if self.next >= length {
             let is_over = |began: Nanos| now.0.saturating_sub(began.0) >= MIN_ROUND_NANOS;
@@ -160,12 +193,19 @@ impl LimitHistory {
             seconds: seconds as f32,
             offered: (offered as f64 / seconds) as f32,
         });
+        let admitted = counted
+            .admitted_tokens()
+            .saturating_sub(before.admitted_tokens());
+        self.step.seconds += seconds;
+        self.step.offered += offered;
+        self.step.admitted += admitted;
+        self.step.dropped += counted
+            .dropped_tokens()
+            .saturating_sub(before.dropped_tokens());
         let minute = self.minute(now.0 / MINUTE_NANOS, share);
         minute.seconds += seconds;
         minute.offered += offered;
-        minute.admitted += counted
-            .admitted_tokens()
-            .saturating_sub(before.admitted_tokens());
+        minute.admitted += admitted;
         minute.share_least = minute.share_least.min(share);
         minute.share_most = minute.share_most.max(share);
         for (dropped, (_, of)) in minute.dropped.iter_mut().zip(REASONS) {

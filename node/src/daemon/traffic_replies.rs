@@ -4,7 +4,7 @@ use weir_model::{Limit, Nanos, Policy};
 use weir_proto::admin::v1;
 
 use super::{traffic_history::MAX_LIMITS, view::View};
-use crate::serve::TimeLine;
+use crate::serve::{TimeLine, traffic::PacketStep};
 
 impl View<'_> {
     /// Returns the last minutes of a limit on this host, latest first.
@@ -26,6 +26,21 @@ impl View<'_> {
             spans: spans.map(|span| (span.seconds, span.offered)).collect(),
             minutes: past.to_reply(weir_loader::now()),
         })
+    }
+
+    /// Returns the traffic of the current step, and the things whose changes the history marks.
+    pub(super) fn packet_step(&self) -> PacketStep {
+        let tallies = self.traffic_history.limits.iter().filter_map(|(id, past)| {
+            Some((
+                format!("packets/{}", self.policy().limit(*id)?.name),
+                past.step.tally(),
+            ))
+        });
+        PacketStep {
+            tallies: tallies.collect(),
+            version: self.enforcement.policy_version().0,
+            leader: self.leader_node().map(|leader| leader.name),
+        }
     }
 
     /// Returns the traffic that was offered to each limit on this host.

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use tonic::Status;
 use tracing::info;
+use weir_console::access::random_number;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
 use weir_model::{
     PolicyVersion,
@@ -21,7 +22,7 @@ use super::{
 };
 use crate::{
     requests::LocalCopy,
-    serve::{admin::AdminService, figures, http::random_number},
+    serve::{admin::AdminService, figures},
 };
 
 /// Number of attempts while other nodes change the records.

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use tonic::Status;
 use tracing::info;
+use weir_console::{Filter, Listing};
 use weir_coord::zookeeper::table::{Change, Freshness, Outcome, Snapshot, unix_ms};
 use weir_model::{
+    customer_report::OverrideReport,
     file::{
         Diagnostic,
         requests::{Catalog, Edit},
@@ -84,6 +86,19 @@ impl LocalCopy {
             ));
         }
         Ok(parts)
+    }
+
+    /// Returns the overrides for the console.
+    pub(crate) async fn listing_of_overrides(&self, filter: Filter) -> Listing<OverrideReport> {
+        let copy = self.overrides.borrow().clone();
+        let document = self.document.borrow().clone();
+        weir_console::in_background(move || {
+            let requests = document.as_ref().map(|document| &document.requests);
+            let mut listing = Listing::of_overrides(copy.rows(unix_ms()), requests, &filter);
+            listing.is_stale = copy.freshness != Freshness::Current || copy.unreadable > 0;
+            listing
+        })
+        .await
     }
 
     /// Returns an error if a running member is too old for overrides, and a warning if members do not run.

@@ -121,7 +121,7 @@ impl LocalCopy {
         })
     }
 
-    pub(super) async fn history(&self) -> Result<v1::HistoryReply, Status> {
+    pub(crate) async fn history(&self) -> Result<v1::HistoryReply, Status> {
         let entries = self.store.history().await.map_err(status)?;
         let countdown = *self.countdown.borrow();
         let versions = entries.iter().map(|entry| {
@@ -148,7 +148,10 @@ impl LocalCopy {
     }
 
     /// Returns a stored version with its meaning.
-    async fn version(&self, version: PolicyVersion) -> Result<Arc<RequestsDocument>, Status> {
+    pub(crate) async fn version(
+        &self,
+        version: PolicyVersion,
+    ) -> Result<Arc<RequestsDocument>, Status> {
         let stored: StoredRequests = self.store.document(version).await.map_err(status)?;
         let own = self.document.borrow().clone();
         if let Some(own) = own.filter(|own| *own.stored == stored) {

@@ -13,6 +13,7 @@ use tonic::{
     Request, Response, Status,
     transport::{Channel, Endpoint},
 };
+use weir_console::access::RequestLimiter;
 use weir_coord::grpc::Security;
 use weir_model::NodeId;
 use weir_proto::{
@@ -33,7 +34,6 @@ use super::{
     author,
     merge::MergeLocal,
     request::{DaemonRequest, Leader, Reply, RequestSender},
-    request_limiter::RequestLimiter,
 };
 
 /// Maximum number of requests a second that operators may send to the daemon through one listener; others have

@@ -1,10 +1,6 @@
 //! The HTTP server: `GET /metrics`, `/healthz`, `/readyz`, the console, and FleetLock.
 
-pub(super) mod guard;
 pub(super) mod incoming;
-pub(super) mod login;
-mod secret;
-mod session;
 
 use std::time::Duration;
 
@@ -14,14 +10,14 @@ use axum::{
 };
 use tokio::net::TcpListener;
 
-pub use guard::AccessSettings;
-pub use secret::Secret;
-pub(crate) use session::random_number;
+pub use weir_console::access::{AccessSettings, Secret};
+use weir_console::{Host, UPDATE_PERIOD, access};
 use weir_coord::grpc::Security;
 
+pub use super::console::Stores;
 use super::{
     admin::AdminService,
-    console::{self, feed::UPDATE_PERIOD},
+    console,
     locks::{LocksService, fleetlock},
     request::{DaemonRequest, RequestSender, ask},
 };
@@ -42,8 +38,18 @@ pub async fn serve(
     request_sender: RequestSender,
     fleet: Security,
     locks: Option<LocksService>,
+    stores: Stores,
 ) -> std::io::Result<()> {
-    serve_each(listener, guard, request_sender, fleet, locks, UPDATE_PERIOD).await
+    serve_each(
+        listener,
+        guard,
+        request_sender,
+        fleet,
+        locks,
+        stores,
+        UPDATE_PERIOD,
+    )
+    .await
 }
 
 /// As [`serve`], with another time between the console's updates, for tests.
@@ -58,10 +64,11 @@ pub async fn serve_each(
     request_sender: RequestSender,
     fleet: Security,
     locks: Option<LocksService>,
+    stores: Stores,
     period: Duration,
 ) -> std::io::Result<()> {
     let incoming = Incoming::new(listener, guard.security.clone())?;
-    let router = router(guard, request_sender, fleet, locks, period);
+    let router = router(guard, request_sender, fleet, locks, stores, period);
     let service = router.into_make_service_with_connect_info::<ConnectionEnd>();
     axum::serve(incoming, service).await
 }
@@ -71,17 +78,18 @@ fn router(
     request_sender: RequestSender,
     fleet: Security,
     locks: Option<LocksService>,
+    stores: Stores,
     period: Duration,
 ) -> Router {
-    let guard = guard.begin();
+    let guard = guard.begin(Host::Node);
     let service = AdminService::new(request_sender.clone(), fleet);
-    let console = console::routes(&guard, service, request_sender.clone(), period);
+    let console = console::routes(&guard, service, request_sender.clone(), stores, period);
     Router::new()
         .route("/metrics", get(metrics))
         // The routes above need the token. Health checks work without it.
         .route_layer(middleware::from_fn_with_state(
             guard.clone(),
-            guard::require_token,
+            access::require_token,
         ))
         .route("/healthz", get(health))
         .route("/readyz", get(readiness))
@@ -90,7 +98,7 @@ fn router(
         .merge(locks.map(fleetlock::routes).unwrap_or_default())
         .layer(middleware::from_fn_with_state(
             guard,
-            guard::limit_request_rate,
+            access::limit_request_rate,
         ))
 }
 

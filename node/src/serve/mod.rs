@@ -3,6 +3,7 @@
 pub mod admin;
 pub(crate) mod author;
 mod console;
+mod fan_out;
 pub(crate) mod figures;
 pub mod gate;
 pub mod http;
@@ -12,8 +13,9 @@ pub mod offenders;
 pub mod questions;
 pub mod registration;
 mod request;
-mod request_limiter;
 pub mod sockets;
+mod tail;
+pub mod traffic;
 pub(crate) mod versions;
 pub mod worker;
 

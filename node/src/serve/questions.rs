@@ -1,7 +1,9 @@
 //! The operators' service for questions that only a gate can answer.
 
+use serde::Serialize;
 use tokio::task::JoinSet;
 use tonic::{Code, Request, Response, Status};
+use weir_console::{Recorder, in_background};
 use weir_coord::grpc::Security;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
@@ -19,12 +21,14 @@ use super::{
     figures,
     gate::GateRelay,
     request::RequestSender,
+    tail,
 };
 
 /// The gRPC service for operators.
 #[derive(Clone, Debug)]
 pub struct QuestionsService {
     relay: GateRelay,
+    recorder: Recorder,
     admin: AdminService,
     security: Security,
 }
@@ -33,13 +37,14 @@ impl QuestionsService {
     /// Creates the gRPC server. `security` is used for connections to other members.
     #[must_use]
     pub fn server(
-        relay: GateRelay,
+        (relay, recorder): (GateRelay, Recorder),
         request_sender: RequestSender,
         security: Security,
     ) -> QuestionsServer<Self> {
         let admin = AdminService::new(request_sender, security.clone());
         QuestionsServer::new(Self {
             relay,
+            recorder,
             admin,
             security,
         })
@@ -80,15 +85,17 @@ impl QuestionsService {
 impl Questions for QuestionsService {
     async fn ask(&self, mut request: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
         authorize(&mut request)?;
-        if let Some(Kind::Figures(question)) = &request.get_ref().kind
-            && !is_forwarded(&request)
-        {
-            let figures = figures::of_fleet(&self.admin, question.clone()).await?;
-            let json = serde_json::json!(figures).to_string();
-            return Ok(Response::new(GateReply {
-                json,
-                ..GateReply::default()
-            }));
+        match (request.get_ref().kind.clone(), is_forwarded(&request)) {
+            (Some(Kind::Figures(question)), false) => {
+                return as_json(figures::of_fleet(&self.admin, question).await?).await;
+            }
+            (Some(Kind::Tail(question)), false) => {
+                return as_json(tail::of_fleet(&self.admin, question).await?).await;
+            }
+            (Some(Kind::Traffic(question)), _) => {
+                return as_json(self.recorder.excerpt(question.subject).await).await;
+            }
+            _ => {}
         }
         match self.relay.ask(request.get_ref().clone()).await {
             Err(status) if status.code() == Code::FailedPrecondition && !is_forwarded(&request) => {
@@ -99,13 +106,23 @@ impl Questions for QuestionsService {
     }
 }
 
+async fn as_json(object: impl Serialize + Send + 'static) -> Result<Response<GateReply>, Status> {
+    let json = in_background(move || serde_json::to_string(&object)).await;
+    Ok(Response::new(GateReply {
+        json: json.map_err(|error| Status::internal(error.to_string()))?,
+        ..GateReply::default()
+    }))
+}
+
 /// Checks the caller's role, and hides the arms of experiments from a reader.
 fn authorize(request: &mut Request<GateQuestion>) -> Result<(), Status> {
     check_permission(request, Role::Read)?;
     let as_operator = check_permission(request, Role::Operate);
     match &mut request.get_mut().kind {
         Some(Kind::Explain(question)) => question.hides_arms |= as_operator.is_err(),
-        Some(Kind::Figures(_) | Kind::Call(_) | Kind::Customer(_)) => {}
+        Some(
+            Kind::Figures(_) | Kind::Call(_) | Kind::Customer(_) | Kind::Tail(_) | Kind::Traffic(_),
+        ) => {}
         Some(Kind::Reset(_)) => as_operator?,
         None => {
             return Err(Status::unimplemented(
@@ -141,6 +158,7 @@ mod tests {
     async fn readers_may_explain_but_not_reset() {
         let service = QuestionsService {
             relay: GateRelay::default(),
+            recorder: Recorder::default(),
             admin: AdminService::new(tokio::sync::mpsc::channel(1).0, Security::Plain),
             security: Security::Plain,
         };

@@ -4,8 +4,10 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use tokio::sync::{mpsc, oneshot};
 use weir_experiment::Report;
-use weir_model::{NodeId, experiment::Record, prefix::Prefix};
+use weir_model::{NodeId, PolicyVersion, experiment::Record, prefix::Prefix};
 use weir_proto::admin::v1;
+
+use super::traffic::PacketStep;
 
 /// Maximum number of requests that wait for the daemon. Further callers wait to send theirs.
 pub const MAX_WAITING_REQUESTS: usize = 64;
@@ -52,6 +54,10 @@ pub enum DaemonRequest {
     Demand(oneshot::Sender<v1::DemandReply>),
     /// Get the last minutes of a limit on this host; `None` if it has no history.
     TimeLine(String, oneshot::Sender<Option<TimeLine>>),
+    /// Take the traffic of each limit on this host since the previous such request.
+    PacketStep(oneshot::Sender<PacketStep>),
+    /// Get the text of a stored version.
+    Document(PolicyVersion, oneshot::Sender<Result<String, String>>),
     /// Get all nodes.
     Nodes(oneshot::Sender<Reply<v1::NodesReply>>),
     /// Get the latest experiments.

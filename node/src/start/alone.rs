@@ -15,6 +15,7 @@ use tokio::{
     time::interval,
 };
 use tracing::warn;
+use weir_console::Recorder;
 use weir_coord::grpc::Security;
 use weir_coord_core::timing::Timing;
 use weir_loader::{Clock, Dataplane, LoadOptions, Sizes};
@@ -185,7 +186,7 @@ async fn enforce(
         request_sender.clone(),
         Security::Plain,
         (None, bans.clone()),
-        GateRelay::default(),
+        (GateRelay::default(), Recorder::default()),
     )?;
     how.limits.apply_changes(changes, request_sender.clone());
     let printer = tokio::spawn(print(request_sender, how.json));

@@ -15,6 +15,7 @@ use std::{fs, path::Path, time::Duration};
 use anyhow::Context;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
+use weir_console::Recorder;
 use weir_coord::{
     fleet::{Fleet, Host},
     grpc::Streams,
@@ -46,7 +47,9 @@ use crate::{
     serve::{
         MAX_WAITING_REQUESTS,
         gate::{GateRelay, Leases, Tunnels},
+        http::Stores,
         locks::{LockHost, LocksService, keep_highest_fence},
+        traffic,
     },
     version::Commit,
 };
@@ -166,6 +169,13 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     let bans = Bans::start(host, store.clone(), enforcement.inherited_bans()).await;
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
     let relay = GateRelay::default();
+    let recorder = Recorder::default();
+    tokio::spawn(traffic::record(
+        recorder.clone(),
+        request_sender.clone(),
+        relay.clone(),
+        copy.clone(),
+    ));
     let tunnels = Tunnels::new(request_sender.clone(), security.clone());
     let tallies = PendingTallies::default();
     let judging =
@@ -175,7 +185,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         request_sender.clone(),
         security.clone(),
         (copy.clone(), bans.clone()),
-        relay.clone(),
+        (relay.clone(), recorder.clone()),
     )?;
     let locks = ensemble.clone().zip(session.as_ref());
     let locks = locks.map(|(zookeeper, (session, _))| {
@@ -198,6 +208,11 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
             request_sender.clone(),
             security.clone(),
             fleetlock,
+            Stores {
+                copy: copy.clone(),
+                bans: Some(bans.clone()),
+                recorder: recorder.clone(),
+            },
         )?;
     }
     if let Some((listener, locks)) = sockets.locks.zip(locks) {
@@ -224,7 +239,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 request_sender.clone(),
                 security.clone(),
                 (copy.clone(), bans.clone()),
-                (relay.clone(), tunnels.clone()),
+                ((relay.clone(), recorder), tunnels.clone()),
                 tallies.clone(),
             )?;
             let host = Host {

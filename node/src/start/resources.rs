@@ -4,6 +4,7 @@ use std::{fs::File, net::TcpListener, os::unix::net::UnixListener, path::Path};
 
 use anyhow::Context;
 use tracing::warn;
+use weir_console::access::MIN_TOKEN_BYTES;
 use weir_coord::{grpc::Security, zookeeper};
 use weir_loader::Dataplane;
 use weir_model::NodeId;
@@ -25,8 +26,6 @@ use crate::{
 
 /// Mode of the state directory.
 pub(super) const STATE_MODE: u32 = 0o700;
-/// Minimum length of the access token in bytes; shorter ones could be guessed.
-const MIN_TOKEN_BYTES: usize = 16;
 
 /// All resources that need privileges to open, but not to use.
 pub(super) struct OpenedResources {

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 use tracing::error;
+use weir_console::Recorder;
 use weir_coord::{
     grpc::{self, AttachService, Inbound, Security, Streams},
     registry::{Discovered, Registrar, follow_registries},
@@ -51,14 +52,14 @@ pub(super) fn serve_locally(
     request_sender: RequestSender,
     security: Security,
     (copy, bans): (Option<LocalCopy>, Bans),
-    relay: GateRelay,
+    traffic: (GateRelay, Recorder),
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
     tokio::spawn(async move {
         let admin = Server::builder()
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(QuestionsService::server(
-                relay,
+                traffic,
                 request_sender.clone(),
                 security.clone(),
             ))
@@ -168,7 +169,7 @@ pub(super) fn serve_fleet(
     request_sender: RequestSender,
     security: Security,
     (copy, bans): (Option<LocalCopy>, Bans),
-    (relay, tunnels): (GateRelay, Tunnels),
+    (traffic, tunnels): ((GateRelay, Recorder), Tunnels),
     tallies: PendingTallies,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
@@ -183,7 +184,7 @@ pub(super) fn serve_fleet(
             .add_optional_service(tallies)
             .add_service(tunnels.exit())
             .add_service(QuestionsService::server(
-                relay,
+                traffic,
                 request_sender.clone(),
                 security.clone(),
             ))
@@ -214,10 +215,12 @@ pub(super) fn serve_http(
     request_sender: RequestSender,
     security: Security,
     fleetlock: Option<LocksService>,
+    stores: http::Stores,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener).context("http.listen")?;
     tokio::spawn(async move {
-        if let Err(error) = http::serve(listener, guard, request_sender, security, fleetlock).await
+        if let Err(error) =
+            http::serve(listener, guard, request_sender, security, fleetlock, stores).await
         {
             error!(%error, "the HTTP service has failed");
         }

@@ -1,6 +1,5 @@
 //! A simulated daemon, with a real HTTP server for the console.
 
-pub(crate) mod browser;
 mod experiments;
 #[path = "../../../ctl/tests/support/feed.rs"]
 pub(crate) mod feed;
@@ -77,6 +76,7 @@ pub(crate) async fn serve(feed: Feed, token: Option<&str>, period: Duration) -> 
         request_sender,
         Security::Plain,
         None,
+        http::Stores::default(),
         period,
     ));
     Served {
@@ -111,6 +111,9 @@ async fn answer(
             }
             DaemonRequest::History(reply_to) => {
                 let _ = reply_to.send(Reply::Complete(history()));
+            }
+            DaemonRequest::Document(version, reply_to) => {
+                let _ = reply_to.send(Ok(format!("version = 1\n[[limit]]\nname = 'dns'\nproto = 'udp'\nrate = '{version}0k packets/s'\n")));
             }
             DaemonRequest::Experiments(reply_to) => {
                 let _ = reply_to.send(Ok(experiments::latest()));
@@ -162,6 +165,13 @@ fn in_mood(mood: Mood, mut reply: v1::OverviewReply) -> v1::OverviewReply {
             if let Some(limit) = reply.limits.first_mut() {
                 limit.promise_kept = false;
                 limit.nodes_failing_open = 2;
+                let row = limit.row.as_mut().unwrap();
+                (row.offered, row.admitted, row.dropped) = (360.0, 130.0, 130.0);
+                row.per = Some(v1::Key {
+                    source_v4: 32,
+                    source_v6: 64,
+                    ..v1::Key::default()
+                });
             }
         }
     }

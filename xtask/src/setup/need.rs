@@ -57,6 +57,8 @@ pub(crate) enum Need {
     RivalLimiter,
     /// Redis 8 and rate-limiter-flexible, for the benchmark of decisions.
     RivalRedis,
+    /// Chromium, for the console.
+    Browser,
     /// Valgrind, for figures that are too small for a clock.
     Valgrind,
 }
@@ -168,6 +170,9 @@ impl Need {
                 ("libcurator-discovery-java", "/usr/share/java/curator-x-discovery.jar", "registrations of Java services"),
                 ("libcurator-recipes-java", "/usr/share/java/curator-recipes.jar", "locks of Java services"),
                 ("python3-kazoo", "/usr/lib/python3/dist-packages/kazoo", "locks of Python services"),
+                ("python3-grpcio", "/usr/lib/python3/dist-packages/grpc", "locks through the daemon's socket"),
+                ("python3-protobuf", "/usr/lib/python3/dist-packages/google/protobuf", "the messages of that socket"),
+                ("protobuf-compiler", "protoc", "compiles those messages for Python"),
             ],
             Self::Containers => &[
                 ("docker.io", "dockerd", "runs containers"),
@@ -202,6 +207,7 @@ impl Need {
                 ("npm", "npm", "installs them, and is a client of the gate"),
                 ("git", "git", "a client of the gate"),
             ],
+            Self::Browser => &[CHROMIUM],
             Self::Valgrind => &[("valgrind", "callgrind_control", "counts instructions")],
             Self::RivalProxies => &[
                 ("nghttp2-client", "h2load", "the load of a benchmark"),

@@ -21,13 +21,15 @@ weir-experiment: weir-model
 weir-proto: weir-experiment weir-model
 weir-tls: weir-model
 weir-durable:
+weir-traffic:
+weir-console: weir-model weir-proto weir-tls weir-traffic
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
-weir-gate: weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
+weir-gate: weir-console weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls weir-traffic
 weir-known: weir-bucket weir-model
-weir-node: weir-abi weir-bucket weir-coord weir-coord-core weir-durable weir-experiment weir-known weir-loader weir-model weir-proto weir-tls
-weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls
+weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-durable weir-experiment weir-known weir-loader weir-model weir-proto weir-tls weir-traffic
+weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls weir-traffic
 weir-reference:
 weir-chaos-arguments:
 weir-chaos: weir-bpf-builder weir-chaos-arguments weir-model weir-proto weir-reference
@@ -37,6 +39,7 @@ weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
 weir-customers-bench: weir-bench-servers weir-proto weir-testkit
 weir-decisions-bench: weir-bench-servers weir-testkit
+weir-views-bench: weir-bench-servers weir-testkit
 weir-gateway-bench: weir-bench-servers
 weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos

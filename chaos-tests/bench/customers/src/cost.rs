@@ -4,14 +4,13 @@
 //! none of the kernel, which makes the relative differences larger than they are.
 
 use std::{
-    fs,
     net::Ipv4Addr,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use anyhow::{Context as _, Result, ensure};
-use weir_bench_servers::{Checks, Cpus, Programs, Server, Setup, command, median};
+use anyhow::{Result, ensure};
+use weir_bench_servers::{Checks, Cpus, Programs, Server, Setup, callgrind, command, median};
 use weir_testkit::{Ran, program};
 
 use crate::{
@@ -127,37 +126,27 @@ fn gate(
     weir.args("key add partners customer-4711 --from-stdin --file".split(' '))
         .arg(log.with_file_name("edge.toml"));
     Ran::with_input(weir, KEY).text();
+    let counts = log.with_file_name("counts");
     if is_counted {
-        let mut counted = command(Path::new("valgrind"));
-        counted.args([
-            "--tool=callgrind",
-            "--callgrind-out-file=counts",
-            "--instr-atstart=no",
-        ]);
+        let mut counted = command(Path::new(callgrind::WRAPPER[0]));
+        counted
+            .args(&callgrind::WRAPPER[1..])
+            .arg(callgrind::output_option(&counts));
         counted.args(gate.get_args().skip_while(|word| *word != programs.gate));
         gate = counted;
     }
     let server = block_on(setup.start(gate))?;
     wait_for_status(&[(Ipv4Addr::LOCALHOST, server.port).into()], KEY, 200);
-    Ok((server, log.with_file_name("counts.1")))
+    Ok((server, counts))
 }
 
 /// Returns the instructions of one request.
 fn instructions(programs: &Programs, variant: Variant, backend: u16) -> Result<f64> {
     let (server, counts) = gate(programs, variant, backend, true)?;
-    let control = |option: &str| {
-        Ran::of(Command::new("callgrind_control").args([option, &server.process.id().to_string()]))
-            .text()
-    };
-    load(&server)?;
-    control("--instr=on");
-    load(&server)?;
-    control("--dump");
-    let counts = fs::read_to_string(counts)?;
-    let total = counts
-        .lines()
-        .find_map(|line| line.strip_prefix("totals: "));
-    Ok(total.context("Callgrind has no total")?.parse::<f64>()? / f64::from(REQUESTS))
+    Ok(
+        callgrind::instructions(server.process.id(), &counts, || load(&server))?
+            / f64::from(REQUESTS),
+    )
 }
 
 /// Returns the median over pairs of turns, in percent.

@@ -1,5 +1,6 @@
 //! The parts that the benchmarks of servers share: child processes, Envoy's files, paced load, and bars.
 
+pub mod callgrind;
 mod check;
 pub mod envoy;
 mod pace;

@@ -134,7 +134,7 @@ fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Resu
         check_same_limits(path, &report)?;
     }
     if cli.json {
-        println!("{}", reply.json);
+        println!("{}", crate::command::printable_json(&reply.json));
     } else {
         print!("{}", text::customer(&report()?));
     }

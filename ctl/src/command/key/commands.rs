@@ -19,7 +19,7 @@ use crate::{
     command::print_json,
     number::{ago, span},
     records_file::RecordsFile,
-    table::{Align, Cell, Table, output_has_colour},
+    table::{Align, Cell, Table, output_has_colour, printable},
 };
 
 /// A key in the output of `--json`.
@@ -110,9 +110,9 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
     match key {
         Some(key) => {
             println!("{key}");
-            eprintln!("{added}; it cannot be shown again");
+            eprintln!("{}; it cannot be shown again", printable(&added));
         }
-        None => eprintln!("{added}"),
+        None => eprintln!("{}", printable(&added)),
     }
     Ok(())
 }
@@ -225,7 +225,7 @@ fn revoke(
         return print_keys("revoked", &keys);
     }
     for key in &keys {
-        println!("revoked key {} of {}", key.id(), owner(key));
+        println!("revoked key {} of {}", key.id(), printable(&owner(key)));
     }
     Ok(())
 }

@@ -49,6 +49,7 @@ fn lock_json(lock: &Lock) -> Value {
             "holds": holds,
             "since_ms": place.since_ms,
             "fence": place.fence,
+            "left_behind": Some(&place.left_behind).filter(|names| !names.is_empty()),
             "kept": place.kept.map(|kept| json!({ "gone": kept.is_gone, "left_ms": kept.left_ms })),
         })
     });
@@ -79,9 +80,13 @@ fn table(locks: &[Lock]) -> Table {
 }
 
 fn state(place: &Place, holds: bool) -> Cell {
+    let behind = match place.left_behind.as_str() {
+        "" => String::new(),
+        names => format!("; the command has ended, and left {names}"),
+    };
     let Some(kept) = place.kept else {
         return if holds {
-            "holds".into()
+            format!("holds{behind}").into()
         } else {
             Cell::new("waits", Tone::Quiet)
         };
@@ -93,6 +98,6 @@ fn state(place: &Place, holds: bool) -> Cell {
     if kept.is_gone {
         Cell::new(format!("keeps it{left}; the host is gone"), Tone::Bad)
     } else {
-        format!("keeps it{left}").into()
+        format!("keeps it{left}{behind}").into()
     }
 }

@@ -1,12 +1,14 @@
 //! `weir lock`: runs a command, and ends it before anybody else can hold the lock.
 
 use std::{
+    cell::RefCell,
     io::{self, Write as _},
     process::ExitCode,
+    thread,
     time::Duration,
 };
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::Code;
 use weir_model::time::millis;
 use weir_proto::locks::v1::{HoldRequest, Keep};
@@ -37,6 +39,8 @@ const BEAT: Duration = Duration::from_millis(250);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The child is dead this long before anybody else can hold the lock.
 const MARGIN: Duration = Duration::from_millis(500);
+/// The time after which processes that outlast the command are named, and between two looks at them.
+const LEFT_BEHIND_INTERVAL: Duration = Duration::from_millis(500);
 /// Default time for a command to end.
 const KILL_AFTER: Duration = Duration::from_secs(5);
 /// The shortest time after an answer of ZooKeeper without SIGTERM.
@@ -132,12 +136,13 @@ async fn start(
     arguments: &LockArguments,
 ) -> Result<(Child, Duration), Exit> {
     let kill_after = kill_after(session, arguments)?;
+    let command = arguments.command();
     let not_started = |error: io::Error| {
         let code = match error.kind() {
             io::ErrorKind::NotFound => NOT_FOUND,
             _ => NOT_EXECUTABLE,
         };
-        Exit::new(code, format!("{}: {error}", arguments.command[0].display()))
+        Exit::new(code, format!("{}: {error}", command[0].display()))
     };
     let mut signals = Signals::new().map_err(not_started)?;
     let prepared = async {
@@ -177,7 +182,7 @@ async fn start(
         ),
         ("WEIR_LOCK_ZNODE", Some(reply.place.clone())),
     ];
-    let child = Child::start(&arguments.command, &variables, signals).map_err(not_started)?;
+    let child = Child::start(&command, &variables, signals).map_err(not_started)?;
     Ok((child, kill_after))
 }
 
@@ -222,9 +227,10 @@ async fn supervise(
     arguments: &LockArguments,
 ) -> Result<u8, Exit> {
     session.process_group = Some(child.process_group());
+    let left_behind = RefCell::default();
     let ended = tokio::select! {
-        ended = child.ended() => ended,
-        () = until_endangered(session, kill_after) => Err(io::Error::other(why_endangered(session))),
+        ended = until_ended(&mut child, arguments, &left_behind) => ended,
+        () = until_endangered(session, kill_after, &left_behind) => Err(io::Error::other(why_endangered(session))),
     };
     let code = match ended {
         Ok(code) => code,
@@ -250,8 +256,39 @@ async fn supervise(
     Ok(code)
 }
 
+/// Waits until no process needs the lock. Meanwhile `left_behind` names those that have outlasted the command.
+async fn until_ended(
+    child: &mut Child,
+    arguments: &LockArguments,
+    left_behind: &RefCell<String>,
+) -> io::Result<u8> {
+    let code = child.exited().await?;
+    if arguments.close {
+        return Ok(code);
+    }
+    loop {
+        if let Ok(ended) = timeout(LEFT_BEHIND_INTERVAL, child.ended()).await {
+            return ended;
+        }
+        if let Some(names) = child.left_behind()
+            && left_behind.replace(names.clone()).is_empty()
+        {
+            let line = format!(
+                "weir: the command has ended, but the lock is held until these processes end: {names}. With --close \
+                 they would go on without the lock\n"
+            );
+            // A full pipe must not keep this process from stopping them in time.
+            let _ = thread::Builder::new().spawn(move || io::stderr().write_all(line.as_bytes()));
+        }
+    }
+}
+
 /// Asks the daemon again and again, until the command has to get SIGTERM.
-async fn until_endangered(session: &mut Session<'_>, kill_after: Duration) {
+async fn until_endangered(
+    session: &mut Session<'_>,
+    kill_after: Duration,
+    left_behind: &RefCell<String>,
+) {
     let room = |session: &Session<'_>| {
         session
             .held_until
@@ -259,8 +296,12 @@ async fn until_endangered(session: &mut Session<'_>, kill_after: Duration) {
     };
     // The first question comes at once: the daemon needs the process group in case this process is killed.
     while !session.reply.is_revoked && !room(session).is_zero() {
+        let request = HoldRequest {
+            left_behind: left_behind.borrow().clone(),
+            ..HoldRequest::default()
+        };
         // Without an answer the lock remains held until the time is over.
-        let _ = within(room(session), session.ask(HoldRequest::default())).await;
+        let _ = within(room(session), session.ask(request)).await;
         if !session.reply.is_revoked {
             sleep(room(session).min(BEAT)).await;
         }

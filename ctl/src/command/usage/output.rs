@@ -172,7 +172,9 @@ fn csv_text(text: &str) -> String {
         for letter in piece.chars() {
             match letter {
                 '"' => guarded.push_str("\"\""),
-                _ if letter.is_control() => guarded.extend(letter.escape_debug()),
+                _ if weir_model::names::is_deceptive(letter) => {
+                    guarded.extend(letter.escape_debug())
+                }
                 _ => guarded.push(letter),
             }
         }

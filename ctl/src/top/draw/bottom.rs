@@ -28,11 +28,13 @@ pub(super) fn draw(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
         return;
     }
     let closer = match screen.page().kind {
-        Kind::Limits | Kind::Node(_) => "limit",
-        Kind::Nodes | Kind::Limit(_) => "node",
+        Kind::Limits | Kind::Node(_) => Some(("Enter", "limit")),
+        Kind::Nodes | Kind::Limit(_) => Some(("Enter", "node")),
+        Kind::Routes => None,
     };
     let back = (screen.pages.len() > 1).then_some(("Esc", "back"));
-    let keys = [("Enter", closer)].into_iter().chain(back).chain([
+    let routes = (!screen.requests.routes.is_empty()).then_some(("t", "routes"));
+    let keys = closer.into_iter().chain(back).chain(routes).chain([
         ("s", "sort"),
         ("/", "filter"),
         ("n", "nodes"),

@@ -23,7 +23,7 @@ pub(super) struct Pen<'b> {
 /// One column of a table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Column {
-    title: &'static str,
+    pub(super) title: &'static str,
     least: u16,
     most: u16,
     is_right: bool,

@@ -12,7 +12,8 @@ use super::{
     grid::{Pen, shifted, width_of},
 };
 use crate::{
-    number::span,
+    number::{counted, span},
+    table::printable,
     top::{screen::Screen, theme::Theme},
     view::Overview,
 };
@@ -29,7 +30,27 @@ pub(super) fn draw(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     let (second, third) = cut(rest, 1);
     let state = state(screen);
     let room = first.width.saturating_sub(width_of(&state) + 3);
-    if let Some(overview) = &screen.overview {
+    if screen.requests.is_alone() {
+        let figures = &screen.requests.figures;
+        pen.text(
+            shifted(first, 1),
+            &format!(
+                "one gate, no node{}policy {}",
+                theme.dot(),
+                figures.gates[0].version
+            ),
+            Style::new(),
+        );
+        pen.text(
+            shifted(second, 1),
+            &[
+                counted(figures.limits.len(), "limit"),
+                counted(figures.services.len(), "service"),
+            ]
+            .join(theme.dot()),
+            Style::new(),
+        );
+    } else if let Some(overview) = &screen.overview {
         pen.line(
             shifted(first, 1),
             &joined(coordination(overview, theme), room, theme),
@@ -70,7 +91,9 @@ fn alarm(screen: &Screen) -> Option<(String, Style)> {
         let text = "no leader: nodes fall to their floors, and numbers are those of one node";
         return Some((text.to_owned(), theme.bad()));
     }
-    let trial = overview.trial?;
+    let Some(trial) = overview.trial else {
+        return Some((printable(&trouble_of_gates(screen)?), theme.bad()));
+    };
     Some((
         format!(
             "version {} will be rolled back in {} unless `weir confirm` keeps it",
@@ -79,6 +102,18 @@ fn alarm(screen: &Screen) -> Option<(String, Style)> {
         ),
         theme.warning(),
     ))
+}
+
+fn trouble_of_gates(screen: &Screen) -> Option<String> {
+    let unknown = screen
+        .requests
+        .error
+        .as_ref()
+        .map(|error| format!("the gates are unknown: {error}"));
+    let mut gates = screen.requests.figures.gates.iter();
+    unknown.or_else(|| {
+        gates.find_map(|gate| Some(format!("gate {}: {}", gate.node, gate.problem.as_ref()?)))
+    })
 }
 
 fn coordination(overview: &Overview, theme: Theme) -> Vec<Vec<Span<'static>>> {

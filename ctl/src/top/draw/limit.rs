@@ -9,7 +9,7 @@ use ratatui::{
 use super::{
     COLUMNS_FOR_TWO, ROWS_FOR_PARTS, cut,
     grid::{Pen, shifted},
-    indented, nodes, per_second, sources, split,
+    indented, nodes, per_second, requests, sources, split,
     trend::chart,
 };
 use crate::{
@@ -31,7 +31,12 @@ pub(super) fn draw(screen: &Screen, name: &str, area: Rect, pen: &mut Pen<'_>) {
         pen.text(indented(facts), &text, theme.bad());
         return;
     };
-    pen.line(indented(facts), &described(state, theme));
+    let of_requests = screen.requests.limit_of(state);
+    let line = of_requests.map_or_else(
+        || described(state, theme),
+        |limit| requests::described(name, limit),
+    );
+    pen.line(indented(facts), &line);
     let height = match rest.height {
         ..ROWS_FOR_PARTS => 0,
         ROWS_FOR_PARTS..30 => 2,
@@ -39,7 +44,9 @@ pub(super) fn draw(screen: &Screen, name: &str, area: Rect, pen: &mut Pen<'_>) {
     };
     let (charts, rest) = cut(rest, height * 3);
     past(screen, state, (charts, height), pen);
-    if rest.width < COLUMNS_FOR_TWO {
+    if let Some(limit) = of_requests {
+        requests::draw_keys(name, limit, rest, pen);
+    } else if rest.width < COLUMNS_FOR_TWO {
         nodes::draw_shares(screen, name, rest, pen);
     } else {
         let (left, right) = split(rest, rest.width * 3 / 5);

@@ -9,8 +9,8 @@ use super::{
     COLUMNS_FOR_TWO, ROWS_FOR_PARTS, cut,
     grid::{Column, Pen},
     nodes,
-    page_table::{PageTable, dropped, percent, plain},
-    per_second, sources, split,
+    page_table::{BY_OTHERS, PageTable, adding_up, dropped, percent, plain},
+    per_second, requests, sources, split,
     trend::spark,
 };
 use crate::{
@@ -22,13 +22,14 @@ use crate::{
     view::LimitState,
 };
 
-const COLUMNS: [Column; 14] = [
+const COLUMNS: [Column; 15] = [
     Column::text("", 1, 1, 0),
     Column::text("LIMIT", 16, 40, 0),
     Column::number("BUDGET", 8, 0),
     Column::number("OFFERED", 7, 0),
     Column::number("ADMITTED", 8, 2),
     Column::number("DROPPED", 7, 0),
+    Column::number(BY_OTHERS, 9, 2),
     Column::text("UNIT", 6, 6, 3),
     Column::text("TREND", 12, 60, 1),
     Column::number("USED", 6, 4),
@@ -49,10 +50,25 @@ pub(super) fn draw(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
         area.height * LOWER_PERCENT / 100
     };
     let (upper, lower) = cut(area, area.height - lower);
+    let limits = screen
+        .overview
+        .as_ref()
+        .map_or(0, |overview| overview.limits.len());
+    let (upper, routes) = cut(
+        upper,
+        upper.height - requests::rows_for_routes(screen, upper.height, limits),
+    );
     table(screen, upper, pen);
+    requests::draw_worst_routes(screen, routes, pen);
     let Some(name) = screen.selected() else {
         return;
     };
+    if let Some(limit) = screen
+        .limit(name)
+        .and_then(|state| screen.requests.limit_of(state))
+    {
+        return requests::draw_keys(name, limit, lower, pen);
+    }
     let halves = if lower.width < COLUMNS_FOR_TWO {
         (lower, Rect::default())
     } else {
@@ -68,10 +84,14 @@ fn table(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     let limits = overview.map_or(&[][..], |overview| &overview.limits);
     let table = PageTable {
         title: "limits",
-        columns: &COLUMNS,
+        columns: &adding_up(
+            &COLUMNS,
+            limits.iter().map(|state| state.limit.dropped_elsewhere),
+        ),
         all: limits.len(),
         used: "USED",
         if_empty: Some(match limits {
+            [] if screen.requests.is_alone() => "the requests file has no limits",
             [] => "no limits; apply some with `weir apply FILE`",
             _ => "no limit matches; Esc shows all",
         }),
@@ -88,6 +108,13 @@ fn cell(
     width: u16,
     theme: Theme,
 ) -> Line<'static> {
+    if let Some(text) = screen
+        .requests
+        .limit_of(state)
+        .and_then(|limit| requests::setting(limit, title))
+    {
+        return plain(text, theme);
+    }
     let limit = &state.limit;
     let is_keyed = limit.per.is_some();
     let text = match title {
@@ -100,6 +127,7 @@ fn cell(
         "OFFERED" => short(limit.offered),
         "ADMITTED" => short(limit.admitted),
         "DROPPED" => return dropped(limit.dropped, theme),
+        BY_OTHERS => short(limit.dropped_elsewhere),
         "UNIT" => return Line::styled(per_second(limit.unit), theme.quiet()),
         "TREND" => {
             let ticks = screen.history.of(&limit.name, usize::from(width));

@@ -6,7 +6,7 @@ use super::{
     cut,
     grid::{Column, Grid, Pen},
     indented,
-    page_table::{PageTable, dropped, percent, plain},
+    page_table::{BY_OTHERS, PageTable, adding_up, dropped, percent, plain},
     per_second,
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     view::{Member, NodeLimit, NodeLimits},
 };
 
-const SHARES: [Column; 9] = [
+const SHARES: [Column; 10] = [
     Column::text("", 1, 1, 0),
     Column::text("NODE", 9, 32, 0),
     Column::number("SHARE", 7, 0),
@@ -27,16 +27,18 @@ const SHARES: [Column; 9] = [
     Column::number("DROPPED", 7, 3),
     Column::number("LEASE", 6, 0),
     Column::number("ADMITTED", 8, 4),
+    Column::number(BY_OTHERS, 9, 4),
     Column::number("FLOOR", 7, 5),
 ];
 
-const HELD: [Column; 9] = [
+const HELD: [Column; 10] = [
     Column::text("LIMIT", 14, 40, 0),
     Column::number("SHARE", 9, 0),
     Column::number("PART", 6, 2),
     Column::number("OFFERED", 8, 0),
     Column::number("ADMITTED", 8, 3),
     Column::number("DROPPED", 8, 0),
+    Column::number(BY_OTHERS, 9, 3),
     Column::text("UNIT", 6, 6, 4),
     Column::number("LEASE", 6, 1),
     Column::number("FLOOR", 8, 5),
@@ -57,7 +59,10 @@ pub(super) fn draw_shares(screen: &Screen, limit: &str, area: Rect, pen: &mut Pe
     let shares = screen.shares(limit);
     let table = PageTable {
         title: &format!("nodes on {limit}"),
-        columns: &SHARES,
+        columns: &adding_up(
+            &SHARES,
+            shares.iter().map(|(_, share)| share.dropped_elsewhere),
+        ),
         all: shares.len(),
         used: "PART",
         if_empty: None,
@@ -80,7 +85,10 @@ pub(super) fn draw_largest_shares(screen: &Screen, limit: &str, area: Rect, pen:
         &shares.len().to_string(),
     );
     let grid = Grid {
-        columns: &SHARES,
+        columns: &adding_up(
+            &SHARES,
+            shares.iter().map(|(_, share)| share.dropped_elsewhere),
+        ),
         rows: shares.len(),
         cursor: None,
         sorted: None,
@@ -110,7 +118,7 @@ pub(super) fn draw_node(screen: &Screen, name: &str, area: Rect, pen: &mut Pen<'
     }
     let table = PageTable {
         title: &format!("limits on {name}"),
-        columns: &HELD,
+        columns: &adding_up(&HELD, held.iter().map(|share| share.dropped_elsewhere)),
         all: held.len(),
         used: "PART",
         if_empty: None,
@@ -184,6 +192,7 @@ fn held_cell(share: &NodeLimit, title: &str, theme: Theme) -> Line<'static> {
         "OFFERED" => short(share.offered),
         "ADMITTED" => short(share.admitted),
         "DROPPED" => return dropped(share.dropped, theme),
+        BY_OTHERS => short(share.dropped_elsewhere),
         "UNIT" => return Line::styled(per_second(share.unit), theme.quiet()),
         "FLOOR" => short(share.floor),
         "LEASE" => match (share.on_floor, share.lease_left_ms) {

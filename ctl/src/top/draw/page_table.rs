@@ -56,6 +56,22 @@ impl PageTable<'_> {
     }
 }
 
+/// The title of the column for what other limits have dropped.
+pub(super) const BY_OTHERS: &str = "BY OTHERS";
+
+/// Returns the columns with which all rows add up: without [`BY_OTHERS`] if all its rates are 0.
+pub(super) fn adding_up(
+    columns: &[Column],
+    mut by_others: impl Iterator<Item = f64>,
+) -> Vec<Column> {
+    let is_needed = by_others.any(|rate| rate > 0.0);
+    columns
+        .iter()
+        .copied()
+        .filter(|column| is_needed || column.title != BY_OTHERS)
+        .collect()
+}
+
 /// Returns the column that determines the order of rows.
 fn sorted(screen: &Screen, used: &'static str) -> Option<(&'static str, bool)> {
     let page = screen.page();

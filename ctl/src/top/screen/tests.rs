@@ -22,6 +22,7 @@ pub(in crate::top) fn limit(name: &str, offered: f64) -> LimitState {
             offered,
             admitted: offered.min(30_000.0),
             dropped: (offered - 30_000.0).max(0.0),
+            dropped_elsewhere: 0.0,
             nodes: 3,
             never_matched: None,
             top: None,
@@ -52,6 +53,7 @@ fn share(limit: &str, offered: f64) -> NodeLimit {
         offered,
         admitted: offered.min(10_000.0),
         dropped: (offered - 10_000.0).max(0.0),
+        dropped_elsewhere: 0.0,
         lease_left_ms: Some(1_900),
         on_floor: false,
     }

@@ -31,7 +31,7 @@ pub(super) struct Call<'a> {
     fields: &'a [Field<'a>],
     pub(super) customer: Option<&'a str>,
     user: Option<&'a [u8]>,
-    address: Option<IpAddr>,
+    pub(super) address: Option<IpAddr>,
     cost: u64,
     tokens: Option<u64>,
     pub(super) plan: Option<&'a str>,

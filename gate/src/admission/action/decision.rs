@@ -25,10 +25,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Decision {
     /// The reason for a refusal.
-    reason: Option<&'static str>,
+    pub(super) reason: Option<&'static str>,
     wait: Duration,
     /// The name and the remainder of the limit that matters most.
-    limit: Option<(Arc<str>, u64)>,
+    pub(super) limit: Option<(Arc<str>, u64)>,
     pub(super) ticket: Option<Ticket>,
     findings: PerLimit<Finding>,
     /// True if the counters include the call.

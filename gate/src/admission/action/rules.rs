@@ -21,6 +21,7 @@ use crate::{
         step::Step,
     },
     counting::{Charge, PerLimit},
+    tail::Refused,
     usage::Account,
 };
 
@@ -84,18 +85,35 @@ impl ActionRules {
         let mut overrides = CustomerOverrides::default();
         let mut call = Call::parse(admission.counting(), &self.declared, fields)?;
         rules.override_call(&mut call, &mut overrides);
+        let decision = self.decide(admission, &call).await?;
+        if let Some(reason) = decision.reason.filter(|_| admission.tail().has_readers()) {
+            admission.tail().offer(&Refused {
+                status: None,
+                reason,
+                limit: decision.limit.as_ref().map(|(name, _)| &**name),
+                route: Some(&self.declared.name),
+                address: call.address,
+                auth: None,
+                customer: call.customer,
+                target: None,
+            });
+        }
+        Ok(decision)
+    }
+
+    async fn decide(&self, admission: &Admission, call: &Call<'_>) -> Result<Decision, CallError> {
         if call.terms.is_suspended() {
             return Ok(Decision::suspended());
         }
-        let (mut items, mut charges) = self.charges(admission, &call)?;
+        let (mut items, mut charges) = self.charges(admission, call)?;
         let blank = match call.hold.map(|hold| admission.tickets().reserve(hold)) {
             Some(None) => return Ok(Decision::too_many_tickets()),
             blank => blank.flatten(),
         };
-        let mut step = match Step::charge(&mut items, &mut charges, &call, Duration::MAX).await {
+        let mut step = match Step::charge(&mut items, &mut charges, call, Duration::MAX).await {
             Ok(counted) => Step { items, counted },
             Err(displaced) => {
-                self.record(admission, &call, false);
+                self.record(admission, call, false);
                 return Ok(Decision::refusal(
                     displaced.reason,
                     displaced.limit,
@@ -118,7 +136,7 @@ impl ActionRules {
         if let Some(blank) = blank.filter(|_| is_admitted) {
             let usage = admission
                 .usage()
-                .zip(self.account(&call))
+                .zip(self.account(call))
                 .map(|(usage, account)| usage.defer(account, call.usage(&self.limits)));
             decision.ticket = Some(admission.tickets().issue(
                 blank,
@@ -127,7 +145,7 @@ impl ActionRules {
                 usage,
             ));
         } else {
-            self.record(admission, &call, is_admitted);
+            self.record(admission, call, is_admitted);
         }
         Ok(decision)
     }

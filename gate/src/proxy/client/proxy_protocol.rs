@@ -51,12 +51,13 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(Header, usize)> {
 }
 
 /// Reads past the header of a connection, if it has one. Returns the bytes that were read beyond it.
-pub(crate) async fn skip(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+/// The flag is true if there was a header.
+pub(crate) async fn skip(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(Vec<u8>, bool)> {
     let mut start = Vec::new();
     while stream.read_buf(&mut start).await? > 0 {
         match parse(&start) {
             Some((Header::Invalid, _)) => return Err(io::ErrorKind::InvalidData.into()),
-            Some((_, length)) => return Ok(start.split_off(length)),
+            Some((_, length)) => return Ok((start.split_off(length), length > 0)),
             None => {}
         }
     }

@@ -131,6 +131,7 @@ fn count(frame: &Frame<Bytes>, exchange: &mut Exchange, lease: &mut Lease) {
         .filter(|trailers| has_grpc_error(trailers))
     {
         exchange.enrolment.count_late_error();
+        exchange.count_grpc_error(exchange.status);
         if grpc::blames_endpoint(trailers) {
             lease.conclude(Outcome::ServerError);
         }

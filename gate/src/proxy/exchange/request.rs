@@ -16,6 +16,7 @@ use super::{
     decision::decide,
     head,
     headers::X_FORWARDED_FOR,
+    outcome::has_grpc_error,
     respond,
     state::{Client, Exchange},
 };
@@ -67,6 +68,9 @@ pub(crate) fn handle(
                         .headers_mut()
                         .insert(CONNECTION, HeaderValue::from_static("close"));
                 }
+                if is_grpc && has_grpc_error(response.headers()) {
+                    exchange.count_grpc_error(status.as_u16());
+                }
                 return finish(exchange, &method, status, Verdict::Admitted, response);
             }
             Err(refusal) => refusal,
@@ -77,9 +81,7 @@ pub(crate) fn handle(
         if is_http1 && !(is_sound && (!has_body || Box::pin(discard(body)).await)) {
             refusal = refusal.closing();
         }
-        if let Some(limit) = &refusal.limit {
-            exchange.log("limit", &**limit);
-        }
+        exchange.report_refusal(&refusal);
         let content = |bytes| {
             if method == Method::HEAD {
                 Content::default()

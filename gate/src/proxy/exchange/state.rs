@@ -37,6 +37,7 @@ use crate::{
         watch::{Phase, Watch},
         worker::Worker,
     },
+    tail::{Refused, Tail},
     usage::{Account, Usage},
 };
 
@@ -50,6 +51,10 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    fn tail(&self) -> &Tail {
+        self.worker.shared.gateway.admission().tail()
+    }
+
     fn usage(&self) -> Option<&Usage> {
         self.worker.shared.gateway.admission().usage()
     }
@@ -81,8 +86,10 @@ pub(super) struct Exchange {
     /// The treatment of the request, from the head of its response on.
     verdict: Option<Verdict>,
     /// The status in the log, once the request is counted.
-    status: u16,
+    pub(super) status: u16,
     line: Option<Line>,
+    /// The method and the target as they arrived, while `weir tail` runs.
+    target: Option<Box<(Method, Uri)>>,
 }
 
 impl Exchange {
@@ -128,6 +135,7 @@ impl Exchange {
             pause: Phase::Downloading,
             bytes: 0,
             verdict: None,
+            target: None,
             line,
             client,
             watch,
@@ -143,6 +151,9 @@ impl Exchange {
 
     /// Logs what a request asks for, without its query. A request with a malformed head has no host.
     pub(super) fn log_target(&mut self, method: &Method, host: &str, uri: &Uri) {
+        if self.client.tail().has_readers() {
+            self.target = Some(Box::new((method.clone(), uri.clone())));
+        }
         if let Some(line) = &mut self.line {
             line.add("method", method.as_str());
             line.add("host", host_name(host));
@@ -250,7 +261,8 @@ impl Exchange {
             }
         }
         if let Err(refusal) = &decision
-            && (refusal.identity.is_some() && self.client.usage().is_some()
+            && (refusal.identity.is_some()
+                && (self.client.usage().is_some() || self.target.is_some())
                 || self
                     .route()
                     .is_some_and(|route| !route.response_headers.set.is_empty()))
@@ -259,6 +271,34 @@ impl Exchange {
         }
         self.pass = decision?;
         Ok(())
+    }
+
+    /// Reports a refusal to the access log and to the readers of `weir tail`.
+    pub(super) fn report_refusal(&mut self, refusal: &Refusal) {
+        if let Some(limit) = &refusal.limit {
+            self.log("limit", &**limit);
+        }
+        if self.client.tail().has_readers() {
+            let identity = self.pass.identity();
+            self.client.tail().offer(&Refused {
+                status: Some(refusal.status.as_u16()),
+                reason: refusal.reason,
+                limit: refusal.limit.as_deref(),
+                route: self.route().map(|route| &*route.name),
+                address: Some(self.address),
+                auth: identity.map(|one| &*one.auth),
+                customer: identity.map(|one| &*one.customer),
+                target: self.target.as_deref(),
+            });
+        }
+    }
+
+    /// Counts a response with a server error of gRPC as 5xx, unless its status has another class than 2xx already.
+    pub(super) fn count_grpc_error(&self, status: u16) {
+        if status == StatusCode::OK {
+            self.figures()
+                .count_status(StatusCode::INTERNAL_SERVER_ERROR.as_u16());
+        }
     }
 
     /// Adds the gate's headers to the head of the answer, and counts the request.
@@ -296,7 +336,7 @@ impl Exchange {
         if self.enrolment.takes_part() {
             self.count_in_experiments(outcome::of(status, verdict, headers, waited), waited);
         }
-        self.figures().count(verdict, waited);
+        self.figures().count(verdict, status, waited);
         let Some(line) = &mut self.line else { return };
         if let Some((policy, index)) = self.policy.as_deref().zip(self.route) {
             line.add("route", &policy.requests.routes[index].name);

@@ -31,12 +31,12 @@ pub(crate) fn refuse(
         )),
         (_, cause) => Refusal::malformed(cause),
     };
+    let mut exchange = begin(client, watch);
+    exchange.report_refusal(&refusal);
     let verdict = refusal.verdict();
     let (mut head, body) = refusal.closing().into_response(false).into_parts();
     head.headers.insert(CONTENT_LENGTH, body.len().into());
-    head.headers.insert(DATE, client.worker.date());
-
-    let mut exchange = begin(client, watch);
+    head.headers.insert(DATE, exchange.client.worker.date());
     exchange.answer(head.status, verdict, &mut head.headers);
     exchange.bytes = body.len() as u64;
 

@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use weir_traffic::latency::LatencyCounters;
+
 use crate::proxy::cause::Cause;
 
 /// The upper bounds of the histogram of durations, in microseconds.
@@ -86,6 +88,10 @@ impl Verdict {
 #[derive(Default)]
 pub(crate) struct RouteFigures {
     pub(super) admitted: AtomicU64,
+    /// The admitted requests with 3xx, 4xx and 5xx. The others have succeeded.
+    pub(super) statuses: [AtomicU64; 3],
+    /// The times of the requests that were not refused, since the last sample.
+    pub(crate) latency: LatencyCounters,
     /// The other verdicts. Reasons are constants, which bounds the map.
     others: Mutex<BTreeMap<Verdict, u64>>,
     /// The responses that ended after their head and before their end, by reason.
@@ -97,10 +103,11 @@ pub(crate) struct RouteFigures {
 
 impl RouteFigures {
     /// Counts a request, with the time to the head of its answer.
-    pub(crate) fn count(&self, verdict: Verdict, duration: Duration) {
+    pub(crate) fn count(&self, verdict: Verdict, status: u16, duration: Duration) {
         debug_assert!(verdict.has_listed_reason(), "{verdict:?} is not listed");
         if verdict == Verdict::Admitted {
             self.admitted.fetch_add(1, Relaxed);
+            self.count_status(status);
         } else {
             *self.others().entry(verdict).or_default() += 1;
         }
@@ -108,6 +115,16 @@ impl RouteFigures {
         let bucket = DURATION_BOUNDS.partition_point(|&bound| bound < micros);
         self.durations[bucket].fetch_add(1, Relaxed);
         self.total_micros.fetch_add(micros, Relaxed);
+        if !matches!(verdict, Verdict::Refused(_)) {
+            self.latency.count(micros);
+        }
+    }
+
+    /// Counts the status of an admitted request that has so far counted as a success.
+    pub(crate) fn count_status(&self, status: u16) {
+        if status >= 300 {
+            self.statuses[usize::from(status.min(500) / 100 - 3)].fetch_add(1, Relaxed);
+        }
     }
 
     pub(crate) fn count_cut_off(&self, cause: Cause) {

@@ -49,6 +49,9 @@ pub struct RouteSnapshot {
     pub service: String,
     /// The requests that got the answer that they asked for.
     pub admitted: u64,
+    /// Those of them with 3xx, 4xx and 5xx.
+    #[serde(skip)]
+    pub(crate) statuses: [u64; 3],
     /// The requests that the gate did not let pass, by reason.
     pub refused: BTreeMap<&'static str, u64>,
     /// The requests that passed but got no answer from the service, by reason.
@@ -128,6 +131,7 @@ impl RouteSnapshot {
 
     fn counts(figures: &RouteFigures) -> Self {
         let mut counts = Self {
+            statuses: figures.statuses.each_ref().map(|count| count.load(Relaxed)),
             admitted: figures.admitted.load(Relaxed),
             cut_off: figures.cut_off().clone(),
             total_seconds: figures.total_micros.load(Relaxed) as f64 / 1e6,

@@ -176,3 +176,15 @@ async fn unavailable_ejects_an_endpoint_but_the_errors_of_a_client_do_not() {
     }
     assert_eq!(gate.metric("weir_upstream_requests_total").await, 45.0);
 }
+
+#[tokio::test]
+async fn the_console_counts_a_server_error_in_trailers_as_5xx() {
+    let backend = service().await;
+    let gate = logging_gate(2, &[h2c(&backend)], "").start().await;
+    for status in ["0", "0", "5", "13"] {
+        send(&gate, call("/", &[("status", status)])).await;
+    }
+    let page = weir_testkit::http::get(gate.admin, "/requests?show=totals", "host: localhost\r\n")
+        .unwrap();
+    assert!(page.body.contains("fails 25 % of its requests"), "{page}");
+}

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use weir_console::span;
 use weir_experiment::{
     report::{Effect, Point},
     text::signed,
 };
-
-use super::page::span;
 
 /// The edges of the plot within the picture.
 const LEFT: f64 = 52.0;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use weir_console::span;
 use weir_experiment::{
     Report, Verdict,
     report::{ArmReport, Measure, Role, Row},
@@ -10,7 +11,7 @@ use weir_experiment::{
 };
 use weir_model::experiment::{End, Phase, Record, Summary};
 
-use super::{effect_chart::chart, page::span};
+use super::effect_chart::chart;
 use crate::serve::request::ExperimentsReply;
 
 /// Returns the content of the page.
@@ -82,7 +83,11 @@ fn arm(record: &Record, report: &Report, arm: &ArmReport) -> Markup {
         div.scroll {
             table.plain aria-label=(arm.name) {
                 thead { tr {
-                    th { "Metric" } th { (first) " → " (arm.name) } th.number { "Effect" } th { "Interval" } th {}
+                    th title="The measure by which the arms are compared." { "Metric" }
+                    th title="Its value in the first arm, and in this one." { (first) " → " (arm.name) }
+                    th.number title="The difference between the two values." { "Effect" }
+                    th title="The range of true effects that fit the data so far." { "Interval" }
+                    th title="The meaning of the interval for the verdict." { "Remark" }
                 } }
                 tbody {
                     @for row in &arm.rows {

@@ -18,6 +18,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
+use weir_console::UPDATE_PERIOD;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
 use super::{
@@ -31,8 +32,6 @@ use crate::serve::admin::AdminService;
 pub(super) const MAX_STREAMS: usize = 32;
 /// Maximum number of topics; each needs at least one stream.
 const MAX_TOPICS: usize = MAX_STREAMS;
-/// Time between two updates.
-pub(in crate::serve) const UPDATE_PERIOD: Duration = Duration::from_secs(1);
 /// Time for which a topic without a stream is kept, since browsers reconnect.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between the end of a stream and that of its connection. The browser opens the next stream.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Value, json};
 use weir_proto::admin::v1;
+use weir_traffic::outcome::dropped_elsewhere;
 
 use super::topic::Topic;
 
@@ -187,6 +188,7 @@ fn limits<'a>(limits: impl Iterator<Item = &'a v1::OverviewLimit>) -> Table {
                 limit.nodes_on_floor,
                 limit.nodes_failing_open,
                 limit.pending,
+                rounded(dropped_elsewhere(row.offered, row.admitted, row.dropped)),
             ),
         );
     }
@@ -236,6 +238,11 @@ fn shares<'a>(nodes: impl Iterator<Item = &'a v1::NodeRow>) -> Table {
                     share.on_floor,
                     node.live,
                     node.is_leader,
+                    rounded(dropped_elsewhere(
+                        share.offered,
+                        share.admitted,
+                        share.dropped,
+                    )),
                 ),
             );
         }

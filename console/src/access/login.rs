@@ -1,0 +1,157 @@
+//! Access to the console: with a session, after the log-in.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
+
+use axum::{
+    body::Bytes,
+    extract::{Request, State},
+    http::{HeaderMap, StatusCode, header},
+    middleware::Next,
+    response::{IntoResponse, Redirect, Response},
+};
+use maud::html;
+
+use super::{guard::AccessControl, session::COOKIE};
+use crate::frame::{Frame, Host};
+
+/// The field of the form. It is sent as `text/plain`, without any encoding.
+const FIELD: &str = "token=";
+
+/// Refuses requests without a session or token, if a token is needed. Pages redirect to the log-in form.
+///
+/// Without a token, requests must use an IP address or `localhost` as the host name. Otherwise a foreign
+/// website could make its own name resolve to this host and read the console in a visitor's browser. A gate accepts
+/// only loopback addresses.
+pub(crate) async fn require_session(
+    State(guard): State<Arc<AccessControl>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if guard.token.is_none() {
+        let address = host_address(request.headers());
+        let text = match guard.host {
+            Host::Node if address.is_none() => {
+                "open the console by an IP address or as localhost, or set `[http] token_file`\n"
+            }
+            Host::Gate if !address.is_some_and(|address| address.is_loopback()) => {
+                "open the console as 127.0.0.1 or localhost, or set `[admin] token_file`\n"
+            }
+            _ => return next.run(request).await,
+        };
+        return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
+    }
+    if guard.has_token(&request) || guard.session.has_cookie(request.headers()) {
+        return next.run(request).await;
+    }
+    if is_page(request.uri().path()) {
+        return Redirect::to("/login").into_response();
+    }
+    (StatusCode::UNAUTHORIZED, "log in at /login\n").into_response()
+}
+
+/// Returns true if `path` is a page for people, rather than data for a script.
+fn is_page(path: &str) -> bool {
+    !["/events", "/past", "/history"]
+        .iter()
+        .any(|data| path.starts_with(data))
+}
+
+/// Returns the address for `localhost`, `127.0.0.1:9090` or `[::1]:9090`, and `None` for other names.
+fn host_address(headers: &HeaderMap) -> Option<IpAddr> {
+    let host = headers.get(header::HOST)?.to_str().ok()?;
+    let name = match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
+        _ => host,
+    };
+    let inner = name
+        .strip_prefix('[')
+        .and_then(|name| name.strip_suffix(']'));
+    match name {
+        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+        _ => inner.unwrap_or(name).parse().ok(),
+    }
+}
+
+/// Serves the log-in form.
+pub(crate) async fn form(State(guard): State<Arc<AccessControl>>) -> Response {
+    page(guard.host, false).into_response()
+}
+
+fn page(host: Host, is_wrong: bool) -> impl IntoResponse {
+    let (kind, table) = match host {
+        Host::Node => ("node", "[http]"),
+        Host::Gate => ("gate", "[admin]"),
+    };
+    let content = html! {
+        main.login {
+            form method="post" action="/login" enctype="text/plain" {
+                h1 { "Log in" }
+                label for="token" { "Token" }
+                // This field helps password managers. It has no name, so it is not submitted.
+                input value="weir" autocomplete="username" hidden;
+                input #token name="token" type="password" autocomplete="current-password" required autofocus;
+                @if is_wrong {
+                    p.bad role="alert" { "This is not the token of this " (kind) "." }
+                }
+                button { "Log in" }
+                p.quiet { "The first line of the file that " code { (table) " token_file" } " names." }
+            }
+        }
+    };
+    Frame {
+        host,
+        has_session: false,
+    }
+    .page("log in", "login", "", content)
+}
+
+/// Handles the submitted form.
+pub(crate) async fn log_in(State(guard): State<Arc<AccessControl>>, body: Bytes) -> Response {
+    let shown = std::str::from_utf8(&body).ok();
+    let shown = shown.and_then(|text| text.trim_end_matches(['\r', '\n']).strip_prefix(FIELD));
+    let is_right = match (&guard.token, shown) {
+        (Some(token), Some(shown)) => token.is(shown),
+        (Some(_), None) => false,
+        (None, _) => true,
+    };
+    match guard.session.cookie(guard.is_private) {
+        Some(cookie) if is_right => {
+            ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+        }
+        _ => (StatusCode::UNAUTHORIZED, page(guard.host, true)).into_response(),
+    }
+}
+
+/// Deletes the session's cookie.
+pub(crate) async fn log_out() -> Response {
+    let cookie = format!("{COOKIE}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
+    ([(header::SET_COOKIE, cookie)], Redirect::to("/login")).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_not_addresses() {
+        for (host, is) in [
+            ("127.0.0.1", true),
+            ("127.0.0.1:9090", true),
+            ("[::1]:9090", true),
+            ("[::1]", true),
+            ("localhost:9090", true),
+            ("attacker.example:9090", false),
+            ("localhost.attacker.example", false),
+            ("127.0.0.1.attacker.example", false),
+            ("", false),
+        ] {
+            let value = host.parse().expect("a header's value");
+            let headers = HeaderMap::from_iter([(header::HOST, value)]);
+            assert_eq!(host_address(&headers).is_some(), is, "{host}");
+        }
+        assert!(host_address(&HeaderMap::new()).is_none());
+    }
+}

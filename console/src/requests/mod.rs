@@ -1,0 +1,10 @@
+//! The pages about requests: all of them, and those of one route, service or limit.
+
+mod keys;
+mod limits;
+mod pages;
+mod servers;
+mod traffic;
+mod view;
+
+pub(crate) use self::{keys::MAX_KEYS, pages::Subject, view::View};

@@ -1,0 +1,69 @@
+//! The request limits and routes on the screen.
+
+use weir_proto::admin::v1;
+use weir_traffic::figures::{Figures, Limit, Route};
+
+use crate::view::{LimitState, RouteRow};
+
+/// The unit that marks a request limit among the packet limits.
+const UNIT: &str = "requests";
+/// The end of the name of a request limit, if a packet limit has the same name.
+const SUFFIX: &str = " (requests)";
+
+/// The latest figures of the gates.
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    pub(super) figures: Figures,
+    /// Failing routes first, and then busy ones.
+    pub(super) routes: Vec<(String, Route)>,
+    /// The reason why the figures are missing.
+    pub(super) error: Option<String>,
+}
+
+impl Requests {
+    pub(super) fn new(figures: Figures, error: Option<String>) -> Self {
+        let routes = RouteRow::ranked(&figures)
+            .map(|(name, route)| (name.clone(), route.clone()))
+            .collect();
+        Self {
+            figures,
+            routes,
+            error,
+        }
+    }
+
+    /// Returns the request limits as further rows of the table of limits.
+    pub(super) fn rows_beside(&self, packet_limits: &[LimitState]) -> Vec<LimitState> {
+        let row = |(name, own): (&String, &Limit)| {
+            let is_taken = packet_limits.iter().any(|state| state.limit.name == *name);
+            let mut state = LimitState::from(v1::OverviewLimit {
+                row: Some(v1::LimitRow {
+                    name: format!("{name}{}", if is_taken { SUFFIX } else { "" }),
+                    offered: own.offered().rate,
+                    admitted: own.admitted.rate + own.would_refuse.rate,
+                    dropped: own.refused.rate + own.undecided.rate,
+                    ..v1::LimitRow::default()
+                }),
+                promise_kept: true,
+                ..v1::OverviewLimit::default()
+            });
+            state.limit.unit = UNIT;
+            state.limit.mode = if own.is_shadow { "shadow" } else { "enforce" };
+            state
+        };
+        self.figures.limits.iter().map(row).collect()
+    }
+
+    /// Returns the request limit of a row; `None` for a packet limit.
+    pub(super) fn limit_of(&self, LimitState { limit, .. }: &LimitState) -> Option<&Limit> {
+        self.figures
+            .limits
+            .get(limit.name.trim_end_matches(SUFFIX))
+            .filter(|_| limit.unit == UNIT)
+    }
+
+    /// Returns true if the figures are those of a gate without a node.
+    pub(super) fn is_alone(&self) -> bool {
+        matches!(&self.figures.gates[..], [gate] if gate.node.is_empty())
+    }
+}

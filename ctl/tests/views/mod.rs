@@ -1,0 +1,6 @@
+//! The views of the traffic, on a gate alone and on a fleet: the console in a real browser, and the commands.
+
+mod access;
+mod alone;
+mod fleet;
+mod scene;

@@ -1,0 +1,10 @@
+//! The console of a gate without a node. The pages are those of `weir-console`.
+
+mod server;
+mod source;
+mod versions;
+
+pub(crate) use self::{
+    server::{Console, FIRST_PAGE},
+    versions::Versions,
+};

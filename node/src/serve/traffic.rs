@@ -1,0 +1,102 @@
+//! The last hour of this host's packets and requests.
+//!
+//! Each node records only its own host, so that a history that nobody reads costs the leader and the network nothing.
+//! A console adds up those of all members.
+
+use std::collections::BTreeMap;
+
+use tonic::{Request, Status};
+use weir_console::Recorder;
+use weir_proto::{
+    admin::v1::{self, admin_server::Admin as _},
+    gate::v1::{GateQuestion, TrafficQuestion, gate_question::Kind},
+};
+use weir_traffic::{
+    figures::Figures,
+    history::{Excerpt, Tally},
+};
+
+use super::{
+    admin::AdminService,
+    fan_out::{Replies, parse},
+    gate::GateRelay,
+    request::{DaemonRequest, RequestSender, ask},
+};
+use crate::requests::LocalCopy;
+
+/// The daemon's part of one step of the history.
+#[derive(Debug)]
+pub struct PacketStep {
+    /// The traffic of each limit since the previous step, by subject.
+    pub(crate) tallies: BTreeMap<String, Tally>,
+    /// The version of the limits file in force.
+    pub(crate) version: u64,
+    /// The leader's name.
+    pub(crate) leader: Option<String>,
+}
+
+/// Records one step after the other, until the daemon ends.
+pub(crate) async fn record(
+    recorder: Recorder,
+    request_sender: RequestSender,
+    relay: GateRelay,
+    copy: Option<LocalCopy>,
+) -> Option<()> {
+    loop {
+        let PacketStep {
+            mut tallies,
+            version,
+            leader,
+        } = ask(request_sender.clone(), DaemonRequest::PacketStep).await?;
+        let document = copy
+            .as_ref()
+            .and_then(|copy| copy.document().borrow().clone());
+        let requests_version = document.map_or(0, |document| document.stored.version.0);
+        recorder
+            .note("limits file", format!("version {version}"))
+            .await;
+        recorder
+            .note("requests file", format!("version {requests_version}"))
+            .await;
+        recorder
+            .note("leader", leader.unwrap_or_else(|| "none".to_owned()))
+            .await;
+        let reply = relay
+            .ask(GateQuestion {
+                kind: Some(Kind::Figures(Recorder::question())),
+            })
+            .await;
+        recorder
+            .record(|| {
+                tallies.extend(reply.and_then(parse).iter().flat_map(Figures::tallies));
+                tallies
+            })
+            .await;
+        Recorder::next_step().await;
+    }
+}
+
+/// Returns the past traffic of a subject on all members.
+pub(super) async fn of_fleet(
+    recorder: &Recorder,
+    admin: &AdminService,
+    subject: String,
+) -> Result<Excerpt, Status> {
+    let v1::StatusReply {
+        node, mut members, ..
+    } = admin
+        .status(Request::new(v1::StatusRequest {}))
+        .await?
+        .into_inner();
+    let id = |node: &Option<v1::Node>| node.as_ref().map(|node| node.id.clone());
+    members.retain(|member| id(&member.node) != id(&node));
+    let mut own = recorder.excerpt(subject.clone()).await;
+    let replies = Replies::ask(admin, members, Kind::Traffic(TrafficQuestion { subject })).await;
+    own.missing_hosts = replies.left_out;
+    Ok(replies
+        .fold(own, |sum, _, reply| match reply {
+            Ok(excerpt) => sum.add(excerpt),
+            Err(_) => sum.missing_hosts += 1,
+        })
+        .await)
+}
