@@ -23,7 +23,7 @@ impl Recorder {
     pub fn question() -> FiguresQuestion {
         FiguresQuestion {
             with_routes: true,
-            window_seconds: STEP.as_secs() as u32,
+            of_last_step: true,
             ..FiguresQuestion::default()
         }
     }

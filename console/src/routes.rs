@@ -13,7 +13,10 @@ use axum::{
 use maud::Markup;
 use tokio::sync::Mutex;
 use weir_proto::gate::v1::FiguresQuestion;
-use weir_traffic::{figures::Figures, history::shown_from};
+use weir_traffic::{
+    figures::Figures,
+    history::{STEP, shown_from},
+};
 
 use crate::{
     access::{AccessControl, login},
@@ -23,7 +26,6 @@ use crate::{
     frame::Frame,
     kept::{Kept, in_background},
     query::Filter,
-    recorder::Recorder,
     requests::{MAX_KEYS, Subject, View},
     source::Source,
     table::now,
@@ -122,8 +124,10 @@ async fn requests<S: Source>(
     uri: Uri,
 ) -> Html<String> {
     let question = FiguresQuestion {
+        with_routes: true,
         top: MAX_KEYS as u32,
-        ..Recorder::question()
+        window_seconds: STEP.as_secs() as u32,
+        ..FiguresQuestion::default()
     };
     let figures = console
         .figures

@@ -208,4 +208,3 @@ if (at("figures")) {
     if (place && place !== charts?.place) charts = new History(place);
   });
 }
-document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });

@@ -163,7 +163,7 @@ pub(crate) enum Command {
     /// Run a command while no other host of the fleet runs one with the same lock.
     #[command(
         after_help = "Examples:\n  weir lock backup -- /usr/local/bin/backup\n  \
-                      0 * * * * weir lock report --once $(date +\\%F-\\%H) -- report   in the crontab of every host\n  \
+                      0 * * * * weir lock report --once $(date +\\%F-\\%H) -- report   # in each crontab\n  \
                       weir lock reboot --keep --slots 2 --drain -- systemctl reboot\n\n\
                       With --once a command that fails runs again on another host: at least once, not at most \
                       once. The newest 1,000 keys of a lock are kept.\n\n\

@@ -13,7 +13,7 @@ use weir_proto::gate::v1::FiguresQuestion;
 use weir_traffic::{
     figures::{Action, Count, Endpoint, Figures, Gate, Limit, Route, Service, Throttle},
     heavy_keys,
-    history::until_next,
+    history::{STEP, until_next},
     outcome::Outcome,
     rates::{SAMPLE_INTERVAL, Samples},
 };
@@ -48,7 +48,8 @@ impl Sampler {
     pub(crate) async fn sample(self: Arc<Self>) {
         loop {
             let this = self.clone();
-            in_background(move || this.take_sample()).await;
+            in_background(move || this.take_sample(&mut this.samples())).await;
+            self.gateway.admission().tail().sweep(Instant::now());
             sleep(until_next(
                 SAMPLE_INTERVAL,
                 UNIX_EPOCH.elapsed().unwrap_or_default(),
@@ -69,17 +70,25 @@ impl Sampler {
 
     /// Returns the present figures. This takes milliseconds with thousands of routes.
     pub(crate) fn figures(&self, question: &FiguresQuestion, problem: Option<&str>) -> Figures {
+        let mut samples = self.samples();
+        if question.of_last_step && !samples.has_step(present_step()) {
+            self.take_sample(&mut samples);
+        }
         let now = self.begun.elapsed();
         let mut figures = totals(&self.gateway, problem);
         if !question.with_routes {
             figures.routes.clear();
             figures.services.clear();
         }
-        self.samples().set_rates(
-            &mut figures,
-            now,
-            Duration::from_secs(question.window_seconds.into()),
-        );
+        match question.of_last_step {
+            true => samples.set_rates_of_last_step(&mut figures),
+            false => samples.set_rates(
+                &mut figures,
+                now,
+                Duration::from_secs(question.window_seconds.into()),
+            ),
+        }
+        drop(samples);
         if question.top > 0 {
             let most = (question.top as usize).max(SPARE_KEYS / figures.limits.len().max(1));
             self.gateway.admission().visit_heavy_keys(|name, keys| {
@@ -95,7 +104,7 @@ impl Sampler {
         figures
     }
 
-    fn take_sample(&self) {
+    fn take_sample(&self, samples: &mut Samples) {
         let now = self.begun.elapsed();
         let mut figures = totals(&self.gateway, None);
         self.gateway.take_latencies(|name, latency| {
@@ -103,13 +112,16 @@ impl Sampler {
                 route.latency = latency;
             }
         });
-        self.samples().add(now, figures);
-        self.gateway.admission().tail().sweep(Instant::now());
+        samples.add(now, present_step(), figures);
     }
 
     fn samples(&self) -> MutexGuard<'_, Samples> {
         self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn present_step() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / STEP.as_secs()
 }
 
 /// Returns the present totals, without rates.

@@ -90,8 +90,8 @@ impl View {
         html! {
             @if !figures.routes.is_empty() {
                 (self.headlines(&figures.all_routes()))
-                (charts("all", TRAFFIC))
                 div { (self.failing_routes(figures)) }
+                (charts("all", TRAFFIC))
             }
             div { (self.keys(figures.limits.iter(), KEYS_OF_ALL_LIMITS)) }
             div { (self.routes(figures.routes.iter())) }

@@ -325,7 +325,7 @@ mod tests {
 
     fn set_rates(figures: &mut Figures, before: Figures) {
         let mut samples = Samples::default();
-        samples.add(Duration::ZERO, before);
+        samples.add(Duration::ZERO, 0, before);
         samples.set_rates(figures, Duration::from_secs(2), Duration::ZERO);
     }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     hash::{BuildHasher as _, RandomState},
+    ops::Range,
     time::Duration,
 };
 
@@ -14,8 +15,8 @@ use crate::{
 
 /// The time between two samples.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-/// The number of samples, which cover one step of the history. The oldest is dropped.
-const MAX_SAMPLES: usize = (STEP.as_secs() / SAMPLE_INTERVAL.as_secs()) as usize + 1;
+/// The number of samples, which cover the present step of the history and the one before. The oldest is dropped.
+const MAX_SAMPLES: usize = 2 * ((STEP.as_secs() / SAMPLE_INTERVAL.as_secs()) as usize + 1);
 
 /// The last samples of a gate. Times are of any steady clock.
 #[derive(Debug, Default)]
@@ -28,15 +29,23 @@ pub struct Samples {
 #[derive(Debug)]
 struct Sample {
     time: Duration,
+    /// The number of the history's step in which it was taken.
+    step: u64,
     /// The totals above 0, by the hash of their names.
     totals: HashMap<u64, u64>,
     /// The latencies of routes since the previous sample.
     latencies: Vec<(String, Latency)>,
 }
 
+impl Sample {
+    fn total(&self, id: u64) -> u64 {
+        self.totals.get(&id).copied().unwrap_or(0)
+    }
+}
+
 impl Samples {
     /// Adds the totals at a time. Their latencies are those since the previous sample.
-    pub fn add(&mut self, time: Duration, mut figures: Figures) {
+    pub fn add(&mut self, time: Duration, step: u64, mut figures: Figures) {
         let mut totals = HashMap::new();
         self.visit_counts(&mut figures, |id, count| {
             totals.insert(id, count.total);
@@ -51,6 +60,7 @@ impl Samples {
         }
         self.samples.push_back(Sample {
             time,
+            step,
             totals,
             latencies,
         });
@@ -58,17 +68,59 @@ impl Samples {
 
     /// Gives the present totals their rates and latencies. These cover `window`, and up to one interval more.
     pub fn set_rates(&self, figures: &mut Figures, now: Duration, window: Duration) {
-        let age = |sample: &Sample| now.saturating_sub(sample.time);
+        let window = window.clamp(SAMPLE_INTERVAL, STEP);
         let first = self
             .samples
             .iter()
-            .rposition(|sample| age(sample) >= window.max(SAMPLE_INTERVAL));
-        let mut samples = self.samples.iter().skip(first.unwrap_or(0));
+            .rposition(|sample| sample.time + window <= now);
+        self.set_rates_from(
+            figures,
+            first.unwrap_or(0)..self.samples.len(),
+            now,
+            |_, present| present,
+        );
+    }
+
+    /// Returns true if a sample was taken in this step, and so has ended the one before.
+    #[must_use]
+    pub fn has_step(&self, step: u64) -> bool {
+        self.samples.back().is_some_and(|last| last.step == step)
+    }
+
+    /// Gives the present totals the rates and latencies of the last complete step. Each request is in exactly one step.
+    pub fn set_rates_of_last_step(&self, figures: &mut Figures) {
+        let mut beginnings = (1..self.samples.len())
+            .rev()
+            .filter(|&at| self.samples[at].step != self.samples[at - 1].step);
+        let Some(last) = beginnings.next() else {
+            return;
+        };
+        let end = &self.samples[last];
+        self.set_rates_from(
+            figures,
+            beginnings.next().unwrap_or(0)..last + 1,
+            end.time,
+            |id, _| end.total(id),
+        );
+    }
+
+    /// Sets the rates between the first of `samples` and the time `end`, whose totals `total_at_end` returns.
+    fn set_rates_from(
+        &self,
+        figures: &mut Figures,
+        samples: Range<usize>,
+        end: Duration,
+        total_at_end: impl Fn(u64, u64) -> u64,
+    ) {
+        let mut samples = self.samples.range(samples);
         let Some(before) = samples.next() else { return };
-        let seconds = age(before).max(SAMPLE_INTERVAL).as_secs_f64();
+        let seconds = end
+            .saturating_sub(before.time)
+            .max(SAMPLE_INTERVAL)
+            .as_secs_f64();
         self.visit_counts(figures, |id, count| {
-            let before = before.totals.get(&id).copied().unwrap_or(0);
-            count.rate = count.total.saturating_sub(before) as f64 / seconds;
+            count.rate =
+                total_at_end(id, count.total).saturating_sub(before.total(id)) as f64 / seconds;
         });
         for (name, latency) in samples.flat_map(|sample| &sample.latencies) {
             if let Some(route) = figures.routes.get_mut(name) {
@@ -131,7 +183,7 @@ mod tests {
         };
         let mut samples = Samples::default();
         for second in (0..=60).step_by(2) {
-            samples.add(Duration::from_secs(second), totals(second));
+            samples.add(Duration::from_secs(second), second / 10, totals(second));
         }
         for (window, expected) in [(0, 0.0), (10, 60.0), (3_600, 60.0)] {
             let mut figures = totals(60);
@@ -141,6 +193,12 @@ mod tests {
                 Duration::from_secs(window),
             );
             assert_eq!(figures.routes["a"].forwarded.rate, expected, "{window} s");
+        }
+        for late in [62, 64, 66, 68] {
+            samples.add(Duration::from_secs(late), 6, totals(late));
+            let mut figures = totals(late);
+            samples.set_rates_of_last_step(&mut figures);
+            assert_eq!(figures.routes["a"].forwarded.rate, 60.0, "at {late} s");
         }
     }
 }

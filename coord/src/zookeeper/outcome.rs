@@ -21,7 +21,7 @@ pub(crate) fn explain(error: &Error) -> String {
         }
         Error::NoAuth => "check `[zookeeper] auth`, and the znode's ACL with `getAcl`",
         Error::InvalidAcl => "the servers have no identity for this host: check `[zookeeper] auth`",
-        Error::Unimplemented => "ZooKeeper 3.5 or later is needed",
+        Error::Unimplemented => "ZooKeeper 3.6 or later is needed",
         error => return error.to_string(),
     };
     format!("{error}: {advice}")

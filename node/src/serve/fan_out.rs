@@ -18,6 +18,8 @@ use super::admin::{AdminService, forwarded_request, questions_of};
 const MAX_ASKED: usize = 128;
 /// Time limit for a node's reply. Then its host is missing in the sums.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The limit for the refusals of a live member, which are lost with a late reply.
+const TAIL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the members that may have a gate. Those whose gates have a problem come first.
 pub(super) async fn members_with_gates(admin: &AdminService) -> Result<Vec<v1::Member>, Status> {
@@ -57,8 +59,13 @@ impl Replies {
                 admin.security().clone(),
                 question.clone(),
             );
-            asked.spawn(async {
-                let reply = timeout(REPLY_TIMEOUT, reply).await;
+            let limit = if member.live && matches!(question, Kind::Tail(_)) {
+                TAIL_TIMEOUT
+            } else {
+                REPLY_TIMEOUT
+            };
+            asked.spawn(async move {
+                let reply = timeout(limit, reply).await;
                 (
                     member,
                     reply.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time"))),
