@@ -58,7 +58,11 @@ impl Differences {
 
 fn value(field: &str, value: &str) -> String {
     let may_be_credential = match field {
-        "request_headers.set" | "response_headers.set" | "respond.body" => true,
+        "request_headers.set"
+        | "response_headers.set"
+        | "respond.body"
+        | "refusal.body"
+        | "add_prefix" => true,
         "only" | "except" => value.contains(" contains "),
         // These begin the query of a URL, and end its password.
         _ => value.contains('?') || value.contains("://") && value.contains('@'),

@@ -99,9 +99,9 @@ export class Chart {
         y: { range: (_, __, most) => [0, most > 0 ? most * 1.08 : 1] },
       },
       axes: [
-        { ...axis, values: this.isClock ? times : ago, space: 90, size: 28, grid: { show: false },
-          incrs: [5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600] },
-        { ...axis, values: (_, ticks) => ticks.map(short), size: 52, space: 36 },
+        { ...axis, values: this.isClock ? times : ago, space: 56, size: 28, grid: { show: false },
+          incrs: [5, 10, 15, 30, 60, 120, 180, 300, 600, 900, 1800, 3600] },
+        { ...axis, values: (_, ticks) => ticks.map(short), size: 46, space: 24 },
       ],
       series: [{}, ...this.series.map((one) => ({
         label: one.label,

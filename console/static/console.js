@@ -144,7 +144,7 @@ function sorts() {
   if (!select || !list) return;
   list.columns.forEach((column, index) => {
     if (!column.order) return;
-    const option = element("option", "", `by ${column.title.toLowerCase()}`);
+    const option = element("option", "", `by ${column.title.toLowerCase().replace(/^by /, "")}`);
     option.value = index;
     select.append(option);
   });

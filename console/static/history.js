@@ -16,7 +16,8 @@ const LOOKS = new Map(Object.entries({
   refused: { colour: "warn" }, over_limit: { colour: "warn" }, dropped: { colour: "warn" }, undecided: { colour: "bad" },
   abandoned: { colour: "offered" }, unknown: { colour: "quiet" }, would_refuse: { colour: "violet", label: "would refuse" },
   refused_elsewhere: { colour: "blue", label: "by others" }, dropped_elsewhere: { colour: "blue", label: "by others" },
-  budget: { colour: "budget", dash: [4, 4], width: 1 }, p50: { colour: "admitted" }, p99: { colour: "violet" },
+  budget: { colour: "budget", dash: [4, 4], width: 1 }, errors: { colour: "bad" },
+  p50: { colour: "admitted" }, p99: { colour: "violet" },
 }));
 const COLOURS = ["blue", "violet", "pink", "bad", "offered", "admitted"];
 
@@ -66,7 +67,7 @@ class Figure {
   }
 }
 
-// The charts in `place`. `extend(times, lines)` may return more data for them.
+// The charts in `place`. `extend(times, lines, marks)` may return more data for them.
 export class History {
   constructor(place, extend = (times, lines) => [times, lines]) {
     this.place = place;
@@ -90,7 +91,7 @@ export class History {
   draw() {
     const { times, subjects, marks, missing_hosts: missing, complete_since: complete, error } = this.data;
     const groups = subjects[this.place.dataset.subject] ?? {};
-    for (const figure of this.figures) figure.show(...this.extend(times, groups[figure.group] ?? {}), marks);
+    for (const figure of this.figures) figure.show(...this.extend(times, groups[figure.group] ?? {}, marks), marks);
     const warning = error ? `The charts are not up to date: ${error}.`
       : missing ? `The history of ${many(missing, "host", "hosts")} is missing.`
       : complete ? `A node started at ${clock(complete)}, and has no history from before.` : "";

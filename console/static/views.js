@@ -112,7 +112,7 @@ function limits(_, state) {
   return {
     columns: explained(limitColumns),
     low: 7,
-    none: "No limits are in force.",
+    none: "No packet limits are in force. Request limits are under Requests.",
     key: ({ fixed }) => fixed[0],
     open: ({ fixed }) => `/limits/${encodeURIComponent(fixed[0])}`,
     update() {
@@ -201,11 +201,13 @@ function facts(fixed) {
 }
 
 // Continues the history of a limit with the points of the stream, which are finer.
-function continued(times, lines, state) {
+function continued(times, lines, marks, state) {
   const earlier = times.filter((time) => time < (state.past[0]?.[0] ?? Infinity));
   const line = (name, live) => [...earlier.map((_, index) => lines[name]?.[index] ?? 0), ...state.past.map(live)];
   const all = [...earlier, ...state.past.map(([time]) => time)];
   const fixed = state.tables.limits?.fixed[0];
+  // The budget of an earlier version may have been another.
+  const [changed] = marks.findLast(([, text]) => text.startsWith("limits file")) ?? [0];
   return [all, {
     offered: line("offered", (point) => point[1]),
     admitted: line("admitted", (point) => point[2]),
@@ -213,12 +215,12 @@ function continued(times, lines, state) {
     // The stream's rates have four digits.
     dropped_elsewhere: line("dropped_elsewhere", ([, offered, admitted, dropped]) =>
       (admitted + dropped < 0.998 * offered ? offered - admitted - dropped : 0)),
-    budget: all.map(() => (fixed && !fixed[6] ? fixed[4] : null)),
+    budget: all.map((time) => (fixed && !fixed[6] && time >= changed ? fixed[4] : null)),
   }];
 }
 
 function limit(name, state) {
-  const fleet = new History(document.querySelector(".history"), (times, lines) => continued(times, lines, state));
+  const fleet = new History(document.querySelector(".history"), (times, lines, marks) => continued(times, lines, marks, state));
   const host = new Chart(at("host-chart"), [{ label: "offered", colour: "offered", fill: "offered-fill", stepped: true }],
     { isClock: false });
   const look = () => past(name, host);

@@ -34,6 +34,8 @@ use crate::{address::Address, source::Source};
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(100);
 /// Help is wrapped at the width of the terminal, or at this one if that is larger or unknown.
 const MAX_HELP_WIDTH: usize = 100;
+/// The heading in the help of the options that all commands have.
+const GLOBAL: &str = "Options of all commands";
 /// The longest interval.
 pub(crate) const MAX_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -57,7 +59,7 @@ pub(crate) struct Cli {
     /// TLS.
     #[arg(
         long,
-        global = true,
+        global = true, help_heading = GLOBAL,
         env = "WEIR_ADDRESS",
         default_value = Address::DEFAULT,
         value_name = "URL"
@@ -68,14 +70,14 @@ pub(crate) struct Cli {
     /// Maximum time to wait for an answer.
     #[arg(
         long,
-        global = true,
+        global = true, help_heading = GLOBAL,
         default_value = "20s",
         value_parser = timeout,
         value_name = "DURATION"
     )]
     pub(crate) timeout: Duration,
     /// Print one line of JSON instead of text.
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = GLOBAL)]
     pub(crate) json: bool,
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -85,13 +87,13 @@ pub(crate) struct Cli {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Certificates {
     /// Certificate of the fleet's authority, for https://HOST:PORT.
-    #[arg(long, global = true, env = "WEIR_CA", value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "WEIR_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// Your certificate. It contains a role, read or operate.
-    #[arg(long, global = true, env = "WEIR_CERTIFICATE", value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "WEIR_CERTIFICATE", value_name = "FILE")]
     pub(crate) certificate: Option<PathBuf>,
     /// Key of your certificate.
-    #[arg(long, global = true, env = "WEIR_KEY", value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "WEIR_KEY", value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,
 }
 
@@ -370,6 +372,9 @@ pub(crate) struct LockArguments {
     /// beside the next holder.
     #[arg(long, short = 'o')]
     pub(crate) close: bool,
+    /// Does nothing: it is the default of `flock`.
+    #[arg(long = "exclusive", short = 'x', hide = true)]
+    _is_exclusive: bool,
     /// Run this line with $SHELL, or else /bin/sh, in place of a command after `--`.
     #[arg(
         long = "command",

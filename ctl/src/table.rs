@@ -4,6 +4,8 @@ use std::{env, fmt, io::IsTerminal as _};
 
 pub(crate) use weir_model::names::printable;
 
+/// Maximum width of a column. A longer cell moves the rest of its own row, and no other.
+const MAX_WIDTH: usize = 160;
 /// The gap between two columns.
 const GAP: &str = "  ";
 
@@ -141,7 +143,7 @@ impl Table {
         let mut pending = 0;
         for (index, ((_, align), width)) in self.columns.iter().zip(widths).enumerate() {
             let cell = cell(index).unwrap_or_else(|| Cell::from(""));
-            let padding = width - cell.text.chars().count();
+            let padding = width.saturating_sub(cell.text.chars().count());
             if index > 0 {
                 pending += GAP.len();
             }
@@ -167,6 +169,7 @@ impl fmt::Display for Table {
             let cells = self.rows.iter().filter_map(|row| row.get(index));
             cells
                 .map(|cell| cell.text.chars().count())
+                .filter(|width| *width <= MAX_WIDTH)
                 .chain([self.columns[index].0.chars().count()])
                 .max()
                 .unwrap_or(0)

@@ -1,7 +1,7 @@
 //! The refusals for the readers of `weir tail`.
 //!
-//! Each reader has a reservoir of fixed size (Vitter's algorithm R), which its next question empties. A request never
-//! waits for a reader, and a refusal is only formatted if it enters a reservoir.
+//! Each reader has a bounded buffer, which its next question empties. A request never waits for a reader, and in a flood
+//! only the few sampled refusals are formatted.
 
 use std::{
     mem,
@@ -23,6 +23,8 @@ use crate::utc::Utc;
 
 /// Maximum number of readers. A further one gets an error.
 const MAX_READERS: usize = 16;
+/// The mean size of a sample while a flood lasts. Nobody could read more.
+const FLOOD_SAMPLE: u64 = 5;
 /// The time without a question after which a reader is forgotten.
 const READER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of a text that a client has chosen, in characters. The rest is left out.
@@ -37,7 +39,7 @@ pub(crate) struct Refused<'a> {
     pub(crate) address: Option<IpAddr>,
     pub(crate) auth: Option<&'a str>,
     pub(crate) customer: Option<&'a str>,
-    pub(crate) target: Option<&'a (Method, Uri)>,
+    pub(crate) target: Option<(&'a Method, &'a Uri)>,
 }
 
 /// The readers of this gate.
@@ -53,9 +55,11 @@ pub(crate) struct Tail {
 struct Reader {
     question: TailQuestion,
     client: Option<Prefix>,
-    /// The matching refusals since the last question that have not entered the reservoir, or have left it.
+    /// One in this many matching refusals enters the buffer.
+    one_in: AtomicU64,
+    /// The number of the others since the last question.
     skipped: AtomicU64,
-    reservoir: Mutex<Vec<Refusal>>,
+    buffer: Mutex<Vec<Refusal>>,
 }
 
 impl Tail {
@@ -97,11 +101,15 @@ impl Tail {
             question,
             client,
             skipped: AtomicU64::new(0),
-            reservoir: Mutex::default(),
+            one_in: AtomicU64::new(1),
+            buffer: Mutex::default(),
         };
         registered.push((Arc::new(reader), Instant::now()));
         self.publish(&registered);
-        Ok(Batch::default())
+        Ok(Batch {
+            is_first: true,
+            ..Batch::default()
+        })
     }
 
     /// Forgets the readers that have gone.
@@ -146,26 +154,32 @@ impl Reader {
     }
 
     fn add(&self, refused: &Refused<'_>) {
-        let place = fastrand::usize(..MAX_REFUSALS + self.skipped.load(Relaxed) as usize);
-        if place < MAX_REFUSALS {
-            let record = refused.record();
-            let mut reservoir = lock(&self.reservoir);
-            if reservoir.len() < MAX_REFUSALS {
-                return reservoir.push(record);
-            }
-            reservoir[place] = record;
+        let one_in = self.one_in.load(Relaxed);
+        if fastrand::u64(..one_in) > 0 {
+            self.skipped.fetch_add(1, Relaxed);
+            return;
         }
-        self.skipped.fetch_add(1, Relaxed);
+        let record = refused.record();
+        let mut buffer = lock(&self.buffer);
+        buffer.push(record);
+        while buffer.len() > MAX_REFUSALS {
+            // Earlier and later refusals keep the same chance.
+            let dropped = buffer.extract_if(.., |_| fastrand::bool()).count();
+            self.skipped.fetch_add(dropped as u64, Relaxed);
+            self.one_in.store(one_in.saturating_mul(2), Relaxed);
+        }
     }
 
     fn take(&self) -> Batch {
-        let skipped = self.skipped.swap(0, Relaxed);
-        let mut refusals = mem::take(&mut *lock(&self.reservoir));
-        refusals.sort_by(|a, b| a.time.cmp(&b.time));
+        let mut buffer = lock(&self.buffer);
+        let matched = buffer.len() as u64 + self.skipped.swap(0, Relaxed);
+        let is_flood = matched > MAX_REFUSALS as u64;
+        self.one_in
+            .store(if is_flood { matched / FLOOD_SAMPLE } else { 1 }, Relaxed);
         Batch {
-            matched: refusals.len() as u64 + skipped,
-            refusals,
-            warnings: Vec::new(),
+            matched,
+            refusals: mem::take(&mut buffer),
+            ..Batch::default()
         }
     }
 }
@@ -193,9 +207,14 @@ impl Refused<'_> {
                 .map(|(method, _)| clipped(method.as_str(), MAX_TEXT_CHARS)),
             path: self
                 .target
-                .map(|(_, uri)| clipped(uri.path(), MAX_TEXT_CHARS)),
+                .map(|(_, uri)| clipped(without_parameters(uri.path()), MAX_TEXT_CHARS)),
         }
     }
+}
+
+/// Returns a path up to its first semicolon, after which the servers of Java put the id of a session.
+fn without_parameters(path: &str) -> &str {
+    path.split_inclusive(';').next().unwrap_or(path)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -239,17 +258,23 @@ mod tests {
             (0..times).for_each(|_| tail.offer(&refused(customer)));
         }
         let batches = filters.map(read);
+        let sampled = batches[0].refusals.len();
+        assert!((15..=MAX_REFUSALS).contains(&sampled));
         assert_eq!(
             batches
                 .each_ref()
                 .map(|batch| (batch.refusals.len(), batch.matched)),
-            [(MAX_REFUSALS, 10_003), (3, 3), (3, 3), (0, 0)]
+            [(sampled, 10_003), (3, 3), (3, 3), (0, 0)]
         );
         let late = batches[0]
             .refusals
             .iter()
             .filter(|one| one.customer.as_deref() == Some("keys/late"));
-        assert!((15..=35).contains(&late.count()));
+        assert!((sampled / 4..=3 * sampled / 4).contains(&late.count()));
+        for (times, expected) in [(10_000, 1..=15), (0, 0..=0), (50, 50..=50)] {
+            (0..times).for_each(|_| tail.offer(&refused("next")));
+            assert!(expected.contains(&read(None).refusals.len()), "{times}");
+        }
     }
 
     #[test]

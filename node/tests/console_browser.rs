@@ -176,6 +176,7 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
         let parts = json!([
             "4.07k",
             "2 of 4",
+            "A host has an older release",
             "20 requests/s\t4.06k\t3.88k\t183",
             "no_credential 5,400",
             "http://192.0.2.22:8080 is out at 1 of 3 gates",
@@ -342,7 +343,7 @@ async fn problems_are_shown() {
         browser.picture("state-troubled");
 browser.until("[...document.querySelectorAll('.rows .row')].some((row) => /360\\s130\\s130\\s100\\s.*\\sper key/.test(row.innerText))");
         served.is(Mood::Idle);
-        browser.until("document.querySelector('.none').textContent === 'No limits are in force.'");
+        browser.until("document.querySelector('.none').textContent === 'No packet limits are in force. Request limits are under Requests.'");
         browser.until(quiet);
         browser.picture("state-idle");
         served.is(Mood::Well);

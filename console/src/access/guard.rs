@@ -70,7 +70,8 @@ impl AccessControl {
             return true;
         };
         let shown = request.headers().get(header::AUTHORIZATION);
-        let shown = shown.and_then(|value| value.to_str().ok()?.strip_prefix(BEARER));
+        let shown =
+            shown.and_then(|value| str::from_utf8(value.as_bytes()).ok()?.strip_prefix(BEARER));
         shown.is_some_and(|shown| token.is(shown))
     }
 }

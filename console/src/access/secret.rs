@@ -34,7 +34,14 @@ impl Secret {
     pub(super) fn is(&self, claimed: &str) -> bool {
         match &self.0 {
             Source::Text(own) => is_same(own.as_bytes(), claimed.as_bytes()),
-            Source::File(file) => is_same(file.current().as_bytes(), claimed.as_bytes()),
+            Source::File(file) => {
+                // HTTP removes the blanks around a header's value.
+                let own = file.current();
+                let mut forms = [own.as_str(), own.trim_ascii()]
+                    .into_iter()
+                    .filter(|form| form.len() >= MIN_TOKEN_BYTES);
+                forms.any(|form| is_same(form.as_bytes(), claimed.as_bytes()))
+            }
         }
     }
 }

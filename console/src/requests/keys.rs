@@ -27,7 +27,7 @@ const REFUSED: [Column; 4] = [
         "#Refusals",
         "Refusals in the last one to two minutes. Among hundreds of refused clients, the number may be too low.",
     ),
-    ("#Share", "The part of all refusals in this table."),
+    ("#Part", "The part of all refusals in this table."),
 ];
 const NEAREST: [Column; 4] = [
     KEY,

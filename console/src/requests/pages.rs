@@ -14,7 +14,8 @@ type Chart = [&'static str; 3];
 
 const TRAFFIC: &[Chart] = &[
     ["outcomes", "Requests", "per second"],
-    ["reasons", "Refusals and failures", "per second"],
+    ["errors", "Errors", "%"],
+    ["reasons", "Refused or failed", "per second"],
     ["latency", "Latency", "ms"],
 ];
 const DECISIONS: &[Chart] = &[["decisions", "Decisions", "per second"]];
@@ -82,6 +83,7 @@ impl View {
                     a href="/requests#gates" { (all - problems.len()) " of " (all) " gates are ready." }
                 },
             }
+            @if figures.lacks_keys() { p.notice { "A host has an older release. Its clients, statuses and latencies are missing." } }
             @if figures.gates_left_out > 0 { p.notice { (figures.gates_left_out) " more gates are not in these sums." } }
         }
     }
@@ -93,7 +95,7 @@ impl View {
                 div { (self.failing_routes(figures)) }
                 (charts("all", TRAFFIC))
             }
-            div { (self.keys(figures.limits.iter(), KEYS_OF_ALL_LIMITS)) }
+            div { (self.keys(figures.limits.iter().filter(|(_, limit)| !limit.is_shadow), KEYS_OF_ALL_LIMITS)) }
             div { (self.routes(figures.routes.iter())) }
             div { (self.limits(figures.limits.iter())) }
             div { (self.actions(figures)) }

@@ -15,7 +15,7 @@ const MAX_NAMED_FAILURES: usize = 3;
 
 const ERRORS: Column = (
     "#Errors",
-    "5xx and failed requests, as a part of 2xx, 3xx, 4xx, 5xx and failed ones.",
+    "5xx and failed requests, as a part of all that were neither refused nor abandoned.",
 );
 const REQUESTS: Column = (
     "#Requests",

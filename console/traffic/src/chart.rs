@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::{
     history::{Excerpt, RETENTION, STEP, Span, Tally},
-    outcome::Outcome,
+    outcome::{Outcome, error_part},
 };
 
 const STEP_SECONDS: u64 = STEP.as_secs();
@@ -21,7 +21,7 @@ pub type Lines = BTreeMap<String, Vec<Option<f32>>>;
 pub struct Chart {
     /// The end of each step.
     pub times: Vec<u64>,
-    /// The groups of lines of each subject: `outcomes`, `reasons` and `latency`, or `decisions` for a limit.
+    /// The groups of lines of each subject: `outcomes`, `errors`, `reasons` and `latency`, or `decisions` for a limit.
     pub subjects: BTreeMap<String, BTreeMap<&'static str, Lines>>,
     /// The changes of policy and leader.
     pub marks: Vec<(u64, String)>,
@@ -93,11 +93,27 @@ fn groups(subject: &str, sums: &[Tally]) -> BTreeMap<&'static str, Lines> {
             }),
         ),
         (
+            "errors",
+            [(
+                "errors".to_owned(),
+                sums.iter().map(error_percent).collect(),
+            )]
+            .into(),
+        ),
+        (
             "latency",
             [("p50", 0.5), ("p99", 0.99)].map(percentile).into(),
         ),
     ]
     .into()
+}
+
+fn error_percent(sum: &Tally) -> Option<f32> {
+    let rates = sum
+        .rates
+        .iter()
+        .map(|(column, &rate)| (column.as_str(), rate.into()));
+    Some(100.0 * error_part(rates)? as f32)
 }
 
 /// Adds the rates of each column to the line that `line_of` names.

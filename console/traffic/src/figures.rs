@@ -19,6 +19,8 @@ pub struct Figures {
     pub gates: Vec<Gate>,
     /// The number of gates that were not asked, because of a bound. They are missing in all sums.
     pub gates_left_out: usize,
+    /// True if a part of this sum has no heavy keys.
+    pub has_gate_without_keys: bool,
     /// The request limits by name.
     pub limits: BTreeMap<String, Limit>,
     /// The actions by name.
@@ -168,6 +170,7 @@ pub struct Throttle {
 impl Figures {
     /// Adds the figures of other gates. Descriptions come from the first gate that has the name.
     pub fn add(&mut self, other: Self) {
+        self.has_gate_without_keys |= other.lacks_keys();
         self.gates.extend(other.gates);
         self.descriptor_limits.extend(other.descriptor_limits);
         merge(&mut self.limits, other.limits, |sum, limit| {
@@ -188,6 +191,16 @@ impl Figures {
         });
         merge(&mut self.routes, other.routes, |sum, route| sum.add(&route));
         merge(&mut self.services, other.services, Service::add);
+    }
+
+    /// Returns true if the heavy keys of a gate are missing. If they were asked for, its host has an older release.
+    #[must_use]
+    pub fn lacks_keys(&self) -> bool {
+        self.has_gate_without_keys
+            || self
+                .limits
+                .values()
+                .any(|limit| !limit.per.is_empty() && limit.top.is_none())
     }
 
     /// Keeps the `most` heaviest keys of each limit. Gates send more, so that their sums are accurate.

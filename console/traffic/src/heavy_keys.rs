@@ -6,7 +6,6 @@
 
 use std::{
     cmp::Reverse,
-    collections::HashSet,
     mem,
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
@@ -95,14 +94,17 @@ impl TopKeys {
             }
             is_same
         });
-        self.refused.sort_by_key(|one| Reverse(one.refusals));
-        self.nearest.sort_by(|a, b| {
-            b.part()
-                .total_cmp(&a.part())
-                .then_with(|| a.key.cmp(&b.key))
+        self.nearest.retain(|near| {
+            self.refused
+                .binary_search_by(|one| one.key.cmp(&near.key))
+                .is_err()
         });
-        let mut listed: HashSet<_> = self.refused.iter().map(|one| one.key.clone()).collect();
-        self.nearest.retain(|one| listed.insert(one.key.clone()));
+        self.refused.sort_by_key(|one| Reverse(one.refusals));
+        let highest_first = |a: &NearKey, b: &NearKey| b.part().total_cmp(&a.part());
+        self.nearest
+            .sort_by(|a, b| a.key.cmp(&b.key).then_with(|| highest_first(a, b)));
+        self.nearest.dedup_by(|next, first| next.key == first.key);
+        self.nearest.sort_by(highest_first);
         self.refused.truncate(most);
         self.nearest.truncate(most);
     }

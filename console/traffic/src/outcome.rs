@@ -97,12 +97,12 @@ impl Route {
         self.with(&[Outcome::ServerError, Outcome::Failed])
     }
 
-    /// Returns the errors as a part of the requests for the service whose result is known; `None` without any.
+    /// Returns the errors as a part of the requests that were neither refused nor abandoned; `None` without any.
     pub fn error_part(&self, amount: impl Fn(Count) -> f64) -> Option<f64> {
-        let errors = amount(self.errors());
-        let all = errors
-            + amount(self.with(&[Outcome::Success, Outcome::Redirect, Outcome::ClientError]));
-        (all > 0.0).then(|| errors / all)
+        error_part(
+            self.columns()
+                .map(|(column, count)| (column, amount(count))),
+        )
     }
 
     /// Returns a rank that puts failing routes first, and then busy ones.
@@ -116,6 +116,19 @@ impl Route {
             requests.total as f64,
         ]
     }
+}
+
+/// Returns [`Route::error_part`] for the amounts of columns.
+pub(crate) fn error_part<'a>(columns: impl Iterator<Item = (&'a str, f64)>) -> Option<f64> {
+    let [mut errors, mut others] = [0.0; 2];
+    for (column, amount) in columns {
+        match Outcome::of(column) {
+            Outcome::ServerError | Outcome::Failed => errors += amount,
+            Outcome::Refused | Outcome::Abandoned => {}
+            _ => others += amount,
+        }
+    }
+    (errors + others > 0.0).then(|| errors / (errors + others))
 }
 
 /// Returns the rate at which a packet limit had room for packets that another limit dropped.
@@ -153,6 +166,9 @@ mod tests {
         let totals = Outcome::ALL.map(|one| route.with(&[one]).total);
         assert_eq!(totals, [90, 0, 6, 1, 3, 42, 5, 53]);
         assert_eq!(totals.iter().sum::<u64>(), route.requests().total);
-        assert_eq!(route.error_part(|count| count.total as f64), Some(0.04));
+        assert_eq!(
+            route.error_part(|count| count.total as f64),
+            Some(4.0 / 153.0)
+        );
     }
 }

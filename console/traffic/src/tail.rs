@@ -41,6 +41,8 @@ pub struct Batch {
     pub matched: u64,
     /// A sentence for each cause of missing refusals.
     pub warnings: Vec<String>,
+    /// True if a gate has only now begun to record for this reader.
+    pub is_first: bool,
 }
 
 impl Batch {
@@ -55,6 +57,7 @@ impl Batch {
             ..Self::default()
         };
         for batch in batches {
+            joined.is_first |= batch.is_first;
             let length = batch.refusals.len();
             let part = (batch
                 .matched
@@ -86,7 +89,7 @@ mod tests {
                     matched.min(MAX_REFUSALS)
                 ],
                 matched: matched as u64,
-                warnings: Vec::new(),
+                ..Batch::default()
             };
             let joined = Batch::join(matched.map(batch).into());
             let count = |gate: usize| {

@@ -52,7 +52,9 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
         }
     }
     gates.print_limits();
-    heavy_keys::print(gates.figures());
+    if top > 0 {
+        heavy_keys::print(gates.figures());
+    }
     gates.print_error();
     Ok(ExitCode::SUCCESS)
 }

@@ -23,6 +23,8 @@ use crate::{
 
 /// The pause between two questions.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RESUMED: &str =
+    "a gate has begun to report, as after a reload; its refusals before this line may be missing";
 
 /// Prints refusals until it is interrupted. It outlasts reloads, and gives up after `--timeout` without a reply.
 pub(super) fn run(cli: &Cli, arguments: &Tail) -> anyhow::Result<ExitCode> {
@@ -55,7 +57,10 @@ pub(super) fn run(cli: &Cli, arguments: &Tail) -> anyhow::Result<ExitCode> {
             }
             sleep(POLL_INTERVAL).await;
             batch = match object_on(channel.clone(), question.clone()).await {
-                Ok(batch) => {
+                Ok::<Batch, _>(mut batch) => {
+                    batch
+                        .warnings
+                        .extend(batch.is_first.then(|| RESUMED.to_owned()));
                     replied = Instant::now();
                     batch
                 }

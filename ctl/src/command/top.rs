@@ -172,6 +172,8 @@ async fn show(
                         }
                         screen.observe(overview, is_tick);
                     }
+                    // The usual advice of this error is about changes.
+                    Err(status) if status.code() == Code::Unavailable => screen.fail(status.message().to_owned()),
                     Err(status) => screen.fail(ClientError::from(status).to_string()),
                 }
                 left = left.map(|left| left - u64::from(is_tick));

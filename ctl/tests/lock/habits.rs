@@ -74,7 +74,7 @@ fn the_options_of_flock_work_and_the_names_of_consul_get_advice() {
     };
     lock(&["-w", "60", "job", "-c", "echo $WEIR_LOCK | tr j m"]).expect(0, &["mob"]);
     let mut holder = fleet.holder("one", &["job"]);
-    lock(&["-n", "job", "-c", "true"]).expect(75, &[]);
+    lock(&["-xn", "job", "-c", "true"]).expect(75, &[]);
     lock(&["-w", "0.0", "-E", "1", "job", "--", "true"]).expect(1, &["not free"]);
     assert_eq!(holder.finish(), Some(0));
     lock(&["job", "-c", "true", "--", "true"]).expect(2, &[]);

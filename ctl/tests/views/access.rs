@@ -63,7 +63,7 @@ fn without_a_token_only_a_loopback_peer_with_a_loopback_host_is_served() {
 #[test]
 fn with_a_token_every_page_needs_it_and_metrics_do_not() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, format!("\u{feff}{SECRET}\r\n")).unwrap();
+    fs::write(&file, format!("\u{feff}é{SECRET} \r\n")).unwrap();
     let gate = Gate::alone(REQUESTS, |launcher| {
         launcher.set_path("admin.token_file", file.path())
     });
@@ -76,7 +76,7 @@ fn with_a_token_every_page_needs_it_and_metrics_do_not() {
             "{path}"
         );
         let relayed = format!(
-            "host: gate.example\r\nx-forwarded-for: 192.0.2.1\r\nauthorization: Bearer {SECRET}\r\n"
+            "host: gate.example\r\nx-forwarded-for: 192.0.2.1\r\nauthorization: Bearer é{SECRET}\r\n"
         );
         assert_eq!(get(path, &relayed).status, 200, "{path}");
     }

@@ -51,11 +51,18 @@ fn tail_prints_refused_calls_also_if_the_user_has_no_directory() {
     });
     // A service manager has made the state directory before the start.
     gate.restart();
-    let weir = |arguments: &[&str]| {
+    let weir = |gate: &Gate, arguments: &[&str]| {
         gate.weir(&[&["--address", "unix:state/weir-gate.sock"], arguments].concat())
     };
-    let mut tail = Process::spawn(&mut weir(&["tail", "--count", "1"]), &gate.path("tail"));
+    let mut tail = Process::spawn(
+        &mut weir(&gate, &["tail", "--count", "1"]),
+        &gate.path("tail"),
+    );
     wait_until("`weir tail` runs", || tail.log().contains("waiting"));
+    gate.restart();
+    wait_until("it names the gap", || {
+        tail.log().contains("a gate has begun to report")
+    });
     let call = format!(
         r#"{{"action":"sms","customer":"a\nb {}"}}"#,
         "x".repeat(200)
@@ -76,5 +83,5 @@ fn tail_prints_refused_calls_also_if_the_user_has_no_directory() {
         tail.log()
             .contains(r#"call over_limit limit=daily action=sms customer="a\nb xx"#)
     );
-    Ran::of(&mut weir(&["limits", "--top"])).expect(0, &[r"a\nb xx", "x…"]);
+    Ran::of(&mut weir(&gate, &["limits", "--top"])).expect(0, &[r"a\nb xx", "x…"]);
 }

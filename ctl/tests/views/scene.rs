@@ -29,6 +29,7 @@ pub(super) fn requests_file(shop: &Shop) -> String {
         [[route]]
         name = "stock"
         path = "/stock"
+        strip_prefix = "/stock"
         service = "stock"
         request_headers.set = {{ authorization = "Bearer {SECRET}" }}
         [[route]]
@@ -41,6 +42,7 @@ pub(super) fn requests_file(shop: &Shop) -> String {
         routes = ["search"]
         per = ["address"]
         rate = "10 requests/day"
+        refusal.body = "{SECRET}"
         except.headers = {{ x-pass = ["{SECRET}"] }}
         [[limit]]
         name = "each-network"
@@ -102,6 +104,7 @@ pub(super) fn add_customer(weir: Weir<'_>, file: &[&str]) {
 pub(super) fn send(gates: &[SocketAddr], weir: Weir<'_>, directory: &Path) {
     let filters = [
         ("--route", "search", 30),
+        ("--route", "stock", 1),
         ("--limit", "each-session", 2),
         ("--customer", CUSTOMER, 2),
         ("--client", "192.0.2.64/26", 5),
@@ -109,7 +112,7 @@ pub(super) fn send(gates: &[SocketAddr], weir: Weir<'_>, directory: &Path) {
     let mut tails = filters.map(|(option, value, count)| {
         let tail = Process::spawn(
             &mut weir(&["tail", option, value, "--count", &count.to_string()]),
-            &directory.join(option),
+            &directory.join(format!("tail{option}-{count}")),
         );
         wait_until("`weir tail` runs", || {
             tail.log().contains("waiting for refusals")
@@ -117,13 +120,14 @@ pub(super) fn send(gates: &[SocketAddr], weir: Weir<'_>, directory: &Path) {
         tail
     });
     let long = format!("/account/%3Cscript%3E{}?token={SECRET}", "x".repeat(8_000));
+    let with_session = format!("/search/a;jsessionid={SECRET}");
     let mut gates = gates.iter().cycle();
     for (client, path, times) in [
         (1, "/orders", 50),
         (1, "/orders/404", 3),
         (1, "/stock", 1),
         (7, "/search", 35),
-        (70, "/search", 15),
+        (70, &with_session, 15),
         (9, "/search/302", 8),
         (1, &long, 3),
     ] {
@@ -139,6 +143,7 @@ pub(super) fn send(gates: &[SocketAddr], weir: Weir<'_>, directory: &Path) {
     );
     let texts = [
         "limit=each-client route=search",
+        " GET /stock\n",
         &of_customer,
         &of_customer,
         "client=192.0.2.70 ",

@@ -132,6 +132,13 @@ async fn reset(
 fn tail(gateway: &Gateway, question: TailQuestion) -> Result<GateReply, Obstacle> {
     if let Some(document) = gateway.document() {
         let requests = &document.requests;
+        if requests
+            .limits
+            .iter()
+            .any(|limit| limit.is_shadow && question.limit.as_ref() == Some(&limit.name))
+        {
+            return Err("this limit is in shadow mode, and refuses nothing; `weir limits --top` shows whom it would refuse".into());
+        }
         let routes = requests.routes.iter().map(|route| &*route.name);
         check_name(
             "route or action",

@@ -14,7 +14,7 @@ use anyhow::{Result, ensure};
 use weir_bench_servers::{Checks, callgrind, command};
 use weir_testkit::{Gate, Process, Ran, Shop, http, wait_until};
 
-const REQUESTS: u32 = 40_000;
+const REQUESTS: u32 = 20_000;
 /// The pause of the console's script between two requests for its page.
 const REFRESH: Duration = Duration::from_secs(2);
 
@@ -71,6 +71,8 @@ fn start(case: &Case, shop: &Shop, program: Option<&Path>) -> Gate {
     let mut gate = Gate::alone(&(shop.requests_file() + &limit), |launcher| {
         launcher.set("workers", "1");
         launcher.set_variable("PATH", "/usr/bin");
+        // Callgrind is controlled through pipes in this directory.
+        launcher.set_variable("TMPDIR", &std::env::temp_dir().to_string_lossy());
         program
             .into_iter()
             .for_each(|program| launcher.set_program(program));

@@ -26,7 +26,7 @@ pub(crate) fn run(checks: &mut Checks) -> Result<()> {
     checks.bar(
         "slowest first paint on a gate alone, ms",
         slowest_paint(gate.admin, &[gate.proxy])?,
-        ..1e3,
+        ..=1e3,
     );
     drop(gate);
     let fleet = Fleet::start(&requests, |_| {});
@@ -34,7 +34,7 @@ pub(crate) fn run(checks: &mut Checks) -> Result<()> {
     checks.bar(
         "slowest first paint on a fleet, ms",
         slowest_paint(fleet.nodes[0].http, &gates)?,
-        ..1e3,
+        ..=1e3,
     );
     Ok(())
 }

@@ -28,12 +28,13 @@ pub(super) fn draw(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
         return;
     }
     let closer = match screen.page().kind {
+        Kind::Limit(_) if screen.selected().is_none() => None,
         Kind::Limits | Kind::Node(_) => Some(("Enter", "limit")),
         Kind::Nodes | Kind::Limit(_) => Some(("Enter", "node")),
         Kind::Routes => None,
     };
     let back = (screen.pages.len() > 1).then_some(("Esc", "back"));
-    let routes = (!screen.requests.routes.is_empty()).then_some(("t", "routes"));
+    let routes = (back.is_none() && !screen.requests.routes.is_empty()).then_some(("t", "routes"));
     let keys = closer.into_iter().chain(back).chain(routes).chain([
         ("s", "sort"),
         ("/", "filter"),

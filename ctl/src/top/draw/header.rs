@@ -53,7 +53,7 @@ pub(super) fn draw(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     } else if let Some(overview) = &screen.overview {
         pen.line(
             shifted(first, 1),
-            &joined(coordination(overview, theme), room, theme),
+            &joined(coordination(overview, screen), room, theme),
         );
         pen.line(
             shifted(second, 1),
@@ -116,7 +116,8 @@ fn trouble_of_gates(screen: &Screen) -> Option<String> {
     })
 }
 
-fn coordination(overview: &Overview, theme: Theme) -> Vec<Vec<Span<'static>>> {
+fn coordination(overview: &Overview, screen: &Screen) -> Vec<Vec<Span<'static>>> {
+    let theme = screen.theme;
     let leader = match (&overview.leader, &overview.zookeeper) {
         (Some(leader), Some(_)) => vec![
             Span::raw("leader "),
@@ -140,6 +141,15 @@ fn coordination(overview: &Overview, theme: Theme) -> Vec<Vec<Span<'static>>> {
         ]
     });
     let policy = match overview.policy_version {
+        0 if screen
+            .requests
+            .figures
+            .gates
+            .iter()
+            .any(|gate| gate.version > 0) =>
+        {
+            vec![Span::raw("no packet limits")]
+        }
         0 => vec![Span::styled("no policy", theme.warning())],
         version => vec![Span::raw(format!("policy {version}"))],
     };

@@ -1,7 +1,7 @@
 //! The traffic of routes, and the heaviest keys of a request limit.
 
 use ratatui::{layout::Rect, text::Line};
-use weir_traffic::{figures::Limit, number::grouped};
+use weir_traffic::{figures::Limit, number::grouped, outcome::Outcome};
 
 use super::{
     ROWS_FOR_PARTS, cut,
@@ -21,9 +21,9 @@ const ROUTES: [Column; 11] = [
     Column::number("5XX", 5, 2),
     Column::number("FAILED", 6, 2),
     Column::number("REFUSED", 7, 0),
-    Column::number("OTHER", 5, 3),
+    Column::number("OTHER", 5, 2),
     Column::number("P50", 7, 4),
-    Column::number("P99", 7, 1),
+    Column::number("P99", 7, 3),
 ];
 /// The rows of a table's heading and titles.
 const HEAD_ROWS: usize = 2;
@@ -42,7 +42,7 @@ pub(super) fn rows_for_routes(screen: &Screen, height: u16, limits: usize) -> u1
 pub(super) fn draw_routes(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     let table = PageTable {
         title: "routes",
-        columns: &ROUTES,
+        columns: &route_columns(screen),
         all: screen.requests.routes.len(),
         used: "",
         if_empty: Some("no routes"),
@@ -60,13 +60,26 @@ pub(super) fn draw_worst_routes(screen: &Screen, area: Rect, pen: &mut Pen<'_>) 
     pen.grid(
         rest,
         &Grid {
-            columns: &ROUTES,
+            columns: &route_columns(screen),
             rows,
             cursor: None,
             sorted: None,
         },
         |index, title, _| route_cell(screen, index, title),
     );
+}
+
+/// Returns the columns with which all rows add up.
+fn route_columns(screen: &Screen) -> Vec<Column> {
+    let has_others = screen
+        .requests
+        .routes
+        .iter()
+        .any(|(_, route)| route.with(&[Outcome::Abandoned, Outcome::Unknown]).rate > 0.0);
+    ROUTES
+        .into_iter()
+        .filter(|column| has_others || column.title != "OTHER")
+        .collect()
 }
 
 fn route_cell(screen: &Screen, index: usize, title: &str) -> Line<'static> {

@@ -81,7 +81,7 @@ pub(crate) fn handle(
         if is_http1 && !(is_sound && (!has_body || Box::pin(discard(body)).await)) {
             refusal = refusal.closing();
         }
-        exchange.report_refusal(&refusal);
+        exchange.report_refusal(&refusal, Some(&head));
         let content = |bytes| {
             if method == Method::HEAD {
                 Content::default()

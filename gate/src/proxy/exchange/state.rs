@@ -88,8 +88,8 @@ pub(super) struct Exchange {
     /// The status in the log, once the request is counted.
     pub(super) status: u16,
     line: Option<Line>,
-    /// The method and the target as they arrived, while `weir tail` runs.
-    target: Option<Box<(Method, Uri)>>,
+    /// The target as it arrived, if the head no longer has it and `weir tail` runs.
+    target: Option<Box<Uri>>,
 }
 
 impl Exchange {
@@ -151,13 +151,17 @@ impl Exchange {
 
     /// Logs what a request asks for, without its query. A request with a malformed head has no host.
     pub(super) fn log_target(&mut self, method: &Method, host: &str, uri: &Uri) {
-        if self.client.tail().has_readers() {
-            self.target = Some(Box::new((method.clone(), uri.clone())));
-        }
         if let Some(line) = &mut self.line {
             line.add("method", method.as_str());
             line.add("host", host_name(host));
             line.add("path", uri.path());
+        }
+    }
+
+    /// Keeps the target for `weir tail`, before it is rewritten for the service.
+    pub(super) fn keep_target(&mut self, uri: &Uri) {
+        if self.client.tail().has_readers() {
+            self.target = Some(Box::new(uri.clone()));
         }
     }
 
@@ -262,7 +266,7 @@ impl Exchange {
         }
         if let Err(refusal) = &decision
             && (refusal.identity.is_some()
-                && (self.client.usage().is_some() || self.target.is_some())
+                && (self.client.usage().is_some() || self.client.tail().has_readers())
                 || self
                     .route()
                     .is_some_and(|route| !route.response_headers.set.is_empty()))
@@ -274,7 +278,7 @@ impl Exchange {
     }
 
     /// Reports a refusal to the access log and to the readers of `weir tail`.
-    pub(super) fn report_refusal(&mut self, refusal: &Refusal) {
+    pub(super) fn report_refusal(&mut self, refusal: &Refusal, head: Option<&Parts>) {
         if let Some(limit) = &refusal.limit {
             self.log("limit", &**limit);
         }
@@ -288,7 +292,8 @@ impl Exchange {
                 address: Some(self.address),
                 auth: identity.map(|one| &*one.auth),
                 customer: identity.map(|one| &*one.customer),
-                target: self.target.as_deref(),
+                target: head
+                    .map(|head| (&head.method, self.target.as_deref().unwrap_or(&head.uri))),
             });
         }
     }

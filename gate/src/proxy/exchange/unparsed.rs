@@ -32,7 +32,7 @@ pub(crate) fn refuse(
         (_, cause) => Refusal::malformed(cause),
     };
     let mut exchange = begin(client, watch);
-    exchange.report_refusal(&refusal);
+    exchange.report_refusal(&refusal, None);
     let verdict = refusal.verdict();
     let (mut head, body) = refusal.closing().into_response(false).into_parts();
     head.headers.insert(CONTENT_LENGTH, body.len().into());

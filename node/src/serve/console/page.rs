@@ -49,7 +49,7 @@ fn strip() -> Markup {
         ("leader", "Leader"),
         ("zookeeper", "ZooKeeper"),
         ("members", "Members"),
-        ("policy", "Policy"),
+        ("policy", "Limits file"),
     ];
     html! {
         dl #fleet .strip aria-live="off" {

@@ -132,6 +132,7 @@ pub(super) async fn admit(
     let options = match plan? {
         Plan::Forward(index, path) => {
             let prefix = rewrite::forwarded_prefix(policy, index, &head.uri);
+            exchange.keep_target(&head.uri);
             rewrite::set_path(&mut head.uri, path)?;
             return Ok(Admitted::Forward(index, prefix));
         }
