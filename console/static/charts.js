@@ -85,7 +85,7 @@ export class Chart {
     const font = "11px system-ui, sans-serif";
     const axis = { stroke: quiet, font, grid: { stroke: line, width: 1 }, ticks: { show: false } };
     const ago = (_, ticks) => ticks.map((tick) => (tick === 0 ? "now" : `−${Math.round(-tick / 60)} min`));
-    const times = (_, ticks, __, ___, step) => ticks.map((tick) => clock(tick).slice(0, step < 60 ? 8 : 5));
+    const times = (_, ticks) => ticks.map((tick) => clock(tick).slice(0, 5));
     const span = () => {
       const last = this.data[0].at(-1) ?? Date.now() / 1000;
       return [Math.min(this.data[0][0] ?? last, last - SHORTEST_SPAN), last];
@@ -100,7 +100,7 @@ export class Chart {
       },
       axes: [
         { ...axis, values: this.isClock ? times : ago, space: 56, size: 28, grid: { show: false },
-          incrs: [5, 10, 15, 30, 60, 120, 180, 300, 600, 900, 1800, 3600] },
+          incrs: [60, 120, 180, 300, 600, 900, 1800, 3600] },
         { ...axis, values: (_, ticks) => ticks.map(short), size: 46, space: 24 },
       ],
       series: [{}, ...this.series.map((one) => ({

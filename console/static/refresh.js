@@ -2,7 +2,8 @@
 
 import { write } from "./text.js";
 
-const REFRESH_MS = 2000;
+// Rates are means of ten seconds, so a shorter pause would only cost the server more.
+const REFRESH_MS = 3000;
 // The pause for pages whose data is expensive, and rarely changes.
 const SLOW_REFRESH_MS = 5000;
 const TIMEOUT_MS = 15_000;

@@ -174,7 +174,7 @@ flood  strict   enforce  30.0k    90.0k     29.7k    60.3k  packets/s  3.00k    
         json!({"gates": [], "request_limits": [], "limits": [{
             "name": "flood", "promise": "strict", "mode": "enforce", "unit": "packets",
             "per": null, "rate": 30_000.0, "burst": 3_000.0, "offered": 90_000.0, "admitted": 29_700.0,
-            "dropped": 60_300.0, "nodes": 3,
+            "dropped": 60_300.0, "dropped_elsewhere": 0.0, "nodes": 3,
         }]})
     );
     daemon.reply(|replies| replies.limits.limits.clear());
@@ -199,7 +199,7 @@ host3 (gone)    flood   4.69    0.0 %   4.69        0         0        0  packet
         nodes["nodes"][0]["limits"],
         json!([{
             "limit": "flood", "unit": "packets", "per": null, "rate": 30_000.0,
-            "share": 29_700.0, "floor": 4.6875, "offered": 90_000.0, "admitted": 29_700.0, "dropped": 60_300.0,
+            "share": 29_700.0, "floor": 4.6875, "offered": 90_000.0, "admitted": 29_700.0, "dropped": 60_300.0, "dropped_elsewhere": 0.0,
             "lease_left_ms": 1_900, "on_floor": false,
         }])
     );

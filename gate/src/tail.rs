@@ -24,7 +24,7 @@ use crate::utc::Utc;
 /// Maximum number of readers. A further one gets an error.
 const MAX_READERS: usize = 16;
 /// The mean size of a sample while a flood lasts. Nobody could read more.
-const FLOOD_SAMPLE: u64 = 5;
+const FLOOD_SAMPLE: u64 = 4;
 /// The time without a question after which a reader is forgotten.
 const READER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of a text that a client has chosen, in characters. The rest is left out.

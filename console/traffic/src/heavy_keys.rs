@@ -120,7 +120,27 @@ pub struct HeavyKeys {
 #[derive(Clone, Debug, Default)]
 struct Set {
     refused: Vec<Counter>,
+    /// No counter is below this count, and those before `searched` are above it.
+    least: u64,
+    searched: usize,
     nearest: Vec<(u64, NearKey)>,
+}
+
+impl Set {
+    /// Returns a smallest counter of a full set, which the caller must raise. Counts only grow, so a flood of new keys
+    /// needs one scan for each round through the set.
+    fn smallest(&mut self) -> &mut Counter {
+        loop {
+            if self.searched == self.refused.len() {
+                self.least = self.refused.iter().map(|one| one.count).min().unwrap_or(0);
+                self.searched = 0;
+            }
+            self.searched += 1;
+            if self.refused[self.searched - 1].count == self.least {
+                return &mut self.refused[self.searched - 1];
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -137,7 +157,8 @@ struct Counter {
 impl HeavyKeys {
     /// Counts a refusal.
     pub fn refuse(&self, id: u64, name: impl FnOnce() -> String) {
-        let counters = &mut self.set_of(id).refused;
+        let mut set = self.set_of(id);
+        let counters = &mut set.refused;
         if let Some(own) = counters.iter_mut().find(|one| one.id == id) {
             own.count += 1;
             own.name.get_or_insert_with(name);
@@ -148,7 +169,8 @@ impl HeavyKeys {
                 inherited: 0,
                 name: Some(name()),
             });
-        } else if let Some(least) = counters.iter_mut().min_by_key(|one| one.count) {
+        } else {
+            let least = set.smallest();
             *least = Counter {
                 id,
                 count: least.count + 1,
@@ -209,7 +231,9 @@ impl HeavyKeys {
     fn summarise(&self, read: impl Fn(&mut Set) -> Set) -> TopKeys {
         let mut top = TopKeys::default();
         for set in self.sets.get().into_iter().flat_map(|sets| sets.iter()) {
-            let Set { refused, nearest } = read(&mut lock(set));
+            let Set {
+                refused, nearest, ..
+            } = read(&mut lock(set));
             for Counter {
                 count,
                 inherited,

@@ -16,7 +16,7 @@ use weir_testkit::{Gate, Process, Ran, Shop, http, wait_until};
 
 const REQUESTS: u32 = 20_000;
 /// The pause of the console's script between two requests for its page.
-const REFRESH: Duration = Duration::from_secs(2);
+const REFRESH: Duration = Duration::from_secs(3);
 
 struct Case {
     name: &'static str,
@@ -99,7 +99,7 @@ fn watched<T>(gate: &Gate, work: impl FnOnce() -> T) -> T {
             (0..).take_while(|_| closed.recv_timeout(REFRESH) == Err(RecvTimeoutError::Timeout))
         {
             fetch("/requests");
-            if turn % 5 == 0 {
+            if turn % 3 == 0 {
                 fetch("/history/all");
             }
         }
