@@ -143,10 +143,10 @@ fn gate(
 /// Returns the instructions of one request.
 fn instructions(programs: &Programs, variant: Variant, backend: u16) -> Result<f64> {
     let (server, counts) = gate(programs, variant, backend, true)?;
-    Ok(
-        callgrind::instructions(server.process.id(), &counts, || load(&server))?
-            / f64::from(REQUESTS),
-    )
+    load(&server)?;
+    let mut counter = callgrind::Counter::start(server.process.id(), &counts)?;
+    load(&server)?;
+    Ok(counter.take()?.instructions / f64::from(REQUESTS))
 }
 
 /// Returns the median over pairs of turns, in percent.

@@ -1,6 +1,7 @@
 //! The work that an open page and `weir tail` add to a request on one gate.
 //!
-//! Callgrind slows the gate, but not its readers. Their work is thus spread over few requests, as on a quiet gate.
+//! A gate also works by the clock, for its timers and its readers. Under Callgrind the same load takes a different time
+//! in each run. That work is therefore measured in a pause too, and each run is corrected to the same rate of requests.
 
 use std::{
     fs,
@@ -15,6 +16,10 @@ use weir_bench_servers::{Checks, callgrind, command};
 use weir_testkit::{Gate, Process, Ran, Shop, http, wait_until};
 
 const REQUESTS: u32 = 20_000;
+/// Requests a second. It is the rate of a quiet gate, on which readers weigh most.
+const RATE: f64 = 1_000.0;
+/// The time without requests. The page asks for its history twice in it.
+const PAUSE: Duration = REFRESH.saturating_mul(6);
 /// The pause of the console's script between two requests for its page.
 const REFRESH: Duration = Duration::from_secs(3);
 
@@ -47,16 +52,29 @@ const CASES: [Case; 3] = [
     },
 ];
 
+/// The instructions for one request.
+struct Cost {
+    /// At the rate that the run has reached.
+    counted: f64,
+    /// At [`RATE`].
+    corrected: f64,
+}
+
 pub(crate) fn run(against: Option<&Path>, checks: &mut Checks) -> Result<()> {
     let shop = Shop::start();
     for case in &CASES {
         let base = instructions(case, &start(case, &shop, against))?;
         let gate = start(case, &shop, None);
         let watched = watched(&gate, || instructions(case, &gate))?;
-        checks.show(&format!("instructions of {}", case.name), base);
+        let added = |of: fn(&Cost) -> f64| 100.0 * (of(&watched) / of(&base) - 1.0);
+        checks.show(&format!("instructions of {}", case.name), base.corrected);
+        checks.show(
+            &format!("instructions added to {}, uncorrected, %", case.name),
+            added(|cost| cost.counted),
+        );
         checks.bar(
             &format!("instructions added to {}, %", case.name),
-            100.0 * (watched / base - 1.0),
+            added(|cost| cost.corrected),
             ..=3.0,
         );
     }
@@ -111,7 +129,7 @@ fn watched<T>(gate: &Gate, work: impl FnOnce() -> T) -> T {
     result
 }
 
-fn instructions(case: &Case, gate: &Gate) -> Result<f64> {
+fn instructions(case: &Case, gate: &Gate) -> Result<Cost> {
     const CONNECTIONS: u32 = 16;
     // Each connection goes through the whole list.
     let urls = String::from_iter(
@@ -129,14 +147,22 @@ fn instructions(case: &Case, gate: &Gate) -> Result<f64> {
         )
         .text()
     };
-    let summary = std::cell::Cell::default();
-    let all = callgrind::instructions(gate.process.id(), &gate.path("counts"), || {
-        Ok(summary.replace(load()))
-    })?;
-    let summary = summary.take();
+    load();
+    let counts = gate.path("counts");
+    let mut counter = callgrind::Counter::start(gate.process.id(), &counts)?;
+    let summary = load();
+    let loaded = counter.take()?;
     ensure!(
         summary.contains(&format!("{REQUESTS} {}", case.status)),
         "unexpected responses:\n{summary}"
     );
-    Ok(all / f64::from(REQUESTS))
+    thread::sleep(PAUSE);
+    let idle = counter.take()?;
+    let requests = f64::from(REQUESTS);
+    let missing_seconds = requests / RATE - loaded.seconds;
+    Ok(Cost {
+        counted: loaded.instructions / requests,
+        corrected: (loaded.instructions + missing_seconds * idle.instructions / idle.seconds)
+            / requests,
+    })
 }
