@@ -7,13 +7,12 @@ use std::{
     mem,
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
-use arc_swap::ArcSwap;
 use http::{Method, Uri};
 use weir_model::{names::clipped, prefix::Prefix};
 use weir_proto::gate::v1::TailQuestion;
@@ -45,16 +44,16 @@ pub(crate) struct Refused<'a> {
 /// The readers of this gate.
 #[derive(Default)]
 pub(crate) struct Tail {
-    /// Each reader, with the time of its last question.
-    registered: Mutex<Vec<(Arc<Reader>, Instant)>>,
-    /// A copy for requests.
-    readers: ArcSwap<Vec<Arc<Reader>>>,
+    /// It is written only when a reader comes or goes.
+    readers: RwLock<Vec<Reader>>,
     has_readers: AtomicBool,
 }
 
 struct Reader {
     question: TailQuestion,
     client: Option<Prefix>,
+    /// The time of its last question.
+    asked: Mutex<Instant>,
     /// One in this many matching refusals enters the buffer.
     one_in: AtomicU64,
     /// The number of the others since the last question.
@@ -68,12 +67,7 @@ impl Tail {
     }
 
     pub(crate) fn offer(&self, refused: &Refused<'_>) {
-        for reader in self
-            .readers
-            .load()
-            .iter()
-            .filter(|reader| reader.wants(refused))
-        {
+        for reader in self.readers().iter().filter(|reader| reader.wants(refused)) {
             reader.add(refused);
         }
     }
@@ -84,28 +78,29 @@ impl Tail {
         question: TailQuestion,
         client: Option<Prefix>,
     ) -> Result<Batch, String> {
-        let mut registered = lock(&self.registered);
-        if let Some((reader, asked)) = registered
-            .iter_mut()
-            .find(|(reader, _)| reader.question == question)
+        if let Some(reader) = self
+            .readers()
+            .iter()
+            .find(|reader| reader.question == question)
         {
-            *asked = Instant::now();
+            *lock(&reader.asked) = Instant::now();
             return Ok(reader.take());
         }
-        if registered.len() == MAX_READERS {
+        let mut readers = self.readers_mut();
+        if readers.len() == MAX_READERS {
             return Err(format!(
                 "`weir tail` runs {MAX_READERS} times already; end one, and wait {READER_TIMEOUT:?}"
             ));
         }
-        let reader = Reader {
+        readers.push(Reader {
             question,
             client,
+            asked: Mutex::new(Instant::now()),
             skipped: AtomicU64::new(0),
             one_in: AtomicU64::new(1),
             buffer: Mutex::default(),
-        };
-        registered.push((Arc::new(reader), Instant::now()));
-        self.publish(&registered);
+        });
+        self.has_readers.store(true, Relaxed);
         Ok(Batch {
             is_first: true,
             ..Batch::default()
@@ -114,19 +109,21 @@ impl Tail {
 
     /// Forgets the readers that have gone.
     pub(crate) fn sweep(&self, now: Instant) {
-        let mut registered = lock(&self.registered);
-        registered.retain(|(_, asked)| now < *asked + READER_TIMEOUT);
-        self.publish(&registered);
+        let is_present = |reader: &Reader| now < *lock(&reader.asked) + READER_TIMEOUT;
+        if self.readers().iter().all(is_present) {
+            return;
+        }
+        let mut readers = self.readers_mut();
+        readers.retain(is_present);
+        self.has_readers.store(!readers.is_empty(), Relaxed);
     }
 
-    fn publish(&self, registered: &[(Arc<Reader>, Instant)]) {
-        self.readers.store(Arc::new(
-            registered
-                .iter()
-                .map(|(reader, _)| reader.clone())
-                .collect(),
-        ));
-        self.has_readers.store(!registered.is_empty(), Relaxed);
+    fn readers(&self) -> RwLockReadGuard<'_, Vec<Reader>> {
+        self.readers.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn readers_mut(&self) -> RwLockWriteGuard<'_, Vec<Reader>> {
+        self.readers.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -149,7 +146,7 @@ impl Reader {
             && self.client.is_none_or(|network| {
                 refused
                     .address
-                    .is_some_and(|address| network.contains_address(address.to_canonical()))
+                    .is_some_and(|address| network.contains_address(address))
             })
     }
 
@@ -185,6 +182,7 @@ impl Reader {
 }
 
 impl Refused<'_> {
+    #[cold]
     fn record(&self) -> Refusal {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let customer = self.customer.map(|name| clipped(name, MAX_TEXT_CHARS));
