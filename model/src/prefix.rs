@@ -90,6 +90,18 @@ impl Prefix {
         Self::containing(address.to_canonical(), self.length) == Some(self)
     }
 
+    /// Returns the IPv4 prefix that an IPv4-mapped one stands for.
+    #[must_use]
+    pub fn unmapped(self) -> Option<Self> {
+        let IpAddr::V6(address) = self.address else {
+            return None;
+        };
+        Self::containing(
+            address.to_ipv4_mapped()?.into(),
+            self.length.checked_sub(96)?,
+        )
+    }
+
     /// Returns true if the two prefixes have an address in common.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {

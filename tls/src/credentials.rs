@@ -104,6 +104,9 @@ pub enum TlsError {
         /// The minimum length.
         least: usize,
     },
+    /// The file of a secret has another encoding, or random bytes.
+    #[error("{0}: the secret in its first line is not text in UTF-8")]
+    SecretEncoding(PathBuf),
     /// The file is not a valid authority.
     #[error("{path} is not a certificate authority: {reason}")]
     Authority {

@@ -34,10 +34,7 @@ impl SecretFile {
                     found: line.len(),
                     least,
                 }),
-                Err(_) => Err(TlsError::Missing {
-                    path: file.clone(),
-                    expected: "secret in its first line",
-                }),
+                Err(_) => Err(TlsError::SecretEncoding(file.clone())),
             }
         })?;
         Ok(Self(Arc::new(watched)))
@@ -77,6 +74,9 @@ mod tests {
             let secret = SecretFile::load(file.clone(), 8).unwrap();
             assert_eq!(*secret.current(), "a secret", "{text:?}");
         }
-        assert!(SecretFile::load(file, 9).is_err());
+        assert!(SecretFile::load(file.clone(), 9).is_err());
+        fs::write(&file, b"\xff\xfea\0b\0c\0d\0").unwrap();
+        let error = SecretFile::load(file, 8).unwrap_err().to_string();
+        assert!(error.contains("UTF-8"), "{error}");
     }
 }

@@ -69,10 +69,10 @@ fn host_address(headers: &HeaderMap) -> Option<IpAddr> {
     let inner = name
         .strip_prefix('[')
         .and_then(|name| name.strip_suffix(']'));
-    match name {
-        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
-        _ => inner.unwrap_or(name).parse().ok(),
+    if name.eq_ignore_ascii_case("localhost") {
+        return Some(Ipv4Addr::LOCALHOST.into());
     }
+    inner.unwrap_or(name).parse().ok()
 }
 
 /// Serves the log-in form.
@@ -143,6 +143,7 @@ mod tests {
             ("[::1]:9090", true),
             ("[::1]", true),
             ("localhost:9090", true),
+            ("LOCALHOST", true),
             ("attacker.example:9090", false),
             ("localhost.attacker.example", false),
             ("127.0.0.1.attacker.example", false),

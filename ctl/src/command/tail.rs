@@ -33,7 +33,9 @@ pub(super) fn run(cli: &Cli, arguments: &Tail) -> anyhow::Result<ExitCode> {
         route: arguments.route.clone(),
         limit: arguments.limit.clone(),
         customer: arguments.customer.clone(),
-        client: arguments.client.map(|network| network.to_string()),
+        client: arguments
+            .client
+            .map(|network| network.unmapped().unwrap_or(network).to_string()),
     });
     with_runtime(async {
         let channel = connect(cli).await?;

@@ -107,7 +107,7 @@ pub(super) fn send(gates: &[SocketAddr], weir: Weir<'_>, directory: &Path) {
         ("--route", "stock", 1),
         ("--limit", "each-session", 2),
         ("--customer", CUSTOMER, 2),
-        ("--client", "192.0.2.64/26", 5),
+        ("--client", "::ffff:192.0.2.64/122", 5),
     ];
     let mut tails = filters.map(|(option, value, count)| {
         let tail = Process::spawn(

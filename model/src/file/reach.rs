@@ -1,6 +1,5 @@
 //! Warnings about addresses that no packet has, and about lists that cover only one address family.
 
-use core::net::IpAddr;
 use std::{format, string::String};
 
 use super::{document::Value, problem::Diagnostic};
@@ -12,15 +11,10 @@ pub(super) fn check_address(value: &Value<'_>, prefix: Prefix) {
     let is_source = value.key != "to";
     let (address, found) = (prefix.address(), value.written());
     let is_single = prefix.length() == if address.is_ipv4() { 32 } else { 128 };
-    let mapped = match address {
-        IpAddr::V6(address) if prefix.length() >= 96 => address.to_ipv4_mapped(),
-        _ => None,
-    };
-    let why_and_advice = if let Some(address) = mapped {
-        let length = prefix.length() - 96;
+    let why_and_advice = if let Some(meant) = prefix.unmapped() {
         Some((
             "is an IPv4-mapped address, which no packet has",
-            format!("write \"{address}/{length}\""),
+            format!("write \"{meant}\""),
         ))
     } else if address.is_unspecified() && is_single {
         Some((

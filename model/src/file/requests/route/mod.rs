@@ -3,7 +3,7 @@
 mod inherited;
 mod respond;
 
-use core::{cell::RefCell, net::IpAddr};
+use core::cell::RefCell;
 use std::{
     boxed::Box,
     collections::BTreeSet,
@@ -247,12 +247,9 @@ fn strip_prefix(text: &str, path: Option<&str>) -> Result<String, Diagnostic> {
 /// Parses a network of clients.
 pub(super) fn client_prefix(text: &str) -> Result<Prefix, Diagnostic> {
     let prefix = network::prefix(text)?;
-    if let IpAddr::V6(address) = prefix.address()
-        && let Some(meant) = address.to_ipv4_mapped()
-    {
-        let length = prefix.length().saturating_sub(96);
+    if let Some(meant) = prefix.unmapped() {
         return Err(Diagnostic::new("no client has an IPv4-mapped address")
-            .suggest(format!("write \"{meant}/{length}\"")));
+            .suggest(format!("write \"{meant}\"")));
     }
     Ok(prefix)
 }
