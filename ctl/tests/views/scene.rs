@@ -107,12 +107,13 @@ pub(super) fn send(gates: &[SocketAddr], weir: Weir<'_>, directory: &Path) {
         ("--route", "stock", 1),
         ("--limit", "each-session", 2),
         ("--customer", CUSTOMER, 2),
+        ("--client", "192.0.2.64/26", 5),
         ("--client", "::ffff:192.0.2.64/122", 5),
     ];
     let mut tails = filters.map(|(option, value, count)| {
         let tail = Process::spawn(
             &mut weir(&["tail", option, value, "--count", &count.to_string()]),
-            &directory.join(format!("tail{option}-{count}")),
+            &directory.join(format!("tail{option}-{}", value.replace('/', "-"))),
         );
         wait_until("`weir tail` runs", || {
             tail.log().contains("waiting for refusals")
@@ -146,6 +147,7 @@ pub(super) fn send(gates: &[SocketAddr], weir: Weir<'_>, directory: &Path) {
         " GET /stock\n",
         &of_customer,
         &of_customer,
+        "client=192.0.2.70 ",
         "client=192.0.2.70 ",
     ];
     for ((tail, text), (.., count)) in tails.iter_mut().zip(texts).zip(filters) {
