@@ -56,17 +56,18 @@ fn bar(host: Host, view: &str) -> Markup {
     let changes = ("/changes", "Changes", ["changes", ""]);
     let requests = ("/requests", "Requests", ["requests", ""]);
     let customers = ("/customers", "Customers", ["customers", ""]);
+    let experiments = ("/experiments", "Experiments", ["experiments", ""]);
     let places: &[_] = match host {
         Host::Node => &[
             ("/", "Limits", ["limits", "limit"]),
             ("/nodes", "Nodes", ["nodes", "node"]),
             changes,
             requests,
-            ("/experiments", "Experiments", ["experiments", ""]),
+            experiments,
             ("/bans", "Bans", ["bans", ""]),
             customers,
         ],
-        Host::Gate => &[requests, changes, customers],
+        Host::Gate => &[requests, changes, customers, experiments],
     };
     html! {
         header.bar {

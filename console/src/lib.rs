@@ -1,6 +1,6 @@
 //! The console: read-only web pages, which a node and a gate without a node serve alike.
 //!
-//! Each of the two is a [`Source`] of data. The pages about packets and experiments belong to the node, and use the
+//! Each of the two is a [`Source`] of data. The pages about packets belong to the node, and use the
 //! [`Frame`] and the scripts of this crate.
 
 pub mod access;
@@ -8,6 +8,7 @@ mod bans;
 mod changes;
 mod customers;
 mod differences;
+mod experiments;
 mod files;
 mod frame;
 mod kept;
@@ -26,5 +27,4 @@ pub use self::{
     recorder::Recorder,
     routes::{UPDATE_PERIOD, routes},
     source::{Document, Source},
-    table::span,
 };

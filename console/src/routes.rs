@@ -22,7 +22,7 @@ use crate::{
     access::{AccessControl, login},
     bans,
     changes::Changes,
-    customers, files,
+    customers, experiments, files,
     frame::Frame,
     kept::{Kept, in_background},
     query::Filter,
@@ -48,6 +48,7 @@ struct Console<S> {
     chart: Kept<Result<String, String>>,
     changes: Mutex<Changes>,
     changes_page: Kept<Markup>,
+    experiments_page: Kept<Markup>,
     bans_page: Kept<Markup>,
     customers_page: Kept<Markup>,
 }
@@ -68,6 +69,7 @@ pub fn routes<S: Source>(
         chart: Kept::new(period),
         changes: Mutex::default(),
         changes_page: Kept::new(period),
+        experiments_page: Kept::new(period),
         bans_page: Kept::new(period),
         customers_page: Kept::new(period),
     };
@@ -89,6 +91,7 @@ pub fn routes<S: Source>(
         .route("/requests/limits/{name}", detail(Subject::Limit))
         .route("/history/{*subject}", get(history::<S>))
         .route("/changes", get(changes::<S>))
+        .route("/experiments", get(experiments::<S>))
         .route("/bans", get(bans::<S>))
         .route("/customers", get(customers::<S>))
         .with_state(Arc::new(console))
@@ -170,6 +173,14 @@ async fn changes<S: Source>(State(console): Shared<S>) -> Html<String> {
             .await
     };
     console.page("changes", console.changes_page.or_make("", make).await)
+}
+
+async fn experiments<S: Source>(State(console): Shared<S>) -> Html<String> {
+    let make = async { experiments::content(console.source.experiments().await) };
+    console.page(
+        "experiments",
+        console.experiments_page.or_make("", make).await,
+    )
 }
 
 async fn bans<S: Source>(State(console): Shared<S>, uri: Uri) -> Html<String> {

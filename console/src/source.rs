@@ -1,6 +1,7 @@
 //! The data that the pages need.
 
-use weir_model::customer_report::OverrideReport;
+use weir_experiment::Report;
+use weir_model::{customer_report::OverrideReport, experiment::Record};
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use weir_traffic::{figures::Figures, history::Excerpt};
 
@@ -42,6 +43,11 @@ pub trait Source: Send + Sync + 'static {
         before: u64,
         after: u64,
     ) -> impl Future<Output = Result<Differences, String>> + Send;
+
+    /// Returns the live experiments and the latest finished ones, with their reports.
+    fn experiments(
+        &self,
+    ) -> impl Future<Output = Result<Vec<(Record, Option<Report>)>, String>> + Send;
 
     /// Returns the bans that match a filter.
     fn bans(&self, filter: Filter)

@@ -98,12 +98,6 @@ pub(crate) fn now() -> Duration {
 }
 
 /// Formats a time in its largest useful unit.
-#[must_use]
-pub fn span(time: Duration) -> String {
-    match time.as_secs() {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
+pub(crate) fn span(time: Duration) -> String {
+    weir_experiment::text::span(time.as_secs())
 }

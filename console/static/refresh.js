@@ -14,6 +14,7 @@ const TYPING_MS = 250;
 function patch(shown, fresh) {
   const isKept = (node) => node.dataset?.keep !== undefined;
   if (shown.nodeName !== fresh.nodeName || isKept(shown) !== isKept(fresh)) return shown.replaceWith(fresh);
+  if (shown.nodeName === "DETAILS") fresh.open = shown.open;
   if (isKept(shown) || shown.isEqualNode(fresh)) return;
   if (shown.nodeType === Node.TEXT_NODE) {
     shown.data = fresh.data;

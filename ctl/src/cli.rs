@@ -20,7 +20,7 @@ pub(crate) use self::{
     backup::{Backup, Restore},
     ban::{Ban, Targets, Unban},
     customer::{CustomerCommand, Customers, SetOverrides, UnsetOverrides},
-    experiment::{ExperimentCommand, Experiments, Rollout},
+    experiment::{ExperimentCommand, Experiments, Plan, Rollout},
     help::parse,
     key::{AddKey, KeyCommand, Keys},
     questions::{Explain, Explained, LimitsCommand},
@@ -101,7 +101,13 @@ pub(crate) struct Certificates {
 pub(crate) enum Command {
     /// Check a limits, requests or experiment file, and print every problem. Nothing is applied.
     #[command(after_help = "Example: weir check /etc/weir/limits.toml")]
-    Check(File),
+    Check {
+        #[command(flatten)]
+        checked: File,
+        /// Check the arms of an experiment against the flags, routes and limits of this requests file.
+        #[arg(long, value_name = "FILE")]
+        requests: Option<Source>,
+    },
     /// Apply a limits file or a requests file to the whole fleet.
     #[command(
         after_help = "Examples:\n  weir apply limits.toml --dry-run             show the changes only\n  \

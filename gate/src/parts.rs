@@ -5,15 +5,17 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use tracing::info;
 use weir_console::in_background;
-use weir_model::exposition::Exposition;
+use weir_experiment::{Tally, TallyKey};
+use weir_model::{experiment::Record, exposition::Exposition};
 use weir_proto::gate::v1::FiguresQuestion;
 use weir_traffic::figures::{Figures, NO_DOCUMENT};
 
 use crate::{
     console::Versions,
     counting::{self, Counting},
-    experiments::Live,
+    experiments::{Live, Outbox, alone::Alone},
     figures::Sampler,
     proxy::Gateway,
     ratelimit::Embedded,
@@ -30,6 +32,8 @@ pub(crate) struct RunningGate {
     pub sampler: Arc<Sampler>,
     /// The versions of its own requests file.
     pub versions: Versions,
+    pub outbox: Arc<Outbox>,
+    pub alone: Alone,
 }
 
 impl RunningGate {
@@ -38,8 +42,12 @@ impl RunningGate {
         gateway: Gateway,
         needs_document: bool,
         ratelimit: Option<Embedded>,
+        outbox: Arc<Outbox>,
+        alone: Alone,
     ) -> Self {
         Self {
+            outbox,
+            alone,
             sampler: Sampler::new(gateway.clone()),
             gateway,
             counting,
@@ -83,12 +91,47 @@ impl RunningGate {
         self.ratelimit.iter().for_each(Embedded::announce_stop);
     }
 
-    /// Replaces the experiments of the gateway and of the rate limit service.
-    pub(crate) fn set_experiments(&self, experiments: &[Arc<Live>]) {
-        self.gateway.set_experiments(experiments);
-        if let Some(service) = &self.ratelimit {
-            service.set_experiments(experiments);
+    /// Puts the live experiments among these records in force.
+    pub(crate) async fn follow_records(&self, records: &[Record]) {
+        let experiments = Live::all(records, &self.outbox.experiments.load());
+        self.outbox.experiments.store(Arc::new(experiments.clone()));
+        self.set_arms(experiments).await;
+    }
+
+    /// Replaces the experiments of the gateway and of the rate limit service. Returns true if that is a change.
+    pub(crate) async fn set_arms(&self, experiments: Vec<Arc<Live>>) -> bool {
+        if self.gateway.has_experiments(&experiments) {
+            return false;
         }
+        let names = Vec::from_iter(experiments.iter().map(|live| {
+            format!(
+                "{} ({})",
+                live.record.experiment.name,
+                live.record.phase.name()
+            )
+        }));
+        let gateway = self.gateway.clone();
+        let ratelimit = self.ratelimit.clone();
+        // Each arm reads the whole document, which would delay the counters.
+        in_background(move || {
+            gateway.set_experiments(&experiments);
+            if let Some(service) = ratelimit {
+                service.set_experiments(&experiments);
+            }
+        })
+        .await;
+        info!(experiments = names.join(", "), "experiments have changed");
+        true
+    }
+
+    /// Takes the counts of all experiments since the last call.
+    pub(crate) fn take_tallies(&self) -> Vec<(TallyKey, Tally)> {
+        self.outbox
+            .experiments
+            .load()
+            .iter()
+            .filter_map(|live| live.take_tally())
+            .collect()
     }
 
     /// Returns the figures for operators.
@@ -125,6 +168,10 @@ impl RunningGate {
             "The version of the requests document in force; 0 without one.",
             self.gateway.policy_version().unwrap_or(0),
         );
+        let experiments = self.alone.local();
+        if !experiments.is_empty() {
+            weir_experiment::metrics::add(&experiments, &mut page);
+        }
         page.into_text()
     }
 }

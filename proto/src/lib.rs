@@ -14,6 +14,7 @@ pub mod locks;
 mod overrides;
 pub mod partitions;
 pub mod registration;
+mod rows;
 mod socket;
 pub mod tallies;
 pub mod tunnel;

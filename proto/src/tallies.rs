@@ -7,7 +7,7 @@ use weir_experiment::{
 
 use crate::error::{WireError, required};
 
-/// Code generated from `weir/tallies/v1/tallies.proto`.
+/// Code generated from `weir/tallies/v1`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
 pub mod v1 {
     tonic::include_proto!("weir.tallies.v1");

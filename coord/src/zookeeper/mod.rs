@@ -73,7 +73,7 @@ pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
 pub use requests::{
-    Experiments, InForce, KeySet, Registration, RequestsState, RequestsStore, ResultPart, Revision,
+    Experiments, InForce, KeySet, Registration, RequestsState, RequestsStore, Revision,
     StoredRequests,
 };
 pub use roster::RosterError;

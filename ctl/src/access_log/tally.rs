@@ -32,6 +32,7 @@ pub(crate) fn tally(
             _ => everyone.assign_address(entry.address),
         };
         if let Some(assigned) = assigned {
+            tally.sample(0, assigned.unit_hash);
             tally.count(0, assigned.group, outcome(&entry, experiment.slow));
         }
         (first, last) = (

@@ -14,29 +14,28 @@ pub(crate) struct Experiments {
     /// Show this experiment with its verdict. Default: list all.
     #[arg(value_name = "NAME")]
     pub(crate) name: Option<String>,
+    /// Also show the metrics that its file does not name, and the numbers behind its checks.
+    #[arg(long, requires = "name")]
+    pub(crate) details: bool,
     #[command(subcommand)]
     pub(crate) command: Option<ExperimentCommand>,
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ExperimentCommand {
-    /// Show how small an effect the experiment of a file will find, from recorded traffic.
-    #[command(after_help = "Example: weir experiment plan login.toml --log access.log")]
-    Plan {
-        /// The experiment file; - for standard input.
-        #[arg(value_name = "FILE")]
-        file: Source,
-        /// The gates' access log; - for standard input. Default: /var/log/weir/access.log.
-        #[arg(long, value_name = "LOG")]
-        log: Option<Source>,
-    },
-    /// Start the experiment of a file in the whole fleet.
+    /// Show how small an effect the experiment of a file will find.
+    #[command(
+        after_help = "Examples:\n  weir experiment plan login.toml --log access.log\n  \
+                      weir experiment plan checkout.toml --users 5000 --baseline 4%"
+    )]
+    Plan(Plan),
+    /// Start the experiment of a file, in the whole fleet or on a gate alone.
     #[command(after_help = "Example: weir experiment start login.toml")]
     Start {
         /// The experiment file; - for standard input.
         #[arg(value_name = "FILE")]
         file: Source,
-        /// Check it against the fleet, and start nothing.
+        /// Check it against the files in force, and start nothing.
         #[arg(long)]
         dry_run: bool,
     },
@@ -47,7 +46,7 @@ pub(crate) enum ExperimentCommand {
         #[arg(value_name = "NAME")]
         name: String,
     },
-    /// Make an arm the policy for all users, as a new version.
+    /// Make an arm the policy for all users, as a new version. A gate alone prints the edit for its file.
     #[command(after_help = "Example: weir experiment adopt login-20 twenty")]
     Adopt {
         /// The experiment's name.
@@ -63,10 +62,29 @@ pub(crate) enum ExperimentCommand {
         /// The experiment's name.
         #[arg(value_name = "NAME")]
         name: String,
-        /// An address, or the value of the header, cookie or key.
+        /// An address, a user, or the value of the header, cookie or key.
         #[arg(value_name = "UNIT", allow_hyphen_values = true)]
         unit: String,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Plan {
+    /// The experiment file; - for standard input.
+    #[arg(value_name = "FILE")]
+    pub(crate) file: Source,
+    /// The gates' access log; - for standard input. Default: /var/log/weir/access.log.
+    #[arg(long, value_name = "LOG")]
+    pub(crate) log: Option<Source>,
+    /// For a metric of the application: the new users in a day. Default: the clients in the log.
+    #[arg(long, value_parser = positive, value_name = "NUMBER", conflicts_with = "log")]
+    pub(crate) users: Option<f64>,
+    /// Its value today: a share of users such as 4%, or a mean amount. Default: the least favourable.
+    #[arg(long, value_parser = positive, value_name = "VALUE")]
+    pub(crate) baseline: Option<f64>,
+    /// For an amount: the standard deviation of all users' totals. Default: the largest possible.
+    #[arg(long, value_parser = positive, value_name = "AMOUNT", requires = "baseline")]
+    pub(crate) deviation: Option<f64>,
 }
 
 /// The options of `weir apply` that make an experiment.
@@ -97,4 +115,18 @@ fn share(text: &str) -> Result<String, String> {
 fn length(text: &str) -> Result<String, String> {
     let checked = experiment::length(text).map(|_| text.to_owned());
     checked.map_err(|complaint| complaint.to_string())
+}
+
+fn positive(text: &str) -> Result<f64, &'static str> {
+    let (digits, unit) = text
+        .strip_suffix('%')
+        .map_or((text, 1.0), |digits| (digits, 100.0));
+    let number = digits
+        .trim()
+        .parse::<f64>()
+        .ok()
+        .filter(|number| number.is_normal() && *number > 0.0);
+    number
+        .map(|number| number / unit)
+        .ok_or("expected a number above 0 without commas, like 5000, 2.5 or 4%")
 }

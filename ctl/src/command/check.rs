@@ -33,7 +33,11 @@ const HOST_TABLES: [&str; 6] = [
 ];
 
 /// Prints the problems of a file, or the limits of a valid one.
-pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {
+pub(super) fn run(
+    file: &Source,
+    requests: Option<&Source>,
+    json: bool,
+) -> anyhow::Result<ExitCode> {
     let text = match file.read(MAX_BYTES) {
         Ok(text) => text,
         Err(error) => {
@@ -42,7 +46,11 @@ pub(super) fn run(file: &Source, json: bool) -> anyhow::Result<ExitCode> {
         }
     };
     if is_experiment_file(&text) {
-        return run_for_experiment(file, &text, json);
+        return run_for_experiment(file, &text, requests, json);
+    }
+    if requests.is_some() {
+        eprintln!("weir: --requests is for experiment files, and {file} is not one");
+        return Ok(ExitCode::from(WRONG_USAGE));
     }
     if is_requests_file(&text) {
         return run_for_requests(file, &text, json);
@@ -85,8 +93,15 @@ fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<Exi
 }
 
 /// Does the same for an experiment file, as far as it can be checked without a fleet.
-fn run_for_experiment(file: &Source, text: &str, json: bool) -> anyhow::Result<ExitCode> {
-    let outcome = experiment::check(text, None);
+fn run_for_experiment(
+    file: &Source,
+    text: &str,
+    requests: Option<&Source>,
+    json: bool,
+) -> anyhow::Result<ExitCode> {
+    let requests = requests.map(valid_requests).transpose()?;
+    let documents = requests.as_deref().map(experiment::Documents::of_requests);
+    let outcome = experiment::check(text, documents.as_ref());
     let report = || {
         let problems: Vec<_> = outcome.problems.iter().map(ProblemReport::of).collect();
         serde_json::json!({
@@ -98,6 +113,15 @@ fn run_for_experiment(file: &Source, text: &str, json: bool) -> anyhow::Result<E
         })
     };
     print(file, &outcome, json.then(report), described)
+}
+
+fn valid_requests(file: &Source) -> anyhow::Result<String> {
+    let text = file.read(MAX_BYTES)?;
+    anyhow::ensure!(
+        requests::parse(&text, requests::Scope::Fleet).is_ok(),
+        "{file} is not a valid requests file; `weir check {file}` shows why"
+    );
+    Ok(text)
 }
 
 /// Prints the report if there is one, and otherwise the problems and the summary.

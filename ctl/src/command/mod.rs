@@ -50,7 +50,9 @@ const WRONG_USAGE: u8 = 2;
 /// Runs the command.
 pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match &cli.command {
-        Command::Check(arguments) => check::run(&arguments.file, cli.json),
+        Command::Check { checked, requests } => {
+            check::run(&checked.file, requests.as_ref(), cli.json)
+        }
         Command::Apply(arguments) => match arguments.rollout.partial_share() {
             Some(share) => reporting(&cli, experiment::roll_out(&cli, arguments, share)),
             None => apply::run(&cli, arguments),

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::Serialize;
 use weir_model::requests::{
-    Allowance, Credential, PrefixLengths, RequestLimit, Requests, Route, Source,
+    Allowance, Credential, Flag, PrefixLengths, RequestLimit, Requests, Route, Source,
 };
 
 use crate::table::{Align, Cell, Table, output_has_colour};
@@ -13,6 +13,7 @@ use crate::table::{Align, Cell, Table, output_has_colour};
 pub(crate) struct Summary {
     routes: Vec<RouteRow>,
     actions: Vec<ActionRow>,
+    flags: Vec<FlagRow>,
     services: Vec<ServiceRow>,
     auths: Vec<AuthRow>,
     limits: Vec<LimitRow>,
@@ -39,6 +40,14 @@ struct ActionRow {
     name: String,
     attributes: Vec<String>,
     limits: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct FlagRow {
+    name: String,
+    value: serde_json::Value,
+    /// The routes with a header that has it.
+    routes: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -116,9 +125,28 @@ impl Summary {
         Self {
             routes: requests.routes.iter().map(route).collect(),
             actions: actions.collect(),
+            flags: requests
+                .flags
+                .iter()
+                .map(|flag| FlagRow::of(flag, requests))
+                .collect(),
             services: services.collect(),
             auths: auths.collect(),
             limits: requests.limits.iter().map(LimitRow::of).collect(),
+        }
+    }
+}
+
+impl FlagRow {
+    fn of(flag: &Flag, requests: &Requests) -> Self {
+        let routes = requests
+            .routes
+            .iter()
+            .filter(|route| route.flags().any(|name| name == flag.name));
+        Self {
+            name: flag.name.clone(),
+            value: flag.value.json.parse().unwrap_or_default(),
+            routes: routes.map(|route| route.name.clone()).collect(),
         }
     }
 }
@@ -207,6 +235,21 @@ impl Summary {
         actions
     }
 
+    fn table_of_flags(&self) -> Table {
+        let mut flags = table(["FLAG", "ROUTES", "VALUE"]);
+        for flag in &self.flags {
+            flags.row(
+                [
+                    flag.name.clone(),
+                    flag.routes.join(","),
+                    flag.value.to_string(),
+                ]
+                .map(Cell::or_missing),
+            );
+        }
+        flags
+    }
+
     fn table_of_limits(&self) -> Table {
         let mut limits = table([
             "LIMIT", "PER", "KIND", "ALLOWS", "BURST", "PROMISE", "PLANS",
@@ -234,13 +277,16 @@ impl Summary {
     }
 }
 
-/// Formats the tables of routes, actions and limits.
+/// Formats the tables of routes, actions, flags and limits.
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let has_actions = !self.actions.is_empty();
+        let has_flags = !self.flags.is_empty();
         let tables = [
-            (!self.routes.is_empty() || !has_actions).then(|| self.table_of_routes()),
+            (!self.routes.is_empty() || !(has_actions || has_flags))
+                .then(|| self.table_of_routes()),
             has_actions.then(|| self.table_of_actions()),
+            has_flags.then(|| self.table_of_flags()),
             (!self.limits.is_empty()).then(|| self.table_of_limits()),
         ];
         let tables: Vec<_> = tables.iter().flatten().map(Table::to_string).collect();

@@ -1,9 +1,10 @@
-//! The metrics of a tally: the value of each in an arm, and its difference from the first arm.
+//! The metrics: the value of each in an arm, and its difference from the first arm.
 
 use libm::exp;
 use weir_model::experiment::{Experiment, GROUPS, Metric};
 
 use crate::{
+    rows::Sums,
     statistics::{
         estimate::{Estimate, Ratio},
         histogram::Quantile,
@@ -13,6 +14,10 @@ use crate::{
 
 /// Minimum number of groups with traffic in each arm. With fewer, no difference is estimated.
 pub(crate) const MIN_GROUPS: usize = 8;
+
+/// Minimum number of requests beyond a quantile in each arm. With fewer its variance is far too small, so no
+/// difference is estimated.
+const MIN_BEYOND_QUANTILE: f64 = 20.0;
 
 /// A metric in the first arm and in another one.
 #[derive(Clone, Copy, Debug)]
@@ -33,8 +38,9 @@ pub(crate) struct Fraction {
 }
 
 impl Fraction {
-    /// Returns the counters of a metric. Without requests, `good` is the share of packets that passed.
-    pub(crate) fn of(metric: Metric, experiment: &Experiment, tally: &Tally) -> Self {
+    /// Returns the counters of a metric, unless the application reports it.
+    /// Without requests, `good` is the share of packets that passed.
+    pub(crate) fn of(metric: Metric, experiment: &Experiment, tally: &Tally) -> Option<Self> {
         let has_packets = experiment.changes_packets() && tally.total(0, Counter::Packets) > 0;
         let has_only_packets = has_packets && tally.total(0, Counter::Requests) == 0;
         let (part, whole) = match metric {
@@ -42,6 +48,7 @@ impl Fraction {
                 (Counter::Dropped, Counter::Packets)
             }
             Metric::Good if has_only_packets => (Counter::Dropped, Counter::Packets),
+            Metric::Own(_) => return None,
             Metric::Reconnects => (Counter::Reconnects, Counter::Syns),
             Metric::Errors => (Counter::Errors, Counter::Requests),
             Metric::Throttled => (Counter::Throttled, Counter::Requests),
@@ -49,12 +56,12 @@ impl Fraction {
             Metric::Good => (Counter::Good, Counter::Requests),
             Metric::Retries => (Counter::Retries, Counter::Requests),
         };
-        Self {
+        Some(Self {
             part,
             whole,
             is_rest: metric == Metric::Good && has_only_packets,
             is_jackknifed: false,
-        }
+        })
     }
 
     /// Returns the same metric with the variance of [`Ratio::jackknifed`].
@@ -89,7 +96,9 @@ impl Fraction {
     ) -> Option<Comparison> {
         let pair = |tally| Some([self.ratio(tally, 0)?, self.ratio(tally, arm)?]);
         let now = pair(tally)?;
-        let warm_up = warm_up.filter(|warm_up| widening(warm_up, arm, self.whole).is_some());
+        let warm_up = warm_up.filter(|warm_up| {
+            widening(&[0, arm].map(|arm| numbers(warm_up, arm, self.whole))).is_some()
+        });
         let sizes = [shares[0], shares[arm]];
         let mut estimate = match warm_up.and_then(pair) {
             Some(earlier) => Estimate::adjusted(&now, &earlier, sizes),
@@ -115,9 +124,57 @@ pub(crate) fn least_spread(values: &[f64], totals: &[f64]) -> f64 {
     pooled * (1.0 - pooled)
 }
 
+/// Compares the metric at a position among those that the application reports. Values are shares of users, or amounts.
+pub(crate) fn own(
+    experiment: &Experiment,
+    sums: &Sums,
+    metric: usize,
+    arm: usize,
+    shares: &[f64],
+) -> Option<Comparison> {
+    let cap = experiment.metrics.get(metric)?.cap();
+    let sizes = [sums.sizes(0), sums.sizes(arm)];
+    let pair = [
+        Ratio::new(&sums.values(0, metric), &sizes[0])?,
+        Ratio::new(&sums.values(arm, metric), &sizes[1])?,
+    ];
+    let Estimate {
+        difference,
+        variance,
+    } = Estimate::absolute(&pair, [shares[0], shares[arm]]);
+    let values = pair.map(|ratio| ratio.value);
+    let users = sizes.each_ref().map(|groups| groups.iter().sum::<f64>());
+    let variance = match cap {
+        Some(_) => {
+            variance + one_more_at_cap(values[0], users[0]) + one_more_at_cap(values[1], users[1])
+        }
+        None => variance.max(least_spread(&values, &users) * (users[0].recip() + users[1].recip())),
+    };
+    let unit = cap.unwrap_or(1.0);
+    let estimate = widening(&sizes).map(|factor| Estimate {
+        difference: difference * unit,
+        variance: variance * factor * unit * unit,
+    });
+    Some(Comparison {
+        values: values.map(|value| value * unit),
+        estimate,
+    })
+}
+
+/// Returns the variance that one more user at the far end of the range would add to a mean, in caps. An arm may just
+/// not have met its large buyers yet.
+pub(crate) fn one_more_at_cap(mean: f64, users: f64) -> f64 {
+    let shift = mean.max(1.0 - mean) / users;
+    shift * shift
+}
+
 /// Compares a quantile of the latency. Values are seconds, and the difference is that of their logarithms.
 pub(crate) fn latency(tally: &Tally, arm: usize, share: f64) -> Option<Comparison> {
     let quantile = |arm| Quantile::new(tally.histograms(arm), share);
+    let has_enough = |arm| {
+        let counts = tally.histograms(arm).as_flattened().iter();
+        counts.map(|&count| count as f64).sum::<f64>() * (1.0 - share) >= MIN_BEYOND_QUANTILE
+    };
     let (a, b) = (quantile(0)?, quantile(arm)?);
     let estimate = Estimate {
         difference: b.log_seconds - a.log_seconds,
@@ -125,7 +182,8 @@ pub(crate) fn latency(tally: &Tally, arm: usize, share: f64) -> Option<Compariso
     };
     Some(Comparison {
         values: [exp(a.log_seconds), exp(b.log_seconds)],
-        estimate: widened(estimate, tally, arm, Counter::Requests),
+        estimate: widened(estimate, tally, arm, Counter::Requests)
+            .filter(|_| has_enough(0) && has_enough(arm)),
     })
 }
 
@@ -150,7 +208,7 @@ fn numbers(tally: &Tally, arm: usize, counter: Counter) -> [f64; GROUPS] {
 }
 
 fn widened(estimate: Estimate, tally: &Tally, arm: usize, whole: Counter) -> Option<Estimate> {
-    let variance = estimate.variance * widening(tally, arm, whole)?;
+    let variance = estimate.variance * widening(&[0, arm].map(|arm| numbers(tally, arm, whole)))?;
     (variance > 0.0).then_some(Estimate {
         variance,
         ..estimate
@@ -161,15 +219,9 @@ fn widened(estimate: Estimate, tally: &Tally, arm: usize, whole: Counter) -> Opt
 ///
 /// Such a variance is itself uncertain. The factor follows the square of Student's t at three standard
 /// errors, where the tests decide.
-fn widening(tally: &Tally, arm: usize, whole: Counter) -> Option<f64> {
-    let in_use = |arm| {
-        tally
-            .groups(arm, whole)
-            .iter()
-            .filter(|&&count| count > 0)
-            .count()
-    };
-    let groups = in_use(0).min(in_use(arm));
+fn widening(sizes: &[[f64; GROUPS]; 2]) -> Option<f64> {
+    let in_use = |arm: usize| sizes[arm].iter().filter(|&&size| size > 0.0).count();
+    let groups = in_use(0).min(in_use(1));
     let factor = |groups: usize| 1.0 + 5.0 / (groups - 4) as f64;
     (groups >= MIN_GROUPS).then(|| factor(groups) / factor(GROUPS))
 }

@@ -5,17 +5,18 @@ use core::{mem, time::Duration};
 
 use libm::log;
 use serde::{Deserialize, Serialize};
-use weir_model::experiment::{End, Experiment, Phase, Record};
+use weir_model::experiment::{End, Experiment, Metric, Phase, Record};
 
 use crate::{
-    comparison::{Comparison, Fraction},
+    comparison::{self, Comparison, Fraction},
     forecast::detectable,
     recent::Recent,
-    report::{ArmReport, Measure, Report, Role, Row, Verdict},
+    report::{ArmReport, Report, Role, Row, Verdict},
+    rows::Sums,
     shown,
     statistics::{distribution::normal, mismatch::log_evidence},
     tally::Tally,
-    track::{Question, Track, harm},
+    track::{Question, Track},
 };
 
 /// The p-value below which the sizes of the arms contradict the plan.
@@ -34,6 +35,9 @@ pub struct Progress {
     tracks: Vec<Track>,
     is_split_as_planned: bool,
     were_alike: Option<bool>,
+    /// The positions of the arms that guards have stopped, in that order, each with its last results.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stopped: Vec<(usize, ArmReport)>,
 }
 
 impl Progress {
@@ -45,7 +49,18 @@ impl Progress {
             tracks: vec![Track::default(); Question::all(&record.experiment).len()],
             is_split_as_planned: true,
             were_alike: None,
+            stopped: Vec::new(),
         }
+    }
+
+    fn last_results(&self, arm: usize) -> Option<&ArmReport> {
+        self.stopped
+            .iter()
+            .find_map(|(stopped, report)| (*stopped == arm).then_some(report))
+    }
+
+    fn is_stopped(&self, arm: usize) -> bool {
+        self.last_results(arm).is_some()
     }
 }
 
@@ -63,6 +78,8 @@ pub struct Judge {
     /// The counters of the warm-up, once that is over; empty without one.
     warm_up: Tally,
     recent: Recent,
+    /// The rows at the latest look. Another judge gets them from its own copy.
+    sums: Sums,
 }
 
 impl Judge {
@@ -84,6 +101,7 @@ impl Judge {
             warm_up: tally.clone(),
             tally,
             recent: Recent::default(),
+            sums: Sums::new(record.experiment.arms.len()),
         }
     }
 
@@ -110,11 +128,19 @@ impl Judge {
         })
     }
 
-    /// Ends the warm-up if the record has left it. Its counts tune the intervals.
+    /// Takes over the stage and the stopped arms of the record.
     pub fn follow(&mut self, record: &Record) {
-        if record.stage() <= self.progress.stage {
-            return;
+        if record.stage() > self.progress.stage {
+            self.end_warm_up(record);
         }
+        // The judge that stopped them may have been unable to store its state.
+        for arm in (1..self.tally.arms()).filter(|arm| record.stopped.contains(arm)) {
+            self.stop(arm);
+        }
+    }
+
+    /// Begins the comparison. The counts of the warm-up tune the intervals.
+    fn end_warm_up(&mut self, record: &Record) {
         let mut next = Progress::new(record);
         next.were_alike = shown::are_alike(&self.experiment, &self.tally, &self.shares);
         for (question, track) in self.questions.iter().zip(&mut next.tracks) {
@@ -134,31 +160,83 @@ impl Judge {
         }
     }
 
+    /// Replaces the sums of the users' rows.
+    pub fn set_sums(&mut self, sums: Sums) {
+        if self.next_phase().is_none() {
+            self.sums = sums;
+        }
+    }
+
     /// Looks at the counts, `passed` after the last look.
     pub fn look(&mut self, passed: Duration) {
         if self.next_phase().is_some() {
             return;
         }
         self.progress.elapsed += passed;
-        let prior: Vec<_> = self
-            .shares
-            .iter()
-            .map(|share| share * MISMATCH_PRIOR)
-            .collect();
-        if log_evidence(&self.tally.sampled_units(), &self.shares, &prior) > -log(MISMATCH_LEVEL) {
-            self.progress.is_split_as_planned = false;
-        }
+        self.progress.is_split_as_planned &= self.fits_plan();
         if self.progress.is_warm_up {
             return;
         }
         for (index, question) in self.questions.iter().enumerate() {
-            if let Some(estimate) = self.compare(question).and_then(|found| found.estimate) {
+            if !self.progress.is_stopped(question.arm)
+                && let Some(estimate) = self.compare(question).and_then(|found| found.estimate)
+            {
                 self.progress.tracks[index].look(question, estimate, self.progress.elapsed);
             }
         }
         if !self.experiment.guards.is_empty() && self.next_phase().is_none() {
             self.look_at_recent(passed);
         }
+        for arm in 1..self.tally.arms() {
+            if self.fired_guard(arm).is_some() {
+                self.stop(arm);
+            }
+        }
+    }
+
+    /// Returns false if the sizes of the remaining arms contradict the plan.
+    fn fits_plan(&self) -> bool {
+        let arms = self
+            .tally
+            .sampled_units()
+            .into_iter()
+            .zip(self.shares.iter().copied())
+            .enumerate();
+        let (units, sizes): (Vec<u64>, Vec<f64>) = arms
+            .filter_map(|(arm, pair)| (!self.progress.is_stopped(arm)).then_some(pair))
+            .unzip();
+        let all: f64 = sizes.iter().sum();
+        let shares: Vec<_> = sizes.iter().map(|size| size / all).collect();
+        let prior: Vec<_> = sizes.iter().map(|size| size * MISMATCH_PRIOR).collect();
+        log_evidence(&units, &shares, &prior) <= -log(MISMATCH_LEVEL)
+    }
+
+    /// Freezes the results of an arm.
+    fn stop(&mut self, arm: usize) {
+        if !self.progress.is_stopped(arm) {
+            let report = ArmReport {
+                verdict: Verdict::Worse,
+                stopped_after_s: Some(self.progress.elapsed.as_secs()),
+                ..self.compare_arm(arm)
+            };
+            self.progress.stopped.push((arm, report));
+        }
+    }
+
+    /// Returns the arms whose users must get the policy in force, although the experiment may go on.
+    #[must_use]
+    pub fn stopped_arms(&self) -> Vec<usize> {
+        let arms = self.progress.stopped.iter().map(|(arm, _)| *arm);
+        arms.filter(|_| self.experiment.stops_arms_alone).collect()
+    }
+
+    fn fired_guard(&self, arm: usize) -> Option<End> {
+        let mut guards = self
+            .tracks()
+            .filter(|(question, _)| question.arm == arm && question.is_guard());
+        guards.find_map(|(&Question { metric, .. }, track)| {
+            track.proved.map(|_| End::Guard { metric, arm })
+        })
     }
 
     /// Lets the guards judge the counts of the last seconds.
@@ -167,14 +245,23 @@ impl Judge {
             return;
         };
         let part = passed.div_duration_f64(self.experiment.length);
-        for (question, track) in self.questions.iter().zip(&mut self.progress.tracks) {
+        for (index, question) in self.questions.iter().enumerate() {
             // Within seconds one user often sends most requests of an arm.
-            let fraction =
-                Fraction::of(question.metric, &self.experiment, &self.tally).jackknifed();
+            let fraction = Fraction::of(question.metric, &self.experiment, &self.tally)
+                .map(Fraction::jackknifed);
             if question.is_guard()
-                && let Some(found) = fraction.compare(&recent, None, question.arm, &self.shares)
+                && !self.progress.is_stopped(question.arm)
+                && self.fired_guard(question.arm).is_none()
+                && let Some(found) = fraction.and_then(|fraction| {
+                    fraction.compare(&recent, None, question.arm, &self.shares)
+                })
             {
-                track.look_at_recent(question, found, part, self.progress.elapsed);
+                self.progress.tracks[index].look_at_recent(
+                    question,
+                    found,
+                    part,
+                    self.progress.elapsed,
+                );
             }
         }
     }
@@ -182,12 +269,18 @@ impl Judge {
     /// Returns the phase that the record must enter, if this stage is over.
     #[must_use]
     pub fn next_phase(&self) -> Option<Phase> {
-        let mut tracks = self.tracks();
-        let fired = tracks.find(|(question, track)| question.is_guard() && track.proved.is_some());
-        match fired {
-            Some((&Question { metric, arm, .. }, _)) => {
-                Some(Phase::Ended(End::Guard { metric, arm }))
-            }
+        let mut new_arms = 1..self.tally.arms();
+        let stopped = &self.progress.stopped;
+        let end = match self.experiment.stops_arms_alone {
+            true if stopped.len() < new_arms.len() => None,
+            true => stopped
+                .iter()
+                .rev()
+                .find_map(|(arm, _)| self.fired_guard(*arm)),
+            false => new_arms.find_map(|arm| self.fired_guard(arm)),
+        };
+        match end {
+            Some(end) => Some(Phase::Ended(end)),
             None if self.progress.elapsed < self.planned() => None,
             None if self.progress.is_warm_up => Some(Phase::Running),
             None => Some(Phase::Ended(End::Time)),
@@ -207,49 +300,65 @@ impl Judge {
             sampled_units: self.tally.sampled_units(),
             is_split_as_planned: self.progress.is_split_as_planned,
             were_alike: self.progress.were_alike,
+            users: (!self.experiment.metrics.is_empty()).then(|| self.sums.users()),
         }
     }
 
     fn report_arm(&self, arm: usize) -> ArmReport {
+        let mut report = self
+            .progress
+            .last_results(arm)
+            .cloned()
+            .unwrap_or_else(|| self.compare_arm(arm));
+        if !self.progress.is_split_as_planned {
+            report.verdict = Verdict::NotValid;
+        }
+        report
+    }
+
+    fn compare_arm(&self, arm: usize) -> ArmReport {
         let tracks = || self.tracks().filter(|(question, _)| question.arm == arm);
         let judged = tracks().map(|(question, track)| Row {
-            metric: Measure::Share(question.metric),
             role: question.role,
             values: (track.recent).or_else(|| Some(self.compare(question)?.values)),
             effect: track.effect(),
             is_clear: track.proved.is_some(),
             is_recent: track.recent.is_some(),
             history: track.history.clone(),
+            ..Row::of(question.metric, &self.experiment)
         });
         let mut rows: Vec<_> = judged.collect();
-        let verdict = self.verdict(&rows, tracks().next().and_then(|(_, track)| track.proved));
+        let verdict = Self::verdict(&rows, tracks().next().and_then(|(_, track)| track.proved));
         let decision = tracks()
             .next()
-            .and_then(|(question, _)| self.compare(question)?.estimate);
+            .and_then(|(question, _)| Some((question, self.compare(question)?.estimate?)));
         if !self.progress.is_warm_up {
             rows.extend(shown::rows(
                 &self.experiment,
                 &self.tally,
+                &self.sums,
                 arm,
                 &self.shares,
             ));
         }
-        let (elapsed, length) = (self.progress.elapsed, self.experiment.length);
+
         ArmReport {
             name: self.experiment.arms[arm].name.clone(),
             verdict,
             likely_better: (decision.filter(|_| !self.progress.is_warm_up))
-                .map(|estimate| normal(-harm(self.experiment.decide.metric, estimate.score()))),
-            detectable: decision.map(|estimate| detectable(estimate.variance, elapsed, length)),
+                .map(|(question, estimate)| normal(-question.harm(estimate.score()))),
+            // This is too small where the same users return, since more time then adds few users.
+            detectable: decision.map(|(question, estimate)| {
+                let part = question.part_of_horizon(self.progress.elapsed).min(1.0);
+                detectable(&self.experiment, estimate.variance * part)
+            }),
+            stopped_after_s: None,
             rows,
         }
     }
 
     /// Returns the verdict of an arm with these rows, given what the deciding metric has proved.
-    fn verdict(&self, rows: &[Row], proved: Option<Verdict>) -> Verdict {
-        if !self.progress.is_split_as_planned {
-            return Verdict::NotValid;
-        }
+    fn verdict(rows: &[Row], proved: Option<Verdict>) -> Verdict {
         // The guards are the last rows, and outrank the decision.
         let overruling = rows
             .iter()
@@ -270,9 +379,18 @@ impl Judge {
 
     /// Guards do without the warm-up: a few seconds of counts give no reliable slope.
     fn compare(&self, question: &Question) -> Option<Comparison> {
+        if let Metric::Own(position) = question.metric {
+            return comparison::own(
+                &self.experiment,
+                &self.sums,
+                position,
+                question.arm,
+                &self.shares,
+            );
+        }
         let warm_up = (!question.is_guard()).then_some(&self.warm_up);
         let fraction = Fraction::of(question.metric, &self.experiment, &self.tally);
-        fraction.compare(&self.tally, warm_up, question.arm, &self.shares)
+        fraction?.compare(&self.tally, warm_up, question.arm, &self.shares)
     }
 
     const fn planned(&self) -> Duration {

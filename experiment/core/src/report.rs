@@ -5,7 +5,9 @@
 use alloc::{string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
-use weir_model::experiment::Metric;
+use weir_model::experiment::{Experiment, Metric};
+
+use crate::rows::Losses;
 
 /// The results of an experiment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,6 +26,23 @@ pub struct Report {
     pub is_split_as_planned: bool,
     /// False if a metric differed between the arms in the warm-up; `None` without its counts.
     pub were_alike: Option<bool>,
+    /// The users behind the metrics that the application reports; `None` without such metrics.
+    #[serde(default)]
+    pub users: Option<Users>,
+}
+
+/// The users who have rows. Lists have a number for each arm, including the first.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Users {
+    /// The users whose window has closed.
+    pub compared: Vec<u64>,
+    /// The other exposed users.
+    pub in_window: Vec<u64>,
+    /// The part of all exposed users that these are.
+    pub sampled_share: f64,
+    /// The events that were not counted.
+    #[serde(flatten)]
+    pub losses: Losses,
 }
 
 impl Report {
@@ -48,6 +67,19 @@ pub struct ArmReport {
     pub detectable: Option<f64>,
     /// The metric that decides, the guards, and then the other metrics that have counts.
     pub rows: Vec<Row>,
+    /// The time after which a guard stopped it. All its results are then of that time.
+    #[serde(default)]
+    pub stopped_after_s: Option<u64>,
+}
+
+impl ArmReport {
+    /// Returns the row of the guard that has stopped the arm.
+    #[must_use]
+    pub fn fired_guard(&self) -> Option<&Row> {
+        self.rows
+            .iter()
+            .find(|row| row.is_clear && matches!(row.role, Role::Guard { .. }))
+    }
 }
 
 /// The answer of an experiment, with the most promising first.
@@ -60,7 +92,7 @@ pub enum Verdict {
     NotKnownYet,
     /// The interval lies within `least`.
     NoDifference,
-    /// The arm is proved to be worse, or a guard has ended the experiment.
+    /// The arm is proved to be worse, or a guard has stopped it.
     Worse,
     /// The arms do not have their planned sizes.
     NotValid,
@@ -77,7 +109,7 @@ pub struct Row {
     pub values: Option<[f64; 2]>,
     /// The difference; `None` in the warm-up, and with too few units.
     pub effect: Option<Effect>,
-    /// True if the difference is proved; for a guard, if it has ended the experiment. For a metric
+    /// True if the difference is proved; for a guard, if it has stopped the arm. For a metric
     /// that is only shown: if it stands out at this look, corrected for their number.
     pub is_clear: bool,
     /// True if a guard has proved the harm by the counts of the last 45 s. `values` and `effect` are then of those.
@@ -85,10 +117,58 @@ pub struct Row {
     pub is_recent: bool,
     /// The effect at earlier looks, oldest first; empty for a metric that is only shown.
     pub history: Vec<Point>,
+    /// The cap of an amount. All numbers of the row are then amounts for each user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cap: Option<f64>,
+    /// The direction of a metric that the application reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) is_higher_better: Option<bool>,
+}
+
+impl Row {
+    /// Returns a row without counts, which is only shown.
+    pub(crate) const fn shown(metric: Measure) -> Self {
+        Self {
+            metric,
+            role: Role::Shown,
+            values: None,
+            effect: None,
+            is_clear: false,
+            is_recent: false,
+            history: Vec::new(),
+            cap: None,
+            is_higher_better: None,
+        }
+    }
+
+    /// Returns such a row for a metric that could decide.
+    pub(crate) fn of(metric: Metric, experiment: &Experiment) -> Self {
+        match experiment.own(metric) {
+            Some(own) => Self {
+                cap: own.cap(),
+                is_higher_better: Some(own.is_higher_better),
+                ..Self::shown(Measure::Own(own.name.clone()))
+            },
+            None => Self::shown(Measure::Share(metric)),
+        }
+    }
+
+    /// Returns a difference with the sign that makes harm positive.
+    #[must_use]
+    pub fn harm(&self, difference: f64) -> f64 {
+        let is_higher_better = self
+            .is_higher_better
+            .unwrap_or(self.metric == Measure::Share(Metric::Good));
+        if is_higher_better {
+            -difference
+        } else {
+            difference
+        }
+    }
 }
 
 /// A quantity that is compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
     /// The median latency in seconds. Its effect is relative.
@@ -100,6 +180,9 @@ pub enum Measure {
     /// A share of requests or packets.
     #[serde(untagged)]
     Share(Metric),
+    /// The metric of this name that the application reports.
+    #[serde(untagged)]
+    Own(String),
 }
 
 /// The purpose of a row.

@@ -7,7 +7,8 @@ use weir_model::experiment::{Experiment, Metric};
 
 use crate::{
     comparison::{self, Comparison, Fraction},
-    report::{Effect, Measure, Role, Row},
+    report::{Effect, Measure, Row},
+    rows::Sums,
     statistics::{
         corrections::{benjamini_hochberg, holm},
         distribution::{Z_95, student_p},
@@ -16,38 +17,50 @@ use crate::{
     track::FREEDOM,
 };
 
-/// The share of false findings among the rows that stand out, and of false warnings about a warm-up.
+/// The share of false findings among the rows that stand out in any arm, and of false warnings about a warm-up.
 const LEVEL: f64 = 0.05;
 
-/// Returns the rows of an arm's further metrics. Shares that are zero in both arms are left out.
-pub(crate) fn rows(experiment: &Experiment, tally: &Tally, arm: usize, shares: &[f64]) -> Vec<Row> {
+/// Returns the rows of an arm's further metrics. Shares of traffic that are zero in both arms are left out.
+pub(crate) fn rows(
+    experiment: &Experiment,
+    tally: &Tally,
+    sums: &Sums,
+    arm: usize,
+    shares: &[f64],
+) -> Vec<Row> {
     let is_judged = |metric| {
         experiment.decide.metric == metric
             || experiment.guards.iter().any(|guard| guard.metric == metric)
     };
     let further = ratios(experiment, tally, arm, shares)
         .filter(|(metric, found)| !is_judged(*metric) && found.values != [0.0; 2])
-        .map(|(metric, found)| (Measure::Share(metric), found));
+        .map(|(metric, found)| (Row::of(metric, experiment), Some(found)));
+    let own = (0..experiment.metrics.len())
+        .filter(|&position| !is_judged(Metric::Own(position)))
+        .map(|position| {
+            (
+                Row::of(Metric::Own(position), experiment),
+                comparison::own(experiment, sums, position, arm, shares),
+            )
+        });
     let others = [
         (Measure::LatencyP50, comparison::latency(tally, arm, 0.5)),
         (Measure::LatencyP99, comparison::latency(tally, arm, 0.99)),
         (Measure::Volume, comparison::volume(tally, arm, shares)),
     ];
-    let others = (others.into_iter()).filter_map(|(metric, found)| Some((metric, found?)));
-    let all: Vec<_> = further.chain(others).collect();
+    let others =
+        (others.into_iter()).filter_map(|(metric, found)| Some((Row::shown(metric), Some(found?))));
+    let all: Vec<_> = own.chain(further).chain(others).collect();
     let p_values: Vec<_> = all
         .iter()
-        .map(|(_, found)| p_value(found).unwrap_or(1.0))
+        .map(|(_, found)| found.as_ref().and_then(p_value).unwrap_or(1.0))
         .collect();
     let rows = all.into_iter().zip(benjamini_hochberg(&p_values));
-    rows.map(|((metric, found), p_value)| Row {
-        metric,
-        role: Role::Shown,
-        values: Some(found.values),
-        effect: effect(metric, found),
-        is_clear: p_value < LEVEL,
-        is_recent: false,
-        history: Vec::new(),
+    rows.map(|((row, found), p_value)| Row {
+        values: found.map(|found| found.values),
+        effect: found.and_then(|found| effect(&row.metric, found)),
+        is_clear: p_value < LEVEL / (shares.len() - 1) as f64,
+        ..row
     })
     .collect()
 }
@@ -66,8 +79,8 @@ fn ratios(
     arm: usize,
     shares: &[f64],
 ) -> impl Iterator<Item = (Metric, Comparison)> {
-    Metric::ALL.into_iter().filter_map(move |metric| {
-        let found = Fraction::of(metric, experiment, tally).compare(tally, None, arm, shares)?;
+    Metric::BUILT_IN.into_iter().filter_map(move |(_, metric)| {
+        let found = Fraction::of(metric, experiment, tally)?.compare(tally, None, arm, shares)?;
         Some((metric, found))
     })
 }
@@ -76,7 +89,7 @@ fn p_value(found: &Comparison) -> Option<f64> {
     Some(student_p(found.estimate?.score(), FREEDOM))
 }
 
-fn effect(metric: Measure, found: Comparison) -> Option<Effect> {
+fn effect(metric: &Measure, found: Comparison) -> Option<Effect> {
     let estimate = found.estimate?;
     let effect = Effect::around(estimate.difference, Z_95 * estimate.error());
     Some(match metric {
@@ -85,6 +98,6 @@ fn effect(metric: Measure, found: Comparison) -> Option<Effect> {
             low: expm1(effect.low),
             high: expm1(effect.high),
         },
-        Measure::Volume | Measure::Share(_) => effect,
+        Measure::Volume | Measure::Share(_) | Measure::Own(_) => effect,
     })
 }

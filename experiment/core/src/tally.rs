@@ -197,6 +197,19 @@ impl Tally {
         counts
     }
 
+    /// Returns the number of units in all arms, which beyond the sample's bound is estimated from its largest hash.
+    #[must_use]
+    pub fn estimated_units(&self) -> f64 {
+        let largest = self
+            .units
+            .last()
+            .filter(|_| self.units.len() == MAX_SAMPLED_UNITS);
+        let covered = largest.map_or(1.0, |&unit| {
+            unit as f64 / ((MAX_ARMS as u64) << SAMPLE_BITS) as f64
+        });
+        self.units.len() as f64 / covered
+    }
+
     /// Returns the numbers that [`Self::from_parts`] takes: counters, latencies and ascending units.
     pub fn parts(&self) -> (&[u64], &[u64], impl Iterator<Item = u64>) {
         (&self.counters, &self.latencies, self.units.iter().copied())

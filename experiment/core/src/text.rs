@@ -3,15 +3,10 @@
 use alloc::{
     format,
     string::{String, ToString as _},
-    vec::Vec,
 };
 use core::fmt;
 
-use crate::{
-    recent::WINDOW,
-    report::{ArmReport, Effect, Measure, Report, Role, Row, Verdict},
-    track::harm,
-};
+use crate::report::{Measure, Row, Verdict};
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,7 +23,8 @@ impl fmt::Display for Verdict {
 impl fmt::Display for Measure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::Share(metric) => metric.name(),
+            Self::Share(metric) => metric.built_in_name().unwrap_or_default(),
+            Self::Own(name) => name,
             Self::LatencyP50 => "latency p50",
             Self::LatencyP99 => "latency p99",
             Self::Volume => "volume",
@@ -36,114 +32,63 @@ impl fmt::Display for Measure {
     }
 }
 
-/// Formats the lines below the heading of an experiment.
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for arm in &self.arms {
-            if self.arms.len() > 1 {
-                writeln!(f, "  {}: {}", arm.name, arm.verdict)?;
-            }
-            let lines: Vec<_> = arm.rows.iter().map(|row| self.cells(arm, row)).collect();
-            let width = |column: usize| {
-                let cells = lines.iter().map(|cells| cells[column].chars().count());
-                cells.max().unwrap_or(0)
-            };
-            for cells in &lines {
-                let filled = (0..cells.len()).filter(|&column| width(column) > 0);
-                let padded = filled.map(|column| format!("  {:1$}", cells[column], width(column)));
-                writeln!(f, "{}", padded.collect::<String>().trim_end())?;
-            }
-        }
-        for (is_passed, check) in self.checks() {
-            writeln!(f, "  {} {check}", if is_passed { '✓' } else { '✗' })?;
-        }
-        Ok(())
-    }
-}
+/// Maximum number of decimals.
+const MAX_DECIMALS: usize = 6;
 
-impl Report {
-    /// Returns a row as text: its name, values, effect, interval and a remark.
+impl Row {
+    /// Returns true if its effect is a part of the first arm's value.
+    pub(crate) const fn is_relative(&self) -> bool {
+        !matches!(self.metric, Measure::Share(_) | Measure::Own(_))
+    }
+
+    /// Formats a value: `4.1 %`, `2.05` or `12 ms`. A share gets the decimals that tell all `values` apart.
+    pub(crate) fn value(&self, value: f64, values: &[f64]) -> String {
+        match self.metric {
+            Measure::LatencyP50 | Measure::LatencyP99 => milliseconds(value),
+            Measure::Volume => grouped(value, 0),
+            _ if self.cap.is_some() => amount(value),
+            _ => {
+                let gaps = values.iter().flat_map(|one| {
+                    values
+                        .iter()
+                        .chain(&[0.0, 1.0])
+                        .map(move |other| (one - other).abs())
+                });
+                let smallest = gaps.filter(|gap| *gap > 0.0).fold(1.0, f64::min);
+                format!(
+                    "{:.*} %",
+                    decimals(smallest * 100.0, 1).clamp(1, 2),
+                    value * 100.0
+                )
+            }
+        }
+    }
+
+    /// Formats a difference with its sign, and without its unit: `−0.82`.
     #[must_use]
-    pub fn cells(&self, arm: &ArmReport, row: &Row) -> [String; 5] {
-        let values = row.values.map(|values| match row.metric {
-            Measure::Share(_) => values.map(percent).join(" → "),
-            Measure::Volume => "for each unit".into(),
-            Measure::LatencyP50 | Measure::LatencyP99 => values.map(milliseconds).join(" → "),
-        });
-        let (effect, interval) = (row.effect)
-            .map(|Effect { value, low, high }| {
-                let [value, low, high] = [value, low, high].map(signed);
-                match row.metric {
-                    Measure::Share(_) => (format!("{value} points"), format!("[{low}, {high}]")),
-                    _ => (format!("{value} %"), format!("[{low} %, {high} %]")),
-                }
-            })
-            .unwrap_or_default();
-        let values = values.unwrap_or_else(|| "no counts".into());
-        [
-            row.metric.to_string(),
-            values,
-            effect,
-            interval,
-            self.remark(arm, row),
-        ]
+    pub fn signed(&self, difference: f64) -> String {
+        match self.cap {
+            Some(_) => with_sign(difference, amount),
+            None => signed_hundredths(difference),
+        }
     }
 
-    /// Returns the checks of the experiment itself, each with true if it has passed.
+    /// Returns the unit that follows a difference.
+    pub(crate) const fn unit(&self) -> &'static str {
+        match self.cap {
+            Some(_) => "",
+            None if self.is_relative() => " %",
+            None => " points",
+        }
+    }
+
+    /// Formats the size of a difference, with its unit.
     #[must_use]
-    pub fn checks(&self) -> Vec<(bool, String)> {
-        let units: Vec<_> = self.sampled_units.iter().map(u64::to_string).collect();
-        let split = match self.is_split_as_planned {
-            true => "split as planned",
-            false => "the arms do not have their planned sizes",
-        };
-        let split = format!("{split} ({} sampled units)", units.join(" and "));
-        let alike = self.were_alike.map(|were_alike| match were_alike {
-            true => (true, "the arms were alike before it began".into()),
-            false => (false, "the arms differed before it began".into()),
-        });
-        [(self.is_split_as_planned, split)]
-            .into_iter()
-            .chain(alike)
-            .collect()
-    }
-
-    fn remark(&self, arm: &ArmReport, row: &Row) -> String {
-        let is_thin = row.values.is_some() && row.effect.is_none() && !self.is_warm_up;
-        match (row.role, row.metric, row.effect) {
-            (Role::Decides { .. }, ..) if is_thin => "decides; too few units so far".into(),
-            (Role::Decides { .. }, ..) => self.outlook(arm),
-            (Role::Guard { worse_by }, ..) if row.is_recent => format!(
-                "guard: surely worse by more than {} in the last {} s",
-                points(worse_by),
-                WINDOW.as_secs()
-            ),
-            (Role::Guard { worse_by }, ..) if row.is_clear => {
-                format!("guard: surely worse by more than {}", points(worse_by))
-            }
-            (Role::Guard { .. }, Measure::Share(metric), Some(effect)) => {
-                match harm(metric, effect.low).max(harm(metric, effect.high)) {
-                    ..=0.0 => "guard: surely not worse".into(),
-                    most => format!("guard: surely not worse by more than {}", points(most)),
-                }
-            }
-            (Role::Guard { .. }, ..) if is_thin => "guard: too few units so far".into(),
-            (Role::Guard { .. }, ..) => "guard".into(),
-            (Role::Shown, ..) if row.is_clear => "stands out".into(),
-            (Role::Shown, ..) => String::new(),
+    pub fn size(&self, difference: f64) -> String {
+        match self.cap {
+            Some(_) => amount(difference),
+            None => points(difference),
         }
-    }
-
-    fn outlook(&self, arm: &ArmReport) -> String {
-        let mut text = String::from("decides");
-        let is_over = !self.is_warm_up && self.elapsed_s >= self.planned_s;
-        if let (Verdict::NotKnownYet, false, Some(found)) = (arm.verdict, is_over, arm.detectable) {
-            text += &format!(" at the end; {} would be found by then", points(found));
-        }
-        if let Some(likely) = arm.likely_better {
-            text += &format!("; {:.0} % likely better", (likely * 100.0).clamp(1.0, 99.0));
-        }
-        text
     }
 }
 
@@ -160,10 +105,63 @@ pub fn points(difference: f64) -> String {
     format!("{:.decimals$} points", difference * 100.0)
 }
 
-/// Formats a difference in hundredths, with its sign: `−0.31`.
+/// Formats an amount: `0.042`, `2.05`, `1,794`.
 #[must_use]
-pub fn signed(difference: f64) -> String {
-    format!("{:+.2}", difference * 100.0).replace('-', "−")
+pub fn amount(amount: f64) -> String {
+    grouped(
+        amount,
+        if amount < 1_000.0 {
+            decimals(amount, 2).max(2)
+        } else {
+            0
+        },
+    )
+}
+
+/// Formats a number that is not negative, with commas between thousands.
+#[must_use]
+pub fn grouped(number: f64, decimals: usize) -> String {
+    let mut text = format!("{number:.decimals$}");
+    let digits = text.find('.').unwrap_or(text.len());
+    for place in (1..digits).rev().skip(2).step_by(3) {
+        text.insert(place, ',');
+    }
+    text
+}
+
+/// Formats a time: `80 s`, `3 min`, `5 h`, `14 days`.
+#[must_use]
+pub fn span(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// Formats a fraction in hundredths, with its sign and two digits: `+20`, `−0.82`.
+pub(crate) fn signed_hundredths(fraction: f64) -> String {
+    with_sign(fraction * 100.0, |size| {
+        grouped(size, decimals(size, 2).min(3))
+    })
+}
+
+fn with_sign(number: f64, format: impl Fn(f64) -> String) -> String {
+    match number {
+        0.0 => "0".to_string(),
+        ..0.0 => format!("−{}", format(-number)),
+        _ => format!("+{}", format(number)),
+    }
+}
+
+/// Returns the decimals with which a number has this many significant digits.
+fn decimals(number: f64, digits: u32) -> usize {
+    let is_enough = |decimals: &usize| {
+        number * f64::from(10_u32.pow(*decimals as u32))
+            >= 0.995 * f64::from(10_u32.pow(digits - 1))
+    };
+    (0..=MAX_DECIMALS).find(is_enough).unwrap_or(0)
 }
 
 fn milliseconds(seconds: f64) -> String {

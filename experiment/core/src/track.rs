@@ -4,10 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_model::{
-    experiment::{Experiment, GROUPS, Metric},
-    policy::PartsPerMillion,
-};
+use weir_model::experiment::{Experiment, GROUPS, Metric};
 
 use crate::{
     comparison::Comparison,
@@ -25,6 +22,9 @@ const GUARD_LEVEL: f64 = 0.05;
 const RECENT_LEVEL: f64 = 0.01;
 /// The time at which a guard's interval is tightest.
 const GUARD_HORIZON: Duration = Duration::from_secs(60);
+/// A guard on a metric of the application is tightest with the users of this part of the length.
+const OWN_GUARD_PART: u32 = 10;
+
 /// The least τ of a guard: one percentage point. A warm-up without errors has almost no variance, and
 /// would otherwise tune the guard to harm so small that it is slow to find a real one.
 const LEAST_GUARD_SCALE: f64 = 0.01;
@@ -46,6 +46,9 @@ pub(crate) struct Question {
     horizon: Duration,
     /// The least τ.
     scale: f64,
+    /// The time before the first users are compared.
+    delay: Duration,
+    is_higher_better: bool,
 }
 
 impl Question {
@@ -53,41 +56,71 @@ impl Question {
     pub(crate) fn all(experiment: &Experiment) -> Vec<Self> {
         let rivals = (experiment.arms.len() - 1) as f64;
         let all_guards = rivals * experiment.guards.len() as f64;
-        let least = share(experiment.decide.least);
+        let least = experiment.difference(experiment.decide.metric, experiment.decide.least);
+        let delay = |metric| {
+            experiment
+                .own(metric)
+                .map_or(Duration::ZERO, |_| experiment.within)
+        };
         let of_arm = |arm| {
+            let metric = experiment.decide.metric;
             let decision = Self {
                 arm,
-                metric: experiment.decide.metric,
+                metric,
                 role: Role::Decides { least },
                 boundary: Boundary::TwoSided(EARLY_LEVEL / rivals),
                 rivals,
                 horizon: experiment.length,
                 scale: least,
+                delay: delay(metric),
+                is_higher_better: experiment.is_higher_better(metric),
             };
-            let guards = experiment.guards.iter().map(move |guard| Self {
-                metric: guard.metric,
-                role: Role::Guard {
-                    worse_by: share(guard.worse_by),
-                },
-                boundary: Boundary::OneSided(GUARD_LEVEL / all_guards),
-                rivals: all_guards,
-                horizon: GUARD_HORIZON,
-                scale: LEAST_GUARD_SCALE,
-                ..decision
+            let guards = experiment.guards.iter().map(move |guard| {
+                let metric = guard.metric;
+                let worse_by = experiment.difference(metric, guard.worse_by);
+                let (horizon, scale) = match metric {
+                    Metric::Own(_) => (
+                        experiment.within + experiment.length / OWN_GUARD_PART,
+                        worse_by,
+                    ),
+                    _ => (GUARD_HORIZON, LEAST_GUARD_SCALE),
+                };
+                Self {
+                    arm,
+                    metric,
+                    role: Role::Guard { worse_by },
+                    boundary: Boundary::OneSided(GUARD_LEVEL / all_guards),
+                    rivals: all_guards,
+                    horizon,
+                    scale,
+                    delay: delay(metric),
+                    is_higher_better: experiment.is_higher_better(metric),
+                }
             });
             [decision].into_iter().chain(guards)
         };
         (1..experiment.arms.len()).flat_map(of_arm).collect()
     }
 
+    /// Returns a difference with the sign that makes harm positive.
+    pub(crate) fn harm(&self, difference: f64) -> f64 {
+        if self.is_higher_better {
+            -difference
+        } else {
+            difference
+        }
+    }
+
+    /// Returns the counts of this time, as a part of those at the horizon.
+    pub(crate) fn part_of_horizon(&self, elapsed: Duration) -> f64 {
+        let [so_far, all] = [elapsed, self.horizon]
+            .map(|time| time.saturating_sub(self.delay).max(Duration::from_secs(1)));
+        so_far.div_duration_f64(all)
+    }
+
     pub(crate) const fn is_guard(&self) -> bool {
         matches!(self.role, Role::Guard { .. })
     }
-}
-
-/// Converts parts per million.
-pub(crate) fn share(parts: PartsPerMillion) -> f64 {
-    f64::from(parts.0) / 1e6
 }
 
 /// The answers to a [`Question`] so far.
@@ -107,10 +140,7 @@ impl Track {
     /// Returns the tuning. The first call sets it, from the variance that `elapsed` of traffic gave.
     pub(crate) fn tune(&mut self, question: &Question, variance: f64, elapsed: Duration) -> f64 {
         *self.tuning.get_or_insert_with(|| {
-            let expected = variance
-                * elapsed
-                    .max(Duration::from_secs(1))
-                    .div_duration_f64(question.horizon);
+            let expected = variance * question.part_of_horizon(elapsed);
             (question.boundary.tuning(expected)).max(question.scale * question.scale)
         })
     }
@@ -123,7 +153,7 @@ impl Track {
             let tuning = self.tune(question, estimate.variance, elapsed);
             question.boundary.margin(estimate.variance, tuning)
         };
-        let harm = harm(question.metric, estimate.difference);
+        let harm = question.harm(estimate.difference);
         self.proved = self.proved.or(match question.role {
             Role::Guard { worse_by } => (harm - margin > worse_by).then_some(Verdict::Worse),
             _ if harm > margin => Some(Verdict::Worse),
@@ -144,7 +174,7 @@ impl Track {
         let (Role::Guard { worse_by }, Some(estimate)) = (question.role, recent.estimate) else {
             return;
         };
-        let excess = harm(question.metric, estimate.difference) - worse_by;
+        let excess = question.harm(estimate.difference) - worse_by;
         // Most looks end here, without the search for a critical value.
         if excess <= 0.0 {
             return;
@@ -177,14 +207,5 @@ impl Track {
             self.history
                 .remove(closest.map_or(0, |(first, _)| first + 1));
         }
-    }
-}
-
-/// Returns a difference with the sign that makes harm positive.
-pub(crate) fn harm(metric: Metric, difference: f64) -> f64 {
-    if metric.is_higher_better() {
-        -difference
-    } else {
-        difference
     }
 }

@@ -6,11 +6,12 @@ mod http;
 mod redis;
 mod token;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 pub(crate) use self::{redis::RedisPort, token::Token};
 use crate::{
     counting::Counting,
+    experiments::Outbox,
     proxy::Gateway,
     serving::listen::{Closing, Listener},
 };
@@ -27,6 +28,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Api {
     pub gateway: Gateway,
     pub counting: Counting,
+    pub outbox: Arc<Outbox>,
     /// The token that callers must send, if the host file names one.
     pub token: Option<Token>,
 }

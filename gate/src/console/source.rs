@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use weir_console::{Differences, Document, Filter, Listing, Recorder, Source, in_background};
-use weir_model::customer_report::OverrideReport;
+use weir_experiment::Report;
+use weir_experiment_host::for_console;
+use weir_model::{customer_report::OverrideReport, experiment::Record};
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use weir_traffic::{figures::Figures, history::Excerpt};
 
@@ -61,6 +63,16 @@ impl Source for GateSource {
             .versions
             .differences(after)
             .ok_or("the version is no longer stored")?)
+    }
+
+    async fn experiments(&self) -> Result<Vec<(Record, Option<Report>)>, String> {
+        let alone = &self.parts.alone;
+        let shown = async {
+            alone
+                .with_reports(for_console(&alone.records().await?))
+                .await
+        };
+        shown.await.map_err(|status| status.message().to_owned())
     }
 
     async fn bans(&self, _: Filter) -> Result<Listing<v1::Ban>, String> {

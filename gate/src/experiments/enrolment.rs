@@ -82,6 +82,15 @@ impl Enrolment {
         self.0.as_ref()?.route.as_ref()
     }
 
+    /// Returns the position of the request's arm in an experiment.
+    #[inline]
+    pub(super) fn arm_in(&self, live: &Arc<Live>) -> Option<usize> {
+        let mut places = self.0.as_ref()?.places.iter();
+        places
+            .find(|place| Arc::ptr_eq(&place.live, live))
+            .map(|place| place.unit.arm)
+    }
+
     /// Returns the name of the arm by the name of each experiment.
     pub(crate) fn names(&self) -> BTreeMap<String, String> {
         let places = self.0.iter().flat_map(|enrolled| &enrolled.places);
@@ -93,12 +102,13 @@ impl Enrolment {
         names.collect()
     }
 
-    /// Notes what the request asks for. It is a retry if the same has failed for its unit lately.
+    /// Exposes the units, and notes what the request asks for. It is a retry if the same has failed for its unit lately.
     pub(crate) fn set_target(&mut self, target: impl Hash) {
         let Some(enrolled) = &mut self.0 else { return };
         let mut hasher = DefaultHasher::new();
         target.hash(&mut hasher);
         for place in &mut enrolled.places {
+            place.live.expose(place.unit);
             place.request = place.unit.unit_hash ^ hasher.finish();
             place.is_retry = place.live.has_failed(place.request);
         }

@@ -49,17 +49,20 @@ impl Entrance {
         request: &impl RequestFacts,
         headers: &HeaderMap,
     ) -> Option<Assigned> {
-        let record = &self.live.record;
+        let Live {
+            record, assignment, ..
+        } = &*self.live;
         let value = match &record.experiment.unit {
-            Unit::Source => return record.assignment.assign_address(request.address()),
+            Unit::Source => return assignment.assign_address(request.address()),
             Unit::Key => {
                 let key = self.keyed_like.as_ref().map(|limit| limit.key(request));
-                return record.assignment.assign_text(&key.unwrap_or_default());
+                return assignment.assign_text(&key.unwrap_or_default());
             }
+            Unit::Id => return None,
             Unit::Header(name) => headers.get(name)?.as_bytes(),
             Unit::Cookie(name) => cookies(headers, name).next()?,
         };
         let text = (!value.is_empty()).then(|| String::from_utf8_lossy(value))?;
-        record.assignment.assign_text(&text)
+        assignment.assign_text(&text)
     }
 }

@@ -1,33 +1,96 @@
-//! An experiment that warms up or runs, with the counts that the node does not have yet.
+//! An experiment that warms up or runs, with the counts that the judge does not have yet.
 
 use std::{
     mem,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
 
 use weir_experiment::{Counter, Outcome, Tally, TallyKey};
-use weir_model::experiment::{Assigned, Phase, Record};
+use weir_model::experiment::{
+    Assigned, Assignment, MAX_ARMS, MAX_LIVE, MAX_OWN_METRICS, Phase, Record, Unit,
+};
 
-use super::failures::RecentFailures;
+use super::{failures::RecentFailures, users::UserEvents};
 
 /// One stage of an experiment on this gate. It outlasts versions of the policy.
 pub struct Live {
     pub(crate) record: Record,
-    tally: Mutex<Tally>,
+    /// The record's assignment without its stopped arms.
+    pub(crate) assignment: Assignment,
+    /// `None` without metrics of the application.
+    pub(super) users: Option<Arc<UserEvents>>,
+    tally: Arc<Mutex<Tally>>,
     failures: RecentFailures,
     /// The origin of the times in `failures`.
     created: Instant,
 }
 
 impl Live {
-    pub(crate) fn new(record: Record) -> Self {
+    /// Returns the live experiments among records. Those that were there `before` keep their counts and events.
+    pub(crate) fn all(records: &[Record], before: &[Arc<Self>]) -> Vec<Arc<Self>> {
+        let live = records
+            .iter()
+            .filter(|record| record.phase.is_live())
+            .take(MAX_LIVE);
+        live.map(|record| {
+            let earlier = before
+                .iter()
+                .find(|one| one.record.id == record.id && one.record.stage() == record.stage());
+            match earlier {
+                Some(same) if same.record == *record => same.clone(),
+                Some(earlier) => Arc::new(Self {
+                    users: earlier.users.clone(),
+                    tally: earlier.tally.clone(),
+                    ..Self::new(record.clone())
+                }),
+                None => Arc::new(Self::new(record.clone())),
+            }
+        })
+        .collect()
+    }
+
+    fn new(record: Record) -> Self {
         Self {
-            tally: Mutex::new(Tally::new(record.experiment.arms.len())),
+            assignment: record.remaining_assignment(),
+            users: (!record.experiment.metrics.is_empty()).then(|| Arc::new(UserEvents::new())),
+            tally: Arc::new(Mutex::new(Tally::new(record.experiment.arms.len()))),
             failures: RecentFailures::new(),
             created: Instant::now(),
             record,
         }
+    }
+
+    /// Returns false for a record whose numbers of arms or metrics are impossible.
+    pub(crate) fn can_run(record: &Record) -> bool {
+        let arms = record.experiment.arms.len();
+        (2..=MAX_ARMS).contains(&arms)
+            && arms == record.assignment.arms.len()
+            && record.experiment.metrics.len() <= MAX_OWN_METRICS
+    }
+
+    /// Returns the place of the user whom a call names.
+    pub(super) fn assign(&self, user: &str) -> Option<Assigned> {
+        match self.record.experiment.unit {
+            Unit::Source => self.assignment.assign_address(user.parse().ok()?),
+            _ => self.assignment.assign_text(user),
+        }
+    }
+
+    /// Records that a user has got the treatment of an arm.
+    #[inline]
+    pub(super) fn expose(&self, user: Assigned) {
+        if let Some(users) = &self.users {
+            users.expose(&self.record, user);
+        }
+    }
+
+    /// Exposes the user whom a call names, and returns the position of the arm.
+    pub(super) fn expose_by_call(&self, user: &str) -> Option<usize> {
+        let user = self.assign(user)?;
+        self.expose(user);
+        self.tally().sample(user.arm, user.unit_hash);
+        Some(user.arm)
     }
 
     /// Returns false during the warm-up, in which all arms get the policy in force.

@@ -10,7 +10,7 @@ use std::{
 
 use tracing::warn;
 use weir_model::{
-    experiment::{MAX_LIVE, Unit},
+    experiment::{Experiment, MAX_LIVE, Unit},
     file::experiment::edited_requests,
     requests::{Handler, RequestLimit, Requests, Route, Service},
 };
@@ -18,6 +18,7 @@ use weir_model::{
 use super::{
     arms::{Arms, Condition, Scope},
     entrance::Entrance,
+    flags::Flags,
     live::Live,
 };
 
@@ -27,6 +28,7 @@ pub struct Overlay {
     pub(crate) requests: Requests,
     /// One for each limit of `requests`.
     pub(crate) scopes: Vec<Scope>,
+    pub(crate) flags: Flags,
     /// The entrances by the position of their route. `None` stands for requests without a route.
     entrances: BTreeMap<Option<usize>, Vec<Entrance>>,
 }
@@ -46,6 +48,7 @@ impl Overlay {
         let mut overlay = Self {
             requests: in_force.clone(),
             scopes: vec![Scope::default(); in_force.limits.len()],
+            flags: Flags::new(in_force),
             entrances: BTreeMap::new(),
         };
         for (position, live) in experiments.iter().enumerate().take(MAX_LIVE) {
@@ -59,7 +62,12 @@ impl Overlay {
             });
             match arms.collect::<Result<Vec<_>, _>>() {
                 _ if experiment.changes_descriptors() => {}
-                Ok(arms) => overlay.add(in_force, &arms, live, position),
+                Ok(arms) => {
+                    overlay.flags.add(live, &arms);
+                    if experiment.unit != Unit::Id {
+                        overlay.add(in_force, &arms, live, position);
+                    }
+                }
                 Err(reason) => {
                     let experiment = &experiment.name;
                     warn!(
@@ -92,11 +100,7 @@ impl Overlay {
             routes: Default::default(),
         };
         // A request takes part wherever any arm differs, by the same rule in all arms.
-        let mut exposed = BTreeSet::new();
-        if experiment.changes_packets() || !experiment.changes_requests() {
-            exposed.extend((0..in_force.routes.len()).map(Some));
-        }
-
+        let mut exposed = routes_by_definition(in_force, experiment);
         let before = limits_of(in_force);
         let after: Vec<_> = arms.iter().map(limits_of).collect();
         let names: BTreeSet<_> = after
@@ -167,7 +171,7 @@ impl Overlay {
         let mixes_arms = new.is_some_and(|new| match live.record.experiment.unit {
             Unit::Key => false,
             Unit::Source => !new.limit.has_one_client_per_key(),
-            Unit::Header(_) | Unit::Cookie(_) => true,
+            Unit::Header(_) | Unit::Cookie(_) | Unit::Id => true,
         });
         if is_same(old, new) && !mixes_arms {
             return;
@@ -205,6 +209,18 @@ impl Overlay {
             services.len() - 1
         })
     }
+}
+
+/// Returns the routes that take part whatever their limits and services are: those with a flag of the experiment, or
+/// all if it changes packet limits or nothing.
+fn routes_by_definition(in_force: &Requests, experiment: &Experiment) -> BTreeSet<Option<usize>> {
+    let has_all = experiment.changes_packets() || !experiment.changes_requests();
+    let flags: BTreeSet<&str> = experiment.flags().collect();
+    let routes = in_force.routes.iter().enumerate();
+    routes
+        .filter(|(_, route)| has_all || route.flags().any(|flag| flags.contains(flag)))
+        .map(|(index, _)| Some(index))
+        .collect()
 }
 
 fn label(live: &Live, arm: usize) -> String {

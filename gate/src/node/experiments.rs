@@ -1,30 +1,30 @@
-//! Receives the experiments from the node, and sends it their counts.
+//! Receives the experiments from the node, and sends it their counts and events.
 //!
 //! The gate keeps no copy on disk: without a node no guard could end an arm that does harm.
 
 use std::{
     convert::Infallible,
     path::{Path, PathBuf},
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
-use tonic::{Status, Streaming, transport::Channel};
-use tracing::{debug, error, info, warn};
-use weir_model::experiment::{MAX_ARMS, MAX_LIVE, Record};
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status, Streaming, transport::Channel};
+use tracing::{debug, error, warn};
+use weir_model::{experiment::Record, file::LANGUAGE_LEVEL};
 use weir_proto::{
     gate::v1::{
         FollowExperimentsRequest, LiveExperiments, experiment_feed_client::ExperimentFeedClient,
     },
-    tallies::v1::{TallyReport, tallies_client::TalliesClient},
+    tallies::v1::{
+        EventBatch, TallyReport, tallies_client::TalliesClient, user_rows_client::UserRowsClient,
+    },
 };
 
 use crate::{
-    experiments::Live,
+    experiments::{FLUSH_PERIOD, Live},
     node_socket::{RECONNECT_PAUSE, connect},
     parts::RunningGate,
 };
@@ -35,6 +35,9 @@ const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
 const REPORT_PERIOD: Duration = Duration::from_secs(1);
 /// Time limit for a report. Then it is lost, for all arms alike, and the gate connects again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for all reports of a process that ends.
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Maximum time for which arms stay without the node. Then all units get the policy in force.
 const MAX_UNWATCHED: Duration = Duration::from_secs(30);
 
@@ -42,7 +45,7 @@ const MAX_UNWATCHED: Duration = Duration::from_secs(30);
 pub(crate) struct Follower {
     socket: PathBuf,
     parts: Arc<RunningGate>,
-    in_force: Vec<Arc<Live>>,
+
     connection: Option<(Channel, Streaming<LiveExperiments>)>,
 }
 
@@ -52,7 +55,7 @@ impl Follower {
         let mut follower = Self {
             socket,
             parts,
-            in_force: Vec::new(),
+
             connection: None,
         };
         follower.connect().await;
@@ -66,9 +69,8 @@ impl Follower {
                 let Err(error) = self.exchange(channel, messages).await;
                 debug!(%error, "the node sends no experiments; keeping the present ones");
                 lost_at = Instant::now();
-            } else if lost_at.elapsed() > MAX_UNWATCHED && !self.in_force.is_empty() {
+            } else if lost_at.elapsed() > MAX_UNWATCHED && self.parts.set_arms(Vec::new()).await {
                 warn!("weir-node is not running; experiments pause on this gate until it is");
-                self.apply(LiveExperiments::default()).await;
             }
             sleep(RECONNECT_PAUSE).await;
             self.connect().await;
@@ -78,58 +80,89 @@ impl Follower {
     async fn connect(&mut self) {
         let opened = timeout(FIRST_MESSAGE_TIMEOUT, open(&self.socket)).await;
         if let Ok(Ok((channel, first, messages))) = opened {
-            self.apply(first).await;
+            apply(&self.parts, &first).await;
             self.connection = Some((channel, messages));
         }
     }
 
     async fn exchange(
-        &mut self,
+        &self,
         channel: Channel,
         mut messages: Streaming<LiveExperiments>,
     ) -> Result<Infallible, Status> {
-        let mut tallies = TalliesClient::new(channel);
+        let parts = &self.parts;
+        let mut sending = pin!(send_regularly(&channel, parts));
         loop {
             tokio::select! {
-                message = next(&mut messages) => self.apply(message?).await,
-                () = sleep(REPORT_PERIOD), if !self.in_force.is_empty() => {
-                    for (key, tally) in self.in_force.iter().filter_map(|live| live.take_tally()) {
-                        let sent = timeout(REPORT_TIMEOUT, tallies.add(TallyReport::new(key, &tally)));
-                        sent.await.map_err(|_| Status::deadline_exceeded("no answer"))??;
-                    }
-                }
+                message = next(&mut messages) => apply(parts, &message?).await,
+                ended = &mut sending => return ended,
             }
         }
     }
+}
 
-    async fn apply(&mut self, message: LiveExperiments) {
-        let records = message.records.iter().filter_map(|text| read(text));
-        let experiments = records.take(MAX_LIVE).map(|record| {
-            let known = self.in_force.iter().find(|live| live.record == record);
-            known
-                .cloned()
-                .unwrap_or_else(|| Arc::new(Live::new(record)))
-        });
-        let experiments: Vec<_> = experiments.collect();
-        let before = self.in_force.iter().map(Arc::as_ptr);
-        if before.eq(experiments.iter().map(Arc::as_ptr)) {
-            return;
-        }
-        self.in_force.clone_from(&experiments);
-        let parts = self.parts.clone();
-        // Each arm reads the whole document, which would delay the counters.
-        let _ended = spawn_blocking(move || parts.set_experiments(&experiments)).await;
-        let names = self.in_force.iter().map(|live| {
-            let Record {
-                experiment, phase, ..
-            } = &live.record;
-            format!("{} ({})", experiment.name, phase.name())
-        });
-        info!(
-            experiments = Vec::from_iter(names).join(", "),
-            "experiments have changed"
-        );
+async fn apply(parts: &RunningGate, message: &LiveExperiments) {
+    let records = Vec::from_iter(message.records.iter().filter_map(|text| read(text)));
+    parts.follow_records(&records).await;
+}
+
+/// Sends the last counts and events of a process that ends. Events that the node does not take stay for the next one.
+pub(crate) async fn send_last(socket: &Path, parts: &RunningGate) {
+    let send = async {
+        let channel = connect(socket).await?;
+        send_tallies(&channel, parts).await?;
+        send_events(&channel, parts).await
+    };
+    if !parts.outbox.experiments.load().is_empty() {
+        let _ = timeout(LAST_REPORT_TIMEOUT, send).await;
     }
+}
+
+async fn send_regularly(channel: &Channel, parts: &RunningGate) -> Result<Infallible, Status> {
+    let mut reported = Instant::now();
+    // The spool may have events of an experiment that has just ended, or of an earlier process.
+    let mut may_have_events = true;
+    loop {
+        sleep(FLUSH_PERIOD).await;
+        if reported.elapsed() >= REPORT_PERIOD {
+            reported = Instant::now();
+            send_tallies(channel, parts).await?;
+        }
+        if may_have_events {
+            send_events(channel, parts).await?;
+        }
+        may_have_events = parts.outbox.is_in_use();
+    }
+}
+
+async fn send_tallies(channel: &Channel, parts: &RunningGate) -> Result<(), Status> {
+    let mut node = TalliesClient::new(channel.clone());
+    for (key, tally) in parts.take_tallies() {
+        in_time(node.add(TallyReport::new(key, &tally))).await?;
+    }
+    Ok(())
+}
+
+async fn send_events(channel: &Channel, parts: &RunningGate) -> Result<(), Status> {
+    let mut node = UserRowsClient::new(channel.clone());
+    let spool = &parts.outbox.spool;
+    for path in spool.list().await {
+        // An older node has no rows, and so no experiment that could need the batch.
+        if let Some(batch) = spool.read::<EventBatch>(&path).await?
+            && let Err(status) = in_time(node.take(batch)).await
+            && status.code() != Code::Unimplemented
+        {
+            return Err(status);
+        }
+        spool.remove(path).await;
+    }
+    Ok(())
+}
+
+async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    timeout(REPORT_TIMEOUT, call)
+        .await
+        .map_err(|_| Status::deadline_exceeded("no answer"))?
 }
 
 async fn open(
@@ -138,7 +171,9 @@ async fn open(
     let channel = connect(socket).await?;
     let mut client = ExperimentFeedClient::new(channel.clone());
     let mut messages = client
-        .follow(FollowExperimentsRequest {})
+        .follow(FollowExperimentsRequest {
+            reads: LANGUAGE_LEVEL,
+        })
         .await?
         .into_inner();
     Ok((channel, next(&mut messages).await?, messages))
@@ -151,10 +186,7 @@ async fn next(messages: &mut Streaming<LiveExperiments>) -> Result<LiveExperimen
 
 /// Reads a record. The log does not get the reason why it cannot, which might quote a seed.
 fn read(text: &str) -> Option<Record> {
-    let record = serde_json::from_str(text).ok().filter(|record: &Record| {
-        let arms = record.experiment.arms.len();
-        arms <= MAX_ARMS && arms == record.assignment.arms.len()
-    });
+    let record = serde_json::from_str(text).ok().filter(Live::can_run);
     if record.is_none() {
         error!("cannot read an experiment; is weir-gate older than weir-node?");
     }

@@ -79,7 +79,7 @@ impl InForce {
         let version = document.version;
         match requests::parse(&document.text, Scope::Fleet) {
             Ok(requests) => {
-                gateway.set_policy(version, requests, Some(&document.text));
+                gateway.set_policy(version, requests, document.text.clone());
                 info!(version, "requests document in force");
                 self.document = Some(Arc::new(document));
                 true

@@ -1,4 +1,4 @@
-//! The log line for routes or actions that no port of this gate serves.
+//! The log line for routes, actions or flags that no port of this gate serves.
 
 use std::time::Duration;
 
@@ -18,6 +18,9 @@ const NO_API: &str = "the requests file has actions, but this gate has no port f
 
 /// Starts a task that logs once when the document needs a port that is closed. Only a new process opens ports.
 pub(super) fn report(plan: &Plan, gateway: Gateway) {
+    if plan.config.api.http.is_none() {
+        tokio::spawn(report_flags(gateway.clone()));
+    }
     let serves_http = plan.serves_http();
     if serves_http == plan.config.api.has_port() {
         return;
@@ -47,4 +50,18 @@ pub(super) fn report(plan: &Plan, gateway: Gateway) {
             warn!("{remedy}");
         }
     });
+}
+
+/// Logs once that flags reach only headers, which may be all that is wanted.
+async fn report_flags(gateway: Gateway) {
+    while gateway
+        .document()
+        .is_none_or(|document| document.requests.flags.is_empty())
+    {
+        sleep(POLL_INTERVAL).await;
+    }
+    info!(
+        "this gate serves neither OFREP nor /v1/track; for these, restart `weir gate`, or add `http = \"127.0.0.1:9604\"` \
+         to a table [api] of the host file and reload the gate"
+    );
 }

@@ -3,7 +3,7 @@
 use std::{
     fmt::Display,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -145,10 +145,11 @@ impl Plan {
     fn add_default_ports(&mut self, is_from_command_line: bool) {
         let requests = self.requests.as_ref().map(RequestsFile::content);
         let has_actions = requests.is_some_and(|file| !file.actions.is_empty());
+        let has_flags = requests.is_some_and(|file| !file.flags.is_empty());
         let has_routes = requests.is_some_and(|file| !file.routes.is_empty());
         let api = &mut self.config.api;
-        if is_from_command_line && has_actions && !api.has_port() {
-            api.redis = Some(SocketAddress::Tcp(Api::USUAL_REDIS));
+        if is_from_command_line && (has_actions || has_flags) && !api.has_port() {
+            api.redis = has_actions.then_some(SocketAddress::Tcp(Api::USUAL_REDIS));
             api.http = Some(SocketAddress::Tcp(Api::USUAL_HTTP));
             self.has_usual_api = true;
         }
@@ -161,6 +162,17 @@ impl Plan {
     /// Returns true if the gate gets its policy and its partitions from a node.
     pub(super) fn is_in_fleet(&self) -> bool {
         self.config.requests.is_none() && self.environment.counting.peers.is_empty()
+    }
+
+    /// Returns the state directory of a gate that judges its own experiments, or the reason why it has none.
+    pub(super) fn directory_of_experiments(&self) -> Result<&Path, &'static str> {
+        let counting = &self.environment.counting;
+        if self.is_in_fleet() || !counting.peers.is_empty() {
+            return Err(
+                "experiments need a fleet with ZooKeeper or one gate alone, and this gate has a list of members",
+            );
+        }
+        counting.directory.as_deref().ok_or("experiments need a state directory; set XDG_STATE_HOME, HOME or `state_dir`, and restart the gate")
     }
 
     /// Returns the directories of the sockets that endpoints may name; `None` for all.

@@ -32,14 +32,21 @@ pub(super) struct RequestsFile {
     scope: Scope,
     stamp: Stamp,
     requests: Requests,
+    text: String,
 }
 
 impl RequestsFile {
     /// Reads the file, and adds a line to `problems` for each error and warning.
     pub(super) fn read(path: PathBuf, scope: Scope, problems: &mut Vec<String>) -> Option<Self> {
+        let mut text = String::new();
+        let check = |read: &str| {
+            read.clone_into(&mut text);
+            requests::check(read, scope)
+        };
         Some(Self {
             stamp: stamp(&path),
-            requests: read_checked(&path, |text| requests::check(text, scope), problems)?,
+            requests: read_checked(&path, check, problems)?,
+            text,
             path,
             scope,
         })
@@ -62,7 +69,7 @@ impl RequestsFile {
 
     /// Puts the content in force as version 1, and starts a thread that follows changes.
     pub(super) fn follow(self, gateway: Gateway, versions: Versions) {
-        gateway.set_policy(1, self.requests, None);
+        gateway.set_policy(1, self.requests, self.text);
         thread::spawn(move || {
             note_version(&Requests::default(), &gateway, &versions);
             let (mut read, mut last) = (self.stamp, self.stamp);
@@ -87,7 +94,7 @@ fn load(path: &Path, scope: Scope, gateway: &Gateway, versions: &Versions) {
     match file {
         Some(file) => {
             let before = gateway.document();
-            gateway.set_policy(version + 1, file.requests, None);
+            gateway.set_policy(version + 1, file.requests, file.text);
             if let Some(before) = before {
                 note_version(&before.requests, gateway, versions);
             }

@@ -26,6 +26,10 @@ use crate::{
     admin,
     console::Console,
     counting::{Counting, FleetSettings},
+    experiments::{
+        Outbox,
+        alone::{Alone, Judging},
+    },
     node::{
         self, endpoints, experiments, feed, offenders,
         records_file::{KEYS, OVERRIDES},
@@ -50,6 +54,9 @@ const DRAIN_MARGIN: Duration = Duration::from_millis(500);
 /// Maximum time for which the counters of a replaced process wait for the last calls of applications. Then they
 /// move all the same.
 const LAST_CALLS_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Maximum time for which a process that ends saves its experiments. Then their last counts are lost.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs a gate until it is stopped or replaced. It calls `announce` when it begins to serve.
 ///
@@ -83,6 +90,8 @@ async fn serve(
     let reloads = ReloadSocket::open(inheritance.reload_socket.take(), &mut inheritance.sockets);
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
     let parts = start_parts(&mut plan, ports.peers.take()).await?;
+    let judging = Judging::start(parts.clone()).await;
+    let set_judging = |may_judge| judging.iter().for_each(|task| task.set_judging(may_judge));
     let addresses = ports.addresses.clone();
     let (mut clients, mut operators) = (Servers::new(), Servers::new());
     let mut applications = Servers::new();
@@ -109,6 +118,7 @@ async fn serve(
     .and_then(|old| old.channel().ok());
     let takes_connections = channel.is_some();
     let successor = applications.start_api(ports, &plan, &parts, channel);
+    set_judging(true);
     announce(&addresses);
     match inheritance.predecessor {
         Some(predecessor) => predecessor.release(takes_connections),
@@ -118,13 +128,17 @@ async fn serve(
     if let Some(new) = serve_until_replaced(&inheritance, &parts, &mut signals, reloads).await {
         drop(inheritance);
         parts.counting.stop_accepting();
+        set_judging(false);
         successor.connect(new.channel).await;
         tokio::join!(
             operators.drain(drain),
             clients.drain(drain),
             hand_over(applications, &parts, drain)
         );
-        close_usage(&parts).await;
+        tokio::join!(
+            close_usage(&parts),
+            close_experiments(&plan, &parts, judging)
+        );
     } else {
         info!("stopping");
         inheritance.systemd.notify("STOPPING=1");
@@ -133,7 +147,11 @@ async fn serve(
         drop(inheritance);
         tokio::join!(clients.drain(drain), applications.drain(drain));
         parts.gateway.admission().close_tickets();
-        tokio::join!(close_usage(&parts), parts.counting.shutdown());
+        tokio::join!(
+            close_usage(&parts),
+            close_experiments(&plan, &parts, judging),
+            parts.counting.shutdown()
+        );
     }
     Ok(())
 }
@@ -181,7 +199,17 @@ async fn start_parts(
         plan.socket_directories(),
         plan.config.secrets.clone(),
     );
-    let parts = RunningGate::new(counting, gateway.clone(), plan.needs_document(), ratelimit);
+    let own_directory = plan.directory_of_experiments();
+    let outbox = Outbox::start(own_directory.unwrap_or(&plan.config.state_dir));
+    let alone = Alone::new(own_directory, plan.config.api.http.is_some());
+    let parts = RunningGate::new(
+        counting,
+        gateway.clone(),
+        plan.needs_document(),
+        ratelimit,
+        outbox,
+        alone,
+    );
     let parts = Arc::new(parts);
     let node_socket = plan.config.node_socket.clone();
     if plan.is_in_fleet() {
@@ -227,6 +255,20 @@ fn start_usage(plan: &Plan) -> Result<Option<Usage>, StartError> {
 async fn close_usage(parts: &RunningGate) {
     if let Some(usage) = parts.gateway.admission().usage() {
         usage.close().await;
+    }
+}
+
+/// Saves the counts and events of experiments, after the last request.
+async fn close_experiments(plan: &Plan, parts: &RunningGate, judging: Option<Judging>) {
+    let save = async {
+        parts.outbox.flush().await;
+        match judging {
+            Some(judging) => judging.finish().await,
+            None => experiments::send_last(&plan.config.node_socket, parts).await,
+        }
+    };
+    if timeout(SAVE_TIMEOUT, save).await.is_err() {
+        warn!("the disk did not take the last counts of experiments in time");
     }
 }
 

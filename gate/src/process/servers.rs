@@ -75,6 +75,7 @@ impl Servers {
         let api = Api {
             gateway: parts.gateway.clone(),
             counting: parts.counting.clone(),
+            outbox: parts.outbox.clone(),
             token: plan.token.clone(),
         };
         let successor = Successor::default();

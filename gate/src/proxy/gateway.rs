@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use weir_model::{
     customer_report::CustomerReport,
     exposition::Exposition,
@@ -44,8 +44,9 @@ struct State {
     names: Names,
     sockets: AllowedSockets,
     secrets: Arc<Secrets>,
-    /// Its lock also orders changes of the policy.
-    experiments: Mutex<Vec<Arc<Live>>>,
+    experiments: ArcSwap<Vec<Arc<Live>>>,
+    /// Orders the changes of the policy.
+    changing: Mutex<()>,
     admission: Admission,
     throttles: Throttles,
     figures: Arc<GateFigures>,
@@ -71,7 +72,8 @@ impl Gateway {
             names: Names::new(),
             sockets: socket_directories.map_or(AllowedSockets::All, AllowedSockets::Within),
             secrets: Secrets::new(secrets),
-            experiments: Mutex::default(),
+            experiments: ArcSwap::default(),
+            changing: Mutex::default(),
             admission: Admission::new(counting.clone(), usage),
             throttles: Throttles::new(counting),
             figures: Arc::default(),
@@ -80,22 +82,33 @@ impl Gateway {
 
     /// Puts a policy in force for new requests. Endpoints that stay keep their health and their
     /// connections, and routes that stay keep their figures. Experiments need the document's `text`.
-    pub fn set_policy(&self, version: u64, requests: Requests, text: Option<&str>) {
+    pub fn set_policy(&self, version: u64, requests: Requests, text: String) {
         let document = Document {
             version,
             requests,
-            text: text.unwrap_or_default().to_owned(),
+            text,
         };
-        self.put_in_force(Arc::new(document), &self.experiments());
+        let _changing = self.begin_change();
+        self.put_in_force(Arc::new(document), &self.0.experiments.load_full());
     }
 
     /// Replaces the experiments for new requests.
     pub(crate) fn set_experiments(&self, new: &[Arc<Live>]) {
-        let mut experiments = self.experiments();
-        *experiments = new.to_vec();
+        let _changing = self.begin_change();
+        self.0.experiments.store(Arc::new(new.to_vec()));
         if let Some(document) = self.document() {
             self.put_in_force(document, new);
         }
+    }
+
+    /// Returns true if exactly these experiments are in force.
+    pub(crate) fn has_experiments(&self, experiments: &[Arc<Live>]) -> bool {
+        self.0
+            .experiments
+            .load()
+            .iter()
+            .map(Arc::as_ptr)
+            .eq(experiments.iter().map(Arc::as_ptr))
     }
 
     fn put_in_force(&self, document: Arc<Document>, experiments: &[Arc<Live>]) {
@@ -105,7 +118,7 @@ impl Gateway {
             checks::use_route_hosts(&mut overlay);
         }
         let rules = self.0.admission.compile(&overlay);
-        let requests = overlay.requests;
+        let requests = &overlay.requests;
         let mut known = self.services();
         let mut before = std::mem::take(&mut *known);
         let services = requests.services.iter().map(|declared| {
@@ -122,12 +135,12 @@ impl Gateway {
             .into_iter()
             .filter(|(_, service)| service.has_registered());
         known.extend(waiting.take(MAX_UNUSED_SERVICES));
-        self.0.throttles.set_policy(&requests);
+        self.0.throttles.set_policy(requests);
         let previous = self.policy();
         let throttles = &self.0.throttles;
         let policy = Policy::new(
             document,
-            requests,
+            overlay,
             rules,
             services,
             throttles,
@@ -252,7 +265,7 @@ impl Gateway {
         Some(self.policy()?.rules.reset(limit, key).await)
     }
 
-    pub(super) fn policy(&self) -> Option<Arc<Policy>> {
+    pub(crate) fn policy(&self) -> Option<Arc<Policy>> {
         self.0.policy.load_full()
     }
 
@@ -260,9 +273,11 @@ impl Gateway {
         &self.0.figures
     }
 
-    fn experiments(&self) -> MutexGuard<'_, Vec<Arc<Live>>> {
-        let experiments = self.0.experiments.lock();
-        experiments.unwrap_or_else(PoisonError::into_inner)
+    fn begin_change(&self) -> MutexGuard<'_, ()> {
+        self.0
+            .changing
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn services(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Service>>> {

@@ -11,7 +11,7 @@ mod client;
 mod exchange;
 mod gateway;
 mod grpc;
-mod policy;
+pub(crate) mod policy;
 mod report;
 pub(crate) mod secrets;
 mod server;

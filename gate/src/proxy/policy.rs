@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     admission::Rules,
+    experiments::{Flags, Overlay},
     throttle::{Throttle, Throttles},
 };
 
@@ -22,8 +23,8 @@ use crate::{
 pub(crate) struct Document {
     pub(crate) version: u64,
     pub(crate) requests: Requests,
-    /// The text that arms edit; empty without a fleet.
-    pub(super) text: String,
+    /// The text that arms edit.
+    pub(crate) text: String,
 }
 
 /// A policy. Its lists have the order of those in `requests`.
@@ -33,6 +34,7 @@ pub(crate) struct Policy {
     pub(super) requests: Requests,
     pub(super) table: Table,
     pub(super) rules: Rules,
+    pub(crate) flags: Flags,
     /// The headers that no client may send on any route, because some route sets them. They have `-` for `_`.
     pub(super) reserved: HashSet<HeaderName>,
     pub(super) headers: Vec<RouteHeaders>,
@@ -44,7 +46,9 @@ pub(crate) struct Policy {
 impl Policy {
     pub(super) fn new(
         document: Arc<Document>,
-        requests: Requests,
+        Overlay {
+            requests, flags, ..
+        }: Overlay,
         rules: Rules,
         services: Vec<Arc<Service>>,
         throttles: &Throttles,
@@ -66,7 +70,7 @@ impl Policy {
             rules,
             headers: routes
                 .clone()
-                .map(|route| RouteHeaders::new(route, secrets))
+                .map(|route| RouteHeaders::new(route, secrets, &flags))
                 .collect(),
             reserved: reserved
                 .filter_map(|name| name.replace('_', "-").parse().ok())
@@ -80,6 +84,7 @@ impl Policy {
                 .map(|r| before.remove(&r.name).unwrap_or_default())
                 .collect(),
             requests,
+            flags,
         }
     }
 }

@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status, transport::Server};
 use tracing::{info, warn};
 use weir_proto::{
     MAX_MESSAGE_BYTES,
+    admin::v1::experiments_server::ExperimentsServer,
     gate::v1::{
         GateQuestion, GateReply,
         questions_server::{Questions, QuestionsServer},
@@ -27,7 +28,7 @@ use weir_proto::{
 };
 
 use super::answer::answer;
-use crate::parts::RunningGate;
+use crate::{experiments::alone, parts::RunningGate};
 
 /// The pause between two attempts to take over the socket of another gate.
 const TAKE_OVER_PAUSE: Duration = Duration::from_millis(250);
@@ -54,9 +55,13 @@ pub(crate) async fn listen(path: PathBuf, parts: Arc<RunningGate>) {
     };
     let incoming = UnixListenerStream::new(listener)
         .filter(|stream| ready(stream.as_ref().map_or(true, is_allowed)));
+    let experiments = ExperimentsServer::new(alone::Service(parts.clone()))
+        .max_decoding_message_size(MAX_MESSAGE_BYTES);
     let service = QuestionsServer::new(Service(parts)).max_decoding_message_size(MAX_MESSAGE_BYTES);
     if let Err(error) = Server::builder()
-        .serve_with_incoming(service, incoming)
+        .add_service(service)
+        .add_service(experiments)
+        .serve_with_incoming(incoming)
         .await
     {
         warn!(%socket, %error, "`weir explain` can no longer reach this gate");

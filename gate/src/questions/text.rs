@@ -32,6 +32,12 @@ pub(super) fn page(explanation: &Explanation) -> String {
     }
     let arms = explanation.experiments.iter();
     rows.extend(arms.map(|(name, arm)| ("arm", format!("{arm}, in experiment {name}"))));
+    rows.extend(
+        explanation
+            .flags
+            .iter()
+            .map(|(name, value)| ("flag", format!("{name} = {value}"))),
+    );
     rows.extend(admission.limits.iter().flat_map(limit_rows));
     rows.extend(
         explanation

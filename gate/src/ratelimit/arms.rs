@@ -119,7 +119,7 @@ pub(super) fn count(mut enrolment: Enrolment, is_refused: bool) {
 
 /// Returns the place of the counter with these keys and values.
 fn assign(live: &Live, entries: &[[&str; 2]]) -> Option<Assigned> {
-    let assignment = &live.record.assignment;
+    let assignment = &live.assignment;
     let value = |name: &str| {
         let entry = entries
             .iter()
@@ -129,6 +129,7 @@ fn assign(live: &Live, entries: &[[&str; 2]]) -> Option<Assigned> {
             .filter(|value| !value.is_empty())
     };
     match &live.record.experiment.unit {
+        Unit::Id => None,
         Unit::Source => assignment.assign_address(value(ADDRESS_KEY)?.parse().ok()?),
         Unit::Header(name) | Unit::Cookie(name) => assignment.assign_text(value(name)?),
         Unit::Key => {

@@ -13,6 +13,9 @@ use crate::change::decimal;
 /// Maximum number of finished experiments that are kept. A start drops those that began first.
 pub const MAX_FINISHED: usize = 32;
 
+/// Maximum number of live experiments with metrics, each of which keeps rows of users. A further one is refused.
+const MAX_LIVE_WITH_METRICS: usize = 4;
+
 /// An experiment that is about to start.
 #[derive(Clone, Debug)]
 pub struct Start {
@@ -79,6 +82,7 @@ impl Start {
             is_rollout: self.is_rollout,
             started_at_ms: self.at_ms,
             author: self.author,
+            stopped: Vec::new(),
         });
         Ok(records.len() - 1)
     }
@@ -93,6 +97,12 @@ impl Start {
         if live.len() >= MAX_LIVE {
             return Err(format!(
                 "{MAX_LIVE} experiments are running, which is the most; stop one first"
+            ));
+        }
+        let with_metrics = live.iter().filter(|one| !one.experiment.metrics.is_empty());
+        if !self.experiment.metrics.is_empty() && with_metrics.count() >= MAX_LIVE_WITH_METRICS {
+            return Err(format!(
+                "{MAX_LIVE_WITH_METRICS} experiments with [[metric]] are running, which is the most; stop one first"
             ));
         }
         let (neighbours, others): (Vec<&Record>, _) =
@@ -183,7 +193,7 @@ fn numbered(name: &str, records: &[Record]) -> String {
     format!("{name}-{}", u64::from(last) + 1)
 }
 
-/// Describes a limit or route that both experiments change.
+/// Describes an entry that both experiments change.
 fn shared_entry(one: &Experiment, other: &Experiment) -> Option<String> {
     let mut edits = one.edits();
     let edit = edits.find(|edit| other.edits().any(|theirs| theirs.is_for_entry_of(edit)));

@@ -160,7 +160,8 @@ fn fnv1a(units: impl Iterator<Item = u16>) -> u32 {
 }
 
 /// The finaliser of SplitMix64.
-const fn mix(word: u64) -> u64 {
+#[must_use]
+pub const fn mix(word: u64) -> u64 {
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     word ^ (word >> 31)

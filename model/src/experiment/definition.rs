@@ -7,13 +7,19 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     assignment::{SLOTS, arm_ranges},
-    edit::Edit,
-    metric::Metric,
+    edit::{Edit, Section},
+    metric::{Metric, OwnMetric},
 };
 use crate::policy::PartsPerMillion;
 
 /// Maximum number of arms, including the one in force.
 pub const MAX_ARMS: usize = 4;
+
+/// The lowest language level of a daemon that can run experiments.
+pub const LEVEL: u32 = 3;
+
+/// The lowest level with flags, metrics of applications, and arms that end alone.
+pub const FLAGS_LEVEL: u32 = 11;
 
 /// An experiment, checked against the documents in force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,9 +44,64 @@ pub struct Experiment {
     pub decide: Decide,
     /// The guards, each on another metric.
     pub guards: Vec<Guard>,
+    /// The metrics that the application reports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub metrics: Vec<OwnMetric>,
+    /// The time after a user's first exposure in which outcomes count; zero without `metrics`.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub within: Duration,
+    /// True if a guard stops only the harmful arm while other new arms remain.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub stops_arms_alone: bool,
 }
 
 impl Experiment {
+    /// Returns the lowest language level that can read and run it.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        let is_new = self.stops_arms_alone
+            || self.unit == Unit::Id
+            || !self.metrics.is_empty()
+            || self.flags().next().is_some();
+        if is_new { FLAGS_LEVEL } else { LEVEL }
+    }
+
+    /// Returns the definition of a metric that the application reports.
+    #[must_use]
+    pub fn own(&self, metric: Metric) -> Option<&OwnMetric> {
+        match metric {
+            Metric::Own(position) => self.metrics.get(position),
+            _ => None,
+        }
+    }
+
+    /// Returns the name of a metric in files and output.
+    #[must_use]
+    pub fn name_of(&self, metric: Metric) -> &str {
+        let own = self.own(metric).map(|own| own.name.as_str());
+        own.or(metric.built_in_name()).unwrap_or_default()
+    }
+
+    /// Returns true if a higher value of a metric is better.
+    #[must_use]
+    pub fn is_higher_better(&self, metric: Metric) -> bool {
+        self.own(metric)
+            .map_or(metric == Metric::Good, |own| own.is_higher_better)
+    }
+
+    /// Converts `least` or `worse_by` into a fraction, or into an amount if the metric is one.
+    #[must_use]
+    pub fn difference(&self, metric: Metric, parts: PartsPerMillion) -> f64 {
+        f64::from(parts.0) * self.own(metric).and_then(OwnMetric::cap).unwrap_or(1.0) / 1e6
+    }
+
+    /// Returns the names of the flags that arms set.
+    pub fn flags(&self) -> impl Iterator<Item = &str> {
+        self.edits()
+            .filter(|edit| edit.section == Section::Flag)
+            .map(|edit| edit.name.as_str())
+    }
+
     /// Returns the slots of each arm. In a layer the share is a range of the layer's slots instead, so
     /// the arms divide all of their own.
     #[must_use]
@@ -94,6 +155,8 @@ pub enum Unit {
     Cookie(String),
     /// The key by which the changed limits count, as text.
     Key,
+    /// The name that the application gives a user in its calls. No request has this unit.
+    Id,
 }
 
 /// Formats the unit as in a file.
@@ -104,6 +167,7 @@ impl fmt::Display for Unit {
             Self::Header(name) => write!(f, "header:{name}"),
             Self::Cookie(name) => write!(f, "cookie:{name}"),
             Self::Key => f.write_str("key"),
+            Self::Id => f.write_str("id"),
         }
     }
 }
@@ -137,7 +201,7 @@ pub struct DescriptorRate {
 pub struct Decide {
     /// The metric.
     pub metric: Metric,
-    /// The smallest difference that matters; one percentage point is 10,000.
+    /// The smallest difference that matters; one percentage point, or a hundredth of an amount's cap, is 10,000.
     pub least: PartsPerMillion,
 }
 
@@ -146,6 +210,6 @@ pub struct Decide {
 pub struct Guard {
     /// The metric.
     pub metric: Metric,
-    /// The tolerated harm; one percentage point is 10,000.
+    /// The tolerated harm; one percentage point, or a hundredth of an amount's cap, is 10,000.
     pub worse_by: PartsPerMillion,
 }

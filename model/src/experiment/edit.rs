@@ -19,6 +19,8 @@ pub enum Section {
     Route,
     /// A `[[service]]`.
     Service,
+    /// A `[[flag]]`.
+    Flag,
 }
 
 impl Section {
@@ -29,6 +31,7 @@ impl Section {
             Self::PacketLimit | Self::RequestLimit => "limit",
             Self::Route => "route",
             Self::Service => "service",
+            Self::Flag => "flag",
         }
     }
 

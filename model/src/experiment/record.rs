@@ -1,14 +1,12 @@
 //! A started experiment, as the fleet stores it.
 
-use alloc::string::String;
+use alloc::{format, string::String, vec::Vec};
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::{assignment::Assignment, definition::Experiment, metric::Metric};
 
-/// The lowest language level of a daemon that can run experiments.
-pub const LEVEL: u32 = 3;
 /// Maximum number of experiments that warm up or run at one time. A further one is refused.
 pub const MAX_LIVE: usize = 16;
 
@@ -23,7 +21,7 @@ impl fmt::Display for ExperimentId {
     }
 }
 
-/// A started experiment. Only its phase ever changes; another share makes a record with another identity.
+/// A started experiment. Only its phase and its stopped arms ever change; another share makes a record with another identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The identity.
@@ -40,9 +38,31 @@ pub struct Record {
     pub started_at_ms: i64,
     /// The name of the operator who started it.
     pub author: Option<String>,
+    /// The positions of the arms that a guard has stopped while the others went on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped: Vec<usize>,
 }
 
 impl Record {
+    /// Returns the assignment in which the units of stopped arms take no part.
+    #[must_use]
+    pub fn remaining_assignment(&self) -> Assignment {
+        let mut assignment = self.assignment.clone();
+        for (arm, slots) in assignment.arms.iter_mut().enumerate() {
+            if self.stopped.contains(&arm) {
+                slots.end = slots.start;
+            }
+        }
+        assignment
+    }
+
+    /// Returns true if the result with this name is one that the experiment still needs.
+    #[must_use]
+    pub fn needs_result(&self, name: &str) -> bool {
+        name == ResultPart::Report.name(self.id)
+            || self.phase.is_live() && name == ResultPart::Counts.name(self.id)
+    }
+
     /// Returns the stage under which hosts count: 0 during the warm-up, and 1 after it.
     #[must_use]
     pub fn stage(&self) -> u32 {
@@ -103,4 +123,24 @@ pub enum End {
     Operator,
     /// A new version of a document changed what is compared.
     Policy,
+}
+
+/// One of the two znodes or files with the results of an experiment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResultPart {
+    /// The latest report, for operators. It stays as long as the experiment's record.
+    Report,
+    /// The counts, for the next judge. They stay until the experiment has finished.
+    Counts,
+}
+
+impl ResultPart {
+    /// Returns the name of the znode or file.
+    #[must_use]
+    pub fn name(self, id: ExperimentId) -> String {
+        match self {
+            Self::Report => format!("{id}-report"),
+            Self::Counts => format!("{id}-counts"),
+        }
+    }
 }

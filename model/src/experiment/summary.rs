@@ -40,6 +40,8 @@ pub struct Summary {
     pub warm_up_s: u64,
     /// The planned time for which they differ, in seconds.
     pub length_s: u64,
+    /// The conversion window in seconds, if the application reports metrics.
+    pub within_s: Option<u64>,
     /// The arms.
     pub arms: Vec<ArmSummary>,
     /// The time of the start, in milliseconds since 1970.
@@ -60,9 +62,23 @@ pub struct ArmSummary {
     pub slots: [u16; 2],
     /// Its changes, a line for each.
     pub changes: Vec<String>,
+    /// True if a guard has stopped it.
+    pub is_stopped: bool,
 }
 
 impl Summary {
+    /// Returns true until it has ended, or an arm was adopted.
+    #[must_use]
+    pub const fn is_live(&self) -> bool {
+        self.outcome.is_none()
+    }
+
+    /// Returns the name of the arm that changes nothing.
+    #[must_use]
+    pub fn first_arm(&self) -> &str {
+        self.arms.first().map_or("", |arm| &arm.name)
+    }
+
     /// Summarises a record.
     #[must_use]
     pub fn of(record: &Record) -> Self {
@@ -74,7 +90,11 @@ impl Summary {
             Phase::Ended(end) => Some(match end {
                 End::Guard { metric, arm } => (
                     "guard",
-                    format!("the guard on {metric} rolled {} back", name(arm)),
+                    format!(
+                        "the guard on {} rolled {} back",
+                        experiment.name_of(metric),
+                        name(arm)
+                    ),
                 ),
                 End::Time => ("time", "its length has passed".to_string()),
                 End::Operator => ("operator", "an operator stopped it".to_string()),
@@ -88,7 +108,9 @@ impl Summary {
         let all = f64::from(SLOTS);
         let in_layer = assignment.layer.len() as f64;
         let arms = experiment.arms.iter().zip(&assignment.arms);
-        let arms = arms.map(|(arm, slots)| ArmSummary {
+        let arms = arms.enumerate().map(|(position, (arm, slots))| ArmSummary {
+            is_stopped: record.stopped.contains(&position)
+                || matches!(record.phase, Phase::Ended(End::Guard { arm, .. }) if arm == position),
             name: arm.name.clone(),
             share: slots.len() as f64 * in_layer / (all * all),
             slots: [slots.start, slots.end],
@@ -109,6 +131,7 @@ impl Summary {
             layer: experiment.layer.clone(),
             warm_up_s: experiment.warm_up.as_secs(),
             length_s: experiment.length.as_secs(),
+            within_s: (!experiment.metrics.is_empty()).then_some(experiment.within.as_secs()),
             arms: arms.collect(),
             started_at_ms: record.started_at_ms,
             author: record.author.clone(),
@@ -133,6 +156,7 @@ fn changes(arm: &Arm) -> Vec<String> {
 
 fn described(edit: &Edit) -> String {
     let change = match (&edit.before, &edit.after) {
+        (before, after) if before == after => "unchanged".to_string(),
         (Some(before), Some(after)) => {
             let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
             let changed = keys.into_iter().filter_map(|key| {

@@ -1,15 +1,12 @@
 //! The version and the bounds of the limits language, and the scope of a file.
 
-/// The value of `version` in files of experiments.
-pub const LANGUAGE_VERSION: u64 = 1;
-
 /// The newest value of `version` in limits files. Version 2 has other defaults than version 1.
 pub const LIMITS_VERSION: u64 = 2;
 
 /// The newest [`Need`](super::Need) that this version supports. A daemon registers with it, so that
 /// no host gets a document that it cannot read. Version 0.1.0 registers without a level, which means
 /// 0.
-pub const LANGUAGE_LEVEL: u32 = 10;
+pub const LANGUAGE_LEVEL: u32 = 11;
 
 /// The lowest level with `version = 2`, `block`, keys by destination, and the matches that came with them.
 pub(super) const MATCHES_LEVEL: u32 = 5;

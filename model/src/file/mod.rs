@@ -50,8 +50,8 @@ use std::{string::String, vec::Vec};
 
 pub use document::{Document, Table, Value};
 pub use language::{
-    LANGUAGE_LEVEL, LANGUAGE_VERSION, LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS,
-    MAX_PORT_RANGES, MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, MAX_SOURCE_PREFIXES, Scope,
+    LANGUAGE_LEVEL, LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PORT_RANGES,
+    MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, MAX_SOURCE_PREFIXES, Scope,
 };
 pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, list_entries, prefix_list};
 pub use outcome::{NamedList, Need, Outcome};

@@ -106,7 +106,7 @@ impl<'d> Value<'d> {
     }
 
     /// Returns the meaning of a string that must be one of `words`, ignoring case.
-    pub fn one_of<T: Copy>(&self, words: &[(&'static str, T)]) -> Option<T> {
+    pub fn one_of<T: Copy>(&self, words: &[(&str, T)]) -> Option<T> {
         let found = self.string()?;
         let same = |(word, _): &&(&str, T)| word.eq_ignore_ascii_case(found.trim());
         if let Some((word, meaning)) = words.iter().find(same) {

@@ -9,6 +9,7 @@ use alloc::{
 use super::{
     action::Action,
     auth::Auth,
+    flag::Flag,
     limit::RequestLimit,
     route::{Handler, Route},
     service::Service,
@@ -24,6 +25,8 @@ pub struct Requests {
     pub routes: Vec<Route>,
     /// The `[[action]]` entries.
     pub actions: Vec<Action>,
+    /// The `[[flag]]` entries.
+    pub flags: Vec<Flag>,
     /// The `[[service]]` entries.
     pub services: Vec<Service>,
     /// The `[[auth]]` entries.
@@ -33,6 +36,12 @@ pub struct Requests {
 }
 
 impl Requests {
+    /// Returns the position of a flag.
+    #[must_use]
+    pub fn flag_position(&self, name: &str) -> Option<usize> {
+        self.flags.iter().position(|flag| flag.name == name)
+    }
+
     /// Returns the name of a route's service, or a short description of its fixed response.
     #[must_use]
     pub fn handler_label(&self, route: &Route) -> String {

@@ -109,6 +109,17 @@ impl Route {
             .filter_map(HeaderPart::secret)
     }
 
+    /// Returns the names of the flags that its service or its clients get.
+    pub fn flags(&self) -> impl Iterator<Item = &str> {
+        let sent = self
+            .service()
+            .map_or(&[][..], |_| &self.request_headers.set);
+        let headers = sent.iter().chain(&self.response_headers.set);
+        headers
+            .flat_map(|(_, parts)| parts)
+            .filter_map(HeaderPart::flag)
+    }
+
     /// Returns true if `from` admits a client with this address.
     #[must_use]
     pub fn admits_address(&self, client: IpAddr) -> bool {
@@ -328,9 +339,20 @@ pub enum HeaderPart {
     Plan,
     /// `{secret:NAME}`: the content of a file on the gate's host. The name has no slash and no leading dot.
     Secret(String),
+    /// `{flag:NAME}`: the user's value of a flag that exists, and is not a table.
+    Flag(String),
 }
 
 impl HeaderPart {
+    /// Returns the name of the flag, if the part is one.
+    #[must_use]
+    pub fn flag(&self) -> Option<&str> {
+        match self {
+            Self::Flag(name) => Some(name),
+            _ => None,
+        }
+    }
+
     /// Returns the name of the secret, if the part is one.
     #[must_use]
     pub fn secret(&self) -> Option<&str> {
@@ -349,6 +371,7 @@ impl fmt::Display for HeaderPart {
             Self::Customer => f.write_str("{customer}"),
             Self::Auth => f.write_str("{auth}"),
             Self::Plan => f.write_str("{plan}"),
+            Self::Flag(name) => write!(f, "{{flag:{name}}}"),
             Self::Secret(name) => write!(f, "{{secret:{name}}}"),
         }
     }

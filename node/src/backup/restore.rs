@@ -9,7 +9,8 @@ use weir_coord::zookeeper::{
     backup::{Action, Activation, Contents, Plan, Step, Subject},
     table::{Change, ChangeError, Outcome, Row, unix_ms},
 };
-use weir_model::{experiment, file::splits};
+use weir_experiment_host::commands::ability_of;
+use weir_model::file::splits;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
 use super::service::read_fleet;
@@ -172,10 +173,8 @@ async fn check(
     if !plan.overrides.is_empty() {
         copy.check_readers_of_overrides().await?;
     }
-    if plan.resumes_experiments() {
-        let absent = copy
-            .check_readers(experiment::LEVEL, "run experiments")
-            .await?;
+    if let Some(level) = plan.level_of_experiments() {
+        let absent = copy.check_readers(level, ability_of(level)).await?;
         reply.warnings.extend(absent);
     }
     Ok(reply)

@@ -16,8 +16,8 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::{
-    bans::BanMetrics, coordination::LeaderView, experiment_metrics, gateway_metrics,
-    known::KnownMetrics, offenders::OffenderCounts, outages::OutageCounts, view::View,
+    bans::BanMetrics, coordination::LeaderView, gateway_metrics, known::KnownMetrics,
+    offenders::OffenderCounts, outages::OutageCounts, view::View,
 };
 use crate::attachment::Attachments;
 
@@ -148,7 +148,7 @@ impl Snapshot {
         }
         self.bans.write(&mut text);
         gateway_metrics::registries(&self.discovered, &mut text);
-        experiment_metrics::add(&self.experiments, &mut text);
+        weir_experiment::metrics::add(&self.experiments, &mut text);
         self.fleet(&mut text);
         self.protocol(&mut text);
         let mut attached = text.family(

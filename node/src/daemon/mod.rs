@@ -8,7 +8,7 @@ mod bans;
 mod clock;
 mod coordination;
 mod enforcement;
-mod experiment_metrics;
+
 mod experiments;
 mod explain;
 mod gateway_metrics;
@@ -459,7 +459,10 @@ impl Daemon {
                 let judging = self.judging.clone();
                 tokio::spawn(async move {
                     let _ = reply_to.send(match judging {
-                        Some(judging) => judging.latest().await.map_err(|error| error.to_string()),
+                        Some(judging) => judging
+                            .latest()
+                            .await
+                            .map_err(|status| status.message().to_owned()),
                         None => Err("Experiments need a fleet with ZooKeeper.".to_owned()),
                     });
                 });

@@ -2,10 +2,11 @@
 
 use tonic::{Request, Status};
 use weir_coord::zookeeper::PolicyError;
+use weir_experiment_host::commands::arm_to_adopt;
 use weir_model::{
     PolicyVersion,
-    experiment::{End, Experiment, Phase, Record},
-    file::experiment::{Documents, Standing, no_such},
+    experiment::{Phase, Record},
+    file::experiment::{Documents, Standing},
 };
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
@@ -26,21 +27,7 @@ pub(super) async fn adopt(
 ) -> Result<Record, Status> {
     let (metadata, extensions, v1::AdoptArmRequest { name, arm, author }) = request.into_parts();
     let mut record = find(copy.store(), &name).await?;
-    if let Phase::Ended(End::Guard { metric, .. }) = record.phase
-        && arm.is_none()
-    {
-        return Err(Status::failed_precondition(format!(
-            "the guard on {metric} has ended {name}; to give an arm to all users anyway, name it: \
-             `weir experiment adopt {name} ARM`"
-        )));
-    }
-    let arm = position(&record.experiment, arm.as_deref())?;
-    if !record.experiment.arms[arm].descriptor_rates.is_empty() {
-        return Err(Status::failed_precondition(format!(
-            "the limits of the rate limit service are in its own files: write the new rates there, and \
-             then run `weir experiment stop {name}`"
-        )));
-    }
+    let arm = arm_to_adopt(&record, arm.as_deref())?;
     let in_force = settled(copy.store()).await.map_err(status)?;
     let versions = (in_force.limits_version, in_force.requests.version);
     let edits = record.experiment.arms[arm].edits.clone();
@@ -88,19 +75,4 @@ pub(super) async fn adopt(
         .finish_experiment(record.id, |_| true, record.phase);
     recorded.await.map_err(status)?;
     Ok(record)
-}
-
-fn position(experiment: &Experiment, arm: Option<&str>) -> Result<usize, Status> {
-    let names: Vec<&str> = experiment.arms.iter().map(|arm| &*arm.name).collect();
-    match arm {
-        Some(arm) => {
-            let found = names.iter().position(|name| *name == arm);
-            found.ok_or_else(|| Status::not_found(no_such("arm", arm, &names).to_string()))
-        }
-        None if names.len() == 2 => Ok(1),
-        None => Err(Status::failed_precondition(format!(
-            "name the arm to adopt: {}",
-            names.join(", ")
-        ))),
-    }
 }

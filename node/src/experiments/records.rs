@@ -8,10 +8,8 @@ use tokio::{
 };
 use tonic::Status;
 use weir_coord::zookeeper::{PolicyError, RequestsStore};
-use weir_model::{
-    experiment::Record,
-    file::experiment::{no_such, with_arms},
-};
+use weir_experiment_host::commands;
+use weir_model::{experiment::Record, file::experiment::with_arms};
 
 use crate::serve::versions::policy_status;
 
@@ -33,13 +31,7 @@ pub(super) async fn in_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send
 /// Returns the experiment with this name.
 pub(super) async fn find(store: &RequestsStore, name: &str) -> Result<Record, Status> {
     let records = store.experiments().await.map_err(status)?.records;
-    let names: Vec<&str> = records.iter().map(|one| &*one.experiment.name).collect();
-    match names.iter().position(|one| *one == name) {
-        Some(position) => Ok(records[position].clone()),
-        None => Err(Status::not_found(
-            no_such("experiment", name, &names).to_string(),
-        )),
-    }
+    commands::find(&records, name)
 }
 
 /// Waits until the leader has put the packet limits of a changed experiment in force, or taken them away.

@@ -1,10 +1,12 @@
 //! The operators' gRPC service for experiments.
 
-use std::net::IpAddr;
-
 use tonic::{Request, Response, Status};
 use weir_coord::grpc::Security;
-use weir_model::experiment::{End, Phase, Record, Summary, Unit};
+use weir_experiment_host::{
+    commands::{find_arm, listed, reply},
+    report,
+};
+use weir_model::experiment::{End, Phase};
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     admin::v1::{
@@ -20,7 +22,7 @@ use super::{
     start::start,
 };
 use crate::{
-    judging,
+    judging::FleetStore,
     requests::LocalCopy,
     serve::{
         RequestSender,
@@ -60,14 +62,6 @@ impl ExperimentsService {
 }
 
 type Answer<T> = Result<Response<T>, Status>;
-
-fn reply(record: &Record, warnings: impl IntoIterator<Item = String>) -> v1::ExperimentReply {
-    v1::ExperimentReply {
-        summary: serde_json::json!(Summary::of(record)).to_string(),
-        report: None,
-        warnings: warnings.into_iter().collect(),
-    }
-}
 
 #[tonic::async_trait]
 impl Experiments for ExperimentsService {
@@ -138,11 +132,10 @@ impl Experiments for ExperimentsService {
         };
         let mut experiments = Vec::new();
         for record in records.iter().rev() {
-            let report = judging::report(store, record.id).await.map_err(status)?;
-            experiments.push(v1::ExperimentReply {
-                report: report.map(|report| serde_json::json!(report).to_string()),
-                ..reply(record, None)
-            });
+            experiments.push(listed(
+                record,
+                report(&FleetStore(store.clone()), record.id).await?,
+            ));
         }
         Ok(Response::new(v1::ListExperimentsReply { experiments }))
     }
@@ -150,28 +143,7 @@ impl Experiments for ExperimentsService {
     async fn find_arm(&self, request: Request<v1::FindArmRequest>) -> Answer<v1::FindArmReply> {
         let store = self.permitted(&request, Role::Operate)?.store();
         let v1::FindArmRequest { name, unit } = request.get_ref();
-        let Record {
-            experiment,
-            assignment,
-            ..
-        } = find(store, name).await?;
-        let slots = match experiment.unit {
-            Unit::Source => assignment
-                .address_slots(unit.trim().parse::<IpAddr>().map_err(|_| {
-                Status::out_of_range(format!(
-                    "the units of {name} are sources, and {unit:?} is not an IPv4 or IPv6 address"
-                ))
-            })?),
-            _ => assignment.text_slots(unit),
-        };
-        let arm = assignment
-            .arm_at(slots)
-            .and_then(|arm| experiment.arms.get(arm));
-        Ok(Response::new(v1::FindArmReply {
-            arm: arm.map(|arm| arm.name.clone()),
-            slot: slots[1].into(),
-            layer_slot: experiment.layer.map(|_| slots[0].into()),
-        }))
+        find_arm(&find(store, name).await?, unit).map(Response::new)
     }
 }
 

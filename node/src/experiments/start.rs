@@ -1,16 +1,14 @@
 //! The start of an experiment, from a file or from `weir apply --to`.
 
-use std::time::SystemTime;
-
 use tonic::Status;
 use tracing::info;
-use weir_console::access::random_number;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
+use weir_experiment_host::commands;
 use weir_model::{
     PolicyVersion,
-    experiment::{ADDRESS_KEY, Experiment, ExperimentId, LEVEL, Record, Seeds, Start, Unit},
+    experiment::{ADDRESS_KEY, Experiment, Record, Start, Unit},
     file::{
-        self, Severity,
+        self,
         experiment::{self, Documents, with_arms},
     },
 };
@@ -45,30 +43,20 @@ pub(super) async fn start(
     {
         return Err(status(PolicyError::OnTrial(version)));
     }
-    warnings.extend(copy.check_readers(LEVEL, "run experiments").await?);
+    let level = experiment.level();
+    warnings.extend(
+        copy.check_readers(level, commands::ability_of(level))
+            .await?,
+    );
     check_descriptors(&experiment, admin).await?;
-    let random = || random_number().map(|number| number as u64);
-    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let start = Start {
-        experiment,
-        is_rollout: request.rollout.is_some(),
-        // Readers of JSON keep 53 bits of a number.
-        id: ExperimentId(random()? >> 11),
-        seeds: Seeds {
-            layer: random()?,
-            arm: random()?,
-            group: random()?,
-        },
-        at_ms: since_1970.as_millis().try_into().unwrap_or(i64::MAX),
-        author: request.author.map(|author| author.name),
-    };
+    let start = commands::prepare(experiment, &request)?;
     for _ in 0..MAX_ATTEMPTS {
         let mut all = store.experiments().await.map_err(status)?;
         let (start, documents) = (start.clone(), in_force.clone());
         let admitted = in_thread(move || Ok((admit(start, &mut all.records, &documents)?, all)));
         let admitted: Result<_, String> = admitted.await;
         let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
-        if let Some(need) = need.filter(|need| need.level > LEVEL) {
+        if let Some(need) = need.filter(|need| need.level > level) {
             copy.check_readers(need.level, &format!("read {}", need.what))
                 .await?;
         }
@@ -92,32 +80,17 @@ fn definition(
     in_force: &InForce,
 ) -> Result<(Experiment, Vec<String>), Status> {
     let documents = Documents::new(&in_force.limits, &in_force.requests.text);
-    let Some(rollout) = &request.rollout else {
-        let outcome = experiment::check(&request.document, Some(&documents));
-        let lines = |severity| {
-            let problems = outcome
-                .problems
-                .iter()
-                .filter(|one| one.severity == severity);
-            problems.map(ToString::to_string).collect::<Vec<_>>()
-        };
-        let (errors, warnings) = (lines(Severity::Error), lines(Severity::Warning));
-        let experiment = outcome
-            .value
-            .ok_or_else(|| Status::invalid_argument(errors.join("\n")))?;
-        return Ok((experiment, warnings));
-    };
-    let out_of_range = |error: file::Diagnostic| Status::out_of_range(error.to_string());
-    let slots = experiment::share(&rollout.share).map_err(out_of_range)?;
-    let length = experiment::length(&rollout.length).map_err(out_of_range)?;
-    let experiment = experiment::rollout(&request.document, &documents, slots, length);
-    let experiment = experiment.map_err(Status::failed_precondition)?;
+    let (experiment, warnings) = commands::definition(request, &documents)?;
     let current = match experiment.changes_packets() {
         true => in_force.limits_version,
         false => in_force.requests.version,
     };
-    match rollout.expected_version.map_or(current, PolicyVersion) {
-        expected if expected == current => Ok((experiment, Vec::new())),
+    let expected = request
+        .rollout
+        .as_ref()
+        .and_then(|rollout| rollout.expected_version);
+    match expected.map_or(current, PolicyVersion) {
+        expected if expected == current => Ok((experiment, warnings)),
         expected => Err(status(PolicyError::Conflict { expected, current })),
     }
 }
@@ -185,7 +158,7 @@ fn check_unit(unit: &Unit, path: &str, keys: &[String]) -> Result<(), String> {
                 "all users share one counter of the limit {path:?}, so arms cannot differ in it"
             ));
         }
-        Unit::Key => return Ok(()),
+        Unit::Key | Unit::Id => return Ok(()),
         Unit::Source => ADDRESS_KEY,
         Unit::Header(name) | Unit::Cookie(name) => name,
     };

@@ -6,7 +6,7 @@ use weir_coord::{grpc::Security, zookeeper::RequestsStore};
 use weir_model::Term;
 use weir_proto::tallies::v1::{TallyReport, tallies_client::TalliesClient};
 
-use super::pending::PendingTallies;
+use super::PendingTallies;
 use crate::serve::admin::{channel_to, forwarded_request};
 
 /// The way to the leader.

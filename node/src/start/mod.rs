@@ -178,8 +178,9 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     ));
     let tunnels = Tunnels::new(request_sender.clone(), security.clone());
     let tallies = PendingTallies::default();
-    let judging =
-        (copy.clone()).map(|copy| Judging::start(copy, tallies.clone(), security.clone()));
+    let judging = (copy.clone())
+        .map(|copy| Judging::start(copy, tallies.clone(), &config.state_dir, security.clone()));
+    let counts = judging.as_ref().map(Judging::service);
     serve_locally(
         sockets.local,
         request_sender.clone(),
@@ -240,7 +241,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 security.clone(),
                 (copy.clone(), bans.clone()),
                 ((relay.clone(), recorder), tunnels.clone()),
-                tallies.clone(),
+                counts.clone(),
             )?;
             let host = Host {
                 node: config.node.id,
@@ -284,8 +285,8 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     if let Some(judging) = judging {
         daemon.set_judging(judging);
     }
-    daemon.set_tallies(tallies.clone());
-    if let Some((ensemble, copy)) = ensemble.zip(copy) {
+    daemon.set_tallies(tallies);
+    if let (Some(ensemble), Some(copy), Some(counts)) = (ensemble, copy, counts) {
         let discovered = serve_registries(sockets.services, ensemble, &copy, &advertise)?;
         daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
@@ -298,7 +299,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 discovered,
                 request_sender,
                 relay,
-                tallies,
+                &counts,
             )?;
             daemon.set_gates(leases);
         }

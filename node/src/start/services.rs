@@ -18,7 +18,7 @@ use crate::{
     backup::BackupsService,
     bans::{Bans, BansService},
     experiments::ExperimentsService,
-    judging::{PendingTallies, TalliesService},
+    judging::CountsService,
     requests::{FeedService, LocalCopy, RequestsService, services_of},
     serve::{
         RequestSender,
@@ -105,14 +105,15 @@ pub(super) fn serve_gates(
     discovered: watch::Receiver<Discovered>,
     request_sender: RequestSender,
     relay: GateRelay,
-    tallies: PendingTallies,
+    counts: &CountsService,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let services = Server::builder()
         .add_service(leases.server())
         .add_service(leases.tunnels().entrance())
         .add_service(relay.server())
-        .add_service(TalliesService::server(tallies, copy.store().clone()))
+        .add_service(counts.tallies())
+        .add_service(counts.rows())
         .add_service(EndpointsService::server(discovered))
         .add_service(ExperimentFeedService::server(copy.experiments()))
         .add_service(OffendersService::server(copy.document(), request_sender))
@@ -170,18 +171,18 @@ pub(super) fn serve_fleet(
     security: Security,
     (copy, bans): (Option<LocalCopy>, Bans),
     (traffic, tunnels): ((GateRelay, Recorder), Tunnels),
-    tallies: PendingTallies,
+    counts: Option<CountsService>,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
-    let tallies = (copy.as_ref()).map(|copy| TalliesService::server(tallies, copy.store().clone()));
     tokio::spawn(async move {
         let router = Server::builder()
             .http2_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
             .add_service(coordination)
-            .add_optional_service(tallies)
+            .add_optional_service(counts.as_ref().map(CountsService::tallies))
+            .add_optional_service(counts.as_ref().map(CountsService::rows))
             .add_service(tunnels.exit())
             .add_service(QuestionsService::server(
                 traffic,

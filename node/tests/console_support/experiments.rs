@@ -43,6 +43,7 @@ fn judged(
         is_rollout: false,
         started_at_ms: 0,
         author: None,
+        stopped: Vec::new(),
     };
     let (mut judge, mut random) = (Judge::new(&record), fastrand::Rng::with_seed(1));
     for _ in 0..31 {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weir_model::{
     PolicyVersion,
-    experiment::{Phase, Record},
+    experiment::{LEVEL, Phase, Record, ResultPart},
     names::join_names,
     requests::{MAX_KEYS, Override},
 };
@@ -20,7 +20,6 @@ use crate::zookeeper::{
     origin::Origin,
     path,
     policy::{HISTORY_MAX, json},
-    requests::ResultPart,
     table::Row,
 };
 
@@ -245,11 +244,14 @@ impl Plan {
         self.requests.activation.as_ref()
     }
 
-    /// Returns true if experiments warm up or run afterwards, and their records change.
+    /// Returns the language level that hosts need for the changed records of experiments, if any run afterwards or
+    /// are of a newer kind.
     #[must_use]
-    pub fn resumes_experiments(&self) -> bool {
-        let mut records = self.experiments.iter().flat_map(|plan| &plan.records);
-        records.any(|record| record.phase.is_live())
+    pub fn level_of_experiments(&self) -> Option<u32> {
+        let records = self.experiments.iter().flat_map(|plan| &plan.records);
+        let needed =
+            records.filter(|record| record.phase.is_live() || record.experiment.level() > LEVEL);
+        needed.map(|record| record.experiment.level()).max()
     }
 
     fn step(&mut self, subject: Subject, action: Action, count: usize, description: String) {
@@ -451,6 +453,9 @@ impl Plan {
                 present.filter(|one| progress(one.phase) >= progress(record.phase))
             {
                 record.phase = present.phase;
+            }
+            if let Some(present) = present.filter(|one| one.stopped.len() > record.stopped.len()) {
+                record.stopped.clone_from(&present.stopped);
             }
         }
         let names = |records: &[Record], others: &[Record]| -> Vec<String> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use weir_model::{
     PolicyVersion,
-    experiment::{ExperimentId, Phase, Record},
+    experiment::{ExperimentId, FLAGS_LEVEL, Phase, Record},
 };
 use zookeeper_client::Client;
 
@@ -26,6 +26,9 @@ use crate::zookeeper::policy::{self, NO_LIMITS, PolicyError, RECORD_BYTES_MAX, j
 
 /// The format of the znode. A node that finds another one keeps its last records, and writes none.
 const FORMAT: u32 = 1;
+
+/// The format while any record has flags, metrics or arms that end alone, whose fields older nodes would drop.
+const FLAGS_FORMAT: u32 = 2;
 /// Maximum size of the records at a start, for which finished ones are dropped. The rest of a znode is room
 /// for later phases, so that an end never fails for its size.
 const START_BYTES_MAX: usize = RECORD_BYTES_MAX / 2;
@@ -57,7 +60,7 @@ impl Experiments {
         // The parser's message could quote a seed.
         let content = parse::<Content<'_>>(data).ok();
         let content = content
-            .filter(|content| content.format == FORMAT)
+            .filter(|content| matches!(content.format, FORMAT | FLAGS_FORMAT))
             .ok_or_else(|| {
                 format!("{EXPERIMENTS} is malformed, or from a newer version of Weir")
             })?;
@@ -169,8 +172,29 @@ impl RequestsStore {
         to: Phase,
     ) -> Result<bool, PolicyError> {
         let term = (*self.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
-        self.set_phase(id, |phase| phase == from, to, Some(term.term_version))
-            .await
+        self.change_record(
+            id,
+            |phase| phase == from,
+            |record| record.phase = to,
+            Some(term.term_version),
+        )
+        .await
+    }
+
+    /// Sets the stopped arms of a live experiment, while this node leads its term.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`]. A retry is safe.
+    pub async fn stop_arms(&self, id: ExperimentId, arms: &[usize]) -> Result<bool, PolicyError> {
+        let term = (*self.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
+        self.change_record(
+            id,
+            Phase::is_live,
+            |record| record.stopped = arms.to_vec(),
+            Some(term.term_version),
+        )
+        .await
     }
 
     /// Sets the phase of an experiment for an operator, on any node. Returns false unless its phase passes
@@ -185,14 +209,15 @@ impl RequestsStore {
         check: impl Fn(Phase) -> bool,
         to: Phase,
     ) -> Result<bool, PolicyError> {
-        self.set_phase(id, check, to, None).await
+        self.change_record(id, check, |record| record.phase = to, None)
+            .await
     }
 
-    async fn set_phase(
+    async fn change_record(
         &self,
         id: ExperimentId,
         check: impl Fn(Phase) -> bool,
-        to: Phase,
+        change: impl Fn(&mut Record),
         term_version: Option<i32>,
     ) -> Result<bool, PolicyError> {
         for _ in 0..MAX_ATTEMPTS {
@@ -201,10 +226,14 @@ impl RequestsStore {
             let Some(record) = records.find(|one| one.id == id && check(one.phase)) else {
                 return Ok(false);
             };
-            record.phase = to;
+            let before = record.phase;
+            change(record);
+            let phase = record.phase;
             let experiment = record.experiment.name.clone();
             if self.write_experiments(&all, term_version, None).await? {
-                tracing::info!(experiment, phase = ?to, "experiment changed its phase");
+                if phase != before {
+                    tracing::info!(experiment, ?phase, "experiment changed its phase");
+                }
                 return Ok(true);
             }
         }
@@ -271,8 +300,12 @@ impl RequestsStore {
 }
 
 fn encoded(all: &Experiments, recovered_from_ms: Option<i64>) -> Vec<u8> {
+    let has_flags = all
+        .records
+        .iter()
+        .any(|record| record.experiment.level() >= FLAGS_LEVEL);
     json(&Content {
-        format: FORMAT,
+        format: if has_flags { FLAGS_FORMAT } else { FORMAT },
         records: Cow::Borrowed(&all.records),
         recovered_from_ms,
     })

@@ -24,7 +24,7 @@ pub use documents::{RequestsState, StoredRequests};
 pub use experiments::{Experiments, InForce};
 pub use keys::KeySet;
 pub use registrations::Registration;
-pub use results::ResultPart;
+
 pub use revision::Revision;
 pub use store::RequestsStore;
 

@@ -3,7 +3,7 @@
 use weir_coord_core::record::TermRecord;
 use weir_model::{
     Term,
-    experiment::{ExperimentId, Record},
+    experiment::{ExperimentId, ResultPart},
 };
 use zookeeper_client::Client;
 
@@ -11,24 +11,6 @@ use super::store::{RequestsStore, contended, if_present};
 use crate::zookeeper::link::parse;
 use crate::zookeeper::path::{self, EXPERIMENT_RESULTS};
 use crate::zookeeper::policy::{PolicyError, RECORD_BYTES_MAX, unread};
-
-/// One of the two znodes with the results of an experiment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ResultPart {
-    /// The latest report, for operators. It stays as long as the experiment's record.
-    Report,
-    /// The counts, for the next leader. They stay until the experiment has finished.
-    Counts,
-}
-
-impl ResultPart {
-    pub(in crate::zookeeper) fn name(self, id: ExperimentId) -> String {
-        match self {
-            Self::Report => format!("{id}-report"),
-            Self::Counts => format!("{id}-counts"),
-        }
-    }
-}
 
 impl RequestsStore {
     /// Returns the term that this node leads, as far as it knows.
@@ -112,11 +94,7 @@ impl RequestsStore {
             return Ok(());
         };
         let records = self.experiments().await?.records;
-        let needs = |record: &Record, name: &String| {
-            *name == ResultPart::Report.name(record.id)
-                || record.phase.is_live() && *name == ResultPart::Counts.name(record.id)
-        };
-        names.retain(|name| !records.iter().any(|record| needs(record, name)));
+        names.retain(|name| !records.iter().any(|record| record.needs_result(name)));
         for name in names {
             self.write(|writer| writer.add_delete(&path_of(&name), None))
                 .await?;

@@ -22,12 +22,12 @@ use crate::{
     FAILED,
     author::author,
     cli::{Apply, Cli, ExperimentCommand, Experiments},
-    client::{self, ClientError},
+    client::ClientError,
     command::{
         WRONG_USAGE,
         apply::{has_position, print_warnings},
         check::verdict,
-        print_json, with_runtime,
+        print_json, questions, with_runtime,
     },
     source::{MAX_FLEET_BYTES, Source},
 };
@@ -35,14 +35,14 @@ use crate::{
 /// Runs `weir experiment`.
 pub(crate) fn run(cli: &Cli, arguments: &Experiments) -> anyhow::Result<ExitCode> {
     let Some(command) = &arguments.command else {
-        return show(cli, arguments.name.clone());
+        return show(cli, arguments);
     };
     if let Some(name) = &arguments.name {
         eprintln!("weir: the command comes before the name, as in `weir experiment stop {name}`");
         return Ok(ExitCode::from(WRONG_USAGE));
     }
     match command {
-        ExperimentCommand::Plan { file, log } => plan::run(cli, file, log.as_ref()),
+        ExperimentCommand::Plan(arguments) => plan::run(cli, arguments),
         ExperimentCommand::Start { file, dry_run } => start(cli, file, *dry_run, None),
         ExperimentCommand::Stop { name } => {
             let request = v1::StopExperimentRequest { name: name.clone() };
@@ -56,9 +56,7 @@ pub(crate) fn run(cli: &Cli, arguments: &Experiments) -> anyhow::Result<ExitCode
                 author: author(),
             };
             let reply = ask(cli, async |mut client| client.adopt(request).await)?;
-            let advice =
-                "Bring your files in line with it, or the next `weir apply` takes it back.\n";
-            print_change(cli, &Shown::of(reply.map_err(ClientError::from)?)?, advice)
+            print_adoption(cli, &Shown::of(reply.map_err(ClientError::from)?)?)
         }
         ExperimentCommand::Arm { name, unit } => find_arm(cli, name, unit),
     }
@@ -80,7 +78,7 @@ fn ask<T>(
     request: impl AsyncFnOnce(ExperimentsClient<Channel>) -> Result<Response<T>, Status>,
 ) -> anyhow::Result<Result<T, Status>> {
     with_runtime(async {
-        let channel = client::channel(&cli.address, &cli.certificates, cli.timeout).await?;
+        let channel = questions::connect(cli).await?;
         let client = ExperimentsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES);
         Ok(request(client).await.map(Response::into_inner))
     })
@@ -125,7 +123,7 @@ fn start(
                 .lines()
                 .map(|line| format!("\n{file}:{line}"));
             anyhow::bail!(
-                "{file} does not fit the fleet; nothing was started{}",
+                "{file} does not fit the files in force; nothing was started{}",
                 lines.collect::<String>()
             );
         }
@@ -181,7 +179,25 @@ fn print_change(cli: &Cli, shown: &Shown, advice: &str) -> anyhow::Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-fn show(cli: &Cli, name: Option<String>) -> anyhow::Result<ExitCode> {
+fn print_adoption(cli: &Cli, shown: &Shown) -> anyhow::Result<ExitCode> {
+    match shown.edit.as_deref() {
+        None => print_change(
+            cli,
+            shown,
+            "Bring your files in line with it, or the next `weir apply` takes it back.\n",
+        ),
+        Some(edit) if edit.is_empty() || cli.json => print_change(cli, shown, ""),
+        Some(edit) => {
+            println!(
+                "This gate follows its own requests file. Change these entries there, and the arm is adopted when you save it:"
+            );
+            print!("\n{edit}");
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+fn show(cli: &Cli, Experiments { name, details, .. }: &Experiments) -> anyhow::Result<ExitCode> {
     let request = v1::ListExperimentsRequest { name: name.clone() };
     let reply =
         ask(cli, async |mut client| client.list(request).await)?.map_err(ClientError::from)?;
@@ -190,7 +206,7 @@ fn show(cli: &Cli, name: Option<String>) -> anyhow::Result<ExitCode> {
     let one = all.first().filter(|_| name.is_some());
     match (one, cli.json) {
         (Some(one), true) => print_json(one)?,
-        (Some(one), false) => print!("{one}"),
+        (Some(one), false) => print!("{}", one.text(*details)),
         (None, true) => print_json(&json!({ "experiments": all }))?,
         (None, false) => print!("{}", table(&all)),
     }
@@ -210,14 +226,20 @@ fn find_arm(cli: &Cli, name: &str, unit: &str) -> anyhow::Result<ExitCode> {
         arm,
         slot,
         layer_slot,
+        is_stopped,
     } = reply.map_err(ClientError::from)?;
     if cli.json {
-        let found = json!({ "experiment": name, "unit": unit, "arm": arm, "slot": slot, "layer_slot": layer_slot });
+        let found = json!({ "experiment": name, "unit": unit, "arm": arm, "slot": slot, "layer_slot": layer_slot, "is_stopped": is_stopped });
         print_json(&found)?;
     } else {
         let place = arm.map_or_else(
             || "takes no part in".to_owned(),
-            |arm| format!("is in the arm {arm} of"),
+            |arm| {
+                format!(
+                    "is in the {}arm {arm} of",
+                    if is_stopped { "stopped " } else { "" }
+                )
+            },
         );
         let in_layer = layer_slot
             .map(|slot| format!(", slot {slot} in its layer"))

@@ -1,76 +1,180 @@
-//! `weir experiment plan`: the smallest effect that an experiment will find, from an access log.
+//! `weir experiment plan`: the smallest effect that an experiment will find.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use weir_experiment::{
-    Counter, Forecast,
-    text::{percent, points},
+    Baseline, Counter, Forecast, Tally,
+    text::{amount, grouped, percent, points},
 };
 use weir_model::{
-    experiment::{Experiment, Metric},
+    experiment::{Experiment, Metric, OwnMetric, SLOTS},
     file::experiment::check,
     time::millis,
 };
 
 use crate::{
     access_log,
-    cli::Cli,
+    cli::{Cli, Plan},
     command::{WRONG_USAGE, check::verdict, print_json},
     number::span,
     source::{MAX_FLEET_BYTES, Source},
 };
 
-/// Prints the prospects of the experiment in `file`.
-pub(super) fn run(cli: &Cli, file: &Source, log: Option<&Source>) -> anyhow::Result<ExitCode> {
-    let opened = file
-        .read(MAX_FLEET_BYTES)
-        .map_err(|error| error.to_string());
-    let (text, entries) = match opened.and_then(|text| Ok((text, access_log::open(log)?))) {
-        Ok(opened) => opened,
-        Err(error) => {
-            eprintln!("weir: {error}");
-            return Ok(ExitCode::from(WRONG_USAGE));
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The requests of an access log.
+struct Traffic {
+    log: String,
+    tally: Tally,
+    time: Duration,
+}
+
+/// Prints the prospects of an experiment.
+pub(super) fn run(cli: &Cli, plan: &Plan) -> anyhow::Result<ExitCode> {
+    let wrong_usage = |error: String| {
+        eprintln!("weir: {error}");
+        Ok(ExitCode::from(WRONG_USAGE))
+    };
+    let experiment = match plan.file.read(MAX_FLEET_BYTES) {
+        Ok(text) => checked(&plan.file, &text)?,
+        Err(error) => return wrong_usage(error.to_string()),
+    };
+    let own = experiment.own(experiment.decide.metric);
+    let (forecast, basis) = match (own, plan.users) {
+        (Some(metric), Some(users)) => by_users(&experiment, metric, plan, users)?,
+        (None, users) if users.or(plan.baseline).is_some() => {
+            return wrong_usage(
+                "--users and --baseline are for experiments that a [[metric]] decides; use --log"
+                    .to_owned(),
+            );
+        }
+        _ => {
+            let entries = match access_log::open(plan.log.as_ref()) {
+Ok(entries) => entries,
+Err(error) => return wrong_usage(error + own.map_or("", |_| "; or state the new users in a day and the metric's value, like --users 5000 --baseline 4%")),
+};
+            let log = entries.name.clone();
+            let (tally, time) =
+                access_log::tally(&experiment, entries).with_context(|| log.clone())?;
+            by_traffic(&experiment, plan, &Traffic { log, tally, time })?
         }
     };
-    let experiment = checked(file, &text)?;
-    let log = entries.name.clone();
-    let (tally, recorded) = access_log::tally(&experiment, entries).with_context(|| log.clone())?;
+    if cli.json {
+        print_json(&forecast)?;
+    } else {
+        print(&experiment, &forecast, &basis);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the forecast from a log, and a description of its basis.
+fn by_traffic(
+    experiment: &Experiment,
+    plan: &Plan,
+    Traffic { log, tally, time }: &Traffic,
+) -> anyhow::Result<(Forecast, String)> {
+    if let Some(metric) = experiment
+        .own(experiment.decide.metric)
+        .filter(|_| !time.is_zero())
+    {
+        return by_users(
+            experiment,
+            metric,
+            plan,
+            tally.estimated_units() * DAY.div_duration_f64(*time),
+        );
+    }
     let requests = tally.total(0, Counter::Requests);
-    let forecast = Forecast::new(&experiment, &tally, recorded).with_context(|| {
+    let forecast = Forecast::new(experiment, tally, *time).with_context(|| {
         format!(
             "{log} has {requests} requests, too few or of too few users; a gate's access log has one JSON \
              object a line in UTF-8"
         )
-    })?;
-    if cli.json {
-        print_json(&forecast)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    println!(
-        "{}: {} is {} in {requests} requests of {}.\nIn {} it finds a difference of {} in four of five cases.",
-        experiment.name,
-        forecast.metric,
+})?;
+    let basis = format!(
+        "{} in {requests} requests of {}",
         percent(forecast.value),
-        span(millis(recorded)),
-        span(millis(experiment.length)),
-        points(forecast.detectable),
+        span(millis(*time))
     );
-    if let Some(needed_s) = forecast.needed_s {
-        let (least, needed) = (
-            points(forecast.least),
-            span(needed_s.max(1).saturating_mul(1_000)),
-        );
-        match forecast.detectable <= forecast.least {
-            true => println!("That is enough for `least`, {least}."),
-            false => println!("For `least`, {least}, it needs {needed}, or a larger share."),
-        }
-    }
-    println!("It finds less if the same users return.");
-    Ok(ExitCode::SUCCESS)
+    Ok((forecast, basis))
 }
 
-/// Returns the experiment of a file, if an access log has the metric that decides it.
+/// Returns the same for a metric of the application, whose value no log has.
+fn by_users(
+    experiment: &Experiment,
+    metric: &OwnMetric,
+    plan: &Plan,
+    users_per_day: f64,
+) -> anyhow::Result<(Forecast, String)> {
+    let name = &metric.name;
+    let value = plan.baseline.unwrap_or(metric.cap().unwrap_or(1.0) / 2.0);
+    let shown = if let Some(cap) = metric.cap() {
+        ensure!(
+            value < cap,
+            "--baseline is the mean of {name} for each user, so it must be below the cap, {cap}"
+        );
+        amount(value)
+    } else {
+        ensure!(
+            value < 1.0 && plan.deviation.is_none(),
+            "{name} is a share of users: give --baseline like 4%, and no --deviation"
+        );
+        percent(value)
+    };
+    let forecast = Forecast::of_users(
+        experiment,
+        Baseline {
+            users_per_day,
+            value,
+            deviation: plan.deviation,
+        },
+    );
+    let users = grouped(users_per_day, 0);
+    let forecast = forecast.with_context(|| {
+        format!("{users} new users a day are too few for this length and share")
+    })?;
+    let assumed = plan
+        .baseline
+        .map_or(" (assumed, for lack of --baseline)", |_| "");
+    Ok((
+        forecast,
+        format!("{shown}{assumed} with {users} new users a day"),
+    ))
+}
+
+fn print(experiment: &Experiment, forecast: &Forecast, basis: &str) {
+    let is_amount = experiment
+        .own(experiment.decide.metric)
+        .and_then(OwnMetric::cap)
+        .is_some();
+    let [found, least] =
+        [forecast.detectable, forecast.least].map(if is_amount { amount } else { points });
+    println!("{}: {} is {basis}.", experiment.name, forecast.metric);
+    println!(
+        "In {} it finds a difference of {found} in four of five cases.",
+        span(millis(experiment.length))
+    );
+    match forecast
+        .needed_s
+        .map(|seconds| span(seconds.max(1).saturating_mul(1_000)))
+    {
+        _ if forecast.detectable <= forecast.least => {
+            println!("That is enough for `least`, {least}.")
+        }
+        Some(needed) if experiment.share < SLOTS => {
+            println!("For `least`, {least}, it needs {needed}, or a larger share.")
+        }
+        Some(needed) => println!("For `least`, {least}, it needs {needed}."),
+        None if forecast.least > 0.0 => {
+            println!("For `least`, {least}, it would need more users than an experiment keeps.")
+        }
+        None => {}
+    }
+    println!("It finds less if the same users return.");
+}
+
+/// Returns the experiment of a file, if the metric that decides it can be planned.
 fn checked(file: &Source, text: &str) -> anyhow::Result<Experiment> {
     let outcome = check(text, None);
     for problem in &outcome.problems {
@@ -82,8 +186,9 @@ fn checked(file: &Source, text: &str) -> anyhow::Result<Experiment> {
     let metric = experiment.decide.metric;
     ensure!(
         !matches!(metric, Metric::Retries | Metric::Reconnects),
-        "an access log does not count {metric}; start the experiment, and `weir experiment {}` shows what it \
+        "an access log does not count {}; start the experiment, and `weir experiment {}` shows what it \
          will find while it warms up",
+        experiment.name_of(metric),
         experiment.name
     );
     Ok(experiment)

@@ -1,10 +1,11 @@
 //! Experiments as text and as JSON.
 
-use std::fmt;
-
 use anyhow::Context as _;
 use serde::Serialize;
-use weir_experiment::Report;
+use weir_experiment::{
+    Report,
+    results::{Advice, Results},
+};
 use weir_model::experiment::{Experiment, SLOTS, Summary};
 use weir_proto::admin::v1;
 
@@ -20,6 +21,12 @@ pub(super) struct Shown {
     pub(super) summary: Summary,
     /// The verdict in words.
     pub(super) verdict: String,
+    pub(super) advice: Advice,
+    /// The advice in words.
+    pub(super) headline: String,
+    /// Only for an adoption on a gate alone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) edit: Option<String>,
     /// `None` before the leader's first look.
     pub(super) report: Option<Report>,
     pub(super) warnings: Vec<String>,
@@ -34,8 +41,15 @@ impl Shown {
         let report = reply.report.as_deref().map(serde_json::from_str::<Report>);
         let report = report.transpose().context(unreadable)?;
         let verdict = report.as_ref().map(|report| report.verdict().to_string());
+        let summary = serde_json::from_str(&reply.summary).context(unreadable)?;
+        let Results {
+            advice, headline, ..
+        } = Results::new(&summary, report.as_ref());
         Ok(Self {
-            summary: serde_json::from_str(&reply.summary).context(unreadable)?,
+            summary,
+            advice,
+            headline,
+            edit: reply.edit,
             verdict: verdict.unwrap_or_else(|| "not known yet".to_owned()),
             report,
             warnings: reply.warnings,
@@ -43,7 +57,7 @@ impl Shown {
         })
     }
 
-    /// Returns the line that says what is compared, and how far the comparison is.
+    /// Returns the line that says what is compared, and for how long.
     pub(super) fn heading(&self) -> String {
         let Summary {
             name,
@@ -59,34 +73,32 @@ impl Shown {
             Some(outcome) => format!(" {}: {outcome}.", capitalised(state)),
             None => String::new(),
         };
-        let verdict = match self.report.is_some() || outcome.is_none() && self.dry_run.is_none() {
-            true => format!(" {}.", capitalised(&self.verdict)),
-            false => String::new(),
-        };
         let (others, share, units) = (
             others.join(" and "),
             percent(self.summary.share),
             units(unit),
         );
         format!(
-            "{name}: {others} against {first}, {share} of {units}, {}.{verdict}{state}\n",
-            self.progress()
+            "{name}: {others} against {first}, {share} of {units}, {}.{state}\n",
+            self.length()
         )
     }
 
-    /// Returns the time that has passed, or else the planned one.
-    fn progress(&self) -> String {
+    fn length(&self) -> String {
         let [warm_up, length] = [self.summary.warm_up_s, self.summary.length_s].map(seconds);
-        match &self.report {
-            Some(report) if report.is_warm_up => {
-                format!("warming up, {} of {warm_up}", seconds(report.elapsed_s))
-            }
-            Some(report) => format!("{} of {length}", seconds(report.elapsed_s)),
-            None if self.summary.warm_up_s > 0 => {
-                format!("{length} after warming up for {warm_up}")
-            }
-            None => length,
+        match self.summary.warm_up_s {
+            0 => length,
+            _ => format!("{length} after warming up for {warm_up}"),
         }
+    }
+
+    /// Returns the results. The details end with what is compared.
+    pub(super) fn text(&self, has_details: bool) -> String {
+        let results = Results::new(&self.summary, self.report.as_ref());
+        let mut parts = vec![results.text(&self.summary.name, has_details, output_has_colour())];
+        parts.extend(has_details.then(|| self.heading() + &self.arms()));
+        parts.extend(results.next.map(|command| format!("Next: {command}\n")));
+        parts.join("\n")
     }
 
     /// Returns a line for each change of each arm.
@@ -98,16 +110,6 @@ impl Shown {
                 .map(|one| format!("  {}: {one}\n", arm.name))
         });
         lines.collect()
-    }
-}
-
-impl fmt::Display for Shown {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.heading())?;
-        if let Some(report) = &self.report {
-            writeln!(f, "{}", report.to_string().trim_end())?;
-        }
-        f.write_str(&self.arms())
     }
 }
 
@@ -130,7 +132,7 @@ pub(super) fn table(all: &[Shown]) -> String {
         output_has_colour(),
     );
     for Shown {
-        summary, verdict, ..
+        summary, headline, ..
     } in all
     {
         let shares: Vec<String> = summary.arms.iter().map(|arm| percent(arm.share)).collect();
@@ -145,7 +147,7 @@ pub(super) fn table(all: &[Shown]) -> String {
             shares.join(" : ").into(),
             Cell::or_missing(summary.layer.clone().unwrap_or_default()),
             ago(summary.started_at_ms).into(),
-            verdict.clone().into(),
+            headline.clone().into(),
         ]);
     }
     table.to_string()
@@ -160,19 +162,20 @@ pub(crate) fn described(experiment: &Experiment) -> String {
         .collect();
     format!(
         "experiment {}: arms {}; {} of {} for {}; {} decides\n\
-         `weir experiment start FILE --dry-run` checks its limits and routes against the fleet.\n",
+         `weir experiment start FILE --dry-run` checks its arms against the files in force.\n",
         experiment.name,
         names.join(", "),
         percent(f64::from(experiment.share) / f64::from(SLOTS)),
         units(&experiment.unit.to_string()),
         seconds(experiment.length.as_secs()),
-        experiment.decide.metric,
+        experiment.name_of(experiment.decide.metric),
     )
 }
 
 fn units(unit: &str) -> String {
     match unit {
         "source" | "key" => format!("{unit}s"),
+        "id" => "users".to_owned(),
         _ => format!("values of {unit}"),
     }
 }

@@ -12,7 +12,7 @@ use weir_model::{
     policy::PartsPerMillion,
 };
 
-use crate::support::{MINUTE, count, even, guarded, record, warming_up};
+use crate::support::{MINUTE, count, even, guarded, record, text, warming_up};
 
 fn after_a_minute(record: &Record, tally: &Tally) -> Judge {
     let mut judge = Judge::new(record);
@@ -56,7 +56,7 @@ fn verdicts_follow_the_interval() {
         assert_eq!(
             judge.report().verdict(),
             expected,
-            "{metric} {least} {errors:?}"
+            "{metric:?} {least} {errors:?}"
         );
         assert_eq!(judge.next_phase(), None, "a verdict ends nothing");
     }
@@ -108,7 +108,7 @@ fn a_guard_ends_the_experiment_for_more_harm_than_it_tolerates() {
         (Metric::Reconnects, [10, 30, 30], None),
     ] {
         let judge = after_a_minute(&guarded(record(&[1; 3]), metric, 10_000), &even(&errors));
-        assert_eq!(judge.next_phase(), expected, "{metric} {errors:?}");
+        assert_eq!(judge.next_phase(), expected, "{metric:?} {errors:?}");
     }
 }
 
@@ -154,7 +154,10 @@ fn a_few_users_prove_nothing() {
         }
         let report = after_a_minute(&record, &tally).report();
         assert_eq!(report.verdict(), expected);
-        assert_eq!(report.to_string().contains("too few units"), groups == 7);
+        assert_eq!(
+            text(&record, &report).contains("too few users"),
+            groups == 7
+        );
     }
 }
 
@@ -248,7 +251,10 @@ fn another_judge_continues_from_the_stored_state() {
         judge.add(1, &even(&[10, 12]));
         judge.look(MINUTE);
     }
-    assert_eq!(second.report().to_string(), first.report().to_string());
+    assert_eq!(
+        text(&record, &second.report()),
+        text(&record, &first.report())
+    );
     let history = &second.report().arms[0].rows[0].history;
     assert_eq!(
         (history.len(), history[0].at_s, history[47].at_s),
@@ -274,7 +280,8 @@ fn a_report_is_text_and_json() {
     }
     tally.add(1, 0, Counter::Requests, 50);
     let report = after_a_minute(&record, &tally).report();
-    assert_eq!(report.to_string(), include_str!("report.txt"), "\n{report}");
+    let text = text(&record, &report);
+    assert_eq!(text, include_str!("report.txt"), "\n{text}");
     let json = serde_json::to_value(&report).expect("JSON");
     let rows = &json["arms"][0]["rows"];
     assert_eq!(
@@ -289,7 +296,8 @@ fn a_report_is_text_and_json() {
 
 #[test]
 fn a_guard_shows_the_recent_counts_that_proved_a_late_harm() {
-    let mut judge = Judge::new(&guarded(record(&[1, 1]), Metric::Errors, 2_000));
+    let record = guarded(record(&[1, 1]), Metric::Errors, 2_000);
+    let mut judge = Judge::new(&record);
     let look = |judge: &mut Judge, errors| {
         judge.add(1, &even(&[10, errors]));
         judge.look(Duration::from_secs(5));
@@ -300,13 +308,12 @@ fn a_guard_shows_the_recent_counts_that_proved_a_late_harm() {
     let (metric, arm) = (Metric::Errors, 1);
     let ended = Phase::Ended(End::Guard { metric, arm });
     assert_eq!(judge.next_phase(), Some(ended));
-    let text = judge.report().to_string();
-    let line = text.lines().find(|line| line.contains("guard")).unwrap();
+    let text = text(&record, &judge.report());
     for part in [
-        "1.00 % → 2.00 %",
-        "+1.00 points",
+        "errors rose from 1.0 % to 2.0 %",
+        "+100 %",
         "0.20 points in the last 45 s",
     ] {
-        assert!(line.contains(part), "{line}");
+        assert!(text.contains(part), "{text}");
     }
 }

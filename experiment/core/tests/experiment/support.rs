@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use weir_experiment::{Counter, GROUPS, Tally};
+use weir_experiment::{Counter, GROUPS, Report, Tally, results::Results};
 use weir_model::{
     experiment::{
-        Arm, Assignment, Decide, Experiment, ExperimentId, Guard, Metric, Phase, Record, SLOTS,
-        Seeds, Unit,
+        Arm, Assignment, Decide, Experiment, ExperimentId, Guard, Metric, OwnMetric, Phase, Record,
+        SLOTS, Seeds, Summary, Unit,
     },
     policy::PartsPerMillion,
 };
@@ -39,6 +39,9 @@ pub(crate) fn record(weights: &[u32]) -> Record {
             least: PartsPerMillion(0),
         },
         guards: Vec::new(),
+        metrics: Vec::new(),
+        within: Duration::ZERO,
+        stops_arms_alone: false,
     };
     let seeds = Seeds {
         layer: 1,
@@ -53,6 +56,7 @@ pub(crate) fn record(weights: &[u32]) -> Record {
         is_rollout: false,
         started_at_ms: 0,
         author: None,
+        stopped: Vec::new(),
     }
 }
 
@@ -85,4 +89,33 @@ pub(crate) fn even(errors: &[u64]) -> Tally {
         (0..GROUPS).for_each(|group| count(&mut tally, arm, group, 1_000, errors));
     }
     tally
+}
+
+/// Returns an experiment with a window of six minutes. `purchase` decides, and `revenue` has a cap of 500.
+pub(crate) fn shop(weights: &[u32]) -> Record {
+    let metric = |name: &str, cap_millionths| OwnMetric {
+        name: name.to_owned(),
+        event: "purchase".to_owned(),
+        cap_millionths,
+        is_higher_better: true,
+    };
+    let mut record = record(weights);
+    record.experiment = Experiment {
+        unit: Unit::Id,
+        warm_up: Duration::ZERO,
+        within: 6 * MINUTE,
+        metrics: vec![
+            metric("purchase", None),
+            metric("revenue", Some(500_000_000)),
+        ],
+        stops_arms_alone: weights.len() > 2,
+        ..record.experiment
+    };
+    record.experiment.decide.metric = Metric::Own(0);
+    record
+}
+
+/// Returns the results as `weir experiment NAME --details` prints them.
+pub(crate) fn text(record: &Record, report: &Report) -> String {
+    Results::new(&Summary::of(record), Some(report)).text(&record.experiment.name, true, false)
 }

@@ -3,6 +3,8 @@
 use std::{borrow::Cow, fmt};
 
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Unexpected, Visitor};
+use serde_json::Value;
+use weir_model::experiment::MAX_NAME_BYTES;
 
 use super::problem::Problem;
 use crate::admission::Field;
@@ -23,14 +25,7 @@ pub(super) struct Body<'a>(Vec<(Cow<'a, str>, Text<'a>)>);
 
 impl<'a> Body<'a> {
     pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, Problem> {
-        let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
-        serde_json::from_slice(bytes).map_err(|error| {
-            Problem::bad_request(if error.is_data() {
-                error.to_string()
-            } else {
-                format!("the body is not JSON in UTF-8: {error}; send an object such as {{\"action\":\"send-sms\"}}")
-            })
-        })
+        parse(bytes, r#"{"action":"send-sms"}"#).map_err(Problem::bad_request)
     }
 
     /// Returns the value of a required key, and all other fields that have a value.
@@ -46,6 +41,36 @@ impl<'a> Body<'a> {
         };
         let [_, value] = fields.remove(index);
         Ok((value, fields))
+    }
+}
+
+/// Parses a body. The error for one that is not JSON has the `example`.
+pub(super) fn parse<'a, T: Deserialize<'a>>(bytes: &'a [u8], example: &str) -> Result<T, String> {
+    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+    // A derived reader would take a list for the values of its fields.
+    if bytes.trim_ascii_start().starts_with(b"[") {
+        return Err(format!(
+            "the body is a list, expected one object with the fields of a call, such as {example}"
+        ));
+    }
+    serde_json::from_slice(bytes).map_err(|error| match error.is_data() {
+        true => error.to_string(),
+        false => {
+            format!("the body is not JSON in UTF-8: {error}; send an object such as {example}")
+        }
+    })
+}
+
+/// Returns the name of a user or an event, which is text or a whole number as in all calls; `None` for `null`.
+pub(super) fn name<'v>(key: &str, value: &'v Value) -> Result<Text<'v>, String> {
+    let text = TextOf(key)
+        .deserialize(value)
+        .map_err(|error| error.to_string())?;
+    match text.as_deref().map(str::len) {
+        None | Some(1..=MAX_NAME_BYTES) => Ok(text),
+        Some(bytes) => Err(format!(
+            "`{key}` has {bytes} bytes, expected 1 to {MAX_NAME_BYTES}"
+        )),
     }
 }
 
@@ -135,7 +160,7 @@ impl<'a> Visitor<'a> for TextOf<'_> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Map, Value};
+    use serde_json::Map;
 
     use super::*;
 

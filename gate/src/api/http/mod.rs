@@ -3,7 +3,9 @@
 mod body;
 mod connection;
 mod guards;
+mod ofrep;
 mod problem;
+mod track;
 
 use bytes::Bytes;
 use http::{Request, StatusCode, header::ALLOW, request::Parts};
@@ -37,6 +39,27 @@ enum Call {
     Cancel,
 }
 
+/// The meaning of a path.
+enum Target<'p> {
+    Decision(Call),
+    Track,
+    /// The flag with this name, or all.
+    Flags(Option<&'p str>),
+}
+
+impl<'p> Target<'p> {
+    fn of(path: &'p str) -> Option<Self> {
+        match path.strip_prefix(ofrep::PATH) {
+            Some("") => Some(Self::Flags(None)),
+            Some(rest) => Some(Self::Flags(Some(rest.strip_prefix('/')?))),
+            None if path == track::PATH => Some(Self::Track),
+            None => CALLS
+                .into_iter()
+                .find_map(|(known, call)| (known == path).then_some(Self::Decision(call))),
+        }
+    }
+}
+
 /// Serves one connection.
 pub(super) async fn connection(stream: Stream, api: Api, closing: Closing) {
     let api = &api;
@@ -55,10 +78,14 @@ async fn respond(api: &Api, head: &Parts, body: &[u8]) -> Result<Response, Probl
         check_method(head, "GET, HEAD")?;
         return Ok(response(StatusCode::OK, JSON, DESCRIPTION));
     }
-    let found = CALLS.into_iter().find(|(known, _)| *known == path);
-    let (_, call) = found.ok_or_else(not_found)?;
+    let target = Target::of(path).ok_or_else(not_found)?;
     check_method(head, "POST")?;
     guards::check(head, api.token.as_ref())?;
+    let call = match target {
+        Target::Decision(call) => call,
+        Target::Track => return track::respond(&api.outbox, body),
+        Target::Flags(name) => return Ok(ofrep::respond(&api.gateway, name, &head.headers, body)),
+    };
     let decision = decide(&api.gateway, call, &Body::parse(body)?).await?;
     let mut json = serde_json::to_vec(&decision).unwrap_or_default();
     json.push(b'\n');
@@ -91,6 +118,10 @@ fn check_method(head: &Parts, allowed: &'static str) -> Result<(), Problem> {
 
 fn not_found() -> Problem {
     let calls = CALLS.map(|(path, _)| path).join(", ");
-    let detail = format!("unknown path; expected {calls} or {DESCRIPTION_PATH}");
+    let detail = format!(
+        "unknown path; expected {calls}, {}, {}/NAME or {DESCRIPTION_PATH}",
+        track::PATH,
+        ofrep::PATH
+    );
     Problem::new(StatusCode::NOT_FOUND, detail)
 }

@@ -46,6 +46,9 @@ pub(crate) struct Explanation {
     /// The name of the arm, by the name of each experiment in which the request takes part.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) experiments: BTreeMap<String, String>,
+    /// The value of each flag in the route's headers.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) flags: BTreeMap<String, String>,
     #[serde(flatten)]
     pub(crate) admission: Preview,
     #[serde(flatten)]
@@ -143,6 +146,9 @@ impl Explanation {
             policy_version: policy.document.version,
             route: named.map(|index| policy.requests.routes[index].name.clone()),
             experiments: enrolment.names(),
+            flags: route
+                .map(|route| flags(policy, route, &enrolment))
+                .unwrap_or_default(),
             admission,
             treatment,
             service: service.map(|service| service.name.clone()),
@@ -161,6 +167,16 @@ impl Explanation {
             limit: refusal.and_then(|refusal| Some(refusal.limit?.to_string())),
         }
     }
+}
+
+fn flags(policy: &Policy, route: &Route, enrolment: &Enrolment) -> BTreeMap<String, String> {
+    let value = |name: &str| {
+        Some((
+            name.to_owned(),
+            policy.flags.find(name)?.value(enrolment).in_header.clone(),
+        ))
+    };
+    route.flags().filter_map(value).collect()
 }
 
 fn oversized_body(route: &Route, headers: &HeaderMap) -> Option<Refusal> {

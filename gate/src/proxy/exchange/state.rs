@@ -319,7 +319,7 @@ impl Exchange {
         }
         if let Some((policy, index)) = self.policy.as_deref().zip(self.route) {
             if !self.is_permission {
-                policy.headers[index].change_response(&self.pass, headers);
+                policy.headers[index].change_response(&self.pass, &self.enrolment, headers);
             }
             cors::permit(
                 &policy.requests.routes[index],

@@ -8,6 +8,7 @@ use weir_model::requests::{HeaderChanges, HeaderPart, Route};
 use super::refusal::Refusal;
 use crate::{
     admission::{Identity, Pass},
+    experiments::{Enrolment, FlagArms, Flags},
     proxy::secrets::{Secret, Secrets},
 };
 
@@ -20,11 +21,11 @@ pub(crate) struct RouteHeaders {
 }
 
 impl RouteHeaders {
-    pub(crate) fn new(route: &Route, secrets: &Arc<Secrets>) -> Self {
+    pub(crate) fn new(route: &Route, secrets: &Arc<Secrets>, flags: &Flags) -> Self {
         let templates = |changes: &HeaderChanges| {
             let set = changes.set.iter();
             set.filter_map(|(name, parts)| {
-                Some((name.parse().ok()?, Template::new(parts, secrets)))
+                Some((name.parse().ok()?, Template::new(parts, secrets, flags)))
             })
             .collect()
         };
@@ -46,10 +47,11 @@ impl RouteHeaders {
     pub(super) fn set_in_request(
         &self,
         pass: &mut Pass,
+        enrolment: &Enrolment,
         headers: &mut HeaderMap,
     ) -> Result<(), MissingSecret> {
         for (name, template) in &self.request {
-            let filled = template.fill(pass.identity(), pass.plan());
+            let filled = template.fill(pass.identity(), pass.plan(), enrolment);
             if let Some(value) = filled.inspect_err(|_| pass.refund())? {
                 headers.insert(name, value);
             }
@@ -58,12 +60,17 @@ impl RouteHeaders {
     }
 
     #[inline]
-    pub(super) fn change_response(&self, pass: &Pass, headers: &mut HeaderMap) {
+    pub(super) fn change_response(
+        &self,
+        pass: &Pass,
+        enrolment: &Enrolment,
+        headers: &mut HeaderMap,
+    ) {
         for name in &self.withheld {
             headers.remove(name);
         }
         for (name, template) in &self.response {
-            if let Ok(Some(value)) = template.fill(pass.identity(), pass.plan()) {
+            if let Ok(Some(value)) = template.fill(pass.identity(), pass.plan(), enrolment) {
                 headers.insert(name, value);
             }
         }
@@ -95,13 +102,20 @@ struct Template {
     parts: Vec<HeaderPart>,
     /// The secrets in `parts`, in their order.
     secrets: Vec<Arc<Secret>>,
+    /// Its flags, likewise.
+    flags: Vec<Arc<FlagArms>>,
 }
 
 impl Template {
-    fn new(parts: &[HeaderPart], secrets: &Arc<Secrets>) -> Self {
+    fn new(parts: &[HeaderPart], secrets: &Arc<Secrets>, flags: &Flags) -> Self {
         let names = parts.iter().filter_map(HeaderPart::secret);
         Self {
             parts: parts.to_vec(),
+            flags: parts
+                .iter()
+                .filter_map(|part| flags.find(part.flag()?))
+                .cloned()
+                .collect(),
             secrets: names.map(|name| secrets.follow(name)).collect(),
         }
     }
@@ -111,9 +125,11 @@ impl Template {
         &self,
         identity: Option<&Identity>,
         plan: Option<&str>,
+        enrolment: &Enrolment,
     ) -> Result<Option<HeaderValue>, MissingSecret> {
         let mut text = String::new();
         let mut secrets = self.secrets.iter();
+        let mut flags = self.flags.iter();
         for part in &self.parts {
             match part {
                 HeaderPart::Text(fixed) => text.push_str(fixed),
@@ -124,6 +140,11 @@ impl Template {
                     push_escaped(&mut text, identity.map_or("", |known| &known.auth))
                 }
                 HeaderPart::Plan => push_escaped(&mut text, plan.unwrap_or_default()),
+                HeaderPart::Flag(_) => text.push_str(
+                    flags
+                        .next()
+                        .map_or("", |flag| &flag.value(enrolment).in_header),
+                ),
                 HeaderPart::Secret(_) => {
                     let secret = secrets.next().and_then(|secret| secret.text());
                     text.push_str(secret.ok_or(MissingSecret)?.expose());
@@ -163,7 +184,7 @@ mod tests {
     use super::*;
 
     fn template(parts: &[HeaderPart]) -> Template {
-        Template::new(parts, &Secrets::new(None))
+        Template::new(parts, &Secrets::new(None), &Flags::default())
     }
 
     #[test]
@@ -171,8 +192,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("key"), "sesame").unwrap();
         let secrets = Secrets::new(Some(directory.path().into()));
-        let template = Template::new(&[HeaderPart::Secret("key".into())], &secrets);
-        let value = template.fill(None, None).unwrap().unwrap();
+        let template = Template::new(
+            &[HeaderPart::Secret("key".into())],
+            &secrets,
+            &Flags::default(),
+        );
+        let value = template
+            .fill(None, None, &Enrolment::default())
+            .unwrap()
+            .unwrap();
         assert!(value == "sesame" && !format!("{value:?}").contains("sesame"));
     }
 
@@ -197,14 +225,16 @@ mod tests {
             let parts = [HeaderPart::Customer, HeaderPart::Plan];
             assert_eq!(
                 template(&parts)
-                    .fill(Some(&identity), None)
+                    .fill(Some(&identity), None, &Enrolment::default())
                     .unwrap()
                     .unwrap(),
                 expected
             );
         }
         assert_eq!(
-            template(&[HeaderPart::Customer]).fill(None, None).unwrap(),
+            template(&[HeaderPart::Customer])
+                .fill(None, None, &Enrolment::default())
+                .unwrap(),
             None
         );
     }

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use std::{
+    collections::BTreeMap,
     format,
     string::{String, ToString},
     vec::Vec,
@@ -24,7 +25,7 @@ use crate::{
         suggest::closest,
         syntax,
     },
-    requests::{RequestLimit, changes},
+    requests::{FlagKind, RequestLimit, changes},
 };
 
 const MAX_WEIGHT: u64 = 10_000;
@@ -47,13 +48,15 @@ pub(super) struct ArmText<'d> {
     pub(super) overrides: Vec<Override<'d>>,
 }
 
-/// New values for some keys of a limit or a route.
+/// New values for some keys of a limit, a route or a flag.
 pub(super) struct Override<'d> {
     /// The kinds of entries that the name may refer to.
     sections: &'static [Section],
     name: &'d str,
     keys: Keys,
     value: Value<'d>,
+    /// The type of the value, if the entry is a flag.
+    flag_kind: Option<FlagKind>,
 }
 
 pub(super) fn read(mut table: Table<'_>) -> Option<ArmText<'_>> {
@@ -62,7 +65,7 @@ pub(super) fn read(mut table: Table<'_>) -> Option<ArmText<'_>> {
     let weight = table.optional_as("weight", |value| value.integer(1..=MAX_WEIGHT));
     let limits = table.optional_as("limit", |value| value.entries(MAX_EDITS));
     let routes = table.optional_as("route", |value| value.entries(MAX_EDITS));
-    table.not_supported_yet(&["flag"]);
+    let flags = table.optional_as("flag", |value| value.entries(MAX_EDITS));
     table.finish();
     let (mut overrides, mut descriptor_rates) = (Vec::new(), Vec::new());
     for (name, value) in limits.flatten().unwrap_or_default() {
@@ -74,6 +77,8 @@ pub(super) fn read(mut table: Table<'_>) -> Option<ArmText<'_>> {
     }
     let routes = routes.flatten().unwrap_or_default().into_iter();
     overrides.extend(routes.filter_map(|(name, value)| route(name, value)));
+    let flags = flags.flatten().unwrap_or_default().into_iter();
+    overrides.extend(flags.filter_map(|(name, value)| flag(name, value)));
     Some(ArmText {
         arm: Arm {
             name: name?,
@@ -97,6 +102,7 @@ fn limit<'d>(name: &'d str, value: Value<'d>) -> Option<Override<'d>> {
     }
     let pair = |value: &Value<'_>| (value.key().to_string(), inline(value.value.get_ref()));
     Some(Override {
+        flag_kind: None,
         sections,
         name,
         keys: values.iter().map(pair).collect(),
@@ -140,11 +146,38 @@ fn route<'d>(name: &'d str, value: Value<'d>) -> Option<Override<'d>> {
         keys.insert("timeout".to_string(), inline(timeout.value.get_ref()));
     }
     Some(Override {
+        flag_kind: None,
         sections: &[Section::Route],
         name,
         keys,
         value,
     })
+}
+
+fn flag<'d>(name: &'d str, value: Value<'d>) -> Option<Override<'d>> {
+    Some(Override {
+        flag_kind: Some(requests::flag::value(&value)?.kind),
+        sections: &[Section::Flag],
+        name,
+        keys: Keys::from([("value".to_string(), inline(value.value.get_ref()))]),
+        value,
+    })
+}
+
+/// Checks that all arms give a flag the same type, which needs no document in force.
+pub(super) fn check_flag_types(arms: &[ArmText<'_>]) {
+    let mut kinds = BTreeMap::new();
+    for one in arms.iter().flat_map(|arm| &arm.overrides) {
+        let Some(kind) = one.flag_kind else { continue };
+        let first = *kinds.entry(one.name).or_insert(kind);
+        if first != kind {
+            one.value.error(Diagnostic::new(splittable::other_type(
+                &one.name.escape_debug().to_string(),
+                first,
+                kind,
+            )));
+        }
+    }
 }
 
 fn descriptor_rate(path: &str, value: &Value<'_>) -> Option<DescriptorRate> {
@@ -201,6 +234,7 @@ impl Override<'_> {
             [Section::PacketLimit] => "packet limit",
             [Section::RequestLimit] => "request limit",
             [Section::Route] => "route",
+            [Section::Flag] => "flag",
             _ => "limit",
         };
         let sections = self.sections.iter();
@@ -226,6 +260,11 @@ pub fn no_such(kind: &str, name: &str, names: &[&str]) -> Diagnostic {
 }
 
 impl ArmText<'_> {
+    pub(super) fn sets_only_flags(&self) -> bool {
+        self.arm.descriptor_rates.is_empty()
+            && self.overrides.iter().all(|one| one.flag_kind.is_some())
+    }
+
     /// Sets the edits of the arm, and returns the request limits that they change, before and after.
     pub(super) fn resolve(&mut self, in_force: &Documents<'_>) -> Vec<RequestLimit> {
         let edits: Vec<_> = self
@@ -239,7 +278,11 @@ impl ArmText<'_> {
         let checked = check_packets(&mut edits, in_force);
         let limits = checked.and_then(|()| check_requests(&mut edits, in_force));
         for one in &self.overrides {
-            if limits.is_ok() && edits.iter().all(|edit| edit.name != one.name) {
+            if limits.is_ok()
+                && edits
+                    .iter()
+                    .all(|edit| edit.name != one.name || edit.before == edit.after)
+            {
                 let warning = format!("\"{}\" has these values already", one.name);
                 one.value.warning(Diagnostic::new(warning));
             }
@@ -283,7 +326,10 @@ fn check_requests(
     let changed = changes(&before, &after);
     edits.retain(|edit| {
         let entry = (edit.section.table(), &edit.name);
-        edit.section.is_for_packets() || changed.iter().any(|one| (one.table, &one.name) == entry)
+        // A flag with its present value still says which requests and calls take part.
+        edit.section == Section::Flag
+            || edit.section.is_for_packets()
+            || changed.iter().any(|one| (one.table, &one.name) == entry)
     });
     let mut limits = Vec::new();
     for change in &changed {

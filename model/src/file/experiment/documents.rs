@@ -1,6 +1,7 @@
 //! The documents in force, and those that arms enforce in their place.
 
 use std::{
+    collections::BTreeMap,
     format,
     string::{String, ToString},
     vec::Vec,
@@ -8,7 +9,7 @@ use std::{
 
 use super::outline::Outline;
 use crate::{
-    experiment::{Arm, Edit, Experiment, Phase, Record, Section},
+    experiment::{Arm, Edit, Experiment, Keys, Phase, Record, Section},
     file::{Need, Problem, Scope, requests, splits},
     policy::Split,
     requests::Requests,
@@ -48,6 +49,12 @@ impl<'t> Documents<'t> {
         }
     }
 
+    /// Reads a requests file, beside which there are no packet limits.
+    #[must_use]
+    pub fn of_requests(requests: &'t str) -> Self {
+        Self::new("version = 1\n", requests)
+    }
+
     pub(super) const fn outline(&self, section: Section) -> &Outline {
         match section.is_for_packets() {
             true => &self.limits_outline,
@@ -59,11 +66,8 @@ impl<'t> Documents<'t> {
     #[must_use]
     pub fn standing(&self, experiment: &Experiment) -> Standing {
         let is_in_force = |arm: &Arm| {
-            experiment.edits().all(|edit| {
-                let own = arm.edits.iter().find(|own| own.is_for_entry_of(edit));
-                let expected = own.map_or(&edit.before, |own| &own.after);
-                self.outline(edit.section).entry(edit.section, &edit.name) == expected.as_ref()
-            })
+            entries_of(experiment, arm)
+                .all(|((section, name), keys)| self.outline(section).entry(section, name) == keys)
         };
         // An arm may need entries that it does not change, such as the service of its route.
         let is_valid = |arm: &Arm| match self.requests_with(&arm.edits) {
@@ -76,6 +80,25 @@ impl<'t> Documents<'t> {
             Some(arm) => Standing::Adopted(arm),
             None => Standing::Superseded,
         }
+    }
+
+    /// Returns the entries that the files must get for an arm to be in force, as TOML; nothing if they have them.
+    #[must_use]
+    pub fn edit_for(&self, experiment: &Experiment, arm: usize) -> String {
+        let entries: BTreeMap<_, _> = entries_of(experiment, &experiment.arms[arm]).collect();
+        let differing = entries
+            .into_iter()
+            .filter(|&((section, name), keys)| self.outline(section).entry(section, name) != keys);
+        let texts = Vec::from_iter(differing.map(|((section, name), keys)| {
+            let table = section.table();
+            let Some(keys) = keys else {
+                return format!("# Remove the [[{table}]] with the name \"{name}\".\n");
+            };
+            let others = keys.iter().filter(|(key, _)| *key != "name");
+            let lines = Vec::from_iter(others.map(|(key, value)| format!("{key} = {value}\n")));
+            format!("[[{table}]]\nname = \"{name}\"\n{}", lines.concat())
+        }));
+        texts.join("\n")
     }
 
     /// Returns the limits file with these edits; `None` if they change nothing in it.
@@ -105,6 +128,20 @@ impl<'t> Documents<'t> {
         let needs = texts.filter_map(|text| requests::check(&text, requests::Scope::Fleet).need);
         needs.max_by_key(|need| need.level)
     }
+}
+
+/// Returns each entry that an experiment compares, as one of its arms has it.
+fn entries_of<'e>(
+    experiment: &'e Experiment,
+    arm: &'e Arm,
+) -> impl Iterator<Item = ((Section, &'e str), Option<&'e Keys>)> {
+    experiment.edits().map(|edit| {
+        let own = arm.edits.iter().find(|own| own.is_for_entry_of(edit));
+        (
+            (edit.section, edit.name.as_str()),
+            own.map_or(&edit.before, |own| &own.after).as_ref(),
+        )
+    })
 }
 
 fn edited(

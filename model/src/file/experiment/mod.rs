@@ -1,11 +1,12 @@
 //! The language of experiment files, and the documents that arms enforce.
 //!
-//! `root` and `arm` read a file, and `rollout` makes the same [`Experiment`](crate::experiment::Experiment)
+//! `root`, `arm` and `metrics` read a file, and `rollout` makes the same [`Experiment`](crate::experiment::Experiment)
 //! from the differences between two documents. An arm replaces whole entries of an `outline`. The result
 //! is checked like any other document, and then by the rules in `splittable`.
 
 mod arm;
 mod documents;
+mod metrics;
 mod outline;
 mod rollout;
 mod root;

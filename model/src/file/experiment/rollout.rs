@@ -9,8 +9,9 @@ use std::{
 
 use super::{
     documents::{Documents, sentence},
+    metrics::default_decide,
     outline::Outline,
-    root::{DEFAULT_DECIDE, DEFAULT_SLOW},
+    root::DEFAULT_SLOW,
     splittable::{self, MAX_EDITS},
 };
 use crate::{
@@ -77,9 +78,12 @@ pub fn rollout(
         ]),
         decide: Decide {
             metric,
-            ..DEFAULT_DECIDE
+            ..default_decide(&[])
         },
         guards: guards.to_vec(),
+        metrics: Vec::new(),
+        within: Duration::ZERO,
+        stops_arms_alone: false,
     })
 }
 
@@ -109,6 +113,12 @@ fn request_edits(text: &str, in_force: &Documents<'_>) -> Result<(Vec<Edit>, Uni
     let (both, outline) = ([&before, &after], Outline::of(text));
     let found = changes(&before, &after);
     check_count(found.len())?;
+    if let Some(flag) = found.iter().find(|change| change.table == "flag") {
+        return Err(format!(
+            "--to cannot change the flag \"{}\", since it cannot tell the application's users apart; write an experiment file with their `unit`",
+            flag.name
+        ));
+    }
     let (mut edits, mut limits) = (Vec::new(), Vec::new());
     for change in found {
         splittable::check_request_change(&change, both)?;

@@ -10,16 +10,15 @@ use std::{
 use super::{
     arm::{self, ArmText},
     documents::Documents,
-    splittable,
+    metrics, splittable,
 };
 use crate::{
-    experiment::{Decide, Experiment, Guard, MAX_ARMS, Metric, SLOTS, Unit},
+    experiment::{Experiment, Guard, MAX_ARMS, Metric, SLOTS, Unit},
     file::{
-        Diagnostic, Document, LANGUAGE_VERSION, Outcome, Severity, Table, Value, quantity,
+        Diagnostic, Document, Outcome, Severity, Table, Value, quantity,
         requests::{amount, web},
         syntax,
     },
-    policy::PartsPerMillion,
     requests::{Per, RequestLimit},
 };
 
@@ -28,10 +27,6 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The shortest and the longest planned length.
 const LENGTHS: RangeInclusive<Duration> = TEN_MINUTES..=DAY.saturating_mul(90);
 pub(super) const DEFAULT_SLOW: Duration = Duration::from_millis(300);
-pub(super) const DEFAULT_DECIDE: Decide = Decide {
-    metric: Metric::Good,
-    least: PartsPerMillion(10_000),
-};
 /// The words that follow `weir experiment` as commands.
 const COMMANDS: [&str; 6] = ["plan", "start", "stop", "adopt", "arm", "help"];
 /// The metrics that the rate limit service can count, since it sees no answers.
@@ -91,14 +86,27 @@ pub fn length(text: &str) -> Result<Duration, Diagnostic> {
 }
 
 fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experiment> {
-    if let Some(version) = root.required("version", &LANGUAGE_VERSION.to_string()) {
-        let _checked = version.integer(LANGUAGE_VERSION..=LANGUAGE_VERSION);
-    }
-    let settings = root.table_or_empty("experiment").and_then(settings);
+    let version = root
+        .required("version", "1")
+        .and_then(|value| value.integer(1..=2));
+    let own = metrics::own(&mut root);
+    let has_own = own.as_ref().is_none_or(|own| !own.is_empty());
+    let settings = root
+        .table_or_empty("experiment")
+        .and_then(|table| settings(table, has_own));
     let arms = arms(&mut root);
-    let decide = root.optional_as("decide", |value| decide(value.table()?));
-    let guards = guards(&mut root);
-    root.misplaced(&[("limit", "[[arm]]"), ("route", "[[arm]]")]);
+    let decide = root.optional_as("decide", |value| {
+        metrics::decide(value.table()?, own.as_ref()?)
+    });
+    let sees_requests = settings
+        .as_ref()
+        .is_none_or(|(experiment, _)| experiment.unit != Unit::Id);
+    let guards = metrics::guards(&mut root, own.as_deref(), sees_requests);
+    root.misplaced(&[
+        ("limit", "[[arm]]"),
+        ("route", "[[arm]]"),
+        ("flag", "[[arm]] or the requests file"),
+    ]);
     root.finish();
     let mut arms = arms?;
     let resolve = |in_force| {
@@ -109,39 +117,62 @@ fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experim
     let limits: Option<Vec<RequestLimit>> = in_force.map(resolve);
     let has_overrides = arms.iter().any(|arm| !arm.overrides.is_empty());
     let ((mut experiment, place), decide, guards) = (settings?, decide?, guards?);
+    if in_force.is_none() {
+        arm::check_flag_types(&arms);
+    }
+    if experiment.unit == Unit::Id && !arms.iter().all(ArmText::sets_only_flags) {
+        let error =
+            Diagnostic::new("no request has the unit \"id\", so its arms can differ only in flags");
+        place.error(error.suggest("write \"cookie:NAME\" or \"header:NAME\""));
+    }
     experiment.arms = arms.into_iter().map(|text| text.arm).collect();
-    experiment.decide = decide.as_ref().map_or(DEFAULT_DECIDE, |(rule, _)| *rule);
+    experiment.metrics = own?;
+    experiment.stops_arms_alone =
+        (version == Some(2) || has_own || experiment.flags().next().is_some())
+            && experiment.arms.len() > 2
+            && !experiment.changes_packets();
+    experiment.decide = decide
+        .as_ref()
+        .map_or(metrics::default_decide(&experiment.metrics), |(rule, _)| {
+            *rule
+        });
     experiment.guards = guards.iter().map(|(guard, _)| *guard).collect();
+    check_division(&mut experiment, has_overrides, limits.as_deref(), &place);
+    let metrics = guards.iter().map(|(guard, value)| (guard.metric, value));
+    for (metric, value) in metrics.chain(decide.iter().map(|(rule, value)| (rule.metric, value))) {
+        check_counted(&experiment, metric, limits.is_some(), value);
+    }
+    Some(experiment)
+}
+
+/// Checks that the units can be divided between the arms. `limits` are the changed request limits, if they are known.
+fn check_division(
+    experiment: &mut Experiment,
+    has_overrides: bool,
+    limits: Option<&[RequestLimit]>,
+    place: &Value<'_>,
+) {
+    if !experiment.metrics.is_empty() {
+        check_own_metrics(experiment, place);
+    }
     if experiment.arm_slots().iter().any(|slots| slots.is_empty()) {
         let error = Diagnostic::new("an arm would get less than 0.01% of all units");
         place.error(error.suggest("raise `share`, or its `weight`"));
     }
     if experiment.changes_descriptors() {
-        check_descriptors(&experiment, has_overrides, &place);
+        check_descriptors(experiment, has_overrides, place);
     } else if let Unit::Header(name) = &experiment.unit
         && name.contains('_')
     {
         let error = Diagnostic::new("the gateway removes headers with _ in their name");
         place.error(error.suggest(format!("write \"header:{}\"", name.replace('_', "-"))));
-    } else if let Some(limits) = &limits {
-        check_unit(&mut experiment, limits, &place);
+    } else if let Some(limits) = limits {
+        check_unit(experiment, limits, place);
     }
-    let metrics = guards.iter().map(|(guard, value)| (guard.metric, value));
-    for (metric, value) in metrics.chain(decide.iter().map(|(rule, value)| (rule.metric, value))) {
-        if experiment.changes_descriptors() && !DESCRIPTOR_METRICS.contains(&metric) {
-            let error = format!("the rate limit service cannot count `{metric}`");
-            value.error(Diagnostic::new(error).suggest("use throttled, good or retries"));
-        } else if metric == Metric::Reconnects && limits.is_some() && !experiment.changes_packets()
-        {
-            let error = "`reconnects` is counted only where an arm changes a packet limit";
-            value.error(Diagnostic::new(error).suggest("use `retries`"));
-        }
-    }
-    Some(experiment)
 }
 
 /// Reads `[experiment]`, and returns it with the value at which problems of the whole are reported.
-fn settings(mut table: Table<'_>) -> Option<(Experiment, Value<'_>)> {
+fn settings(mut table: Table<'_>, has_metrics: bool) -> Option<(Experiment, Value<'_>)> {
     let name_value = table.required("name", "\"my-experiment\"");
     let name = name_value.as_ref().and_then(|value| value.parsed(name));
     let unit_value = table.required("unit", "\"source\"");
@@ -152,32 +183,59 @@ fn settings(mut table: Table<'_>) -> Option<(Experiment, Value<'_>)> {
         .required("length", "\"7d\"")
         .and_then(|value| value.parsed(length));
     let warm_up = table.optional_as("warm_up", |value| {
-        amount::duration(&value, Duration::ZERO..=*LENGTHS.end())
-    });
+        let warm_up = amount::duration(&value, Duration::ZERO..=*LENGTHS.end())?;
+if has_metrics {
+let error = Diagnostic::new("an experiment with a [[metric]] has no warm-up, since each user counts from the first exposure");
+value.key_error(error.suggest("remove `warm_up`"));
+}
+Some(warm_up) });
+    let within = table.optional_as("within", |value| within(&value, length?, has_metrics));
     let slow = table.optional_as("slow", |value| {
         amount::duration(&value, Duration::from_millis(1)..=DAY)
     });
     table.not_supported_yet(&["every", "settle", "triggered"]);
     table.finish();
     let (unit, unit_value, length) = (unit?, unit_value?, length?);
-    if unit == Unit::Source {
+    if unit == Unit::Source && !has_metrics {
         let note = Diagnostic::new("behind a CDN the source of a packet is not the user");
         let advice = "there, use a header or a cookie, or set `trusted_proxies` for the gates";
         unit_value.remark(Severity::Note, note.suggest(advice));
     }
+    let (usual_warm_up, usual_within) = match has_metrics {
+        true => (Duration::ZERO, length / 10),
+        false => (TEN_MINUTES.max(length / 10), Duration::ZERO),
+    };
     let experiment = Experiment {
         name: name?,
         unit,
         share: share?.unwrap_or(SLOTS),
         layer: layer?,
-        warm_up: warm_up?.unwrap_or(TEN_MINUTES.max(length / 10)),
+        warm_up: warm_up?.unwrap_or(usual_warm_up),
         length,
         slow: slow?.unwrap_or(DEFAULT_SLOW),
         arms: Vec::new(),
-        decide: DEFAULT_DECIDE,
+        decide: metrics::default_decide(&[]),
         guards: Vec::new(),
+        metrics: Vec::new(),
+        within: within?.unwrap_or(usual_within),
+        stops_arms_alone: false,
     };
     Some((experiment, unit_value))
+}
+
+fn within(value: &Value<'_>, length: Duration, has_metrics: bool) -> Option<Duration> {
+    let within = amount::duration(value, Duration::from_secs(1)..=*LENGTHS.end())?;
+    if !has_metrics {
+        value.key_error(Diagnostic::new(
+            "`within` is the time in which a user's events count, and the file has no [[metric]]",
+        ));
+    } else if within > length / 2 {
+        let error = Diagnostic::new(
+            "`within` is more than half of `length`, so most users would never be compared",
+        );
+        value.error(error.suggest("shorten it, or raise `length`"));
+    }
+    Some(within)
 }
 
 fn name(text: &str) -> Result<String, Diagnostic> {
@@ -196,6 +254,7 @@ fn unit(text: &str) -> Result<Unit, Diagnostic> {
     match (kind.trim().to_ascii_lowercase().as_str(), name) {
         ("source", None) => Ok(Unit::Source),
         ("key", None) => Ok(Unit::Key),
+        ("id", None) => Ok(Unit::Id),
         ("header", Some(name)) => web::header_name(name).map(Unit::Header),
         // A cookie's name has the same characters, but its case matters.
         ("cookie", Some(name)) => match web::header_name(name) {
@@ -205,7 +264,7 @@ fn unit(text: &str) -> Result<Unit, Diagnostic> {
         ("turns", None) => Err(Diagnostic::new("turns are not supported yet")
             .suggest("compare a limit with `per`, a route's service or a timeout")),
         _ => Err(web::is_not(text, "a unit")
-            .suggest("write \"source\", \"header:NAME\", \"cookie:NAME\" or \"key\"")),
+            .suggest("write \"source\", \"header:NAME\", \"cookie:NAME\", \"key\" or \"id\"")),
     }
 }
 
@@ -238,56 +297,49 @@ fn arms<'d>(root: &mut Table<'d>) -> Option<Vec<ArmText<'d>>> {
     Some(arms)
 }
 
-/// Reads `metric` and a difference in percentage points.
-fn rule<'d>(
-    table: &mut Table<'d>,
-    difference: Option<Value<'d>>,
-) -> Option<(Metric, Option<PartsPerMillion>, Value<'d>)> {
-    let value = table.required("metric", "\"errors\"");
-    let names = Metric::ALL.map(|metric| (metric.name(), metric));
-    let metric = value.as_ref().and_then(|value| value.one_of(&names));
-    let parts = match difference {
-        Some(value) => Some(value.amount(quantity::percentage)?.of(1_000_000)),
-        None => None,
-    };
-    let parts = parts.and_then(|parts| u32::try_from(parts).ok());
-    Some((metric?, parts.map(PartsPerMillion), value?))
+/// Checks that the application can name the unit, and that a guard can act before the first window closes.
+fn check_own_metrics(experiment: &Experiment, unit: &Value<'_>) {
+    let is_late = |guard: &Guard| matches!(guard.metric, Metric::Own(_));
+    if matches!(experiment.unit, Unit::Source | Unit::Key) {
+        let error = format!(
+            "the application reports each [[metric]] for a user's name, and the unit \"{}\" is not one",
+            experiment.unit
+        );
+        unit.error(
+            Diagnostic::new(error).suggest("write \"cookie:NAME\", \"header:NAME\" or \"id\""),
+        );
+    } else if experiment.changes_descriptors() {
+        unit.error(Diagnostic::new(
+            "limits of the rate limit service cannot be compared by a [[metric]]",
+        ));
+    } else if experiment.unit != Unit::Id
+        && !experiment.guards.is_empty()
+        && experiment.guards.iter().all(is_late)
+    {
+        let warning = Diagnostic::new(
+            "a guard on a [[metric]] acts only after the first users' `within` has passed",
+        );
+        unit.warning(warning.suggest("add one with metric = \"errors\" and worse_by = \"0.2%\""));
+    }
 }
 
-fn decide(mut table: Table<'_>) -> Option<(Decide, Value<'_>)> {
-    let least = table.optional("least");
-    let read = rule(&mut table, least);
-    table.not_supported_yet(&["triggered"]);
-    table.finish();
-    let (metric, least, value) = read?;
-    let least = least.unwrap_or(DEFAULT_DECIDE.least);
-    Some((Decide { metric, least }, value))
-}
-
-fn guards<'d>(root: &mut Table<'d>) -> Option<Vec<(Guard, Value<'d>)>> {
-    let tables = root.tables("guard")?;
-    if tables.is_empty() && root.is_whole() {
-        let warning =
-            Diagnostic::new("the file has no [[guard]]: harm would not end the experiment");
-        root.warning(warning.suggest("add one with metric = \"errors\" and worse_by = \"0.2%\""));
+/// Checks that the experiment has counts for the metric of a decision or a guard. `has_edits` is false if the
+/// documents in force are unknown.
+fn check_counted(experiment: &Experiment, metric: Metric, has_edits: bool, value: &Value<'_>) {
+    let name = experiment.name_of(metric);
+    if experiment.changes_descriptors() && !DESCRIPTOR_METRICS.contains(&metric) {
+        let error = format!("the rate limit service cannot count `{name}`");
+        value.error(Diagnostic::new(error).suggest("use throttled, good or retries"));
+    } else if metric == Metric::Reconnects && has_edits && !experiment.changes_packets() {
+        let error = "`reconnects` is counted only where an arm changes a packet limit";
+        value.error(Diagnostic::new(error).suggest("use `retries`"));
+    } else if experiment.unit == Unit::Id && experiment.own(metric).is_none() {
+        let warning = format!("no request has the unit \"id\", so `{name}` will have no counts");
+        value.warning(
+            Diagnostic::new(warning)
+                .suggest("let the application report an event for a [[metric]]"),
+        );
     }
-    let mut guards: Vec<(Guard, Value<'_>)> = Vec::new();
-    for mut table in tables {
-        let worse_by = table.required("worse_by", "\"0.2%\"");
-        let read = rule(&mut table, worse_by);
-        table.finish();
-        let Some((metric, Some(worse_by), value)) = read else {
-            continue;
-        };
-        match guards.iter().find(|(guard, _)| guard.metric == metric) {
-            Some((_, first)) => value.error(Diagnostic::new(format!(
-                "`{metric}` already has a guard on line {}",
-                first.line()
-            ))),
-            None => guards.push((Guard { metric, worse_by }, value)),
-        }
-    }
-    Some(guards)
 }
 
 fn check_descriptors(experiment: &Experiment, has_overrides: bool, unit: &Value<'_>) {
@@ -313,7 +365,7 @@ fn check_unit(experiment: &mut Experiment, limits: &[RequestLimit], place: &Valu
     let has_one_arm = |limit: &RequestLimit| match experiment.unit {
         Unit::Key => true,
         Unit::Source => limit.has_one_client_per_key(),
-        Unit::Header(_) | Unit::Cookie(_) => false,
+        Unit::Header(_) | Unit::Cookie(_) | Unit::Id => false,
     };
     if let Some(limit) = limits.iter().find(|one| one.is_strict && !has_one_arm(one)) {
         let error = Diagnostic::new(format!(

@@ -6,7 +6,7 @@ use crate::{
     change::Change,
     file::splits::{check_flood_keys, shared_by_sources},
     policy::Policy,
-    requests::{EntryChange, Per, RequestLimit, Requests, Source},
+    requests::{EntryChange, FlagKind, Per, RequestLimit, Requests, Source},
 };
 
 /// Maximum number of entries that one arm changes.
@@ -17,6 +17,14 @@ fn aggregate(name: &str) -> String {
         "\"{name}\" is an aggregate limit: all users share its budget, so it cannot be split between \
          arms. It needs turns, in which the whole fleet alternates, and these are not supported yet; \
          apply the change with --confirm-within"
+    )
+}
+
+pub(super) fn other_type(flag: &str, expected: FlagKind, found: FlagKind) -> String {
+    format!(
+        "the flag \"{flag}\" would change its type: the value is {}, expected {}",
+        found.described(),
+        expected.described()
     )
 }
 
@@ -102,6 +110,15 @@ pub(super) fn check_request_change(
             added.all(|service| matches!(service.source, Source::Endpoints(_)))
         }
         ("service", Change::Removed) => true,
+        ("flag", Change::Changed(_)) => {
+            let kinds = both.map(|all| all.flag_position(name).map(|at| all.flags[at].value.kind));
+            if let [Some(before), Some(after)] = kinds
+                && before != after
+            {
+                return Err(other_type(name, before, after));
+            }
+            true
+        }
         _ => false,
     };
     is_possible.then_some(()).ok_or_else(|| {

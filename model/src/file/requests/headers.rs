@@ -8,7 +8,9 @@ use std::{
 };
 
 use super::{
-    amount, foreign,
+    amount,
+    flag::Flags,
+    foreign,
     language::{APPLICATIONS_LEVEL, CONDITIONS_LEVEL, MAX_LIST},
     web,
 };
@@ -46,8 +48,12 @@ const LONGEST_MAX_AGE: Duration = Duration::from_secs(86_400);
 /// Maximum length of the name of a secret.
 const MAX_SECRET_NAME_BYTES: usize = 128;
 
-pub(super) fn request_headers(value: &Value<'_>, version: Version) -> Option<HeaderChanges> {
-    let changes = changes(value, version)?;
+pub(super) fn request_headers(
+    value: &Value<'_>,
+    flags: &Flags<'_>,
+    version: Version,
+) -> Option<HeaderChanges> {
+    let changes = changes(value, flags, version)?;
     for name in with_secrets(&changes) {
         value.needs(CONDITIONS_LEVEL, "`{secret:NAME}`");
         if matches!(name, "host" | "x-request-id") {
@@ -62,10 +68,10 @@ pub(super) fn request_headers(value: &Value<'_>, version: Version) -> Option<Hea
     Some(changes)
 }
 
-pub(super) fn response_headers(value: &Value<'_>) -> Option<HeaderChanges> {
+pub(super) fn response_headers(value: &Value<'_>, flags: &Flags<'_>) -> Option<HeaderChanges> {
     value.needs(CONDITIONS_LEVEL, "`response_headers`");
     // The key is newer than version 2, so no file relies on the lenient reading of version 1.
-    let changes = changes(value, Version::Two)?;
+    let changes = changes(value, flags, Version::Two)?;
     for name in with_secrets(&changes) {
         value.error(
             Diagnostic::new(format!("every client would get the secret in \"{name}\""))
@@ -98,9 +104,9 @@ pub(super) fn limit_headers(value: &Value<'_>) -> Option<LimitHeaders> {
     })
 }
 
-fn changes(value: &Value<'_>, version: Version) -> Option<HeaderChanges> {
+fn changes(value: &Value<'_>, flags: &Flags<'_>, version: Version) -> Option<HeaderChanges> {
     let mut table = value.table()?;
-    let set = table.optional_as("set", |value| headers_to_set(&value, version));
+    let set = table.optional_as("set", |value| headers_to_set(&value, flags, version));
     let remove = table.optional_as("remove", |value| {
         value.each(MAX_LIST, |name| name.parsed(changeable))
     });
@@ -111,7 +117,11 @@ fn changes(value: &Value<'_>, version: Version) -> Option<HeaderChanges> {
     })
 }
 
-fn headers_to_set(value: &Value<'_>, version: Version) -> Option<Vec<(String, Vec<HeaderPart>)>> {
+fn headers_to_set(
+    value: &Value<'_>,
+    flags: &Flags<'_>,
+    version: Version,
+) -> Option<Vec<(String, Vec<HeaderPart>)>> {
     let mut set: Vec<(String, Vec<HeaderPart>)> = Vec::new();
     for (name, value) in value.entries(MAX_LIST)? {
         let header = value.parsed(|text| {
@@ -121,10 +131,14 @@ fn headers_to_set(value: &Value<'_>, version: Version) -> Option<Vec<(String, Ve
                     "the header \"{name}\" is set twice"
                 )));
             }
+            let placeholder = |word: &str| match flags.placeholder(word, &value)? {
+                None => placeholder(word),
+                flag => Ok(flag),
+            };
             let parts = if version.defaults().refuses_misleading_text {
-                template(&text.replace("$$", "$"))?
+                template(&text.replace("$$", "$"), placeholder)?
             } else {
-                template(text)?
+                template(text, placeholder)?
             };
             foreign::report(&value, version, foreign::in_header);
             foreign::report(&value, version, |_| misspelt_secret(&parts));
@@ -151,7 +165,10 @@ fn changeable(text: &str) -> Result<String, Diagnostic> {
 }
 
 /// Parses a value with placeholders. Braces around anything but a word are text, as in JSON.
-fn template(text: &str) -> Result<Vec<HeaderPart>, Diagnostic> {
+fn template(
+    text: &str,
+    placeholder: impl Fn(&str) -> Result<Option<HeaderPart>, Diagnostic>,
+) -> Result<Vec<HeaderPart>, Diagnostic> {
     let text = web::bounded(text)?;
     if !text.is_ascii() {
         return Err(web::is_not(
@@ -165,6 +182,9 @@ fn template(text: &str) -> Result<Vec<HeaderPart>, Diagnostic> {
         let Some((word, _)) = text[open + 1..].split_once('}') else {
             break;
         };
+        if word.contains('{') {
+            continue;
+        }
         let Some(part) = placeholder(word)? else {
             continue;
         };
@@ -189,7 +209,7 @@ fn placeholder(word: &str) -> Result<Option<HeaderPart>, Diagnostic> {
         _ if word.is_empty() || !word.bytes().all(is_letter) => Ok(None),
         _ => Err(
             Diagnostic::new(format!("unknown placeholder \"{{{word}}}\""))
-                .suggest("known are {customer}, {auth}, {plan} and {secret:NAME}"),
+                .suggest("known are {customer}, {auth}, {plan}, {flag:NAME} and {secret:NAME}"),
         ),
     }
 }

@@ -14,6 +14,12 @@ pub(super) const ACTIONS_LEVEL: u32 = 9;
 /// The lowest level with `minimum`, with `plan` in `per`, and with `user` on routes.
 pub(super) const MINIMUMS_LEVEL: u32 = 10;
 
+/// Maximum number of flags.
+pub(super) const MAX_FLAGS: usize = 1_000;
+
+/// Maximum size of a flag's value: of a text in UTF-8, or of a table as JSON.
+pub(super) const MAX_FLAG_BYTES: usize = 4_096;
+
 /// Maximum number of actions.
 pub(super) const MAX_ACTIONS: usize = 5_000;
 /// Maximum number of attributes of one action.

@@ -8,6 +8,7 @@ mod action;
 pub(super) mod amount;
 mod auth;
 mod cost;
+pub(super) mod flag;
 mod foreign;
 mod headers;
 mod language;

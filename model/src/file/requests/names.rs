@@ -79,10 +79,13 @@ impl<'d> Names<'d> {
 
     /// Returns the position of the entry that a value names.
     pub(super) fn find(&self, value: &Value<'_>) -> Option<usize> {
-        value.parsed(|name| match self.places.get(name) {
-            Some((position, _)) => Ok(*position),
-            None => Err(self.unknown(name)),
-        })
+        value.parsed(|name| self.position(name))
+    }
+
+    /// Returns the position of the entry with a name.
+    pub(super) fn position(&self, name: &str) -> Result<usize, Diagnostic> {
+        let place = self.places.get(name).ok_or_else(|| self.unknown(name));
+        place.map(|(position, _)| *position)
     }
 
     fn unknown(&self, name: &str) -> Diagnostic {

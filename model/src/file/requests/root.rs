@@ -5,9 +5,10 @@ use std::vec::Vec;
 use super::{
     action::Actions,
     auth,
+    flag::Flags,
     language::{
-        ACTIONS_LEVEL, APPLICATIONS_LEVEL, MAX_ACTIONS, MAX_AUTHS, MAX_LIMITS, MAX_ROUTES,
-        MAX_SERVICES, Scope,
+        ACTIONS_LEVEL, APPLICATIONS_LEVEL, MAX_ACTIONS, MAX_AUTHS, MAX_FLAGS, MAX_LIMITS,
+        MAX_ROUTES, MAX_SERVICES, Scope,
     },
     limit,
     names::Names,
@@ -16,6 +17,7 @@ use super::{
     service, surprises,
 };
 use crate::{
+    experiment::FLAGS_LEVEL,
     file::{Diagnostic, Document, Outcome, Problem, Table},
     requests::{Requests, Version},
 };
@@ -24,28 +26,28 @@ use crate::{
 /// `[services]`, so only `[[services]]` is such a mistake.
 const OWN_KEYS: [&str; 4] = ["route", "routes", "service", "auth"];
 /// The same for tables. A stray `action = "drop"` is more likely meant for a packet limit.
-const OWN_TABLES: [&str; 2] = ["action", "actions"];
+const OWN_TABLES: [&str; 4] = ["action", "actions", "flag", "flags"];
 
 /// Returns true if a text is a requests file, valid or not, rather than a limits file.
 #[must_use]
 pub fn is_requests_file(text: &str) -> bool {
     // Most files need not be parsed.
     if text.lines().any(|line| {
-        ["[[route]]", "[[action]]", "[[services]]"]
+        ["[[route]]", "[[action]]", "[[flag]]", "[[services]]"]
             .iter()
             .any(|start| line.starts_with(start))
     }) {
         return true;
     }
-    (OWN_KEYS.iter().any(|key| text.contains(key)) || text.lines().any(may_begin_action)) && {
+    (OWN_KEYS.iter().any(|key| text.contains(key)) || text.lines().any(may_begin_own_table)) && {
         let document = Document::parse(text);
         OWN_KEYS.iter().any(|key| document.has(key))
             || OWN_TABLES.iter().any(|key| document.has_table(key))
     }
 }
 
-fn may_begin_action(line: &str) -> bool {
-    line.contains("action") && line.contains('[')
+fn may_begin_own_table(line: &str) -> bool {
+    line.contains('[') && OWN_TABLES.iter().any(|key| line.contains(key))
 }
 
 /// Parses a requests file.
@@ -75,10 +77,15 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     if let Some(value) = root.optional("action") {
         value.needs(ACTIONS_LEVEL, "`[[action]]`");
     }
+    let flags = Names::read(&mut root, "flag", MAX_FLAGS).map(Flags::read);
+    if let Some(value) = root.optional("flag") {
+        value.needs(FLAGS_LEVEL, "`[[flag]]`");
+    }
     let limits = Names::read(&mut root, "limit", MAX_LIMITS);
     let lacks_routes =
         root.is_whole() && routes.as_ref().is_some_and(|(names, _)| names.is_empty());
     if lacks_routes
+        && flags.as_ref().is_some_and(|flags| flags.entries.is_empty())
         && actions
             .as_ref()
             .is_some_and(|actions| actions.entries.is_empty())
@@ -92,6 +99,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let ((auth_names, auths), (service_names, services)) = (auths?, services?);
     let ((route_names, routes), (_, limits)) = (routes?, limits?);
     let mut actions = actions?;
+    let flags = flags?;
 
     let auths: Vec<_> = auths
         .into_iter()
@@ -101,7 +109,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let services: Vec<_> = services
         .map(|entry| service::read(entry, scope, version))
         .collect();
-    let reader = RouteReader::new(defaults?, &service_names, &auth_names, version);
+    let reader = RouteReader::new(defaults?, &service_names, &auth_names, &flags, version);
     let mut routes: Vec<_> = routes.into_iter().map(|entry| reader.read(entry)).collect();
     let limits = limits.into_iter();
     let limits = limits.map(|entry| limit::read(entry, &route_names, &actions, scope, version));
@@ -119,6 +127,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
         version,
         routes,
         actions: actions.entries.into_iter().collect::<Option<_>>()?,
+        flags: flags.entries.into_iter().collect::<Option<_>>()?,
         services: services.into_iter().collect::<Option<_>>()?,
         auths: auths.into_iter().collect::<Option<_>>()?,
         limits: limits.collect::<Option<_>>()?,

@@ -17,13 +17,13 @@ use alloc::{
 use core::time::Duration;
 
 use self::{auth::auth, limit::limit, route::route, service::service};
-use super::{action::Action, document::Requests};
+use super::{action::Action, document::Requests, flag::Flag};
 use crate::change::{Change, differences, list};
 
 /// A change to one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryChange {
-    /// The name of its table: `auth`, `service`, `route`, `action` or `limit`; or `file` for the keys outside all tables.
+    /// The name of its table: `auth`, `service`, `route`, `action`, `flag` or `limit`; or `file` for the keys outside all tables.
     pub table: &'static str,
     /// The name of the entry.
     pub name: String,
@@ -43,6 +43,11 @@ pub fn changes(before: &Requests, after: &Requests) -> Vec<EntryChange> {
     let services = both.map(|all| all.services.iter().map(|one| (&one.name, service(one))));
     let routes = both.map(|all| all.routes.iter().map(|one| (&one.name, route(one, all))));
     let actions = both.map(|all| all.actions.iter().map(|one| (&one.name, action(one))));
+    let flags = both.map(|all| {
+        all.flags
+            .iter()
+            .map(|Flag { name, value }| (name, [("value", value.json.clone())]))
+    });
     let limits = both.map(|all| {
         let routes = names_by_limit(all, all.routes.iter().map(|one| (&one.name, &one.limits)));
         let actions = names_by_limit(all, all.actions.iter().map(|one| (&one.name, &one.limits)));
@@ -54,6 +59,7 @@ pub fn changes(before: &Requests, after: &Requests) -> Vec<EntryChange> {
     changes.extend(compare("service", services));
     changes.extend(compare("route", routes));
     changes.extend(compare("action", actions));
+    changes.extend(compare("flag", flags));
     changes.extend(compare("limit", limits));
     changes
 }

@@ -1,7 +1,5 @@
-//! The node's console: the pages of `weir-console`, and those about packets and experiments.
+//! The node's console: the pages of `weir-console`, and those about packets.
 
-mod effect_chart;
-mod experiments;
 mod feed;
 mod page;
 mod snapshot;
@@ -18,8 +16,8 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use maud::Markup;
-use weir_console::{Frame, Kept, access::AccessControl};
+
+use weir_console::access::AccessControl;
 
 use super::{
     admin::AdminService,
@@ -36,10 +34,8 @@ const EVENT_STREAM: &str = "text/event-stream; charset=utf-8";
 
 #[derive(Clone, Debug)]
 struct Console {
-    frame: Frame,
     feed: Arc<Feed>,
     request_sender: RequestSender,
-    experiments: Arc<Kept<Markup>>,
 }
 
 /// Returns the routes of the console. Pages get new data every `period`.
@@ -52,10 +48,8 @@ pub(super) fn routes(
 ) -> Router {
     let frame = guard.frame();
     let console = Console {
-        frame,
         feed: Feed::new(admin.clone(), period),
         request_sender: request_sender.clone(),
-        experiments: Arc::new(Kept::new(period)),
     };
     let live = move |subject| std::future::ready(page::live(&subject, frame));
     let own = Router::new()
@@ -69,7 +63,6 @@ pub(super) fn routes(
             "/nodes/{name}",
             get(move |Path(name)| live(PageSubject::Node(name))),
         )
-        .route("/experiments", get(experiments))
         .route("/events", get(fleet_events))
         .route("/events/limits/{name}", get(limit_events))
         .route("/events/nodes/{name}", get(node_events))
@@ -85,19 +78,6 @@ pub(super) fn routes(
         guard,
         period,
     )
-}
-
-async fn experiments(State(console): State<Console>) -> impl IntoResponse {
-    let make = async {
-        let reply = ask(console.request_sender.clone(), DaemonRequest::Experiments).await;
-        experiments::content(
-            &reply.unwrap_or_else(|| Err("The daemon does not answer.".to_owned())),
-        )
-    };
-    let content = Arc::unwrap_or_clone(console.experiments.or_make("", make).await);
-    console
-        .frame
-        .page("experiments", "experiments", "", content)
 }
 
 async fn fleet_events(

@@ -15,7 +15,7 @@ use crate::{
     serve::{
         admin::AdminService,
         figures,
-        request::{DaemonRequest, RequestSender, ask},
+        request::{DaemonRequest, ExperimentsReply, RequestSender, ask},
         traffic,
     },
 };
@@ -102,6 +102,12 @@ impl Source for FleetSource {
             in_background(move || Differences::of_requests(&before.requests, &after.requests))
                 .await,
         )
+    }
+
+    async fn experiments(&self) -> ExperimentsReply {
+        ask(self.request_sender.clone(), DaemonRequest::Experiments)
+            .await
+            .ok_or(NO_DAEMON)?
     }
 
     async fn bans(&self, filter: Filter) -> Result<Listing<v1::Ban>, String> {

@@ -3,7 +3,7 @@
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use weir_model::experiment::Record;
+use weir_model::experiment::{LEVEL, Record};
 use weir_proto::gate::v1::{
     FollowExperimentsRequest, LiveExperiments,
     experiment_feed_server::{ExperimentFeed, ExperimentFeedServer},
@@ -29,13 +29,14 @@ impl ExperimentFeed for ExperimentFeedService {
 
     async fn follow(
         &self,
-        _: Request<FollowExperimentsRequest>,
+        request: Request<FollowExperimentsRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (sender, messages) = mpsc::channel(1);
         let records = self.0.clone();
+        let level = request.get_ref().reads.max(LEVEL);
         tokio::spawn(async move {
             tokio::select! {
-                _ = send_each(records, &sender) => {}
+                _ = send_each(records, level, &sender) => {}
                 () = sender.closed() => {}
             }
         });
@@ -45,19 +46,23 @@ impl ExperimentFeed for ExperimentFeedService {
 
 async fn send_each(
     mut records: RecordsWatch,
+    level: u32,
     sender: &mpsc::Sender<Result<LiveExperiments, Status>>,
 ) -> Option<()> {
     loop {
         // While a message waits for a slow gate, later changes merge into one.
         let permit = sender.reserve().await.ok()?;
         let latest = records.wait_for(Option::is_some).await.ok()?.clone()?;
-        permit.send(Ok(message(&latest)));
+        permit.send(Ok(message(&latest, level)));
         records.changed().await.ok()?;
     }
 }
 
-fn message(records: &[Record]) -> LiveExperiments {
-    let live = records.iter().filter(|record| record.phase.is_live());
+/// Returns the live records that a gate of this language level can read.
+fn message(records: &[Record], level: u32) -> LiveExperiments {
+    let live = records
+        .iter()
+        .filter(|record| record.phase.is_live() && record.experiment.level() <= level);
     let texts = live.map(|record| serde_json::to_string(record).expect("a record is JSON"));
     LiveExperiments {
         records: texts.collect(),

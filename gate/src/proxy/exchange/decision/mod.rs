@@ -103,7 +103,11 @@ pub(super) async fn decide(
     rewrite::set_forwarded(&policy, head, host, address, is_https);
     head.headers
         .insert(&headers::X_REQUEST_ID, exchange.id.clone());
-    policy.headers[index].set_in_request(&mut exchange.pass, &mut head.headers)?;
+    policy.headers[index].set_in_request(
+        &mut exchange.pass,
+        &exchange.enrolment,
+        &mut head.headers,
+    )?;
     let protocol = Protocol::of(is_grpc, offer.as_ref(), route);
     forward::forward(exchange, &policy, route, service, head, body, protocol).await
 }

@@ -12,7 +12,9 @@ use crate::{
     file::{
         Diagnostic, Table, Value,
         requests::{
-            amount, headers,
+            amount,
+            flag::Flags,
+            headers,
             language::{APPLICATIONS_LEVEL, CONDITIONS_LEVEL, MAX_LIST, MAX_LONG_LIST},
             names::Names,
             web,
@@ -80,7 +82,12 @@ impl Access {
 }
 
 impl Inherited {
-    pub(super) fn read(table: &mut Table<'_>, auths: &Names<'_>, version: Version) -> Option<Self> {
+    pub(super) fn read(
+        table: &mut Table<'_>,
+        auths: &Names<'_>,
+        flags: &Flags<'_>,
+        version: Version,
+    ) -> Option<Self> {
         let hosts = table.optional_as("host", |value| hosts(&value));
         let from = table.optional_as("from", |value| networks(&value));
         let auth = table.optional_as("auth", |value| Access::read(&value, auths));
@@ -99,11 +106,11 @@ impl Inherited {
             value.one_of(&Priority::ALL.map(|priority| (priority.name(), priority)))
         });
         let request_headers = table.optional_as("request_headers", |value| {
-            headers::request_headers(&value, version)
+            headers::request_headers(&value, flags, version)
         });
         let cors = table.optional_as("cors", |value| headers::cors(&value));
         let response_headers = table.optional_as("response_headers", |value| {
-            headers::response_headers(&value)
+            headers::response_headers(&value, flags)
         });
         let limit_headers =
             table.optional_as("limit_headers", |value| headers::limit_headers(&value));

@@ -14,6 +14,7 @@ use std::{
 
 use self::inherited::{Access, Inherited};
 use super::{
+    flag::Flags,
     foreign,
     language::{CONDITIONS_LEVEL, MAX_LIST},
     names::{Entry, Names},
@@ -41,6 +42,7 @@ pub(super) struct RouteReader<'r> {
     defaults: Option<Inherited>,
     services: &'r Names<'r>,
     auths: &'r Names<'r>,
+    flags: &'r Flags<'r>,
     version: Version,
     /// The secrets of the routes so far.
     secrets: RefCell<BTreeSet<String>>,
@@ -51,15 +53,17 @@ impl<'r> RouteReader<'r> {
         mut table: Table<'_>,
         services: &'r Names<'r>,
         auths: &'r Names<'r>,
+        flags: &'r Flags<'r>,
         version: Version,
     ) -> Self {
-        let defaults = Inherited::read(&mut table, auths, version);
+        let defaults = Inherited::read(&mut table, auths, flags, version);
         table.misplaced(&["path", "exact", "respond", "add_prefix"].map(|key| (key, "[[route]]")));
         table.finish();
         Self {
             defaults,
             services,
             auths,
+            flags,
             version,
             secrets: RefCell::default(),
         }
@@ -82,7 +86,7 @@ impl<'r> RouteReader<'r> {
             value.parsed(|text| strip_prefix(text, path.as_deref()))
         });
         let add_prefix = table.optional_as("add_prefix", |value| self.add_prefix(&value));
-        let own = Inherited::read(&mut table, self.auths, self.version);
+        let own = Inherited::read(&mut table, self.auths, self.flags, self.version);
         let inherited = own.zip(self.defaults.as_ref());
         let inherited = inherited.map(|(own, defaults)| own.or(defaults));
         if let Some(inherited) = &inherited {

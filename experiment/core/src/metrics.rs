@@ -1,13 +1,16 @@
-//! The metrics of experiments. Only the leader has their results.
+//! The metrics of experiments for Prometheus. Only the process that judges them has their results.
 
-use weir_experiment::{Report, report::Role};
+use alloc::string::{String, ToString as _};
+
 use weir_model::{
     experiment::{End, Phase, Record},
     exposition::{Exposition, Kind},
 };
 
+use crate::report::{Report, Role};
+
 /// Adds the state of each experiment, and the results of those with a report.
-pub(super) fn add(experiments: &[(Record, Option<Report>)], text: &mut Exposition) {
+pub fn add(experiments: &[(Record, Option<Report>)], text: &mut Exposition) {
     let mut states = text.family(
         "weir_experiment_state",
         Kind::Gauge,
@@ -73,7 +76,7 @@ pub(super) fn add(experiments: &[(Record, Option<Report>)], text: &mut Expositio
             ] {
                 effects.sample(
                     &[name, experiment, metric, ("point", point), ("role", role)],
-                    value,
+                    value / row.cap.unwrap_or(1.0),
                 );
             }
         }

@@ -1,12 +1,10 @@
 //! The chart of an effect over time: its interval as a band, and the lines that it is judged by.
 
-use std::time::Duration;
-
 use maud::{Markup, html};
-use weir_console::span;
+
 use weir_experiment::{
-    report::{Effect, Point},
-    text::signed,
+    report::{Effect, Row},
+    text::span,
 };
 
 /// The edges of the plot within the picture.
@@ -18,7 +16,9 @@ const BOTTOM: f64 = 160.0;
 const LABEL_HEIGHT: f64 = 12.0;
 
 /// Returns the chart, with a dashed line of the class `kind` at each of `marks`; nothing for one point.
-pub(super) fn chart(title: &str, history: &[Point], marks: &[f64], kind: &str) -> Option<Markup> {
+pub(super) fn chart(row: &Row, marks: &[f64], kind: &str) -> Option<Markup> {
+    let title = format!("Effect on {} over time", row.metric);
+    let history = &row.history[..];
     let [first, .., last] = history else {
         return None;
     };
@@ -57,11 +57,11 @@ pub(super) fn chart(title: &str, history: &[Point], marks: &[f64], kind: &str) -
             polyline.line points=(points(|effect| effect.value).collect::<String>()) {}
             @for value in labels {
                 text x=(LEFT - 6.0) y=(format!("{:.1}", y(value) + 4.0)) text-anchor="end" {
-                    @if value == 0.0 { "0" } @else { (signed(value)) }
+                    (row.signed(value))
                 }
             }
             @for (point, anchor) in [(first, "start"), (last, "end")] {
-                text x=(x(point.at_s)) y="177" text-anchor=(anchor) { (span(Duration::from_secs(point.at_s))) }
+                text x=(x(point.at_s)) y="177" text-anchor=(anchor) { (span(point.at_s)) }
             }
         }
     })

@@ -1,4 +1,4 @@
-//! The counts of this host that the leader has not received yet.
+//! The counts of this host that the judge has not received yet.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,8 @@ impl PendingTallies {
     }
 
     /// Removes all sums and returns them.
-    pub(super) fn take(&self) -> BTreeMap<TallyKey, Tally> {
+    #[must_use]
+    pub fn take(&self) -> BTreeMap<TallyKey, Tally> {
         std::mem::take(&mut self.lock())
     }
 

@@ -1,0 +1,112 @@
+//! The value of each flag in force, and in the arms of experiments.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use weir_model::requests::{FlagValue, Requests};
+
+use super::{enrolment::Enrolment, live::Live};
+
+/// The flags of one policy.
+#[derive(Default)]
+pub(crate) struct Flags {
+    by_name: BTreeMap<String, Arc<FlagArms>>,
+    /// The experiments whose arms change nothing. Every evaluation is an exposure to them.
+    unchanging: Vec<Arc<Live>>,
+}
+
+/// One flag.
+#[derive(Clone)]
+pub(crate) struct FlagArms {
+    in_force: FlagValue,
+    /// The experiments that set it, with its value in each arm. They share a layer, so a user is in at most one.
+    experiments: Vec<(Arc<Live>, Vec<FlagValue>)>,
+}
+
+/// The value of a flag for one user.
+pub(crate) struct Evaluation<'f> {
+    pub(crate) flag: &'f str,
+    pub(crate) value: &'f FlagValue,
+    /// The names of the experiment and of the arm that gave the value.
+    pub(crate) split: Option<[&'f str; 2]>,
+}
+
+impl Flags {
+    pub(super) fn new(in_force: &Requests) -> Self {
+        let flags = in_force.flags.iter().map(|flag| {
+            (
+                flag.name.clone(),
+                Arc::new(FlagArms {
+                    in_force: flag.value.clone(),
+                    experiments: Vec::new(),
+                }),
+            )
+        });
+        Self {
+            by_name: flags.collect(),
+            unchanging: Vec::new(),
+        }
+    }
+
+    /// Adds an experiment, of which `arms` has the document of each arm.
+    pub(super) fn add(&mut self, live: &Arc<Live>, arms: &[Requests]) {
+        let experiment = &live.record.experiment;
+        if experiment.edits().next().is_none() {
+            self.unchanging.push(live.clone());
+        }
+        for (name, flag) in &mut self.by_name {
+            if experiment.flags().any(|set| set == name) {
+                let values = arms
+                    .iter()
+                    .map(|arm| {
+                        let own = arm.flag_position(name).filter(|_| live.arms_differ());
+                        own.map_or(&flag.in_force, |position| &arm.flags[position].value)
+                            .clone()
+                    })
+                    .collect();
+                Arc::make_mut(flag).experiments.push((live.clone(), values));
+            }
+        }
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Option<&Arc<FlagArms>> {
+        self.by_name.get(name)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.by_name.keys().map(String::as_str)
+    }
+
+    /// Returns the value of a flag for a call, and exposes its user.
+    pub(crate) fn evaluate(&self, name: &str, user: Option<&str>) -> Option<Evaluation<'_>> {
+        let (flag, arms) = self.by_name.get_key_value(name)?;
+        for live in &self.unchanging {
+            user.and_then(|user| live.expose_by_call(user));
+        }
+        let of_arm = arms.experiments.iter().find_map(|(live, values)| {
+            let arm = live.expose_by_call(user?).filter(|_| live.arms_differ())?;
+            let experiment = &live.record.experiment;
+            Some((
+                &values[arm],
+                [experiment.name.as_str(), &experiment.arms[arm].name],
+            ))
+        });
+        let (value, split) = of_arm.unzip();
+        Some(Evaluation {
+            flag,
+            value: value.unwrap_or(&arms.in_force),
+            split,
+        })
+    }
+}
+
+impl FlagArms {
+    /// Returns the value for a request.
+    #[inline]
+    pub(crate) fn value(&self, enrolment: &Enrolment) -> &FlagValue {
+        let of_arm = self
+            .experiments
+            .iter()
+            .find_map(|(live, values)| values.get(enrolment.arm_in(live)?));
+        of_arm.unwrap_or(&self.in_force)
+    }
+}
