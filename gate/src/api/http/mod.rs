@@ -119,9 +119,9 @@ fn check_method(head: &Parts, allowed: &'static str) -> Result<(), Problem> {
 fn not_found() -> Problem {
     let calls = CALLS.map(|(path, _)| path).join(", ");
     let detail = format!(
-        "unknown path; expected {calls}, {}, {}/NAME or {DESCRIPTION_PATH}",
+        "unknown path; expected {calls}, {}, {flags}, {flags}/NAME or {DESCRIPTION_PATH}",
         track::PATH,
-        ofrep::PATH
+        flags = ofrep::PATH
     );
     Problem::new(StatusCode::NOT_FOUND, detail)
 }

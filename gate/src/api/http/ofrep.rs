@@ -5,8 +5,8 @@ use http::{
     header::{ETAG, IF_NONE_MATCH},
 };
 use percent_encoding::percent_decode_str;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::{Map, Value, json};
 
 use super::{JSON, body};
 use crate::{
@@ -30,9 +30,25 @@ const TAG_DIGITS: usize = 32;
     expecting = "an object with `context`"
 )]
 struct Call {
-    context: Value,
+    context: Option<Context>,
     /// A common mistake, which would leave all users out of experiments.
     targeting_key: Value,
+    /// Other keys have no effect. This field makes the reader check their text too.
+    #[serde(flatten)]
+    _others: IgnoredAny,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(
+    default,
+    rename_all = "camelCase",
+    expecting = "an object with `targetingKey` for `context`"
+)]
+struct Context {
+    targeting_key: Value,
+    /// Attributes have no effect. Without this field, the reader would accept a list too.
+    #[serde(flatten)]
+    _attributes: IgnoredAny,
 }
 
 /// An error with its status, its code in the protocol, and its description.
@@ -74,16 +90,20 @@ fn user(bytes: &[u8]) -> Result<Option<String>, Failure> {
     let invalid = |code, details| Failure(StatusCode::BAD_REQUEST, code, details);
     let call: Call = match bytes {
         [] => Call::default(),
-        _ => body::parse(bytes, EXAMPLE).map_err(|details| invalid("PARSE_ERROR", details))?,
+        _ => body::parse(bytes, EXAMPLE).map_err(|details| {
+            match body::parse::<Map<_, _>>(bytes, EXAMPLE) {
+                Ok(_) => invalid("INVALID_CONTEXT", details),
+                Err(_) => invalid("PARSE_ERROR", details),
+            }
+        })?,
     };
-    let is_empty = call.context.is_null() && call.targeting_key.is_null();
-    if !is_empty && !call.context.is_object() {
+    let key = &call.context.unwrap_or_default().targeting_key;
+    if key.is_null() && !call.targeting_key.is_null() {
         return Err(invalid(
             "INVALID_CONTEXT",
-            format!("`context` must be an object, as in {EXAMPLE}"),
+            format!("`targetingKey` must be inside `context`, as in {EXAMPLE}"),
         ));
     }
-    let key = &call.context["targetingKey"];
     let code = if key == "" {
         "TARGETING_KEY_MISSING"
     } else {
@@ -132,7 +152,8 @@ fn object(Evaluation { flag, value, split }: &Evaluation<'_>) -> String {
         Some([experiment, arm]) => {
             format!(r#""SPLIT","variant":"{arm}","metadata":{{"experiment":"{experiment}"}}"#)
         }
-        None => r#""STATIC""#.to_owned(),
+        // The provider for Python fails without a variant. No arm has the empty name.
+        None => r#""STATIC","variant":"""#.to_owned(),
     };
     format!(
         r#"{{"key":"{flag}","value":{},"reason":{reason}}}"#,

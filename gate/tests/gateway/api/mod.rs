@@ -2,6 +2,7 @@
 
 mod calls;
 pub(super) mod client;
+mod flags;
 mod http;
 mod openapi;
 mod ports;

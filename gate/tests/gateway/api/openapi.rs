@@ -7,10 +7,25 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::{HEADERS, SMS, post, start, with_token};
-use crate::gateway::support::{Client, Gate, Reply, get, request};
+use crate::gateway::support::{Client, Gate, Reply, free_address, get, request};
 
 /// The headers that belong to HTTP itself.
 const PROTOCOL_HEADERS: [&str; 4] = ["connection", "content-length", "content-type", "date"];
+
+/// Returns a requests file with the actions of the examples, and the flag `checkout`.
+fn requests() -> String {
+    format!(
+        "{SMS}flag = [{{ name = 'checkout', value = 'classic' }}, {{ name = 'size', value = 3 }}]"
+    )
+}
+
+/// Prepares a gate whose node never starts.
+fn without_policy() -> Gate {
+    let gate = Gate::new("").without("requests").with_api();
+    let socket = gate.directory().join("absent.sock");
+    gate.set_text("node.socket", socket.display())
+        .set_text("peers.listen", free_address())
+}
 
 /// Returns the description that a gate serves, with each reference replaced by its target.
 async fn description(gate: &Gate) -> Value {
@@ -47,9 +62,10 @@ fn expected_names(reply: &Reply) -> BTreeSet<String> {
         .split_once("expected")
         .unwrap();
     let is_name = |word: &&str| !["", "one", "of", "or", "none", "/openapi.json"].contains(word);
-    list.split([' ', ','])
+    let list = list.split(" at line").next().unwrap();
+    list.split([' ', ',', '`'])
         .filter(is_name)
-        .map(str::to_owned)
+        .map(|name| name.replace("NAME", "{key}"))
         .collect()
 }
 
@@ -58,14 +74,15 @@ fn fits(value: &Value, schema: &Value) -> bool {
     let name = match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
-        Value::Number(number) if number.as_i64() < schema["minimum"].as_i64() => return false,
+        Value::Number(number) if number.as_f64() < schema["minimum"].as_f64() => return false,
         Value::Number(number) if number.is_i64() => "integer",
         Value::Number(_) => "number",
         Value::String(_) => "string",
         Value::Array(_) => "array",
         Value::Object(_) => "object",
     };
-    schema["type"].to_string().contains(name)
+    let types = schema["type"].to_string();
+    types.contains(name) || (value.is_number() && types.contains("number"))
 }
 
 fn body_schema(path: &Value) -> &Value {
@@ -80,15 +97,31 @@ fn example(schema: &Value) -> Value {
         .collect()
 }
 
-fn assert_described(reply: &Reply, response: &Value) {
-    let schema = &response["content"][reply.header("content-type").unwrap()]["schema"];
-    let body = reply.json();
-    assert_eq!(keys(&body), keys(&schema["properties"]), "{reply:?}");
-    for (name, value) in body.as_object().unwrap() {
+/// Checks that a value has all required properties and only described ones, at every depth.
+fn assert_conforms(value: &Value, schema: &Value) {
+    assert!(fits(value, schema), "{value} does not fit {schema}");
+    for name in schema["required"].as_array().into_iter().flatten() {
         assert!(
-            fits(value, &schema["properties"][name]),
-            "{name}: {reply:?}"
+            value.get(name.as_str().unwrap()).is_some(),
+            "{value} lacks {name}"
         );
+    }
+    for (name, inner) in value.as_object().into_iter().flatten() {
+        assert_conforms(inner, schema["properties"].get(name).expect(name));
+    }
+    for item in value.as_array().into_iter().flatten() {
+        assert_conforms(item, &schema["items"]);
+    }
+}
+
+fn assert_described(reply: &Reply, response: &Value) {
+    let body: Value = serde_json::from_str(&reply.body).unwrap_or_default();
+    match response.get("content") {
+        Some(content) => assert_conforms(
+            &reply.json(),
+            &content[reply.header("content-type").unwrap()]["schema"],
+        ),
+        None => assert_eq!(reply.body, ""),
     }
     let names = reply.headers.keys().map(ToString::to_string);
     let headers: BTreeSet<_> = names
@@ -107,7 +140,12 @@ fn assert_described(reply: &Reply, response: &Value) {
 
 #[tokio::test]
 async fn paths_methods_and_responses_are_as_described() {
-    let (gate, guarded) = tokio::join!(start(SMS), with_token(SMS).start());
+    let requests = requests();
+    let (gate, guarded, waiting) = tokio::join!(
+        start(&requests),
+        with_token(SMS).start(),
+        without_policy().start()
+    );
     let server = gate.api_http();
     let paths = description(&guarded).await["paths"].take();
     let unknown = post(server, "/v1/other", "{}").await;
@@ -116,16 +154,17 @@ async fn paths_methods_and_responses_are_as_described() {
         (404, keys(&paths))
     );
     let mut client = Client::http1(server).await;
-    for (path, described) in paths.as_object().unwrap() {
+    for (template, described) in paths.as_object().unwrap() {
+        let path = &template.replace("{key}", "checkout");
         let body = example(body_schema(described)).to_string();
         for method in ["GET", "PUT", "DELETE", "OPTIONS"] {
             let reply = client.send(request(method, path, &HEADERS, &body)).await;
             let allowed = BTreeSet::from([reply.header("allow").unwrap().to_lowercase()]);
             assert_eq!((reply.status, allowed), (405, keys(described)));
         }
-        let replies = [
+        let mut replies = vec![
             post(server, path, &body).await,
-            post(server, path, "{}").await,
+            post(server, path, "{").await,
             post(guarded.api_http(), path, &body).await,
             client
                 .send(request("POST", path, &HEADERS[1..], &body))
@@ -135,40 +174,58 @@ async fn paths_methods_and_responses_are_as_described() {
                 .send(request("POST", path, &HEADERS[..1], &body))
                 .await,
         ];
+        if let Some(tag) = replies[0].header("etag") {
+            let headers = [HEADERS[0], HEADERS[1], ("if-none-match", tag)];
+            replies.push(client.send(request("POST", path, &headers, &body)).await);
+        }
+        if path != template {
+            replies.push(post(server, &template.replace("{key}", "other"), &body).await);
+        }
+        let early = post(waiting.api_http(), path, &body).await;
+        replies.extend((early.status == 503).then_some(early));
         let responses = &described["post"]["responses"];
-        let statuses = replies.each_ref().map(|reply| reply.status.to_string());
+        let mut statuses = Vec::from_iter(replies.iter().map(|reply| reply.status.to_string()));
+        statuses.sort();
         assert_eq!(Vec::from_iter(keys(responses)), statuses, "{path}");
-        for (reply, status) in replies.iter().zip(statuses) {
-            assert_described(reply, &responses[status]);
+        for reply in &replies {
+            assert_described(reply, &responses[reply.status.to_string()]);
         }
     }
 }
 
 #[tokio::test]
 async fn fields_and_their_types_are_as_described() {
-    let gate = start(SMS).await;
+    let gate = start(&requests()).await;
     let server = gate.api_http();
     for (path, described) in description(&gate).await["paths"].as_object().unwrap() {
+        let path = &path.replace("{key}", "checkout");
         let schema = body_schema(described);
         let with = async |name: &str, value: &Value| {
             let mut body = example(schema);
             body[name] = value.clone();
             post(server, path, &body.to_string()).await
         };
-        let required = schema["required"][0].as_str().unwrap();
-        let mut known = expected_names(&with("other", &json!(1)).await);
-        known.insert(required.to_owned());
-        assert_eq!(known, keys(&schema["properties"]), "{path}");
+        let subject = ["action", "ticket"]
+            .into_iter()
+            .find(|name| schema["required"][0] == *name);
+        let with_other = with("other", &json!(1)).await;
+        if schema["additionalProperties"].is_null() {
+            assert_eq!(with_other.status, 200, "{path}");
+        } else {
+            let mut known = expected_names(&with_other);
+            known.extend(subject.map(str::to_owned));
+            assert_eq!(known, keys(&schema["properties"]), "{path}");
+        }
         for (name, property) in schema["properties"].as_object().unwrap() {
             let mut values = vec![json!(null), json!(true), json!(1.5), json!([]), json!({})];
             // A number in place of an action or a ticket is only an unknown one.
-            if name != required {
+            if subject != Some(name) {
                 values.extend([json!(7), json!(-7)]);
             }
             for value in values {
                 let reply = with(name, &value).await;
                 assert_eq!(
-                    reply.status == 200,
+                    matches!(reply.status, 200 | 202),
                     fits(&value, property),
                     "{path} {name} {value}: {reply:?}"
                 );
