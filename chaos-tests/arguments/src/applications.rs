@@ -48,6 +48,8 @@ pub enum Trial {
     Reloads,
     /// The SDKs of OpenAI, Anthropic, Gemini, Ollama and Bedrock, with a budget of tokens
     Models,
+    /// The SDKs of OpenFeature for Python, Node.js and browsers evaluate flags during an experiment
+    Openfeature,
     /// grpcio with all four kinds of call
     Grpc,
     /// Express with uploads, event streams and files

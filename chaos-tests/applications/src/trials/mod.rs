@@ -1,6 +1,7 @@
 //! The trials. Each program runs behind the smallest requests file that a user would write for it.
 
 mod customers;
+mod openfeature;
 mod paths;
 mod selling;
 mod servers;
@@ -50,6 +51,7 @@ pub(crate) fn run(trial: Trial, test: &Test) {
         Trial::Haproxy => haproxy(),
         Trial::Oidc => oidc(),
         Trial::Models => models(),
+        Trial::Openfeature => openfeature::run(),
         Trial::Customers => customers::run(test),
         Trial::Selling => selling::run(),
         Trial::Quota => decisions::quota::run(test),
