@@ -205,15 +205,17 @@ async fn the_page_about_experiments_shows_effects_and_guards() {
         browser.open(&format!("http://{}/changes", served.address));
         browser.press("5");
         browser.until("document.getElementById('live')?.textContent === 'live'");
+        browser
+            .value("document.querySelectorAll('details').forEach((one) => { one.open = true; })");
         let text = browser.value("document.querySelector('main').innerText");
         for part in [
             "login-20 running",
-            "31 h of 7 days",
-            "better\ntwenty against now",
+            "Day 2 of 7",
+            "Adopt twenty. It raises good",
             "guard: surely not worse",
             "orders-v2 ended by the guard on errors",
             "guard: surely worse by more than 0.20 points",
-            "✓ split as planned",
+            "The split is as planned.",
         ] {
             assert!(text.as_str().unwrap().contains(part), "{part} in {text}");
         }

@@ -70,7 +70,7 @@ const QUICK: [Step; 10] = [
     }),
 ];
 
-const FLEETS: [Step; 11] = [
+const FLEETS: [Step; 12] = [
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
@@ -96,6 +96,9 @@ const FLEETS: [Step; 11] = [
     }),
     ("benchmark of customers, short", || {
         command(programs::loopback_bench(&programs::CUSTOMERS, "debug")?.arg("--short"))
+    }),
+    ("benchmark of A/B tests, short", || {
+        command(programs::loopback_bench(&programs::EXPERIMENTS, "debug")?.arg("--short"))
     }),
     ("benchmark of the views, short", || {
         command(programs::loopback_bench(&programs::VIEWS, "debug")?.arg("--short"))

@@ -133,6 +133,11 @@ enum Bench {
     /// Example: cargo xtask bench views --parts screen,cost
     #[command(disable_help_flag = true)]
     Views(ForwardedArguments),
+    /// Measure A/B tests: exact counts under failures, memory, and the cost of a flag
+    ///
+    /// Example: cargo xtask bench experiments --parts leader,reloads
+    #[command(disable_help_flag = true)]
+    Experiments(ForwardedArguments),
     /// Measure request limits in a fleet of three hosts
     ///
     /// Example: cargo xtask bench fleet
@@ -242,6 +247,9 @@ fn measure(bench: Bench) -> Result<bool> {
         Bench::Control(rest) => programs::become_pure("weir-control-bench", &rest.arguments, true),
         Bench::Decisions(rest) => {
             programs::become_loopback_bench(&programs::DECISIONS, &rest.arguments)
+        }
+        Bench::Experiments(rest) => {
+            programs::become_loopback_bench(&programs::EXPERIMENTS, &rest.arguments)
         }
         Bench::Views(rest) => programs::become_loopback_bench(&programs::VIEWS, &rest.arguments),
         Bench::Customers(rest) => {

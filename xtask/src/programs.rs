@@ -251,6 +251,11 @@ pub(crate) const CUSTOMERS: LoopbackBench = LoopbackBench {
     rivals: &[Need::Proxies, Need::RivalProxies, Need::Valgrind],
 };
 
+pub(crate) const EXPERIMENTS: LoopbackBench = LoopbackBench {
+    program: "weir-experiments-bench",
+    rivals: &[Need::Valgrind],
+};
+
 pub(crate) const VIEWS: LoopbackBench = LoopbackBench {
     program: "weir-views-bench",
     rivals: &[Need::Browser, Need::RivalProxies, Need::Valgrind],

@@ -77,6 +77,14 @@ impl GateLauncher {
         self.set_path("log.usage", &self.directory.join("usage.log"));
     }
 
+    /// Gives the gate one worker, and the variables that Callgrind needs to run it.
+    pub fn prepare_for_callgrind(&mut self) {
+        self.set("workers", "1");
+        self.set_variable("PATH", "/usr/bin");
+        // Callgrind is controlled through pipes in this directory.
+        self.set_variable("TMPDIR", &std::env::temp_dir().to_string_lossy());
+    }
+
     /// Removes a key of the host file.
     pub fn remove(&mut self, key: &str) {
         self.settings.remove(key);

@@ -1,4 +1,4 @@
-//! A blocking HTTP client for requests without a body.
+//! A blocking HTTP client.
 
 use std::{
     fmt,
@@ -50,7 +50,20 @@ impl Connection {
     /// `content-length` is an error.
     pub fn get(&mut self, path: &str, headers: &str) -> io::Result<Response> {
         let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\n{headers}\r\n");
-        let mut response = self.exchange_heads(&request)?;
+        self.exchange(&request)
+    }
+
+    /// Sends JSON to the port for applications, likewise.
+    pub fn post(&mut self, path: &str, json: &str) -> io::Result<Response> {
+        let headers = format!(
+            "host: localhost\r\ncontent-type: application/json\r\ncontent-length: {}\r\n",
+            json.len()
+        );
+        self.exchange(&format!("POST {path} HTTP/1.1\r\n{headers}\r\n{json}"))
+    }
+
+    fn exchange(&mut self, request: &str) -> io::Result<Response> {
+        let mut response = self.exchange_heads(request)?;
         let length = response
             .header("content-length")
             .and_then(|text| text.parse().ok());

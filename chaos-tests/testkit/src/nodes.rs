@@ -80,6 +80,12 @@ impl Node {
         self.process = Some(Process::spawn_appending(&mut command, &self.path("log")));
     }
 
+    /// Returns the process id of the last start.
+    #[must_use]
+    pub fn process_id(&self) -> u32 {
+        self.process.as_ref().expect("the node has started").id()
+    }
+
     /// Kills the daemon at once.
     pub fn kill(&mut self) {
         if let Some(process) = &mut self.process {

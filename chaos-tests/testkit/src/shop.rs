@@ -17,7 +17,7 @@ const FAILS_ONE_IN: u64 = 25;
 /// A service on loopback, which lasts as long as the process.
 ///
 /// `/orders` takes [`Shop::ORDER_TIME`], and responds with 500 to 4 % of its requests. Other paths end with the status
-/// that they want, or get 200.
+/// that they want, or get 200. The body repeats the header `x-checkout`, and the checkout `broken` fails.
 #[derive(Debug)]
 pub struct Shop {
     address: SocketAddr,
@@ -57,6 +57,14 @@ impl Shop {
         )
     }
 
+    /// Returns that file with the flag `checkout`, and a route `cart` that sends it in `x-checkout`.
+    pub fn requests_file_with_flag(&self) -> String {
+        self.requests_file()
+            + "[[route]]\nname = 'cart'\npath = '/cart'\nservice = 'shop'\n\
+               request_headers.set.x-checkout = '{flag:checkout}'\n\
+               [[flag]]\nname = 'checkout'\nvalue = 'classic'\n"
+    }
+
     /// Returns the numbers of orders that have succeeded, and that have failed.
     pub fn orders(&self) -> [u64; 2] {
         let all = self.orders.load(Relaxed);
@@ -67,8 +75,12 @@ impl Shop {
 fn serve(mut stream: &TcpStream, orders: &AtomicU64) -> io::Result<()> {
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     while let Some(first) = lines.next() {
-        lines.find(String::is_empty);
+        let headers = lines.by_ref().take_while(|line| !line.is_empty());
+        let checkout = String::from_iter(
+            headers.filter_map(|line| Some(line.strip_prefix("x-checkout: ")?.to_owned())),
+        );
         let status: u16 = match first.split(' ').nth(1).unwrap_or_default() {
+            _ if checkout == "broken" => 500,
             "/orders" => {
                 thread::sleep(Shop::ORDER_TIME);
                 if (orders.fetch_add(1, Relaxed) + 1).is_multiple_of(FAILS_ONE_IN) {
@@ -83,7 +95,13 @@ fn serve(mut stream: &TcpStream, orders: &AtomicU64) -> io::Result<()> {
                 .and_then(|last| last.parse().ok())
                 .unwrap_or(200),
         };
-        stream.write_all(format!("HTTP/1.1 {status} -\r\ncontent-length: 0\r\n\r\n").as_bytes())?;
+        stream.write_all(
+            format!(
+                "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{checkout}",
+                checkout.len()
+            )
+            .as_bytes(),
+        )?;
     }
     Ok(())
 }

@@ -44,9 +44,12 @@ fn experiment(record: &Record, report: Option<&Report>) -> Markup {
             p.advice {
                 b.good[results.advice == Advice::Adopt].bad[is_warning] { (results.headline) "." } " " (results.reason)
             }
-            @for line in &results.state { p.quiet { (line) } }
-            (tables(&results.tables, &summary.name))
-            @if let Some(next) = &results.next { p { "Next: " code { (next) } } }
+            // One element, so that the details keep their place in an update, and stay open.
+            div {
+                @for line in &results.state { p.quiet { (line) } }
+                (tables(&results.tables, &summary.name))
+                @if let Some(next) = &results.next { p { "Next: " code { (next) } } }
+            }
             @if let Some(report) = report {
                 details {
                     summary { "Charts and details" }

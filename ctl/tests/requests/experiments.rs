@@ -107,7 +107,7 @@ fn an_experiment_goes_from_its_file_to_the_policy() {
     });
     let text = weir(&two, "experiment login-20").text();
     assert!(
-        text.contains("20 % of sources, warming up, ") && text.contains("Not known yet."),
+        text.starts_with("login-20: wait.") && text.contains("Warming up, "),
         "{text}"
     );
     let envoy = LOGIN.replace("route ", "#").replace("errors", "retries");

@@ -1,5 +1,6 @@
 //! Requests files and API keys: with the command alone, and with ZooKeeper, nodes and gates.
 
+mod ab_tests;
 mod absent;
 mod actions;
 mod backups;

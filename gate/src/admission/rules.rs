@@ -119,6 +119,11 @@ impl Rules {
         self.refuse_banned(arrival.client)?;
         let route = self.route(arrival.route);
         if route.is_open {
+            if !route.entrances.is_empty() {
+                let subject =
+                    self.subject(route, arrival.client, Head::new(arrival.head, arrival.host));
+                route.enrol(arrival.enrolment, Moment::Arrived, &subject);
+            }
             self.remove_credentials(route, arrival.head);
             return Ok(Pass::default());
         }
@@ -362,7 +367,7 @@ impl RouteRules {
                 && !route.admits_anonymous
                 && route.limits.is_empty()
                 && route.from.is_empty()
-                && entrances.is_empty(),
+                && entrances.iter().all(|one| one.moment() == Moment::Arrived),
         }
     }
 

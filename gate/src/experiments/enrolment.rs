@@ -2,11 +2,13 @@
 
 use std::{
     collections::BTreeMap,
-    hash::{DefaultHasher, Hash, Hasher as _},
+    hash::{BuildHasher as _, Hash},
     sync::Arc,
     time::Duration,
 };
 
+use foldhash::quality::FixedState;
+use smallvec::SmallVec;
 use weir_experiment::Outcome;
 use weir_model::{experiment::Assigned, requests::Route};
 
@@ -24,7 +26,7 @@ pub struct Enrolment(Option<Box<Enrolled>>);
 struct Enrolled {
     arms: Arms,
     route: Option<Arc<Route>>,
-    places: Vec<Place>,
+    places: SmallVec<[Place; 1]>,
     /// True once the request has been counted as an error.
     has_failed: bool,
 }
@@ -105,11 +107,10 @@ impl Enrolment {
     /// Exposes the units, and notes what the request asks for. It is a retry if the same has failed for its unit lately.
     pub(crate) fn set_target(&mut self, target: impl Hash) {
         let Some(enrolled) = &mut self.0 else { return };
-        let mut hasher = DefaultHasher::new();
-        target.hash(&mut hasher);
+        let target = FixedState::default().hash_one(target);
         for place in &mut enrolled.places {
             place.live.expose(place.unit);
-            place.request = place.unit.unit_hash ^ hasher.finish();
+            place.request = place.unit.unit_hash ^ target;
             place.is_retry = place.live.has_failed(place.request);
         }
     }

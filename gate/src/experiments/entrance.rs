@@ -62,7 +62,10 @@ impl Entrance {
             Unit::Header(name) => headers.get(name)?.as_bytes(),
             Unit::Cookie(name) => cookies(headers, name).next()?,
         };
-        let text = (!value.is_empty()).then(|| String::from_utf8_lossy(value))?;
-        assignment.assign_text(&text)
+        match str::from_utf8(value) {
+            Ok("") => None,
+            Ok(text) => assignment.assign_text(text),
+            Err(_) => assignment.assign_text(&String::from_utf8_lossy(value)),
+        }
     }
 }

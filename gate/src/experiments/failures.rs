@@ -25,9 +25,10 @@ impl RecentFailures {
             .store(entry(request, now + RETRY_WINDOW), Relaxed);
     }
 
-    pub(super) fn contains(&self, request: u64, now: Duration) -> bool {
+    /// Reads the clock only for a request that has failed at some time.
+    pub(super) fn contains(&self, request: u64, now: impl FnOnce() -> Duration) -> bool {
         let stored = self.slot(request).load(Relaxed);
-        stored >> u32::BITS == request >> u32::BITS && stored > entry(request, now)
+        stored >> u32::BITS == request >> u32::BITS && stored > entry(request, now())
     }
 
     fn slot(&self, request: u64) -> &AtomicU64 {
@@ -47,12 +48,19 @@ mod tests {
     fn a_failure_is_kept_for_ten_seconds_or_until_its_slot_is_taken() {
         let (failures, at) = (RecentFailures::new(), Duration::from_millis);
         let (request, rival) = (7 << 32 | 5, 8 << 32 | 5);
-        assert!(!failures.contains(0, at(0)));
+        assert!(!failures.contains(0, || at(0)));
         failures.insert(request, at(1_000));
-        assert!(failures.contains(request, at(1_000)) && failures.contains(request, at(10_999)));
-        assert!(!failures.contains(request, at(11_000)));
-        assert!(!failures.contains(request + 1, at(1_000)) && !failures.contains(rival, at(1_000)));
+        assert!(
+            failures.contains(request, || at(1_000)) && failures.contains(request, || at(10_999))
+        );
+        assert!(!failures.contains(request, || at(11_000)));
+        assert!(
+            !failures.contains(request + 1, || at(1_000))
+                && !failures.contains(rival, || at(1_000))
+        );
         failures.insert(rival, at(2_000));
-        assert!(failures.contains(rival, at(2_000)) && !failures.contains(request, at(2_000)));
+        assert!(
+            failures.contains(rival, || at(2_000)) && !failures.contains(request, || at(2_000))
+        );
     }
 }

@@ -111,7 +111,7 @@ impl Live {
 
     /// Returns true if the request with this hash was refused or has failed lately.
     pub(super) fn has_failed(&self, request: u64) -> bool {
-        self.failures.contains(request, self.created.elapsed())
+        self.failures.contains(request, || self.created.elapsed())
     }
 
     pub(super) fn count(&self, unit: Assigned, request: u64, outcome: Outcome) {

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use tracing::warn;
+use tracing::info;
 use weir_model::{
     experiment::{Experiment, MAX_LIVE, Unit},
     file::experiment::edited_requests,
@@ -43,7 +43,7 @@ struct Placed<'a> {
 
 impl Overlay {
     /// Lays experiments over the document `in_force`, whose text is `text`. One that does not fit is
-    /// left out: the leader is about to end it.
+    /// left out: its judge is about to end it.
     pub(crate) fn new(in_force: &Requests, text: &str, experiments: &[Arc<Live>]) -> Self {
         let mut overlay = Self {
             requests: in_force.clone(),
@@ -70,7 +70,7 @@ impl Overlay {
                 }
                 Err(reason) => {
                     let experiment = &experiment.name;
-                    warn!(
+                    info!(
                         experiment,
                         reason, "an experiment does not fit the document; leaving it out"
                     );

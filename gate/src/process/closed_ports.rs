@@ -61,7 +61,7 @@ async fn report_flags(gateway: Gateway) {
         sleep(POLL_INTERVAL).await;
     }
     info!(
-        "this gate serves neither OFREP nor /v1/track; for these, restart `weir gate`, or add `http = \"127.0.0.1:9604\"` \
+        "this gate serves neither OFREP nor /v1/track; for these, restart `weir gate`, or add `http = \"127.0.0.1:9602\"` \
          to a table [api] of the host file and reload the gate"
     );
 }

@@ -1,9 +1,6 @@
 //! One version of the policy, prepared for requests.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use http::HeaderName;
 use weir_gate_core::routing::Table;
@@ -36,7 +33,7 @@ pub(crate) struct Policy {
     pub(super) rules: Rules,
     pub(crate) flags: Flags,
     /// The headers that no client may send on any route, because some route sets them. They have `-` for `_`.
-    pub(super) reserved: HashSet<HeaderName>,
+    pub(super) reserved: foldhash::HashSet<HeaderName>,
     pub(super) headers: Vec<RouteHeaders>,
     pub(super) services: Vec<Arc<Service>>,
     pub(super) throttles: Vec<Option<Arc<Throttle>>>,

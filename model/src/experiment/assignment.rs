@@ -82,7 +82,13 @@ impl Assignment {
     /// Returns the place of a header's value, a cookie or a key; `None` if it takes no part.
     #[must_use]
     pub fn assign_text(&self, text: &str) -> Option<Assigned> {
-        let arm = self.arm_at(self.text_slots(text))?;
+        // Most experiments own their whole layer, and need no slot in it.
+        let in_layer = if self.layer == (0..SLOTS) {
+            0
+        } else {
+            text_slot(&self.layer_salt, text)
+        };
+        let arm = self.arm_at([in_layer, text_slot(&self.salt, text)])?;
         Some(assigned(arm, mix(self.seeds.group ^ LimitId::of(text).0)))
     }
 
@@ -146,17 +152,33 @@ pub fn arm_ranges(weights: &[u32], share: u16) -> Vec<Range<u16>> {
 /// Returns the slot of a text by version 2 of GrowthBook's hash, so that its SDKs compute the same arms.
 #[must_use]
 pub fn text_slot(salt: &str, text: &str) -> u16 {
-    let inner = fnv1a(salt.encode_utf16().chain(text.encode_utf16()));
-    let places = (0..=inner.checked_ilog10().unwrap_or(0)).rev();
-    let digits = places.map(|place| u16::from(b'0') + (inner / 10_u32.pow(place) % 10) as u16);
-    (fnv1a(digits) % u32::from(SLOTS)) as u16
+    let mut inner = fnv1a(fnv1a(FNV_BASIS, salt), text);
+    let mut digits = [0; 10];
+    let length = inner.checked_ilog10().unwrap_or(0) as usize + 1;
+    for digit in &mut digits[..length] {
+        *digit = b'0' + (inner % 10) as u8;
+        inner /= 10;
+    }
+    (digits[..length]
+        .iter()
+        .copied()
+        .rfold(FNV_BASIS, fnv1a_step)
+        % u32::from(SLOTS)) as u16
 }
 
-/// FNV-1a with 32 bits, over code units of UTF-16 as in JavaScript.
-fn fnv1a(units: impl Iterator<Item = u16>) -> u32 {
-    units.fold(0x811c_9dc5, |hash, unit| {
-        (hash ^ u32::from(unit)).wrapping_mul(0x0100_0193)
-    })
+/// The first state of FNV-1a with 32 bits.
+const FNV_BASIS: u32 = 0x811c_9dc5;
+
+/// Continues that hash over code units of UTF-16, as in JavaScript.
+fn fnv1a(hash: u32, text: &str) -> u32 {
+    match text.is_ascii() {
+        true => text.bytes().fold(hash, fnv1a_step),
+        false => text.encode_utf16().fold(hash, fnv1a_step),
+    }
+}
+
+fn fnv1a_step(hash: u32, unit: impl Into<u32>) -> u32 {
+    (hash ^ unit.into()).wrapping_mul(0x0100_0193)
 }
 
 /// The finaliser of SplitMix64.

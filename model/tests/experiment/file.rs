@@ -225,7 +225,7 @@ fn problems_name_their_cause_and_what_exists() {
         (
             "weight = 1",
             "flag = { new-form = true }",
-            "`flag` is not supported yet",
+            "no flag \"new-form\"; there is none",
         ),
         (
             "least  = \"1%\"",

@@ -2,6 +2,7 @@
 
 mod assignment;
 mod file;
+mod flags;
 mod fleet;
 mod layers;
 mod rollout;

@@ -40,6 +40,7 @@ weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
 weir-customers-bench: weir-bench-servers weir-proto weir-testkit
 weir-decisions-bench: weir-bench-servers weir-testkit
+weir-experiments-bench: weir-bench-servers weir-testkit
 weir-views-bench: weir-bench-servers weir-testkit
 weir-gateway-bench: weir-bench-servers
 weir-ratelimit-bench: weir-bench-servers

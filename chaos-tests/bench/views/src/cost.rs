@@ -87,10 +87,7 @@ fn start(case: &Case, shop: &Shop, program: Option<&Path>) -> Gate {
         case.numbers
     );
     let mut gate = Gate::alone(&(shop.requests_file() + &limit), |launcher| {
-        launcher.set("workers", "1");
-        launcher.set_variable("PATH", "/usr/bin");
-        // Callgrind is controlled through pipes in this directory.
-        launcher.set_variable("TMPDIR", &std::env::temp_dir().to_string_lossy());
+        launcher.prepare_for_callgrind();
         program
             .into_iter()
             .for_each(|program| launcher.set_program(program));

@@ -69,8 +69,16 @@ pub enum Tone {
     Bad,
 }
 
-/// Returns the tables of the metrics that the file names, and those of the others.
+/// Returns the tables of the metrics that the file names, and those of the others; none without any counts.
 pub(super) fn all(summary: &Summary, report: &Report) -> (Vec<Table>, Vec<Table>) {
+    if report
+        .arms
+        .iter()
+        .flat_map(|arm| &arm.rows)
+        .all(|row| row.values.is_none())
+    {
+        return Default::default();
+    }
     let mut kinds: Vec<&Row> = Vec::new();
     for row in report.arms.iter().flat_map(|arm| &arm.rows) {
         if !kinds.iter().any(|kind| is_same_kind(kind, row)) {

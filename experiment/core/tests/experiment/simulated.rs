@@ -101,12 +101,12 @@ impl<'a> Setting<'a> {
     }
 }
 
-fn percentage(runs: u64, holds: impl Fn(u64) -> bool) -> f64 {
+pub(crate) fn percentage(runs: u64, holds: impl Fn(u64) -> bool) -> f64 {
     (0..runs).filter(|&seed| holds(seed)).count() as f64 * 100.0 / runs as f64
 }
 
 #[track_caller]
-fn expect(what: &str, found: f64, bar: RangeInclusive<f64>) {
+pub(crate) fn expect(what: &str, found: f64, bar: RangeInclusive<f64>) {
     println!("{what}: {found:.2}");
     assert!(bar.contains(&found), "{what}: {found}, expected {bar:?}");
 }

@@ -15,7 +15,7 @@ use weir_proto::admin::v1::{self, experiments_server::Experiments};
 use super::refresh;
 use crate::{parts::RunningGate, proxy::policy::Document};
 
-const NO_API: &str = "this gate has no port for /v1/track; add `http = \"127.0.0.1:9604\"` to a table [api] of the host file, \
+const NO_API: &str = "this gate has no port for /v1/track; add `http = \"127.0.0.1:9602\"` to a table [api] of the host file, \
     or restart `weir gate` with a [[flag]] in its file";
 
 type Reply<T> = Result<Response<T>, Status>;
