@@ -253,7 +253,8 @@ pub(crate) enum Command {
                       WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with other gates\n\n\
                       It prints the address of its console, which shows the traffic.\n\n\
         If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis \
-                      client, and 127.0.0.1:9602 over HTTP. [api] in a host file sets other addresses.\n\n\
+                      client, and 127.0.0.1:9602 over HTTP. A [[flag]] opens the second port too. \
+                      [api] in a host file sets other addresses.\n\n\
                       A changed file is in force within a second. If it has errors, the old one stays.")]
     Gate(Gate),
     /// Print a shell script that completes commands and options.

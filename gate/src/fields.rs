@@ -15,12 +15,24 @@ pub(crate) fn content_length(headers: &HeaderMap) -> Option<u64> {
 pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a [u8]> {
     let lines = headers.get_all(COOKIE).into_iter();
     let pairs = lines.flat_map(|line| line.as_bytes().split(|&byte| byte == b';'));
-    pairs.filter_map(move |pair| {
-        let rest = pair.trim_ascii().strip_prefix(name.as_bytes())?;
-        match rest.trim_ascii().strip_prefix(b"=")?.trim_ascii() {
-            [b'"', value @ .., b'"'] | value => Some(value),
-        }
-    })
+    pairs.filter_map(move |pair| cookie(name, pair))
+}
+
+/// Returns the first of those values, with less work.
+pub(crate) fn first_cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a [u8]> {
+    let mut pairs = headers.get(&COOKIE)?.as_bytes().split(|&byte| byte == b';');
+    pairs
+        .find_map(|pair| cookie(name, pair))
+        .or_else(|| cookies(headers, name).next())
+}
+
+/// Returns the value of a pair, if it has this name.
+#[inline]
+fn cookie<'a>(name: &str, pair: &'a [u8]) -> Option<&'a [u8]> {
+    let rest = pair.trim_ascii_start().strip_prefix(name.as_bytes())?;
+    match rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii() {
+        [b'"', value @ .., b'"'] | value => Some(value),
+    }
 }
 
 /// Returns the values of all parameters with a name. They are not decoded.
@@ -61,6 +73,7 @@ mod tests {
             let headers = HeaderMap::from_iter(headers);
             let expected = expected.map(str::as_bytes);
             assert_eq!(cookies(&headers, "id").next(), expected, "{lines:?}");
+            assert_eq!(first_cookie(&headers, "id"), expected, "{lines:?}");
         }
     }
 }

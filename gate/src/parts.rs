@@ -96,6 +96,7 @@ impl RunningGate {
         let experiments = Live::all(records, &self.outbox.experiments.load());
         self.outbox.experiments.store(Arc::new(experiments.clone()));
         self.set_arms(experiments).await;
+        self.outbox.awaits_node.store(false, Relaxed);
     }
 
     /// Replaces the experiments of the gateway and of the rate limit service. Returns true if that is a change.

@@ -143,7 +143,8 @@ impl fmt::Display for LimitId {
 pub struct Revision(pub u32);
 
 /// FNV-1a, 64 bit (Fowler, Noll, Vo). Not safe for hash tables whose keys an attacker chooses.
-const fn fnv1a(bytes: &[u8]) -> u64 {
+#[inline]
+pub(crate) const fn fnv1a(bytes: &[u8]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut index = 0;
     while index < bytes.len() {

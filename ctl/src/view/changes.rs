@@ -45,6 +45,7 @@ pub(crate) enum Entry {
     Limit(String),
     Route(String),
     Action(String),
+    Flag(String),
     Service(String),
     Auth(String),
     /// The keys outside all tables.
@@ -58,6 +59,7 @@ impl Entry {
             Self::Limit(name) => ("limit", name),
             Self::Route(name) => ("route", name),
             Self::Action(name) => ("action", name),
+            Self::Flag(name) => ("flag", name),
             Self::Service(name) => ("service", name),
             Self::Auth(name) => ("auth", name),
             Self::File(name) => ("file", name),
@@ -101,6 +103,7 @@ impl From<v1::LimitChange> for Change {
             entry: match change.table.as_str() {
                 "route" => Entry::Route(change.name),
                 "action" => Entry::Action(change.name),
+                "flag" => Entry::Flag(change.name),
                 "service" => Entry::Service(change.name),
                 "auth" => Entry::Auth(change.name),
                 "file" => Entry::File(change.name),

@@ -195,6 +195,12 @@ fn a_fleet_stops_one_arm_and_adopts_another() {
         wait_until(expected, || checkout(gate, "") == expected);
     }
 
+    with_file(
+        node,
+        "apply - --dry-run",
+        &requests.replace("classic", "new"),
+    )
+    .expect(0, &["~ flag checkout"]);
     let _old = old_daemon(&fleet.zookeeper, 10);
     with_file(node, "experiment start -", FILE)
         .fails_with("edge-old (version 0.0.9) cannot run experiments with flags");
@@ -236,7 +242,7 @@ fn a_test_is_checked_and_planned_without_a_gate() {
     weir("check a.toml --requests edge.toml").fails_with("would change its type");
     // 3.168 · √((0.04 · 0.96 + 0.0459 · 0.9541) / 23,333) = 0.59 points.
     weir("experiment plan a.toml --users 5000 --baseline 4%")
-        .expect(0, &["a difference of 0.59 points", "it needs 19 days"]);
+        .expect(0, &["a difference of 0.59 points", "it needs 20 days"]);
     weir("experiment plan a.toml --users 5000 --baseline 4").fails_with("give --baseline like 4%");
     weir("experiment plan a.toml --users 1").fails_with("too few");
     weir("experiment plan a.toml --log none").expect(2, &["--users 5000"]);

@@ -7,7 +7,7 @@ use crate::{
     rows::Sums,
     statistics::{
         estimate::{Estimate, Ratio},
-        histogram::Quantile,
+        histogram::{Quantile, total},
     },
     tally::{Counter, Tally},
 };
@@ -171,10 +171,8 @@ pub(crate) fn one_more_at_cap(mean: f64, users: f64) -> f64 {
 /// Compares a quantile of the latency. Values are seconds, and the difference is that of their logarithms.
 pub(crate) fn latency(tally: &Tally, arm: usize, share: f64) -> Option<Comparison> {
     let quantile = |arm| Quantile::new(tally.histograms(arm), share);
-    let has_enough = |arm| {
-        let counts = tally.histograms(arm).as_flattened().iter();
-        counts.map(|&count| count as f64).sum::<f64>() * (1.0 - share) >= MIN_BEYOND_QUANTILE
-    };
+    let has_enough =
+        |arm| total(tally.histograms(arm).as_flattened()) * (1.0 - share) >= MIN_BEYOND_QUANTILE;
     let (a, b) = (quantile(0)?, quantile(arm)?);
     let estimate = Estimate {
         difference: b.log_seconds - a.log_seconds,

@@ -11,7 +11,7 @@ use crate::{
     comparison::{self, Comparison, Fraction},
     forecast::detectable,
     recent::Recent,
-    report::{ArmReport, Report, Role, Row, Verdict},
+    report::{ArmReport, Measure, Report, Role, Row, Verdict},
     rows::Sums,
     shown,
     statistics::{distribution::normal, mismatch::log_evidence},
@@ -328,10 +328,13 @@ impl Judge {
             ..Row::of(question.metric, &self.experiment)
         });
         let mut rows: Vec<_> = judged.collect();
-        let verdict = Self::verdict(&rows, tracks().next().and_then(|(_, track)| track.proved));
         let decision = tracks()
             .next()
             .and_then(|(question, _)| Some((question, self.compare(question)?.estimate?)));
+        let verdict = rows
+            .first()
+            .filter(|_| decision.is_some())
+            .and_then(verdict);
         if !self.progress.is_warm_up {
             rows.extend(shown::rows(
                 &self.experiment,
@@ -344,7 +347,7 @@ impl Judge {
 
         ArmReport {
             name: self.experiment.arms[arm].name.clone(),
-            verdict,
+            verdict: verdict.unwrap_or(Verdict::NotKnownYet),
             likely_better: (decision.filter(|_| !self.progress.is_warm_up))
                 .map(|(question, estimate)| normal(-question.harm(estimate.score()))),
             // This is too small where the same users return, since more time then adds few users.
@@ -355,22 +358,6 @@ impl Judge {
             stopped_after_s: None,
             rows,
         }
-    }
-
-    /// Returns the verdict of an arm with these rows, given what the deciding metric has proved.
-    fn verdict(rows: &[Row], proved: Option<Verdict>) -> Verdict {
-        // The guards are the last rows, and outrank the decision.
-        let overruling = rows
-            .iter()
-            .rev()
-            .find_map(|row| match (row.role, row.effect?) {
-                (Role::Guard { .. }, _) if row.is_clear => Some(Verdict::Worse),
-                (Role::Decides { least }, effect) if -least < effect.low && effect.high < least => {
-                    Some(Verdict::NoDifference)
-                }
-                _ => None,
-            });
-        overruling.or(proved).unwrap_or(Verdict::NotKnownYet)
     }
 
     fn tracks(&self) -> impl Iterator<Item = (&Question, &Track)> {
@@ -400,4 +387,25 @@ impl Judge {
             self.experiment.length
         }
     }
+}
+
+/// Returns the verdict of the deciding row. It follows the latest interval, since an effect can wear off.
+fn verdict(row: &Row) -> Option<Verdict> {
+    let Role::Decides { least } = row.role else {
+        return None;
+    };
+    let (effect, values) = row.effect.zip(row.values)?;
+    // Arms do not pass for equal if no event arrives, or if the loss of all events would be within `least`.
+    let is_too_rare = matches!(row.metric, Measure::Own(_))
+        && (values == [0.0; 2] || row.is_higher_better == Some(true) && values[0] <= least);
+    if -least < effect.low && effect.high < least && !is_too_rare {
+        return Some(Verdict::NoDifference);
+    }
+    (effect.low > 0.0 || effect.high < 0.0).then(|| {
+        if row.harm(effect.value) > 0.0 {
+            Verdict::Worse
+        } else {
+            Verdict::Better
+        }
+    })
 }

@@ -109,7 +109,7 @@ pub struct Row {
     pub values: Option<[f64; 2]>,
     /// The difference; `None` in the warm-up, and with too few units.
     pub effect: Option<Effect>,
-    /// True if the difference is proved; for a guard, if it has stopped the arm. For a metric
+    /// True if any look has proved a difference; for a guard, if it has stopped the arm. For a metric
     /// that is only shown: if it stands out at this look, corrected for their number.
     pub is_clear: bool,
     /// True if a guard has proved the harm by the counts of the last 45 s. `values` and `effect` are then of those.

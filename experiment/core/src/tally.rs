@@ -111,6 +111,7 @@ impl Tally {
 
     /// Counts one request.
     pub fn count(&mut self, arm: usize, group: usize, outcome: Outcome) {
+        let counters = &mut self.counters.as_chunks_mut::<COUNTERS>().0[cell(arm, group)];
         for (counter, applies) in [
             (Counter::Requests, true),
             (Counter::Errors, outcome.is_error),
@@ -119,7 +120,9 @@ impl Tally {
             (Counter::Good, outcome.is_good),
             (Counter::Retries, outcome.is_retry),
         ] {
-            self.add(arm, group, counter, applies.into());
+            if applies {
+                counters[counter as usize] = counters[counter as usize].saturating_add(1);
+            }
         }
         if let Some(latency) = outcome.latency {
             let sum = &mut self.latencies_mut()[cell(arm, group) * BINS + bin_of(latency)];
@@ -233,7 +236,9 @@ impl Tally {
     }
 
     fn latencies_mut(&mut self) -> &mut [u64] {
-        self.latencies.resize(self.arms() * GROUPS * BINS, 0);
+        if self.latencies.is_empty() {
+            self.latencies = vec![0; self.arms() * GROUPS * BINS];
+        }
         &mut self.latencies
     }
 

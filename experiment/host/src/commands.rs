@@ -164,7 +164,15 @@ pub fn reply(record: &Record, warnings: impl IntoIterator<Item = String>) -> v1:
 
 /// Describes an experiment with its results.
 #[must_use]
-pub fn listed(record: &Record, report: Option<Report>) -> v1::ExperimentReply {
+pub fn listed(
+    request: &v1::ListExperimentsRequest,
+    record: &Record,
+    report: Option<Report>,
+) -> v1::ExperimentReply {
+    // One report that an older `weir` cannot read would spoil its whole list.
+    let report = report.filter(|report| {
+        report.users.is_none() || request.name.is_some() || request.reads >= FLAGS_LEVEL
+    });
     v1::ExperimentReply {
         report: report.map(|report| json!(report).to_string()),
         ..reply(record, None)

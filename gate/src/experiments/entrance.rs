@@ -9,7 +9,7 @@ use weir_model::{
 };
 
 use super::live::Live;
-use crate::fields::cookies;
+use crate::fields::first_cookie;
 
 /// A point on the path of a request at which units become known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,12 +60,8 @@ impl Entrance {
             }
             Unit::Id => return None,
             Unit::Header(name) => headers.get(name)?.as_bytes(),
-            Unit::Cookie(name) => cookies(headers, name).next()?,
+            Unit::Cookie(name) => first_cookie(headers, name)?,
         };
-        match str::from_utf8(value) {
-            Ok("") => None,
-            Ok(text) => assignment.assign_text(text),
-            Err(_) => assignment.assign_text(&String::from_utf8_lossy(value)),
-        }
+        self.live.assign_value(value)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use http::HeaderValue;
 use weir_model::requests::{FlagValue, Requests};
 
 use super::{enrolment::Enrolment, live::Live};
@@ -17,15 +18,44 @@ pub(crate) struct Flags {
 /// One flag.
 #[derive(Clone)]
 pub(crate) struct FlagArms {
-    in_force: FlagValue,
+    in_force: Prepared,
     /// The experiments that set it, with its value in each arm. They share a layer, so a user is in at most one.
-    experiments: Vec<(Arc<Live>, Vec<FlagValue>)>,
+    experiments: Vec<(Arc<Live>, Vec<Prepared>)>,
+}
+
+/// A value in the forms in which it is sent.
+#[derive(Clone)]
+pub(crate) struct Prepared {
+    pub(crate) json: String,
+    /// `None` if it is empty.
+    pub(crate) header: Option<HeaderValue>,
+}
+
+impl Prepared {
+    fn new(value: &FlagValue) -> Self {
+        Self {
+            json: value.json.clone(),
+            header: value
+                .in_header
+                .parse()
+                .ok()
+                .filter(|_| !value.in_header.is_empty()),
+        }
+    }
+
+    /// Returns its text in a header.
+    pub(crate) fn text(&self) -> &str {
+        self.header
+            .as_ref()
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default()
+    }
 }
 
 /// The value of a flag for one user.
 pub(crate) struct Evaluation<'f> {
     pub(crate) flag: &'f str,
-    pub(crate) value: &'f FlagValue,
+    pub(crate) value: &'f Prepared,
     /// The names of the experiment and of the arm that gave the value.
     pub(crate) split: Option<[&'f str; 2]>,
 }
@@ -36,7 +66,7 @@ impl Flags {
             (
                 flag.name.clone(),
                 Arc::new(FlagArms {
-                    in_force: flag.value.clone(),
+                    in_force: Prepared::new(&flag.value),
                     experiments: Vec::new(),
                 }),
             )
@@ -59,8 +89,10 @@ impl Flags {
                     .iter()
                     .map(|arm| {
                         let own = arm.flag_position(name).filter(|_| live.arms_differ());
-                        own.map_or(&flag.in_force, |position| &arm.flags[position].value)
-                            .clone()
+                        own.map_or_else(
+                            || flag.in_force.clone(),
+                            |position| Prepared::new(&arm.flags[position].value),
+                        )
                     })
                     .collect();
                 Arc::make_mut(flag).experiments.push((live.clone(), values));
@@ -102,7 +134,7 @@ impl Flags {
 impl FlagArms {
     /// Returns the value for a request.
     #[inline]
-    pub(crate) fn value(&self, enrolment: &Enrolment) -> &FlagValue {
+    pub(crate) fn value(&self, enrolment: &Enrolment) -> &Prepared {
         let of_arm = self
             .experiments
             .iter()

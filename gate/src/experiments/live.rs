@@ -8,7 +8,7 @@ use std::{
 
 use weir_experiment::{Counter, Outcome, Tally, TallyKey};
 use weir_model::experiment::{
-    Assigned, Assignment, MAX_ARMS, MAX_LIVE, MAX_OWN_METRICS, Phase, Record, Unit,
+    Assigned, Assignment, MAX_ARMS, MAX_LIVE, MAX_OWN_METRICS, Phase, Record, Salts, Unit,
 };
 
 use super::{failures::RecentFailures, users::UserEvents};
@@ -18,6 +18,7 @@ pub struct Live {
     pub(crate) record: Record,
     /// The record's assignment without its stopped arms.
     pub(crate) assignment: Assignment,
+    salts: Salts,
     /// `None` without metrics of the application.
     pub(super) users: Option<Arc<UserEvents>>,
     tally: Arc<Mutex<Tally>>,
@@ -53,6 +54,7 @@ impl Live {
     fn new(record: Record) -> Self {
         Self {
             assignment: record.remaining_assignment(),
+            salts: record.assignment.salts(),
             users: (!record.experiment.metrics.is_empty()).then(|| Arc::new(UserEvents::new())),
             tally: Arc::new(Mutex::new(Tally::new(record.experiment.arms.len()))),
             failures: RecentFailures::new(),
@@ -69,11 +71,18 @@ impl Live {
             && record.experiment.metrics.len() <= MAX_OWN_METRICS
     }
 
+    /// Returns the place of the user with this header or cookie. An empty value takes no part.
+    pub(super) fn assign_value(&self, value: &[u8]) -> Option<Assigned> {
+        self.assignment
+            .assign_bytes(self.salts, value)
+            .filter(|_| !value.is_empty())
+    }
+
     /// Returns the place of the user whom a call names.
     pub(super) fn assign(&self, user: &str) -> Option<Assigned> {
         match self.record.experiment.unit {
             Unit::Source => self.assignment.assign_address(user.parse().ok()?),
-            _ => self.assignment.assign_text(user),
+            _ => self.assign_value(user.as_bytes()),
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::{
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -23,6 +23,8 @@ pub(crate) const FLUSH_PERIOD: Duration = Duration::from_millis(500);
 pub(crate) struct Outbox {
     /// The live experiments, even while their arms pause: users of other gates still report outcomes here.
     pub(crate) experiments: ArcSwap<Vec<Arc<Live>>>,
+    /// True until the node has sent the experiments. No outcome can be recorded before.
+    pub(crate) awaits_node: AtomicBool,
     /// Its messages are [`EventBatch`]es.
     pub(crate) spool: Spool,
     /// Makes the last write of a process wait for one that is under way.
@@ -31,9 +33,10 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     /// Starts the task that writes events below a state directory.
-    pub(crate) fn start(state_dir: &Path) -> Arc<Self> {
+    pub(crate) fn start(state_dir: &Path, has_node: bool) -> Arc<Self> {
         let outbox = Arc::new(Self {
             experiments: ArcSwap::default(),
+            awaits_node: has_node.into(),
             spool: Spool::new(state_dir.join("events")),
             writing: Mutex::default(),
         });

@@ -200,7 +200,10 @@ async fn start_parts(
         plan.config.secrets.clone(),
     );
     let own_directory = plan.directory_of_experiments();
-    let outbox = Outbox::start(own_directory.unwrap_or(&plan.config.state_dir));
+    let outbox = Outbox::start(
+        own_directory.unwrap_or(&plan.config.state_dir),
+        plan.is_in_fleet(),
+    );
     let alone = Alone::new(own_directory, plan.config.api.http.is_some());
     let parts = RunningGate::new(
         counting,

@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderName};
 
 use super::cause::Cause;
 
-const STATUS: HeaderName = HeaderName::from_static("grpc-status");
+pub(super) const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
 const CANCELLED: u16 = 1;

@@ -5,7 +5,7 @@ use core::{fmt, net::IpAddr, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{identity::LimitId, policy::key::Key, prefix::Prefix};
+use crate::{identity, policy::key::Key, prefix::Prefix};
 
 /// The number of slots into which a hash divides all units.
 pub const SLOTS: u16 = 10_000;
@@ -57,6 +57,10 @@ pub struct Assignment {
     pub arms: Vec<Range<u16>>,
 }
 
+/// The hashes of an assignment's salts, with which the hash of every text begins.
+#[derive(Clone, Copy, Debug)]
+pub struct Salts([u32; 2]);
+
 impl Assignment {
     /// Creates the assignment of an experiment that owns its whole layer.
     #[must_use]
@@ -82,14 +86,35 @@ impl Assignment {
     /// Returns the place of a header's value, a cookie or a key; `None` if it takes no part.
     #[must_use]
     pub fn assign_text(&self, text: &str) -> Option<Assigned> {
+        self.assign_bytes(self.salts(), text.as_bytes())
+    }
+
+    /// Hashes the salts, for [`Self::assign_bytes`].
+    #[must_use]
+    pub fn salts(&self) -> Salts {
+        Salts([&self.layer_salt, &self.salt].map(|salt| hashed_salt(salt)))
+    }
+
+    /// Returns the place of a text as a request has it. Bytes that are not UTF-8 count as U+FFFD.
+    #[inline]
+    #[must_use]
+    pub fn assign_bytes(&self, Salts([layer, arm]): Salts, bytes: &[u8]) -> Option<Assigned> {
+        let decoded = (!bytes.is_ascii()).then(|| String::from_utf8_lossy(bytes));
+        let slot = |salt| {
+            slot_of_hash(match &decoded {
+                None => bytes.iter().copied().fold(salt, fnv1a_step),
+                Some(text) => fnv1a(salt, text),
+            })
+        };
         // Most experiments own their whole layer, and need no slot in it.
         let in_layer = if self.layer == (0..SLOTS) {
             0
         } else {
-            text_slot(&self.layer_salt, text)
+            slot(layer)
         };
-        let arm = self.arm_at([in_layer, text_slot(&self.salt, text)])?;
-        Some(assigned(arm, mix(self.seeds.group ^ LimitId::of(text).0)))
+        let arm = self.arm_at([in_layer, slot(arm)])?;
+        let identity = identity::fnv1a(decoded.as_deref().map_or(bytes, str::as_bytes));
+        Some(assigned(arm, mix(self.seeds.group ^ identity)))
     }
 
     /// Returns the slot of an address in the layer, and the one that selects its arm.
@@ -108,6 +133,7 @@ impl Assignment {
     }
 
     /// Returns the arm that owns these slots.
+    #[inline]
     #[must_use]
     pub fn arm_at(&self, [in_layer, slot]: [u16; 2]) -> Option<usize> {
         let arm = self.arms.iter().position(|slots| slots.contains(&slot));
@@ -152,18 +178,38 @@ pub fn arm_ranges(weights: &[u32], share: u16) -> Vec<Range<u16>> {
 /// Returns the slot of a text by version 2 of GrowthBook's hash, so that its SDKs compute the same arms.
 #[must_use]
 pub fn text_slot(salt: &str, text: &str) -> u16 {
-    let mut inner = fnv1a(fnv1a(FNV_BASIS, salt), text);
-    let mut digits = [0; 10];
-    let length = inner.checked_ilog10().unwrap_or(0) as usize + 1;
-    for digit in &mut digits[..length] {
-        *digit = b'0' + (inner % 10) as u8;
-        inner /= 10;
+    slot_of_hash(fnv1a(hashed_salt(salt), text))
+}
+
+fn hashed_salt(salt: &str) -> u32 {
+    fnv1a(FNV_BASIS, salt)
+}
+
+/// Hashes the decimal digits of a first hash.
+#[inline]
+fn slot_of_hash(inner: u32) -> u16 {
+    const POWERS: [u32; 10] = [
+        1_000_000_000,
+        100_000_000,
+        10_000_000,
+        1_000_000,
+        100_000,
+        10_000,
+        1_000,
+        100,
+        10,
+        1,
+    ];
+    let mut hash = FNV_BASIS;
+    let mut before = 0;
+    for power in POWERS {
+        let leading = inner / power;
+        if leading > 0 || power == 1 {
+            hash = fnv1a_step(hash, u32::from(b'0') + (leading - before * 10));
+        }
+        before = leading;
     }
-    (digits[..length]
-        .iter()
-        .copied()
-        .rfold(FNV_BASIS, fnv1a_step)
-        % u32::from(SLOTS)) as u16
+    (hash % u32::from(SLOTS)) as u16
 }
 
 /// The first state of FNV-1a with 32 bits.
@@ -171,12 +217,10 @@ const FNV_BASIS: u32 = 0x811c_9dc5;
 
 /// Continues that hash over code units of UTF-16, as in JavaScript.
 fn fnv1a(hash: u32, text: &str) -> u32 {
-    match text.is_ascii() {
-        true => text.bytes().fold(hash, fnv1a_step),
-        false => text.encode_utf16().fold(hash, fnv1a_step),
-    }
+    text.encode_utf16().fold(hash, fnv1a_step)
 }
 
+#[inline]
 fn fnv1a_step(hash: u32, unit: impl Into<u32>) -> u32 {
     (hash ^ unit.into()).wrapping_mul(0x0100_0193)
 }

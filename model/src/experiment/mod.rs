@@ -12,7 +12,9 @@ mod record;
 mod summary;
 
 pub use admission::{MAX_FINISHED, Start};
-pub use assignment::{Assigned, Assignment, GROUPS, SLOTS, Seeds, arm_ranges, mix, text_slot};
+pub use assignment::{
+    Assigned, Assignment, GROUPS, SLOTS, Salts, Seeds, arm_ranges, mix, text_slot,
+};
 pub use definition::{
     ADDRESS_KEY, Arm, Decide, DescriptorRate, Experiment, FLAGS_LEVEL, Guard, LEVEL, MAX_ARMS, Unit,
 };

@@ -133,6 +133,7 @@ impl Experiments for ExperimentsService {
         let mut experiments = Vec::new();
         for record in records.iter().rev() {
             experiments.push(listed(
+                request.get_ref(),
                 record,
                 report(&FleetStore(store.clone()), record.id).await?,
             ));

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use serde_json::json;
 use tonic::{Code, Response, Status, transport::Channel};
 use weir_model::file::{
-    Problem, Scope,
+    LANGUAGE_LEVEL, Problem, Scope,
     experiment::{self, is_experiment_file},
     requests::{self, is_requests_file},
 };
@@ -56,7 +56,16 @@ pub(crate) fn run(cli: &Cli, arguments: &Experiments) -> anyhow::Result<ExitCode
                 author: author(),
             };
             let reply = ask(cli, async |mut client| client.adopt(request).await)?;
-            print_adoption(cli, &Shown::of(reply.map_err(ClientError::from)?)?)
+            let mut shown = Shown::of(reply.map_err(ClientError::from)?)?;
+            let stopped = shown
+                .summary
+                .arms
+                .iter()
+                .find(|one| one.is_stopped && Some(&one.name) == arm.as_ref());
+            shown.warnings.extend(
+                stopped.map(|one| format!("a guard has stopped {}, since it did harm", one.name)),
+            );
+            print_adoption(cli, &shown)
         }
         ExperimentCommand::Arm { name, unit } => find_arm(cli, name, unit),
     }
@@ -188,6 +197,7 @@ fn print_adoption(cli: &Cli, shown: &Shown) -> anyhow::Result<ExitCode> {
         ),
         Some(edit) if edit.is_empty() || cli.json => print_change(cli, shown, ""),
         Some(edit) => {
+            print_warnings(&shown.warnings);
             println!(
                 "This gate follows its own requests file. Change these entries there, and the arm is adopted when you save it:"
             );
@@ -198,7 +208,10 @@ fn print_adoption(cli: &Cli, shown: &Shown) -> anyhow::Result<ExitCode> {
 }
 
 fn show(cli: &Cli, Experiments { name, details, .. }: &Experiments) -> anyhow::Result<ExitCode> {
-    let request = v1::ListExperimentsRequest { name: name.clone() };
+    let request = v1::ListExperimentsRequest {
+        name: name.clone(),
+        reads: LANGUAGE_LEVEL,
+    };
     let reply =
         ask(cli, async |mut client| client.list(request).await)?.map_err(ClientError::from)?;
     let all = reply.experiments.into_iter().map(Shown::of);

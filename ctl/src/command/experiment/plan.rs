@@ -64,6 +64,9 @@ Err(error) => return wrong_usage(error + own.map_or("", |_| "; or state the new 
         print_json(&forecast)?;
     } else {
         print(&experiment, &forecast, &basis);
+        if plan.users.is_none() {
+            println!("If the same users return, it needs longer.");
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -134,13 +137,25 @@ fn by_users(
     let forecast = forecast.with_context(|| {
         format!("{users} new users a day are too few for this length and share")
     })?;
-    let assumed = plan
-        .baseline
-        .map_or(" (assumed, for lack of --baseline)", |_| "");
+    let assumed = match (plan.baseline, plan.deviation, metric.cap()) {
+        (None, ..) => " (assumed, for lack of --baseline)",
+        (_, None, Some(_)) => " (at its widest spread, for lack of --deviation)",
+        _ => "",
+    };
     Ok((
         forecast,
         format!("{shown}{assumed} with {users} new users a day"),
     ))
+}
+
+/// Rounds a long time up to whole days, so that a length which is too short is never advised.
+fn rounded_up(seconds: u64) -> u64 {
+    let day = DAY.as_secs();
+    if seconds < 2 * day {
+        seconds.max(1)
+    } else {
+        seconds.div_ceil(day).saturating_mul(day)
+    }
 }
 
 fn print(experiment: &Experiment, forecast: &Forecast, basis: &str) {
@@ -157,7 +172,7 @@ fn print(experiment: &Experiment, forecast: &Forecast, basis: &str) {
     );
     match forecast
         .needed_s
-        .map(|seconds| span(seconds.max(1).saturating_mul(1_000)))
+        .map(|seconds| span(rounded_up(seconds).saturating_mul(1_000)))
     {
         _ if forecast.detectable <= forecast.least => {
             println!("That is enough for `least`, {least}.")
@@ -171,7 +186,6 @@ fn print(experiment: &Experiment, forecast: &Forecast, basis: &str) {
         }
         None => {}
     }
-    println!("It finds less if the same users return.");
 }
 
 /// Returns the experiment of a file, if the metric that decides it can be planned.

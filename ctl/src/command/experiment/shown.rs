@@ -142,12 +142,18 @@ pub(super) fn table(all: &[Shown]) -> String {
             .map(|cause| format!(" by {cause}"));
         table.row([
             summary.name.clone().into(),
-            format!("{}{}", summary.state, cause.unwrap_or_default()).into(),
+            format!("{}{}", summary.state, cause.as_deref().unwrap_or_default()).into(),
             summary.unit.clone().into(),
             shares.join(" : ").into(),
             Cell::or_missing(summary.layer.clone().unwrap_or_default()),
             ago(summary.started_at_ms).into(),
-            headline.clone().into(),
+            summary
+                .outcome
+                .as_ref()
+                .filter(|_| cause.is_none())
+                .unwrap_or(headline)
+                .clone()
+                .into(),
         ]);
     }
     table.to_string()

@@ -81,7 +81,10 @@ impl Advice {
         };
         let metric = &row.metric;
         match (self, row.role) {
-(Self::Adopt, _) => format!("It {}.", change(row)),
+(Self::Adopt, _) => {
+let costs = arm.rows[1..].iter().filter(|row| is_cost(row)).map(|row| format!(" But it {}.", change(row)));
+format!("It {}.{}", change(row), String::from_iter(costs))
+}
 (Self::Keep, _) => {
 let worse = report.arms.iter().filter(|arm| arm.verdict == Verdict::Worse);
 Vec::from_iter(worse.map(harm)).join(" ")
@@ -113,6 +116,14 @@ None => format!("Too few users were compared in {metric}."),
             _ => None,
         }
     }
+}
+
+/// Returns true for a further metric of the application in which an arm is clearly worse.
+fn is_cost(row: &Row) -> bool {
+    let is_harm = row
+        .effect
+        .is_some_and(|effect| row.harm(effect.low).min(row.harm(effect.high)) > 0.0);
+    matches!(row.metric, Measure::Own(_)) && is_harm && (row.is_clear || row.role != Role::Shown)
 }
 
 /// Describes why an arm is worse.
@@ -155,7 +166,15 @@ fn outlook(summary: &Summary, report: &Report, arm: &ArmReport, row: &Row) -> St
                 .chain(&users.compared)
                 .all(|&count| count == 0) =>
         {
-            "No user has been exposed yet.".into()
+            match summary.unit.as_str() {
+                "id" => {
+                    "No user has been exposed yet. That takes an OFREP call with a targetingKey."
+                        .into()
+                }
+                unit => format!(
+                    "No user has been exposed yet. That takes a request with {unit} on a route that an arm changes, or an OFREP call."
+                ),
+            }
         }
         (None, _, Some(_)) => format!(
             "Users are compared {} after their first exposure.",
@@ -163,10 +182,14 @@ fn outlook(summary: &Summary, report: &Report, arm: &ArmReport, row: &Row) -> St
         ),
         (None, ..) => format!("There are no counts of {metric} yet."),
         (_, None, _) => "There are too few users so far.".into(),
+        (Some([0.0, 0.0]), _, Some(_)) => return format!("No event has counted for {metric} yet."),
         _ => format!("The difference in {metric} may still be chance."),
     };
     if let Some(found) = arm.detectable {
-        text += &format!(" One of {} would be found by the end.", row.size(found));
+        text += &format!(
+            " By the end, the test can find a difference of {}.",
+            row.size(found)
+        );
     }
     text
 }

@@ -60,7 +60,7 @@ pub(super) fn lines(summary: &Summary, report: Option<&Report>, details: &[Table
     );
     if !outstanding.is_empty() {
         lines.push(format!(
-            "The details show a difference in {}.",
+            "These metrics stand out in the details: {}.",
             outstanding.join(", ")
         ));
     }

@@ -278,7 +278,7 @@ fn meaning(summary: &Summary, arm: &ArmReport, row: &Row, effect: Effect) -> (St
         ),
         (Role::Shown, _) if !row.is_clear => (String::new(), Tone::Plain),
         (Role::Shown, _) if row.metric == Measure::Volume => ("stands out".into(), Tone::Plain),
-        (Role::Shown, _) if most_harm > 0.0 => ("stands out".into(), Tone::Bad),
-        (Role::Shown, _) => ("stands out".into(), Tone::Good),
+        (Role::Shown, _) if most_harm > 0.0 => ("stands out as worse".into(), Tone::Bad),
+        (Role::Shown, _) => ("stands out as better".into(), Tone::Good),
     }
 }

@@ -13,7 +13,7 @@ pub const MAX_UNMATCHED: usize = 262_144;
 const DROPPED_AT_ONCE: usize = MAX_UNMATCHED / 16;
 
 /// Maximum number of events in a batch, so that it fits a message.
-const MAX_BATCH: usize = 16_384;
+const MAX_BATCH: usize = 8_192;
 
 /// A value for each metric, in millionths of its cap.
 pub type Values = [u32; MAX_OWN_METRICS];

@@ -1,7 +1,7 @@
-//! A few hundred rows in sorted lists: 16 bytes for an exposure, and 32 for a total.
+//! A few hundred rows in a sorted list, with 32 bytes for each.
 
 use alloc::vec::Vec;
-use core::array;
+use core::{array, ops::Range};
 
 use weir_model::experiment::{MAX_ARMS, OwnMetric, mix};
 
@@ -10,44 +10,56 @@ use super::{
     facts::{Changes, Exposure, Total},
 };
 
-/// The number of entries by which a list grows. Doubling would waste up to half of the memory.
-const GROWTH: usize = 32;
+/// The capacities of the list. The last has room for a shard of a million users, and further ones are multiples of it.
+/// All shards grow together, so an allocator could not use the memory that many small steps would free.
+const CAPACITIES: [usize; 3] = [4, 32, 320];
 
-/// Invariants: the lists ascend by user and origin without repetition, each total's user has an exposure, and no
-/// entry's version is above that of the shard.
+/// Invariants: entries ascend by user and origin without repetition. A user has one entry without values, or one for
+/// each total, and all of them have the same exposure. No entry's version is above that of the shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
-    exposures: Vec<StoredExposure>,
-    totals: Vec<StoredTotal>,
+    entries: Vec<Entry>,
+    users: usize,
     /// The number of changes so far.
     version: u32,
     /// The result of [`Self::digest`], until the next change.
     digest: Option<u64>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct StoredExposure {
+#[derive(Clone, Copy, Debug, Default)]
+struct Entry {
     user: u64,
-    /// The moment times [`MAX_ARMS`], plus the arm.
+    /// The moment of the exposure times [`MAX_ARMS`], plus the arm.
     moment_and_arm: u32,
-    version: u32,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct StoredTotal {
-    user: u64,
     origin: u32,
-    values: Values,
     version: u32,
+    /// The three lower bytes of each value.
+    values: [[u8; 3]; 4],
 }
 
-impl StoredExposure {
-    const fn unpacked(&self) -> Exposure {
+const _: () = assert!(size_of::<Entry>() == 32 && OwnMetric::FULL < 1 << 24);
+
+impl Entry {
+    const fn exposure(&self) -> Exposure {
         Exposure {
             user: self.user,
             arm: (self.moment_and_arm % MAX_ARMS as u32) as u8,
             at: Moment(self.moment_and_arm / MAX_ARMS as u32),
         }
+    }
+
+    fn values(&self) -> Values {
+        self.values
+            .map(|[low, middle, high]| u32::from_le_bytes([low, middle, high, 0]))
+    }
+
+    fn total(&self) -> Option<Total> {
+        let values = self.values();
+        (values != Values::default()).then_some(Total {
+            user: self.user,
+            origin: self.origin,
+            values,
+        })
     }
 }
 
@@ -57,34 +69,44 @@ impl Shard {
     }
 
     pub(super) const fn users(&self) -> usize {
-        self.exposures.len()
+        self.users
     }
 
-    pub(super) const fn totals(&self) -> usize {
-        self.totals.len()
+    pub(super) const fn entries(&self) -> usize {
+        self.entries.len()
     }
 
     pub(super) fn exposed_at(&self, user: u64) -> Option<Moment> {
-        Some(self.exposures[self.find_exposure(user).ok()?].unpacked().at)
+        Some(self.entries[self.find(user)].first()?.exposure().at)
     }
 
     /// Keeps an exposure unless the user has an earlier one. Returns true if that is a change.
     pub(super) fn expose(&mut self, Exposure { user, arm, at }: Exposure) -> bool {
         let moment_and_arm = at.min(Moment::MAX).0 * MAX_ARMS as u32 + u32::from(arm);
-        let place = self.find_exposure(user);
-        if place.is_ok_and(|index| self.exposures[index].moment_and_arm <= moment_and_arm) {
+        let own = self.find(user);
+        if !own.is_empty() && self.entries[own.start].moment_and_arm <= moment_and_arm {
             return false;
         }
         let version = self.next_version();
-        put(
-            &mut self.exposures,
-            place,
-            StoredExposure {
-                user,
+        if own.is_empty() {
+            self.users += 1;
+            self.insert(
+                own.start,
+                Entry {
+                    user,
+                    moment_and_arm,
+                    version,
+                    ..Entry::default()
+                },
+            );
+        }
+        for entry in &mut self.entries[own] {
+            *entry = Entry {
                 moment_and_arm,
                 version,
-            },
-        );
+                ..*entry
+            };
+        }
         true
     }
 
@@ -98,92 +120,96 @@ impl Shard {
         }: Total,
         combine: fn(u32, u32) -> u32,
     ) -> bool {
-        let place = self
-            .totals
-            .binary_search_by_key(&(user, origin), |total| (total.user, total.origin));
-        let before = place.map_or(Values::default(), |index| self.totals[index].values);
-        let values = capped(before, values, combine);
-        if values == before || self.find_exposure(user).is_err() {
+        let Range { start, end } = self.find(user);
+        let own = &self.entries[start..end];
+        let Some(&first) = own.first() else {
+            return false;
+        };
+        let place = first.total().map_or(Ok(0), |_| {
+            own.binary_search_by_key(&origin, |entry| entry.origin)
+        });
+        let before = place.map_or(Values::default(), |index| own[index].values());
+        let after = capped(before, values, combine);
+        if after == before {
             return false;
         }
-        let version = self.next_version();
-        put(
-            &mut self.totals,
-            place,
-            StoredTotal {
-                user,
-                origin,
-                values,
-                version,
-            },
-        );
+        let values = after.map(u32::to_le_bytes).map(|[lower @ .., _]| lower);
+        let entry = Entry {
+            origin,
+            values,
+            version: self.next_version(),
+            ..first
+        };
+        match place {
+            Ok(index) => self.entries[start + index] = entry,
+            Err(index) => self.insert(start + index, entry),
+        }
         true
     }
 
     /// Removes the users with larger hashes.
     pub(super) fn keep_up_to(&mut self, largest: u64) {
-        self.exposures.retain(|exposure| exposure.user <= largest);
-        self.totals.retain(|total| total.user <= largest);
+        self.entries.retain(|entry| entry.user <= largest);
+        self.users = self.rows().count();
         self.digest = None;
     }
 
     /// Returns each user's exposure, with the capped sum of the user's totals.
     pub(super) fn rows(&self) -> impl Iterator<Item = (Exposure, Values)> {
-        let mut totals = self.totals.iter().peekable();
-        self.exposures.iter().map(move |exposure| {
-            let mut values = Values::default();
-            while let Some(total) = totals.next_if(|total| total.user == exposure.user) {
-                values = capped(values, total.values, u32::saturating_add);
-            }
-            (exposure.unpacked(), values)
-        })
+        self.entries
+            .chunk_by(|one, other| one.user == other.user)
+            .map(|own| {
+                let add = |sum, entry: &Entry| capped(sum, entry.values(), u32::saturating_add);
+                (
+                    own[0].exposure(),
+                    own[1..].iter().fold(own[0].values(), add),
+                )
+            })
     }
 
-    /// Appends the facts that have changed after a version.
+    /// Appends the facts of the entries that have changed after a version.
     pub(super) fn append_since(&self, version: u32, changes: &mut Changes) {
         if version == self.version {
             return;
         }
-        let exposures = self.exposures.iter().filter(|one| one.version > version);
-        changes
-            .exposures
-            .extend(exposures.map(StoredExposure::unpacked));
-        let totals = self.totals.iter().filter(|one| one.version > version);
-        changes.totals.extend(totals.map(
-            |&StoredTotal {
-                 user,
-                 origin,
-                 values,
-                 ..
-             }| Total {
-                user,
-                origin,
-                values,
-            },
-        ));
+        for entry in self.entries.iter().filter(|one| one.version > version) {
+            changes.exposures.push(entry.exposure());
+            changes.totals.extend(entry.total());
+        }
     }
 
     /// Returns a hash of all facts, which is equal in copies that have the same ones.
     pub(super) fn digest(&mut self) -> u64 {
+        let words = |one: &Entry| {
+            [one.user, one.moment_and_arm.into(), one.origin.into()]
+                .into_iter()
+                .chain(one.values().map(u64::from))
+        };
         *self.digest.get_or_insert_with(|| {
-            let exposures = self
-                .exposures
+            self.entries
                 .iter()
-                .flat_map(|one| [one.user, one.moment_and_arm.into()]);
-            let totals = self.totals.iter().flat_map(|one| {
-                [one.user, one.origin.into()]
-                    .into_iter()
-                    .chain(one.values.map(u64::from))
-            });
-            exposures
-                .chain(totals)
+                .flat_map(words)
                 .fold(1, |digest, word| mix(digest) ^ word)
         })
     }
 
-    fn find_exposure(&self, user: u64) -> Result<usize, usize> {
-        self.exposures
-            .binary_search_by_key(&user, |exposure| exposure.user)
+    /// Returns the positions of a user's entries, or the empty range where they belong.
+    fn find(&self, user: u64) -> Range<usize> {
+        let start = self.entries.partition_point(|entry| entry.user < user);
+        start
+            ..start
+                + self.entries[start..]
+                    .iter()
+                    .take_while(|entry| entry.user == user)
+                    .count()
+    }
+
+    fn insert(&mut self, index: usize, entry: Entry) {
+        let length = self.entries.len();
+        if let Some(capacity) = CAPACITIES.into_iter().find(|&capacity| capacity > length) {
+            self.entries.reserve_exact(capacity - length);
+        }
+        self.entries.insert(index, entry);
     }
 
     const fn next_version(&mut self) -> u32 {
@@ -195,17 +221,4 @@ impl Shard {
 
 fn capped(one: Values, other: Values, combine: fn(u32, u32) -> u32) -> Values {
     array::from_fn(|metric| combine(one[metric], other[metric]).min(OwnMetric::FULL))
-}
-
-/// Replaces or inserts an entry at the result of a binary search.
-fn put<T>(list: &mut Vec<T>, place: Result<usize, usize>, entry: T) {
-    match place {
-        Ok(index) => list[index] = entry,
-        Err(index) => {
-            if list.len() == list.capacity() {
-                list.reserve_exact(GROWTH);
-            }
-            list.insert(index, entry);
-        }
-    }
 }

@@ -19,8 +19,9 @@ use super::{
 /// Maximum number of users. Beyond it those with the smallest hashes stay, which are a uniform sample.
 pub const MAX_USERS: usize = 1_000_000;
 
-/// Maximum number of totals, of which a user has one for each origin of outcomes. Beyond it the sample shrinks too.
-const MAX_TOTALS: usize = 2 * MAX_USERS;
+/// Maximum number of entries, of which a user has one, or one for each origin of outcomes.
+/// Beyond it the sample shrinks too.
+const MAX_ENTRIES: usize = 2 * MAX_USERS;
 
 /// The sample shrinks by this part of its hashes at a time.
 const SHRINKING_PART: u64 = 64;
@@ -39,7 +40,7 @@ const MAX_RECEIPTS: usize = 1_024;
 const MAX_ORIGINS: usize = 4_096;
 
 /// The number of facts from which [`Changes`] take no further shard, so that they fit a message.
-const FULL_CHANGES: usize = 16_384;
+const FULL_CHANGES: usize = 4_096;
 
 /// A change of the rows. The same steps in the same order give the same rows, so a file can store steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -328,7 +329,7 @@ impl Rows {
     fn is_too_large(&self) -> bool {
         let sum = |count: fn(&Shard) -> usize| self.shards.iter().map(count).sum::<usize>();
         self.excluded < u64::MAX
-            && (sum(Shard::users) > MAX_USERS || sum(Shard::totals) > MAX_TOTALS)
+            && (sum(Shard::users) > MAX_USERS || sum(Shard::entries) > MAX_ENTRIES)
     }
 
     fn exclude(&mut self, excluded: u64) -> bool {

@@ -28,12 +28,13 @@ impl Quantile {
     /// The share below it varies between `groups`. That spread is read back as latencies.
     #[must_use]
     pub fn new(groups: &[[u64; BINS]], share: f64) -> Option<Self> {
-        let mut sums = [0.0; BINS];
+        let mut sums = [0_u64; BINS];
         for bins in groups {
             for (sum, &count) in sums.iter_mut().zip(bins) {
-                *sum += count as f64;
+                *sum = sum.saturating_add(count);
             }
         }
+        let sums = sums.map(|sum| sum as f64);
         let total: f64 = sums.iter().sum();
         (total > 0.0).then_some(())?;
         let at = |share: f64| position(&sums, share * total);
@@ -76,7 +77,14 @@ fn position(sums: &[f64; BINS], wanted: f64) -> f64 {
 
 /// Reverses [`position`] for one group.
 fn below(bins: &[u64; BINS], position: f64) -> f64 {
-    let part =
-        |(bin, &count): (usize, &u64)| count as f64 * (position - bin as f64).clamp(0.0, 1.0);
-    bins.iter().enumerate().map(part).sum()
+    let whole = (position as usize).min(BINS);
+    let part = bins
+        .get(whole)
+        .map_or(0.0, |&count| count as f64 * (position - whole as f64));
+    total(&bins[..whole]) + part
+}
+
+/// Returns the number of requests in some bins.
+pub(crate) fn total(bins: &[u64]) -> f64 {
+    bins.iter().copied().map(u128::from).sum::<u128>() as f64
 }

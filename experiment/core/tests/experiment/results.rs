@@ -9,8 +9,8 @@ use weir_model::{
 
 use crate::support::{MINUTE, even, guarded, shop, text};
 
-/// Gives the judge arms with these numbers of buyers and users. Each buyer spends a tenth of the cap.
-fn feed(judge: &mut Judge, arms: &[[u32; 2]]) {
+/// Returns the counts of arms with these numbers of buyers and users. Each buyer spends a tenth of the cap.
+fn counts(arms: &[[u32; 2]]) -> (Sums, Tally) {
     let mut random = Rng::with_seed(1);
     let mut sums = Sums::new(arms.len());
     let mut tally = Tally::new(arms.len());
@@ -22,6 +22,11 @@ fn feed(judge: &mut Judge, arms: &[[u32; 2]]) {
             tally.sample(arm, user);
         }
     }
+    (sums, tally)
+}
+
+fn feed(judge: &mut Judge, arms: &[[u32; 2]]) {
+    let (sums, tally) = counts(arms);
     judge.set_sums(sums);
     judge.add(1, &tally);
 }
@@ -78,6 +83,18 @@ fn the_first_sentence_is_the_advice() {
         ),
         ([[0, 0]; 2], 1, "wait. No user has been exposed yet.", None),
         (
+            [[0, 9_000]; 2],
+            40,
+            "wait. No event has counted for purchase yet.",
+            None,
+        ),
+        (
+            [[400, 100_000], [200, 100_000]],
+            40,
+            "keep now.",
+            Some("stop login"),
+        ),
+        (
             [[1, 3]; 2],
             40,
             "wait. There are too few users so far.",
@@ -118,7 +135,10 @@ fn the_best_arm_is_advised_in_the_direction_of_the_metric() {
     record.experiment.decide.metric = Metric::Own(1);
     for (is_higher_better, expected) in [
         (true, "adopt third. It raises revenue from 4.00 to 6.00."),
-        (false, "adopt fourth. It lowers revenue from 4.00 to 3.00."),
+        (
+            false,
+            "adopt fourth. It lowers revenue from 4.00 to 3.00. But it lowers purchase from 8.0 % to 6.0 %.",
+        ),
     ] {
         record.experiment.metrics[1].is_higher_better = is_higher_better;
         let (text, _) = shown(record.clone(), &arms, 40);
@@ -245,5 +265,20 @@ fn a_harmful_arm_ends_alone_and_the_last_one_ends_the_experiment() {
                 arm: 1
             }))
         );
+    }
+}
+
+#[test]
+fn advice_is_withdrawn_when_an_effect_wears_off() {
+    let mut judge = Judge::new(&shop(&[1, 1]));
+    for (arms, expected) in [
+        ([[100, 1_000], [400, 1_000]], Verdict::Better),
+        ([[500, 2_000]; 2], Verdict::NotKnownYet),
+        ([[1_300, 4_000], [700, 4_000]], Verdict::Worse),
+        ([[0, 0]; 2], Verdict::NotKnownYet),
+    ] {
+        judge.set_sums(counts(&arms).0);
+        judge.look(10 * MINUTE);
+        assert_eq!(judge.report().verdict(), expected);
     }
 }

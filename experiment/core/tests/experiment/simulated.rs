@@ -92,11 +92,11 @@ impl<'a> Setting<'a> {
         judge
     }
 
-    /// Returns the percentage of runs in which an arm is found to be better or worse.
+    /// Returns the percentage of runs in which any look finds an arm to be better or worse.
     fn decided(&self, runs: u64) -> f64 {
         percentage(runs, |seed| {
             let mut arms = self.run(seed).report().arms.into_iter();
-            arms.any(|arm| arm.verdict != Verdict::NotKnownYet)
+            arms.any(|arm| arm.rows[0].is_clear)
         })
     }
 }

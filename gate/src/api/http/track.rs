@@ -1,5 +1,7 @@
 //! `/v1/track`: an outcome of a user, for the metrics of experiments.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
@@ -28,6 +30,12 @@ struct Call {
 }
 
 pub(super) fn respond(outbox: &Outbox, bytes: &[u8]) -> Result<Response, Problem> {
+    if outbox.awaits_node.load(Relaxed) {
+        return Err(Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the gate has not received the experiments from its node yet; send the outcome again later",
+        ));
+    }
     record(outbox, bytes).map_err(Problem::bad_request)?;
     Ok(response(StatusCode::ACCEPTED, JSON, "{}\n"))
 }

@@ -173,7 +173,7 @@ fn flags(policy: &Policy, route: &Route, enrolment: &Enrolment) -> BTreeMap<Stri
     let value = |name: &str| {
         Some((
             name.to_owned(),
-            policy.flags.find(name)?.value(enrolment).in_header.clone(),
+            policy.flags.find(name)?.value(enrolment).text().to_owned(),
         ))
     };
     route.flags().filter_map(value).collect()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::HeaderMap;
 use weir_experiment::Outcome;
 
-use crate::proxy::report::figures::Verdict;
+use crate::proxy::{grpc, report::figures::Verdict};
 
 /// Returns the outcome at the head of an answer. A client that has left before it counts as a reset.
 pub(super) fn of(status: u16, verdict: Verdict, headers: &HeaderMap, waited: Duration) -> Outcome {
@@ -29,7 +29,7 @@ pub(super) fn of(status: u16, verdict: Verdict, headers: &HeaderMap, waited: Dur
 pub(super) fn has_grpc_error(headers: &HeaderMap) -> bool {
     // UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS.
     let errors = ["2", "4", "12", "13", "14", "15"];
-    let status = headers.get("grpc-status");
+    let status = headers.get(&grpc::STATUS);
     status.is_some_and(|status| errors.iter().any(|error| status == error))
 }
 
@@ -57,7 +57,7 @@ mod tests {
             (504, Failed("timeout"), None, "error latency"),
             (499, Failed("cancelled"), None, "error latency"),
         ] {
-            let name = http::HeaderName::from_static("grpc-status");
+            let name = grpc::STATUS;
             let headers = HeaderMap::from_iter(grpc_status.map(|code: u16| (name, code.into())));
             let outcome = of(status, verdict, &headers, Duration::ZERO);
             let found = [

@@ -127,6 +127,9 @@ impl Template {
         plan: Option<&str>,
         enrolment: &Enrolment,
     ) -> Result<Option<HeaderValue>, MissingSecret> {
+        if let ([_], [flag]) = (&self.parts[..], &self.flags[..]) {
+            return Ok(flag.value(enrolment).header.clone());
+        }
         let mut text = String::new();
         let mut secrets = self.secrets.iter();
         let mut flags = self.flags.iter();
@@ -140,11 +143,9 @@ impl Template {
                     push_escaped(&mut text, identity.map_or("", |known| &known.auth))
                 }
                 HeaderPart::Plan => push_escaped(&mut text, plan.unwrap_or_default()),
-                HeaderPart::Flag(_) => text.push_str(
-                    flags
-                        .next()
-                        .map_or("", |flag| &flag.value(enrolment).in_header),
-                ),
+                HeaderPart::Flag(_) => {
+                    text.push_str(flags.next().map_or("", |flag| flag.value(enrolment).text()))
+                }
                 HeaderPart::Secret(_) => {
                     let secret = secrets.next().and_then(|secret| secret.text());
                     text.push_str(secret.ok_or(MissingSecret)?.expose());

@@ -87,7 +87,7 @@ pub fn length(text: &str) -> Result<Duration, Diagnostic> {
 
 fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experiment> {
     let version = root
-        .required("version", "1")
+        .required("version", "2")
         .and_then(|value| value.integer(1..=2));
     let own = metrics::own(&mut root);
     let has_own = own.as_ref().is_none_or(|own| !own.is_empty());
@@ -127,6 +127,12 @@ fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experim
     }
     experiment.arms = arms.into_iter().map(|text| text.arm).collect();
     experiment.metrics = own?;
+    if has_own && !has_overrides {
+        place.warning(
+            Diagnostic::new("no arm changes anything")
+                .suggest("unless this is an A/A test, give one `flag = { NAME = VALUE }`"),
+        );
+    }
     experiment.stops_arms_alone =
         (version == Some(2) || has_own || experiment.flags().next().is_some())
             && experiment.arms.len() > 2

@@ -42,10 +42,11 @@ impl<'d> Flags<'d> {
         word: &str,
         header: &Value<'_>,
     ) -> Result<Option<HeaderPart>, Diagnostic> {
-        let Some((_, name)) = word
-            .split_once(':')
-            .filter(|(kind, _)| kind.trim().eq_ignore_ascii_case("flag"))
-        else {
+        let Some((_, name)) = word.split_once(':').filter(|(kind, _)| {
+            kind.trim()
+                .trim_end_matches('s')
+                .eq_ignore_ascii_case("flag")
+        }) else {
             return Ok(None);
         };
         let name = name.trim();
