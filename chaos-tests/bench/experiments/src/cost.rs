@@ -1,6 +1,7 @@
 //! The instructions of a request whose header is a flag, against those of one whose header is fixed text.
 //!
-//! The judge and the timers work by the clock. That work is measured in a pause, taken out, and shown by itself.
+//! The judge and the timers work by the clock. That work grows with the users, so it is measured in a pause before the
+//! requests and in one after them. It is taken out, and shown by itself.
 
 use std::{slice, thread, time::Duration};
 
@@ -68,14 +69,20 @@ fn instructions(
     load(0);
     thread::sleep(SETTLING);
     let mut counter = callgrind::Counter::start(gate.process.id(), &counts)?;
+    let before = idle(&mut counter)?;
     load(REQUESTS);
     thread::sleep(SETTLING);
     let loaded = counter.take()?;
-    thread::sleep(PAUSE);
-    let idle = counter.take()?;
-    let per_second = idle.instructions / idle.seconds;
+    let per_second = before.midpoint(idle(&mut counter)?);
     Ok([
         (loaded.instructions - loaded.seconds * per_second) / REQUESTS as f64,
         per_second,
     ])
+}
+
+/// Returns the instructions for a second without requests.
+fn idle(counter: &mut callgrind::Counter<'_>) -> Result<f64> {
+    thread::sleep(PAUSE);
+    let work = counter.take()?;
+    Ok(work.instructions / work.seconds)
 }
