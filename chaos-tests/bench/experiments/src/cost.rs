@@ -1,11 +1,11 @@
 //! The instructions of a request whose header is a flag, against those of one whose header is fixed text.
 //!
-//! The judge and the timers work by the clock. That work grows with the users, so it is measured in a pause before the
-//! requests and in one after them. It is taken out, and shown by itself.
+//! The bar is for the worker's thread, which does all that a request waits for. The other threads store the rows and
+//! judge. Most of their work goes by the clock, so it is shown for a second.
 
 use std::{slice, thread, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use weir_bench_servers::{Checks, callgrind};
 use weir_testkit::{Gate, GateLauncher, Shop};
 
@@ -16,44 +16,43 @@ const REQUESTS: u64 = 30_000;
 /// The time in which the events and counts of the last requests reach the judge.
 const SETTLING: Duration = Duration::from_secs(6);
 
-/// The time without requests: four looks of the judge.
-const PAUSE: Duration = Duration::from_secs(20);
-
 pub(crate) fn run(checks: &mut Checks) -> Result<()> {
     let with_flag = Shop::start().requests_file_with_flag();
-    let [base, idle] = instructions(&with_flag.replace("{flag:checkout}", "classic"), false, 10)?;
+    let [base, timers, _] =
+        instructions(&with_flag.replace("{flag:checkout}", "classic"), false, 10)?;
     checks.show("instructions of a request with a fixed header", base);
     for (case, has_experiment, requests_per_user) in [
         ("a flag", false, 10),
         ("a flag in an experiment, 10 requests a user", true, 10),
         ("a flag in an experiment, only new users", true, 1),
     ] {
-        let [request, second] = instructions(&with_flag, has_experiment, requests_per_user)?;
+        let [request, second, rate] = instructions(&with_flag, has_experiment, requests_per_user)?;
         checks.bar(
             &format!("{case}: instructions added to a request, %"),
             100.0 * (request / base - 1.0),
             ..=5.0,
         );
         checks.show(
-            &format!("{case}: millions added to a second"),
-            (second - idle) / 1e6,
+            &format!("{case}: millions added to a second of the other threads"),
+            (second - timers) / 1e6,
         );
+        checks.show(&format!("{case}: requests a second"), rate);
     }
     Ok(())
 }
 
-/// Returns the instructions for a request, and those for a second.
+/// Returns the worker's instructions for a request, those of the other threads for a second, and the rate of requests.
 fn instructions(
     requests_file: &str,
     has_experiment: bool,
     requests_per_user: u64,
-) -> Result<[f64; 2]> {
+) -> Result<[f64; 3]> {
     let mut gate = Gate::alone(requests_file, GateLauncher::prepare_for_callgrind);
     let counts = gate.path("counts");
     gate.restart_within(
         &[
             &callgrind::WRAPPER[..],
-            &[&callgrind::output_option(&counts)],
+            &[callgrind::BY_THREAD, &callgrind::output_option(&counts)],
         ]
         .concat(),
     );
@@ -68,21 +67,23 @@ fn instructions(
     };
     load(0);
     thread::sleep(SETTLING);
-    let mut counter = callgrind::Counter::start(gate.process.id(), &counts)?;
-    let before = idle(&mut counter)?;
+    let counter = callgrind::Counter::start(gate.process.id(), &counts)?;
+
     load(REQUESTS);
     thread::sleep(SETTLING);
-    let loaded = counter.take()?;
-    let per_second = before.midpoint(idle(&mut counter)?);
+    let threads = counter.finish_by_thread()?;
+    let worker = threads
+        .iter()
+        .max_by(|one, other| one.instructions.total_cmp(&other.instructions))
+        .context("Callgrind has no threads")?;
+    let others = threads
+        .iter()
+        .map(|thread| thread.instructions)
+        .sum::<f64>()
+        - worker.instructions;
     Ok([
-        (loaded.instructions - loaded.seconds * per_second) / REQUESTS as f64,
-        per_second,
+        worker.instructions / REQUESTS as f64,
+        others / worker.seconds,
+        REQUESTS as f64 / worker.seconds,
     ])
-}
-
-/// Returns the instructions for a second without requests.
-fn idle(counter: &mut callgrind::Counter<'_>) -> Result<f64> {
-    thread::sleep(PAUSE);
-    let work = counter.take()?;
-    Ok(work.instructions / work.seconds)
 }

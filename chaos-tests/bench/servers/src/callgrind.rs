@@ -7,6 +7,12 @@ use anyhow::{Context as _, Result, ensure};
 /// The words before a program whose instructions will be counted.
 pub const WRAPPER: [&str; 3] = ["valgrind", "--tool=callgrind", "--instr-atstart=no"];
 
+/// The further option for [`Counter::finish_by_thread`].
+pub const BY_THREAD: &str = "--separate-threads=yes";
+
+/// Maximum number of threads that Valgrind runs.
+const MAX_THREADS: u32 = 500;
+
 /// Returns the option that follows [`WRAPPER`], and names the file for the counts.
 pub fn output_option(counts: &Path) -> String {
     format!("--callgrind-out-file={}", counts.display())
@@ -48,15 +54,36 @@ impl<'a> Counter<'a> {
         let seconds = self.since.elapsed().as_secs_f64();
         self.since = Instant::now();
         self.dumps += 1;
-        let counts = fs::read_to_string(self.counts.with_extension(self.dumps.to_string()))?;
-        let total = counts
-            .lines()
-            .find_map(|line| line.strip_prefix("totals: "));
         Ok(Work {
-            instructions: total.context("Callgrind has no total")?.parse()?,
+            instructions: total(&self.counts.with_extension(self.dumps.to_string()))?,
             seconds,
         })
     }
+
+    /// Returns the work of each thread since the start. The process must run with [`BY_THREAD`].
+    pub fn finish_by_thread(self) -> Result<Vec<Work>> {
+        control("--dump", self.process)?;
+        let seconds = self.since.elapsed().as_secs_f64();
+        let files =
+            (1..=MAX_THREADS).map(|thread| self.counts.with_extension(format!("1-{thread:02}")));
+        files
+            .filter(|file| file.exists())
+            .map(|file| {
+                Ok(Work {
+                    instructions: total(&file)?,
+                    seconds,
+                })
+            })
+            .collect()
+    }
+}
+
+fn total(file: &Path) -> Result<f64> {
+    let counts = fs::read_to_string(file)?;
+    let total = counts
+        .lines()
+        .find_map(|line| line.strip_prefix("totals: "));
+    Ok(total.context("Callgrind has no total")?.parse()?)
 }
 
 fn control(option: &str, process: u32) -> Result<()> {

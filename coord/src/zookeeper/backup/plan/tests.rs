@@ -190,7 +190,7 @@ fn malformed_znodes_are_named() {
         ("/a/b", "", "lacks its parent"),
         (
             "/experiments",
-            r#"{"format":2,"records":[]}"#,
+            r#"{"format":3,"records":[]}"#,
             "newer version",
         ),
         (
