@@ -235,7 +235,7 @@ fn problems_name_their_cause_and_what_exists() {
         (
             "source",
             "user",
-            "\"header:NAME\", \"cookie:NAME\" or \"key\"",
+            "\"header:NAME\", \"cookie:NAME\", \"key\" or \"id\"",
         ),
         ("source", "header:x-user", "sees only addresses"),
         (
