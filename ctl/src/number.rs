@@ -35,10 +35,7 @@ pub(crate) fn span(milliseconds: u64) -> String {
     match seconds {
         0 => format!("{milliseconds} ms"),
         1..10 => format!("{}.{} s", seconds, milliseconds % 1_000 / 100),
-        10..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
+        _ => weir_experiment::text::span(seconds),
     }
 }
 
