@@ -1,7 +1,7 @@
 //! Real packets on real interfaces. The receiver counts those that pass.
 //! Guarantee 7.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use weir_abi::Reason;
 use weir_loader::{GrantRequest, InstallOutcome, LoadError, ManagementEntry};
@@ -61,39 +61,48 @@ fn the_kernel_falls_to_the_floor_without_a_daemon() {
     TestHost::run_alone(|host| {
         host.wire("near", "far");
         let mut dataplane = host.load(&host.options(&["near"])).unwrap();
+        // The budget grows by whole units, so an interval can get one unit early. The units are small, as in a real policy.
+        let mut leased = limit("leased");
+        leased.scale = Scale { fraction_bits: 20 };
         dataplane
-            .activate(&policy([limit("leased")]), PolicyVersion(1))
+            .activate(&policy([leased]), PolicyVersion(1))
             .unwrap();
         let (far, near) = (Wire::open("far"), Wire::open("near"));
         let end = Nanos(weir_loader::now().0 + 200_000_000);
         let request = GrantRequest {
             limit: LimitId::of("leased"),
-            amount: amount(1_000_000, 100_000),
-            floor: amount(100, 5),
+            amount: amount(1_000_000 << 20, 100_000 << 20),
+            floor: amount(100 << 20, 5 << 20),
             expires: end,
         };
         dataplane.install(&[request]).unwrap();
         drop(dataplane);
 
         let frame = udp(53);
-        let send_until = |until: Nanos| {
-            let (mut sent, begin) = (0, weir_loader::now());
-            while weir_loader::now() < until {
-                far.send(&frame);
-                sent += 1;
-            }
-            (sent, (weir_loader::now() - begin).as_secs_f64())
-        };
-        send_until(Nanos(end.0 + 10_000_000));
+        while weir_loader::now() < end {
+            far.send(&frame);
+        }
+        // The floor's bucket fills, so that the bound has no slack.
+        std::thread::sleep(Duration::from_millis(60));
         near.drain();
-        let (sent, seconds) = send_until(Nanos(end.0 + 510_000_000));
-        let passed = near.drain();
-        let most = 100.0 * seconds + 5.0;
-        assert!(sent > 1_000, "only {sent} were sent");
-        assert!(passed as f64 <= most, "{passed} passed, {most} may");
+        let begin = weir_loader::now();
+        let mut last = begin;
+        let mut flooded = Duration::ZERO;
+        let (mut sent, mut passed) = (0, 0);
+        while sent <= 1_000 || flooded < Duration::from_millis(500) {
+            far.send(&frame);
+            sent += 1;
+            passed += near.drain();
+            let now = weir_loader::now();
+            let most = 100.0 * (now - begin).as_secs_f64() + 5.0;
+            assert!(passed as f64 <= most, "{passed} passed, {most} may");
+            // The bucket overflows while the sender has no processor.
+            flooded += (now - last).min(Duration::from_millis(20));
+            last = now;
+        }
         assert!(
-            passed as f64 >= 100.0 * seconds * 0.9 - 1.0,
-            "{passed} passed in {seconds} s"
+            passed as f64 >= 100.0 * flooded.as_secs_f64() * 0.9,
+            "{passed} passed in {flooded:?}"
         );
     });
 }
