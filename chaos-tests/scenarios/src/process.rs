@@ -77,6 +77,15 @@ impl Server {
             child.with_context(|| format!("cannot run {command:?}"))?,
         ))
     }
+
+    /// Suspends the program during some work. Its children go on.
+    pub(crate) fn suspended<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let pid = Pid::from_raw(self.0.id().try_into()?);
+        kill(pid, Signal::SIGSTOP)?;
+        let result = work();
+        kill(pid, Signal::SIGCONT)?;
+        result
+    }
 }
 
 impl Drop for Server {

@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::{
     probe::{EFFECT_WITHIN, Probe},
@@ -28,25 +28,37 @@ const SCRIPT: &str = "/usr/local/bin/weir-crowdsec";
 
 /// Adds and deletes decisions with `cscli`.
 pub(super) fn test(fleet: &Fleet, directory: &Path, findings: &Findings) -> Result<()> {
-    let probe = |third, last| Probe::new(&fleet.plan, Ipv4Addr::new(198, 19, third, last));
     let crowdsec = CrowdSec::start(fleet, directory)?;
+    check_decisions(fleet, &crowdsec, findings).with_context(|| {
+        let [input, messages] = [crowdsec.input(), crowdsec.messages()]
+            .map(|path| fs::read_to_string(path).unwrap_or_default());
+        format!("the bouncer has sent:\n{input}Weir has logged:\n{messages}")
+    })
+}
+
+fn check_decisions(fleet: &Fleet, crowdsec: &CrowdSec<'_>, findings: &Findings) -> Result<()> {
+    let probe = |third, last| Probe::new(&fleet.plan, Ipv4Addr::new(198, 19, third, last));
+
     let (earlier, plain, in_range) = (probe(2, 1)?, probe(2, 2)?, probe(3, 77)?);
     let (asked, protected) = (probe(2, 3)?, fleet.plan.hosts[0].v4());
     crowdsec.cscli(&format!("decisions add --ip {}", earlier.address))?;
-    let _bouncer = crowdsec.start_custom_bouncer()?;
+    let bouncer = crowdsec.start_custom_bouncer()?;
+    // The local API dates a decision before it stores it, and sends those dated after the previous poll. So a poll in
+    // between loses the decision for good.
+    let decide = |words: &str| bouncer.suspended(|| crowdsec.cscli(words));
     findings.delay(
         "CrowdSec: a bouncer that starts catches up",
         earlier.wait_until_dropped()?,
     );
 
-    crowdsec.cscli(&format!(
+    decide(&format!(
         "decisions add --ip {} --type captcha",
         asked.address
     ))?;
-    crowdsec.cscli(&format!("decisions add --ip {protected}"))?;
-    crowdsec.cscli("decisions add --range 198.19.3.9/24 --duration 9000h")?;
+    decide(&format!("decisions add --ip {protected}"))?;
+    decide("decisions add --range 198.19.3.9/24 --duration 9000h")?;
     let address = plain.address;
-    crowdsec.cscli(&format!(
+    decide(&format!(
         "decisions add --ip {address} --duration 10m --reason scanner"
     ))?;
     findings.delay(
@@ -70,8 +82,8 @@ pub(super) fn test(fleet: &Fleet, directory: &Path, findings: &Findings) -> Resu
     crowdsec.wait_for_message(&format!("{protected}/32 must not be banned"))?;
     ensure!(asked.count_dropping()? == 0, "a captcha has become a ban");
 
-    crowdsec.cscli(&format!("decisions add --ip {address} --duration 1h"))?;
-    crowdsec.cscli(&format!("decisions delete --ip {}", earlier.address))?;
+    decide(&format!("decisions add --ip {address} --duration 1h"))?;
+    decide(&format!("decisions delete --ip {}", earlier.address))?;
     findings.delay(
         "CrowdSec: a deletion lets an address through",
         earlier.wait_until_passed()?,
@@ -162,9 +174,12 @@ impl<'a> CrowdSec<'a> {
             "logger --no-act --socket /nonexistent --socket-errors=off --stderr 2>> {} ",
             self.messages().display()
         );
+        let with_copy = format!("tee {} | weir ban", self.input().display());
         write_script(
             &script,
-            &example("weir-crowdsec")?.replace("logger ", &to_file),
+            &example("weir-crowdsec")?
+                .replace("logger ", &to_file)
+                .replace("weir ban", &with_copy),
         )?;
         let local = example("crowdsec-custom-bouncer.yaml.local")?;
         let local = local.replace(SCRIPT, &script.display().to_string());
@@ -172,6 +187,10 @@ impl<'a> CrowdSec<'a> {
         let mut bouncer = self.bouncer("crowdsec-custom-bouncer", site, &local)?;
         self.fleet.operator.equip(&mut bouncer, HOST)?;
         Server::start(&mut bouncer, &self.directory.join("bouncer.log"))
+    }
+
+    fn input(&self) -> PathBuf {
+        self.directory.join("input.log")
     }
 
     fn messages(&self) -> PathBuf {
