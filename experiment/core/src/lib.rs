@@ -15,6 +15,7 @@ mod recent;
 pub mod report;
 pub mod results;
 pub mod rows;
+mod sample;
 mod shown;
 pub mod statistics;
 pub mod tally;

@@ -1,18 +1,18 @@
 //! The counts of an experiment. Those of all hosts and times add up, in bounded memory.
 
-use alloc::{collections::BTreeSet, vec, vec::Vec};
+use alloc::{vec, vec::Vec};
 use core::time::Duration;
 
 use weir_model::experiment::{GROUPS, MAX_ARMS};
 
-use crate::statistics::histogram::{BINS, bin_of};
+pub use crate::sample::MAX_SAMPLED_UNITS;
+use crate::{
+    sample::Sample,
+    statistics::histogram::{BINS, bin_of},
+};
 
 /// Number of kinds of [`Counter`].
 pub const COUNTERS: usize = Counter::Reconnects as usize + 1;
-/// Maximum number of sampled units. Beyond it, those with the smallest hashes stay.
-pub const MAX_SAMPLED_UNITS: usize = 65_536;
-/// Number of upper bits of a unit's hash that the sample keeps.
-pub const SAMPLE_BITS: u32 = 40;
 
 /// The experiment and the stage that a tally belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,8 +74,7 @@ pub struct Tally {
     counters: Vec<u64>,
     /// By arm, group and bin; empty before the first latency.
     latencies: Vec<u64>,
-    /// For each unit: the upper bits of its hash, times [`MAX_ARMS`], plus its arm.
-    units: BTreeSet<u64>,
+    units: Sample,
 }
 
 impl Tally {
@@ -86,7 +85,7 @@ impl Tally {
         Self {
             counters: vec![0; arms * GROUPS * COUNTERS],
             latencies: Vec::new(),
-            units: BTreeSet::new(),
+            units: Sample::default(),
         }
     }
 
@@ -134,7 +133,7 @@ impl Tally {
     /// depend on its arm. A host may leave out units with large hashes, but in all arms alike.
     pub fn sample(&mut self, arm: usize, unit_hash: u64) {
         assert!(arm < self.arms(), "arm {arm}");
-        self.keep((unit_hash >> (u64::BITS - SAMPLE_BITS)) * MAX_ARMS as u64 + arm as u64);
+        self.units.insert(arm, unit_hash);
     }
 
     /// Adds another tally. One with another number of arms is ignored.
@@ -146,7 +145,7 @@ impl Tally {
         if !other.latencies.is_empty() {
             add_each(self.latencies_mut(), &other.latencies);
         }
-        let _all_kept = other.units.iter().all(|&unit| self.keep(unit));
+        self.units.merge(&other.units);
     }
 
     /// Returns one counter of each group of an arm.
@@ -193,45 +192,32 @@ impl Tally {
     /// Returns the number of sampled units in each arm.
     #[must_use]
     pub fn sampled_units(&self) -> Vec<u64> {
-        let mut counts = vec![0; self.arms()];
-        for unit in &self.units {
-            counts[arm_of(*unit)] += 1;
-        }
-        counts
+        self.units.sizes()[..self.arms()].to_vec()
     }
 
     /// Returns the number of units in all arms, which beyond the sample's bound is estimated from its largest hash.
     #[must_use]
     pub fn estimated_units(&self) -> f64 {
-        let largest = self
-            .units
-            .last()
-            .filter(|_| self.units.len() == MAX_SAMPLED_UNITS);
-        let covered = largest.map_or(1.0, |&unit| {
-            unit as f64 / ((MAX_ARMS as u64) << SAMPLE_BITS) as f64
-        });
-        self.units.len() as f64 / covered
+        self.units.estimated_units()
     }
 
     /// Returns the numbers that [`Self::from_parts`] takes: counters, latencies and ascending units.
     pub fn parts(&self) -> (&[u64], &[u64], impl Iterator<Item = u64>) {
-        (&self.counters, &self.latencies, self.units.iter().copied())
+        (&self.counters, &self.latencies, self.units.entries())
     }
 
     /// Returns the tally of these numbers; `None` if they do not fit together.
     #[must_use]
     pub fn from_parts(counters: Vec<u64>, latencies: Vec<u64>, units: Vec<u64>) -> Option<Self> {
         let arms = counters.len() / (GROUPS * COUNTERS);
-        let is_unit = |&unit: &u64| arm_of(unit) < arms && unit < (MAX_ARMS as u64) << SAMPLE_BITS;
+        let units = Sample::from_entries(&units, arms)?;
         let is_valid = arms <= MAX_ARMS
             && counters.len() == arms * GROUPS * COUNTERS
-            && [0, arms * GROUPS * BINS].contains(&latencies.len())
-            && units.len() <= MAX_SAMPLED_UNITS
-            && units.iter().all(is_unit);
-        is_valid.then(|| Self {
+            && [0, arms * GROUPS * BINS].contains(&latencies.len());
+        is_valid.then_some(Self {
             counters,
             latencies,
-            units: units.into_iter().collect(),
+            units,
         })
     }
 
@@ -241,27 +227,12 @@ impl Tally {
         }
         &mut self.latencies
     }
-
-    /// Puts a unit into the sample. Returns false if its hash is too large for that.
-    fn keep(&mut self, unit: u64) -> bool {
-        if self.units.len() == MAX_SAMPLED_UNITS && self.units.last() < Some(&unit) {
-            return false;
-        }
-        if self.units.insert(unit) && self.units.len() > MAX_SAMPLED_UNITS {
-            self.units.pop_last();
-        }
-        true
-    }
 }
 
 #[inline]
 fn cell(arm: usize, group: usize) -> usize {
     assert!(group < GROUPS, "group {group}");
     arm * GROUPS + group
-}
-
-const fn arm_of(unit: u64) -> usize {
-    (unit % MAX_ARMS as u64) as usize
 }
 
 fn add_each(sums: &mut [u64], counts: &[u64]) {

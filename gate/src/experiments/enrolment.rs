@@ -52,16 +52,24 @@ impl Enrolment {
     }
 
     /// Lets the request count for a unit, once.
+    #[inline]
     pub(crate) fn join(&mut self, live: &Arc<Live>, unit: Assigned) {
-        let places = &mut self.0.get_or_insert_default().places;
+        let place = || Place {
+            live: live.clone(),
+            unit,
+            request: unit.unit_hash,
+            is_retry: false,
+        };
         let is_same = |place: &Place| place.unit == unit && Arc::ptr_eq(&place.live, live);
-        if !places.iter().any(is_same) {
-            places.push(Place {
-                live: live.clone(),
-                unit,
-                request: unit.unit_hash,
-                is_retry: false,
-            });
+        match &mut self.0 {
+            Some(enrolled) if enrolled.places.iter().any(is_same) => {}
+            Some(enrolled) => enrolled.places.push(place()),
+            none => {
+                *none = Some(Box::new(Enrolled {
+                    places: SmallVec::from_buf([place()]),
+                    ..Enrolled::default()
+                }))
+            }
         }
     }
 

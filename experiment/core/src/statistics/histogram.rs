@@ -57,10 +57,22 @@ impl Quantile {
     }
 }
 
-/// Returns the bin of a latency.
+/// Returns the bin of a latency. Each request needs it, so it does without a logarithm.
 pub(crate) fn bin_of(latency: Duration) -> usize {
-    let position = log(latency.as_secs_f64() / SHORTEST_SECONDS) / WIDTH;
-    (position as usize).min(BINS - 1)
+    /// The edges of the bins within a doubling: 2^(k/8), times 2^32.
+    const EDGES: [u64; 7] = [
+        4_683_695_048,
+        5_107_605_667,
+        5_569_883_475,
+        6_074_001_000,
+        6_623_745_059,
+        7_223_245_206,
+        7_877_004_752,
+    ];
+    let ratio = (latency.as_secs_f64() * ((1_u64 << 32) as f64 / SHORTEST_SECONDS)) as u64;
+    let doublings = (ratio >> 32).checked_ilog2().unwrap_or(0);
+    let eighths = EDGES.partition_point(|&edge| edge <= ratio >> doublings);
+    (doublings as usize * 8 + eighths).min(BINS - 1)
 }
 
 /// Returns the position, in bins and parts of one, below which `wanted` requests lie.
@@ -87,4 +99,22 @@ fn below(bins: &[u64; BINS], position: f64) -> f64 {
 /// Returns the number of requests in some bins.
 pub(crate) fn total(bins: &[u64]) -> f64 {
     bins.iter().copied().map(u128::from).sum::<u128>() as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use libm::exp;
+
+    use super::*;
+
+    #[test]
+    fn a_latency_is_counted_between_the_edges_of_its_bin() {
+        for bin in 0..BINS {
+            for part in [0.001, 0.999] {
+                let seconds = SHORTEST_SECONDS * exp((bin as f64 + part) * WIDTH);
+                assert_eq!(bin_of(Duration::from_secs_f64(seconds)), bin);
+            }
+        }
+        assert_eq!([Duration::ZERO, Duration::MAX].map(bin_of), [0, BINS - 1]);
+    }
 }

@@ -411,7 +411,7 @@ impl Exchange {
         }
     }
 
-    #[cold]
+    #[inline(never)]
     fn count_in_experiments(&mut self, outcome: Outcome, waited: Duration) {
         self.enrolment.count(outcome, waited);
         if let Some(line) = &mut self.line {
