@@ -8,7 +8,7 @@ mod latest;
 use std::{
     fs::{self, File},
     io::{self, Seek as _, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::Path,
     process,
     time::Duration,
@@ -23,6 +23,18 @@ const LEFT_OVER_AFTER: Duration = Duration::from_secs(600);
 const PRIVATE: u32 = 0o600;
 /// The mode of a file that the umask alone restricts.
 const ORDINARY: u32 = 0o666;
+
+/// Creates a directory that only its owner may enter, with its parents, unless it exists.
+///
+/// # Errors
+///
+/// If one of them cannot be created.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+}
 
 /// Replaces or creates a file, which only its owner may read. Several processes may do so at once.
 ///

@@ -80,11 +80,18 @@ pub(crate) struct Plan {
     #[arg(long, value_parser = positive, value_name = "NUMBER", conflicts_with = "log")]
     pub(crate) users: Option<f64>,
     /// Its value today: a share of users such as 4%, or a mean amount. Default: the least favourable.
-    #[arg(long, value_parser = positive, value_name = "VALUE")]
-    pub(crate) baseline: Option<f64>,
+    #[arg(long, value_parser = baseline, value_name = "VALUE")]
+    pub(crate) baseline: Option<BaselineValue>,
     /// For an amount: the standard deviation of all users' totals. Default: the largest possible.
     #[arg(long, value_parser = positive, value_name = "AMOUNT", requires = "baseline")]
     pub(crate) deviation: Option<f64>,
+}
+
+/// The value of `--baseline`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BaselineValue {
+    pub(crate) number: f64,
+    pub(crate) has_percent_sign: bool,
 }
 
 /// The options of `weir apply` that make an experiment.
@@ -118,15 +125,20 @@ fn length(text: &str) -> Result<String, String> {
 }
 
 fn positive(text: &str) -> Result<f64, &'static str> {
-    let (digits, unit) = text
-        .strip_suffix('%')
-        .map_or((text, 1.0), |digits| (digits, 100.0));
-    let number = digits
-        .trim()
-        .parse::<f64>()
-        .ok()
-        .filter(|number| number.is_normal() && *number > 0.0);
+    let number = text.trim().parse::<f64>().ok();
     number
-        .map(|number| number / unit)
-        .ok_or("expected a number above 0 without commas, like 5000, 2.5 or 4%")
+        .filter(|number| number.is_normal() && *number > 0.0)
+        .ok_or("expected a number above 0 without commas, like 5000 or 2.5")
+}
+
+fn baseline(text: &str) -> Result<BaselineValue, &'static str> {
+    let percent = text.strip_suffix('%');
+    let number = match percent {
+        Some(digits) => positive(digits)? / 100.0,
+        None => positive(text)?,
+    };
+    Ok(BaselineValue {
+        number,
+        has_percent_sign: percent.is_some(),
+    })
 }

@@ -112,7 +112,15 @@ fn run_for_experiment(
             "name": outcome.value.as_ref().map(|experiment| &experiment.name),
         })
     };
-    print(file, &outcome, json.then(report), described)
+    let advice = match documents {
+        Some(_) => "",
+        None => {
+            "`weir experiment start FILE --dry-run` checks its arms against the files in force.\n"
+        }
+    };
+    print(file, &outcome, json.then(report), |experiment| {
+        described(experiment) + advice
+    })
 }
 
 fn valid_requests(file: &Source) -> anyhow::Result<String> {

@@ -1,6 +1,6 @@
 //! A/B tests with real gates: alone, and in a fleet.
 
-use std::{fs, process::Command};
+use std::{fs, os::unix::fs::symlink, process::Command};
 
 use serde_json::{Value, json};
 use weir_model::experiment::text_slot;
@@ -210,12 +210,21 @@ fn a_fleet_stops_one_arm_and_adopts_another() {
 
 #[test]
 fn a_guard_acts_although_the_gate_cannot_write_its_records() {
+    check_guard_without("records.lock");
+}
+
+#[test]
+fn a_guard_acts_although_the_gate_cannot_read_its_records() {
+    check_guard_without("records.json");
+}
+
+/// Makes a file of a running experiment unusable, and expects the harmful arm to end.
+fn check_guard_without(file: &str) {
     let gate = Gate::alone(&Shop::start().requests_file_with_flag(), |_| {});
     Ran::with_input(gate.weir(&["experiment", "start", "-"]), FILE).text();
-    let lock = gate.path("state/alone/experiments/records.lock");
-    fs::remove_file(&lock)
-        .and_then(|()| fs::create_dir(&lock))
-        .unwrap();
+    let link = gate.path("link");
+    symlink(".", &link).unwrap();
+    fs::rename(link, gate.path("state/alone/experiments").join(file)).unwrap();
     let mut pairs = users(0).zip(users(2));
     wait_until("the wizard's users get the flag in force", || {
         let (first, third) = pairs.next().unwrap();
@@ -223,6 +232,36 @@ fn a_guard_acts_although_the_gate_cannot_write_its_records() {
     });
     Ran::of(&mut gate.weir(&["experiment", "stop", "checkout-1"]))
         .fails_with("cannot use the experiments in");
+}
+
+#[test]
+fn results_are_stored_again_after_their_directory_was_deleted() {
+    let mut gate = Gate::alone(&Shop::start().requests_file_with_flag(), |_| {});
+    Ran::with_input(gate.weir(&["experiment", "start", "-"]), FILE).text();
+    let has_report = |gate: &Gate| shown(&|words| gate.weir(words))["report"].is_object();
+    wait_until("the first look", || has_report(&gate));
+    end_gate(&gate.process, Signal::SIGKILL);
+    fs::remove_dir_all(gate.path("state/alone/experiments/results")).unwrap();
+    gate.restart();
+    wait_until("the results are stored", || {
+        gate.path("state/alone/experiments/results").exists()
+    });
+}
+
+#[test]
+fn a_start_warns_of_its_effects_on_other_experiments() {
+    let gate = Gate::alone(&Shop::start().requests_file_with_flag(), |_| {});
+    let start = |name: &str| {
+        let file = FILE.replace(
+            "'checkout-1'",
+            &format!("'{name}', layer = 'cart', share = '50%'"),
+        );
+        Ran::with_input(gate.weir(&["experiment", "start", "-"]), &file)
+    };
+    start("one").text();
+    start("two").expect(0, &["the experiment one also changes flag \"checkout\""]);
+    Ran::of(&mut gate.weir(&["experiment", "stop", "one"])).text();
+    start("one").expect(0, &["replaces the results of the earlier experiment one"]);
 }
 
 #[test]
@@ -245,5 +284,11 @@ fn a_test_is_checked_and_planned_without_a_gate() {
         .expect(0, &["a difference of 0.59 points", "it needs 20 days"]);
     weir("experiment plan a.toml --users 5000 --baseline 4").fails_with("give --baseline like 4%");
     weir("experiment plan a.toml --users 1").fails_with("too few");
+    weir("experiment plan a.toml --users 500 --baseline 4%")
+        .expect(0, &["an experiment lasts at most 90 days"]);
+    weir("experiment plan a.toml --users 5%").expect(2, &["expected a number"]);
+    let by_revenue = FILE.replace("'purchase', least = '5%'", "'revenue'");
+    fs::write(directory.path().join("b.toml"), by_revenue).unwrap();
+    weir("experiment plan b.toml --users 500000 --baseline 4%").fails_with("revenue is an amount");
     weir("experiment plan a.toml --log none").expect(2, &["--users 5000"]);
 }

@@ -17,7 +17,7 @@ pub(crate) const MIN_GROUPS: usize = 8;
 
 /// Minimum number of requests beyond a quantile in each arm. With fewer its variance is far too small, so no
 /// difference is estimated.
-const MIN_BEYOND_QUANTILE: f64 = 20.0;
+pub(crate) const MIN_BEYOND_QUANTILE: f64 = 20.0;
 
 /// A metric in the first arm and in another one.
 #[derive(Clone, Copy, Debug)]

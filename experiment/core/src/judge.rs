@@ -11,7 +11,7 @@ use crate::{
     comparison::{self, Comparison, Fraction},
     forecast::detectable,
     recent::Recent,
-    report::{ArmReport, Measure, Report, Role, Row, Verdict},
+    report::{ArmReport, Measure, Report, Role, Row, Users, Verdict},
     rows::Sums,
     shown,
     statistics::{distribution::normal, mismatch::log_evidence},
@@ -23,6 +23,8 @@ use crate::{
 const MISMATCH_LEVEL: f64 = 0.001;
 /// The weight of the plan in that test, in units.
 const MISMATCH_PRIOR: f64 = 10_000.0;
+/// The part of all exposed users that may lack a row without a report. It is five standard errors of their estimate.
+const TOLERATED_MISSING: f64 = 0.02;
 
 /// Everything but the counts that another judge needs to continue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -80,6 +82,8 @@ pub struct Judge {
     recent: Recent,
     /// The rows at the latest look. Another judge gets them from its own copy.
     sums: Sums,
+    /// The number of units in the tally at the previous look and at the latest one.
+    units_at_looks: [f64; 2],
 }
 
 impl Judge {
@@ -102,6 +106,7 @@ impl Judge {
             tally,
             recent: Recent::default(),
             sums: Sums::new(record.experiment.arms.len()),
+            units_at_looks: [0.0; 2],
         }
     }
 
@@ -173,6 +178,7 @@ impl Judge {
             return;
         }
         self.progress.elapsed += passed;
+        self.units_at_looks = [self.units_at_looks[1], self.tally.estimated_units()];
         self.progress.is_split_as_planned &= self.fits_plan();
         if self.progress.is_warm_up {
             return;
@@ -300,8 +306,20 @@ impl Judge {
             sampled_units: self.tally.sampled_units(),
             is_split_as_planned: self.progress.is_split_as_planned,
             were_alike: self.progress.were_alike,
-            users: (!self.experiment.metrics.is_empty()).then(|| self.sums.users()),
+            users: (!self.experiment.metrics.is_empty()).then(|| self.users()),
         }
+    }
+
+    /// Describes the rows. Each unit of the previous look must have one by now, and the tally is stored apart from them.
+    fn users(&self) -> Users {
+        let mut users = self.sums.users();
+        let rows: u64 = users.compared.iter().chain(&users.in_window).sum();
+        let [exposed, _] = self.units_at_looks;
+        let missing = exposed - rows as f64 / users.sampled_share;
+        if missing > exposed * TOLERATED_MISSING {
+            users.missing = missing as u64;
+        }
+        users
     }
 
     fn report_arm(&self, arm: usize) -> ArmReport {

@@ -40,6 +40,9 @@ pub struct Users {
     pub in_window: Vec<u64>,
     /// The part of all exposed users that these are.
     pub sampled_share: f64,
+    /// The estimated number of exposed users whose rows are lost; 0 if they are too few to tell.
+    #[serde(default)]
+    pub missing: u64,
     /// The events that were not counted.
     #[serde(flatten)]
     pub losses: Losses,
@@ -151,6 +154,19 @@ impl Row {
             },
             None => Self::shown(Measure::Share(metric)),
         }
+    }
+
+    /// Returns the smallest and the largest effect that the metric can have.
+    pub(crate) fn possible_differences(&self) -> (f64, f64) {
+        let size = self.cap.unwrap_or(1.0);
+        (
+            -size,
+            if self.is_relative() {
+                f64::INFINITY
+            } else {
+                size
+            },
+        )
     }
 
     /// Returns a difference with the sign that makes harm positive.

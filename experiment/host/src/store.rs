@@ -82,6 +82,12 @@ pub(crate) async fn store_report(
 /// Returns the judge that was stored last, or else a new one.
 pub(crate) async fn judge(store: &impl Store, record: &Record) -> Result<Judge, Status> {
     let Some(data) = store.result(record.id, ResultPart::Counts).await? else {
+        if store.result(record.id, ResultPart::Report).await?.is_some() {
+            warn!(
+                experiment = record.experiment.name,
+                "the stored counts are missing; counting from zero"
+            );
+        }
         return Ok(Judge::new(record));
     };
     let resumed = decode_counts(&data).and_then(|(progress, tallies)| {

@@ -69,3 +69,12 @@ fn an_old_report_gets_advice() {
         ["keep now", "broken raises errors from 0.0 % to 100.0 %."]
     );
 }
+
+#[test]
+fn no_quantile_of_few_requests_stands_out_in_an_old_report() {
+    let [record, _] = records();
+    let report: Report =
+        serde_json::from_slice(&znode(&ResultPart::Report.name(record.id))).unwrap();
+    let results = Results::new(&Summary::of(&record), Some(&report));
+    assert_eq!(results.state[1..], [""; 0]);
+}

@@ -80,7 +80,14 @@ impl Outbox {
     fn write(&self) {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         for live in self.experiments.load_full().iter() {
-            let take = || live.users.as_ref()?.unsent().take(fastrand::u64(..));
+            let Some(users) = live
+                .users
+                .as_ref()
+                .filter(|users| !users.unsent().is_empty())
+            else {
+                continue;
+            };
+            let take = || users.unsent().take(fastrand::u64(..));
             while self.spool.has_room()
                 && let Some((batch, has_more)) = take()
             {

@@ -2,9 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, DirBuilder},
-    io,
-    os::unix::fs::DirBuilderExt as _,
+    fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::SystemTime,
@@ -71,8 +69,8 @@ impl Spool {
             .directory
             .join(format!("{time:020}-{}.{EXTENSION}", std::process::id()));
         let bytes = message.encode_to_vec();
-        let written =
-            create_private(&self.directory).and_then(|()| weir_durable::replace(&path, &bytes));
+        let written = weir_durable::create_private_directory(&self.directory)
+            .and_then(|()| weir_durable::replace(&path, &bytes));
         let mut faults = self.faults();
         let was_logged = std::mem::replace(&mut faults.is_logged, written.is_err());
         if let Err(error) = written {
@@ -146,14 +144,6 @@ impl Spool {
     fn faults(&self) -> MutexGuard<'_, Faults> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Creates a directory that only the gate's user may enter, unless it exists.
-pub(super) fn create_private(directory: &Path) -> io::Result<()> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(directory)
 }
 
 /// Turns the error about a missing file into `None`.

@@ -87,6 +87,27 @@ impl Start {
         Ok(records.len() - 1)
     }
 
+    /// Describes the effects that this start has on other experiments.
+    #[must_use]
+    pub fn warnings(&self, records: &[Record]) -> Vec<String> {
+        let warning = |other: &Record| {
+            let name = &other.experiment.name;
+            if other.phase.is_live() {
+                let entry = shared_edit(&self.experiment, &other.experiment)?;
+                Some(format!(
+                    "the experiment {name} also changes {entry}, so adopting an arm of either ends the other"
+                ))
+            } else {
+                (*name == self.experiment.name).then(|| format!("this replaces the results of the earlier experiment {name}, and divides named users as that did"))
+            }
+        };
+        records
+            .iter()
+            .filter(|_| !self.is_rollout)
+            .filter_map(warning)
+            .collect()
+    }
+
     fn assignment(&self, live: &[&Record]) -> Result<Assignment, String> {
         let Experiment { name, layer, .. } = &self.experiment;
         if live.iter().any(|one| one.experiment.name == *name) {
@@ -195,10 +216,14 @@ fn numbered(name: &str, records: &[Record]) -> String {
 
 /// Describes an entry that both experiments change.
 fn shared_entry(one: &Experiment, other: &Experiment) -> Option<String> {
-    let mut edits = one.edits();
-    let edit = edits.find(|edit| other.edits().any(|theirs| theirs.is_for_entry_of(edit)));
-    let edit = edit.map(|edit| format!("{} \"{}\"", edit.section.table(), edit.name));
     let mut paths = one.descriptor_paths();
     let path = paths.find(|path| other.descriptor_paths().any(|theirs| theirs == *path));
-    edit.or(path.map(|path| format!("limit {path:?}")))
+    shared_edit(one, other).or(path.map(|path| format!("limit {path:?}")))
+}
+
+/// Does the same for the entries of Weir's own files.
+fn shared_edit(one: &Experiment, other: &Experiment) -> Option<String> {
+    let mut edits = one.edits();
+    let edit = edits.find(|edit| other.edits().any(|theirs| theirs.is_for_entry_of(edit)));
+    edit.map(|edit| format!("{} \"{}\"", edit.section.table(), edit.name))
 }

@@ -227,6 +227,9 @@ pub fn duration(text: &str) -> Result<Duration, Diagnostic> {
         let written = number.written;
         return Err(complain().suggest(format!("write \"{written}s\" or \"{written}ms\"")));
     }
+    if number.rest == "w" {
+        return Err(complain().suggest(format!("write \"{} weeks\"", number.written)));
+    }
     // No duration is given in months, so `m` means minutes.
     let name = if number.rest == "m" {
         "min"

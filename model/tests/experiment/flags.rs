@@ -157,6 +157,7 @@ fn wrong_experiments_are_refused() {
         ("cookie:uid", "key", "is not one"),
         ("length", "warm_up = '1h'\nlength", "has no warm-up"),
         ("length", "within = '121h'\nlength", "more than half"),
+        ("10d", "2w", "write \"2 weeks\""),
         ("500", "0", "`cap` is an amount"),
         ("500", "inf", "`cap` is an amount"),
         ("0.25", "'1%'", "`worse_by` is an amount"),
@@ -194,6 +195,41 @@ fn wrong_experiments_are_refused() {
         Duration::from_secs(600),
     );
     assert!(refused.unwrap_err().contains("--to cannot change the flag"));
+}
+
+#[test]
+fn likely_mistakes_get_a_warning() {
+    let with_route = edge("'classic'");
+    let without_route = with_route.replace("{flag:checkout}", "fixed");
+    let by_id = CHECKOUT.replace("cookie:uid", "id");
+    let has_warning = |text: &str, requests: &str, words: &str| {
+        let outcome = check(text, Some(&Documents::of_requests(requests)));
+        assert!(outcome.value.is_some(), "{:?}", outcome.problems);
+        outcome
+            .problems
+            .iter()
+            .any(|one| one.message.contains(words))
+    };
+    for (text, requests, words) in [
+        (
+            by_id.as_str(),
+            &with_route,
+            "the route \"cart\" will send the value in force",
+        ),
+        (CHECKOUT, &without_route, "no route sends {flag:checkout}"),
+        (
+            &CHECKOUT.replace("500", "1e9"),
+            &with_route,
+            "multiple of 1000",
+        ),
+    ] {
+        assert!(has_warning(text, requests, words), "{words}");
+        assert!(
+            !has_warning(CHECKOUT, &with_route, words)
+                && !has_warning(&by_id, &without_route, words),
+            "{words}"
+        );
+    }
 }
 
 #[test]

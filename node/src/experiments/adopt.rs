@@ -1,6 +1,7 @@
 //! The adoption of an arm as the policy.
 
 use tonic::{Request, Status};
+use weir_console::in_background;
 use weir_coord::zookeeper::PolicyError;
 use weir_experiment_host::commands::arm_to_adopt;
 use weir_model::{
@@ -11,7 +12,7 @@ use weir_model::{
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
 use super::follow::settled;
-use super::records::{find, in_thread, status};
+use super::records::{find, status};
 use crate::{
     requests::{self, LocalCopy},
     serve::admin::AdminService,
@@ -33,7 +34,7 @@ pub(super) async fn adopt(
     let edits = record.experiment.arms[arm].edits.clone();
     let has_other = matches!(record.phase, Phase::Adopted { arm: adopted } if adopted != arm);
     let experiment = record.experiment.clone();
-    let texts = in_thread(move || -> Result<_, String> {
+    let texts = in_background(move || -> Result<_, String> {
         let documents = Documents::new(&in_force.limits, &in_force.requests.text);
         if has_other && documents.standing(&experiment) != Standing::Comparable {
             return Err(format!(

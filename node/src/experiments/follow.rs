@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{task::JoinHandle, time::sleep};
 use tracing::{debug, warn};
+use weir_console::in_background;
 use weir_coord::zookeeper::{
     Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, RequestsStore,
     ZooKeeperHandle,
@@ -20,7 +21,6 @@ use weir_model::{
     },
 };
 
-use super::records::in_thread;
 use crate::requests::{DocumentWatch, LocalCopy, RecordsWatch};
 
 /// Pause after a failed attempt. Attempts go on for as long as this node leads.
@@ -112,7 +112,7 @@ async fn follow(zookeeper: &ZooKeeperHandle, enforced: PolicyVersion) -> Result<
     if version < enforced {
         return Err(PolicyError::Pending(enforced));
     }
-    let (ends, limits) = in_thread(move || plan(records, &in_force)).await;
+    let (ends, limits) = in_background(move || plan(records, &in_force)).await;
     for (record, phase) in ends {
         store
             .advance_experiment(record.id, record.phase, phase)
@@ -139,7 +139,7 @@ pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyErro
         let records = store.experiments().await?.records;
         let in_force = store.in_force().await?;
         let ((ends, limits), in_force) =
-            in_thread(move || (plan(records, &in_force), in_force)).await;
+            in_background(move || (plan(records, &in_force), in_force)).await;
         if ends.is_empty() && limits.is_none() {
             return Ok(in_force);
         }

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tonic::Status;
+use weir_console::in_background;
 use weir_coord::zookeeper::{PolicyError, RequestsStore};
 use weir_experiment_host::commands;
 use weir_model::{experiment::Record, file::experiment::with_arms};
@@ -22,12 +20,6 @@ pub(super) fn status(error: PolicyError) -> Status {
     policy_status(&error)
 }
 
-/// Runs work on documents in another thread, since a large one would delay the daemon's tick.
-pub(super) async fn in_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let done = spawn_blocking(work).await;
-    done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
-}
-
 /// Returns the experiment with this name.
 pub(super) async fn find(store: &RequestsStore, name: &str) -> Result<Record, Status> {
     let records = store.experiments().await.map_err(status)?.records;
@@ -40,7 +32,7 @@ pub(super) async fn wait_for_arms(store: &RequestsStore, changed: &Record) -> Op
     let is_settled = async || {
         let records = store.experiments().await.ok()?.records;
         let limits = store.in_force().await.ok()?.limits;
-        Some(in_thread(move || with_arms(&limits, &records) == Ok(limits)).await)
+        Some(in_background(move || with_arms(&limits, &records) == Ok(limits)).await)
     };
     let settled = timeout(ARMS_TIMEOUT, async {
         while changed.experiment.changes_packets() && is_settled().await != Some(true) {

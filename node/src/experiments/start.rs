@@ -2,6 +2,7 @@
 
 use tonic::Status;
 use tracing::info;
+use weir_console::in_background;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
 use weir_experiment_host::commands;
 use weir_model::{
@@ -14,10 +15,7 @@ use weir_model::{
 };
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
-use super::{
-    follow::settled,
-    records::{in_thread, status},
-};
+use super::{follow::settled, records::status};
 use crate::{
     requests::LocalCopy,
     serve::{admin::AdminService, figures},
@@ -36,7 +34,7 @@ pub(super) async fn start(
     let store = copy.store();
     let in_force = settled(store).await.map_err(status)?;
     let (asked, documents) = (request.clone(), in_force.clone());
-    let (experiment, mut warnings) = in_thread(move || definition(&asked, &documents)).await?;
+    let (experiment, mut warnings) = in_background(move || definition(&asked, &documents)).await?;
     if let Some(version) = in_force
         .limits_on_trial
         .filter(|_| experiment.changes_packets())
@@ -52,8 +50,10 @@ pub(super) async fn start(
     let start = commands::prepare(experiment, &request)?;
     for _ in 0..MAX_ATTEMPTS {
         let mut all = store.experiments().await.map_err(status)?;
+        let warnings = [warnings.clone(), start.warnings(&all.records)].concat();
         let (start, documents) = (start.clone(), in_force.clone());
-        let admitted = in_thread(move || Ok((admit(start, &mut all.records, &documents)?, all)));
+        let admitted =
+            in_background(move || Ok((admit(start, &mut all.records, &documents)?, all)));
         let admitted: Result<_, String> = admitted.await;
         let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
         if let Some(need) = need.filter(|need| need.level > level) {

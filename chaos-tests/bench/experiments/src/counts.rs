@@ -63,7 +63,7 @@ pub(crate) fn leader_killed(times: u32, checks: &mut Checks) {
             end_gate(&fleet.gates[next].process, Signal::SIGHUP);
         }
     });
-    let case = format!("{times} deaths of the leader");
+    let case = format!("killed leaders ({times})");
     check_advice(
         &case,
         &visitors.compare(&case, &mut fleet.nodes[0].weir(SHOW), checks),

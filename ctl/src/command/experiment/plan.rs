@@ -9,7 +9,7 @@ use weir_experiment::{
 };
 use weir_model::{
     experiment::{Experiment, Metric, OwnMetric, SLOTS},
-    file::experiment::check,
+    file::experiment::{LENGTHS, check},
     time::millis,
 };
 
@@ -43,7 +43,7 @@ pub(super) fn run(cli: &Cli, plan: &Plan) -> anyhow::Result<ExitCode> {
     let own = experiment.own(experiment.decide.metric);
     let (forecast, basis) = match (own, plan.users) {
         (Some(metric), Some(users)) => by_users(&experiment, metric, plan, users)?,
-        (None, users) if users.or(plan.baseline).is_some() => {
+        (None, users) if users.is_some() || plan.baseline.is_some() => {
             return wrong_usage(
                 "--users and --baseline are for experiments that a [[metric]] decides; use --log"
                     .to_owned(),
@@ -111,8 +111,14 @@ fn by_users(
     users_per_day: f64,
 ) -> anyhow::Result<(Forecast, String)> {
     let name = &metric.name;
-    let value = plan.baseline.unwrap_or(metric.cap().unwrap_or(1.0) / 2.0);
+    let value = plan
+        .baseline
+        .map_or(metric.cap().unwrap_or(1.0) / 2.0, |given| given.number);
     let shown = if let Some(cap) = metric.cap() {
+        ensure!(
+            !plan.baseline.is_some_and(|given| given.has_percent_sign),
+            "{name} is an amount: give --baseline as its mean for each user, like 2.5"
+        );
         ensure!(
             value < cap,
             "--baseline is the mean of {name} for each user, so it must be below the cap, {cap}"
@@ -170,6 +176,7 @@ fn print(experiment: &Experiment, forecast: &Forecast, basis: &str) {
         "In {} it finds a difference of {found} in four of five cases.",
         span(millis(experiment.length))
     );
+    let longest = LENGTHS.end().as_secs();
     match forecast
         .needed_s
         .map(|seconds| span(rounded_up(seconds).saturating_mul(1_000)))
@@ -177,6 +184,10 @@ fn print(experiment: &Experiment, forecast: &Forecast, basis: &str) {
         _ if forecast.detectable <= forecast.least => {
             println!("That is enough for `least`, {least}.")
         }
+        Some(needed) if forecast.needed_s > Some(longest) => println!(
+            "For `least`, {least}, it needs {needed}, but an experiment lasts at most {}. Raise `least`, or let more users take part.",
+            span(longest * 1_000)
+        ),
         Some(needed) if experiment.share < SLOTS => {
             println!("For `least`, {least}, it needs {needed}, or a larger share.")
         }

@@ -167,8 +167,7 @@ pub(crate) fn described(experiment: &Experiment) -> String {
         .map(|arm| arm.name.as_str())
         .collect();
     format!(
-        "experiment {}: arms {}; {} of {} for {}; {} decides\n\
-         `weir experiment start FILE --dry-run` checks its arms against the files in force.\n",
+        "experiment {}: arms {}; {} of {} for {}; {} decides\n",
         experiment.name,
         names.join(", "),
         percent(f64::from(experiment.share) / f64::from(SLOTS)),

@@ -10,6 +10,8 @@ use crate::{
     text::span,
 };
 
+const WRONG_SPLIT: &str = "The arms do not have their planned numbers of users, so one may lose users before they are counted.";
+
 /// The advice about a whole experiment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -81,22 +83,50 @@ impl Advice {
         };
         let metric = &row.metric;
         match (self, row.role) {
-(Self::Adopt, _) => {
-let costs = arm.rows[1..].iter().filter(|row| is_cost(row)).map(|row| format!(" But it {}.", change(row)));
-format!("It {}.{}", change(row), String::from_iter(costs))
-}
-(Self::Keep, _) => {
-let worse = report.arms.iter().filter(|arm| arm.verdict == Verdict::Worse);
-Vec::from_iter(worse.map(harm)).join(" ")
-}
-(Self::Either, Role::Decides { least }) => format!("{} changes {metric} by less than {}.", arm.name, row.size(least)),
-(Self::DoNotTrust, _) => "The arms do not have their planned numbers of users, so one may lose users before they are counted.".into(),
-(Self::Wait, _) => outlook(summary, report, arm, row),
-_ => match row.effect {
-Some(effect) => format!("{} may change {metric} by anything from {} to {}{}; a smaller range needs more users.", arm.name, row.signed(effect.low), row.signed(effect.high), row.unit()),
-None => format!("Too few users were compared in {metric}."),
-},
-}
+            (Self::Adopt, _) => {
+                let costs = arm.rows[1..]
+                    .iter()
+                    .filter(|row| is_cost(row))
+                    .map(|row| format!(" But it {}.", change(row)));
+                format!("It {}.{}", change(row), String::from_iter(costs))
+            }
+            (Self::Keep, _) => {
+                let worse = report
+                    .arms
+                    .iter()
+                    .filter(|arm| arm.verdict == Verdict::Worse);
+                Vec::from_iter(worse.map(harm)).join(" ")
+            }
+            (Self::Either, Role::Decides { least }) => {
+                let equal = report
+                    .arms
+                    .iter()
+                    .filter(|arm| arm.verdict == Verdict::NoDifference);
+                let names = Vec::from_iter(equal.map(|arm| arm.name.as_str()));
+                let verb = if names.len() == 1 {
+                    "changes"
+                } else {
+                    "change"
+                };
+                format!(
+                    "{} {verb} {metric} by less than {}.",
+                    names.join(" and "),
+                    row.size(least)
+                )
+            }
+            (Self::DoNotTrust, _) => WRONG_SPLIT.into(),
+            (Self::Wait, _) => outlook(summary, report, arm, row),
+            _ => match row.effect {
+                Some(effect) => format!(
+                    "{} may change {metric} by anything from {} to {}{}; a smaller range needs more users.",
+                    arm.name,
+                    row.signed(effect.low),
+                    row.signed(effect.high),
+                    row.unit()
+                ),
+                None => format!("Too few users were compared in {metric}."),
+            },
+        }
     }
 
     pub(super) fn command(self, summary: &Summary, best: Option<&ArmReport>) -> Option<String> {
@@ -185,7 +215,10 @@ fn outlook(summary: &Summary, report: &Report, arm: &ArmReport, row: &Row) -> St
         (Some([0.0, 0.0]), _, Some(_)) => return format!("No event has counted for {metric} yet."),
         _ => format!("The difference in {metric} may still be chance."),
     };
-    if let Some(found) = arm.detectable {
+    if let Some(found) = arm
+        .detectable
+        .filter(|&found| found < row.possible_differences().1)
+    {
         text += &format!(
             " By the end, the test can find a difference of {}.",
             row.size(found)

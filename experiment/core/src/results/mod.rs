@@ -15,7 +15,10 @@ pub use self::{
     advice::Advice,
     table::{Bar, Line, Table, Tone},
 };
-use crate::report::Report;
+use crate::{
+    comparison::MIN_BEYOND_QUANTILE,
+    report::{Measure, Report},
+};
 
 /// The results of an experiment, in the order in which they are shown.
 #[derive(Clone, Debug)]
@@ -42,6 +45,8 @@ impl Results {
     /// Describes an experiment by its latest report, if it has one.
     #[must_use]
     pub fn new(summary: &Summary, report: Option<&Report>) -> Self {
+        let report = report.cloned().map(plausible);
+        let report = report.as_ref();
         let (advice, arm) = advice::of(summary, report);
         let (tables, details) = report
             .map(|report| table::all(summary, report))
@@ -57,4 +62,27 @@ impl Results {
             next: advice.command(summary, arm),
         }
     }
+}
+
+/// Cuts all intervals to the differences that are possible, and removes those of quantiles with too few requests, which
+/// the stored reports of older versions have.
+fn plausible(mut report: Report) -> Report {
+    for arm in &mut report.arms {
+        let volume = arm.rows.iter().find(|row| row.metric == Measure::Volume);
+        let requests = volume
+            .and_then(|row| row.values)
+            .map_or(f64::INFINITY, |[first, _]| first);
+        for row in &mut arm.rows {
+            if row.metric == Measure::LatencyP99 && requests / 100.0 < MIN_BEYOND_QUANTILE {
+                row.effect = None;
+                row.is_clear = false;
+            }
+            let (least, most) = row.possible_differences();
+            if let Some(effect) = &mut row.effect {
+                effect.low = effect.low.max(least).min(effect.value);
+                effect.high = effect.high.min(most).max(effect.value);
+            }
+        }
+    }
+    report
 }

@@ -117,6 +117,7 @@ fn sample(report: &Report) -> String {
 fn uncounted(
     Users {
         sampled_share,
+        missing,
         losses,
         ..
     }: &Users,
@@ -136,7 +137,8 @@ fn uncounted(
                 percent(*sampled_share)
             )
         }),
-        (!kinds.is_empty()).then(|| format!("Not counted: {}.", kinds.join("; "))),
+        (*missing > 0).then(|| format!("About {} exposed users are missing from the comparison. If that lasts, their stored rows are lost.", grouped(*missing as f64, 0))),
+(!kinds.is_empty()).then(|| format!("Not counted: {}.", kinds.join("; "))),
     ]
     .into_iter()
     .flatten()

@@ -76,6 +76,12 @@ pub struct Unsent {
 }
 
 impl Unsent {
+    /// Returns true if there are no events.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.events.is_empty()
+    }
+
     /// Adds an event.
     pub fn push(&mut self, event: Event) {
         if self.events.len() == MAX_UNMATCHED {

@@ -57,6 +57,7 @@ impl Sums {
             compared: compared.collect(),
             in_window: self.in_window.clone(),
             sampled_share: self.sampled_share,
+            missing: 0,
             losses: self.losses,
         }
     }

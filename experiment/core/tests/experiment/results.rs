@@ -282,3 +282,39 @@ fn advice_is_withdrawn_when_an_effect_wears_off() {
         assert_eq!(judge.report().verdict(), expected);
     }
 }
+
+#[test]
+fn all_arms_without_a_difference_are_named() {
+    let mut record = shop(&[1; 3]);
+    record.experiment.decide.least = PartsPerMillion(10_000);
+    let (text, _) = shown(record, &[[4_100, 100_000]; 3], 40);
+    assert!(
+        text.contains("either will do. new and third change purchase by"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_range_has_no_impossible_differences() {
+    let (text, _) = shown(shop(&[1, 1]), &[[5, 10]; 2], 7);
+    assert!(text.contains("−100 to +100 points"), "{text}");
+}
+
+#[test]
+fn lost_rows_are_reported_until_they_return() {
+    let record = shop(&[1, 1]);
+    let mut judge = Judge::new(&record);
+    judge.add(1, &counts(&[[0, 1_000]; 2]).1);
+    // At the first look, the rows of new users may still be on their way.
+    for (rows, is_reported) in [(400, false), (1_000, false), (400, true), (1_000, false)] {
+        judge.set_sums(counts(&[[0, rows]; 2]).0);
+        judge.look(MINUTE);
+        let text = text(&record, &judge.report());
+        assert_eq!(
+            text.contains("About 1,200 exposed users are missing"),
+            is_reported,
+            "{text}"
+        );
+        assert_eq!(text.contains("missing"), is_reported, "{text}");
+    }
+}

@@ -4,9 +4,9 @@
 //! still answers its last requests counts them at the new one.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io,
-    os::{fd::AsRawFd as _, unix::fs::DirBuilderExt as _},
+    os::fd::AsRawFd as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -22,8 +22,6 @@ use weir_gate_core::GateId;
 use super::link::Links;
 
 const PREFIX: &str = "socket-";
-/// Only the gate's user may enter the directory, since a link can change counters.
-const DIRECTORY_MODE: u32 = 0o700;
 /// Maximum time that a starting process waits for the rows of the processes that it has reached.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two looks for processes without a link.
@@ -41,11 +39,8 @@ pub(crate) async fn join(
     links: Links,
     tasks: &mut JoinSet<()>,
 ) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    builder
-        .recursive(true)
-        .mode(DIRECTORY_MODE)
-        .create(directory)?;
+    // Only the gate's user may enter, since a link can change counters.
+    weir_durable::create_private_directory(directory)?;
     let directory = File::open(directory)?;
     let sockets = Sockets { directory, links };
     // Listen first: of two processes that start together, at least one reaches the other.

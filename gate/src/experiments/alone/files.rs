@@ -11,13 +11,11 @@ use serde::{Deserialize, Serialize};
 use tonic::Status;
 use tracing::info;
 use weir_console::in_background;
+use weir_durable::create_private_directory;
 use weir_experiment_host::Store;
 use weir_model::experiment::{ExperimentId, Phase, Record, ResultPart};
 
-use crate::experiments::{
-    live::Live,
-    spool::{create_private, if_present},
-};
+use crate::experiments::{live::Live, spool::if_present};
 
 const RECORDS: &str = "records.json";
 
@@ -30,7 +28,7 @@ const JUDGE_LOCK: &str = "judge.lock";
 /// The directory of reports and counts.
 const RESULTS: &str = "results";
 
-/// The format of the records. A gate that finds another one keeps its arms, and writes nothing.
+/// The format of the records. A gate that finds another one keeps its arms, and leaves the file alone.
 const FORMAT: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
@@ -63,7 +61,7 @@ impl Files {
         change: impl FnOnce(&mut Vec<Record>) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
         self.with(|directory| {
-            create_private(&directory.join(RESULTS))?;
+            create_private_directory(&directory.join(RESULTS))?;
             let lock = File::create(directory.join(RECORDS_LOCK))?;
             lock.lock()?;
             let mut records = read_records(directory)?;
@@ -150,7 +148,9 @@ impl Store for Files {
         data: Vec<u8>,
     ) -> Result<(), Status> {
         self.with(move |directory| {
-            weir_durable::replace(&directory.join(RESULTS).join(part.name(id)), &data)
+            let results = directory.join(RESULTS);
+            create_private_directory(&results)?;
+            weir_durable::replace(&results.join(part.name(id)), &data)
         })
         .await
     }

@@ -119,14 +119,16 @@ impl Task {
         let Some(term) = &mut self.term else {
             return refresh(&self.parts).await.map(drop);
         };
-        let records = term.take_events(&self.parts).await?;
+        // Guards must act whatever cannot be read, so errors are returned last.
+        let mut taken = term.take_events(&self.parts).await;
+        let records = self.parts.alone.latest().records.clone();
         if term.compared.0 != records || Instant::now() >= term.next_look {
             term.next_look = Instant::now() + LOOK_PERIOD;
-            term.take_tallies(&self.parts, &self.tallies).await?;
+            taken = taken.and(term.take_tallies(&self.parts, &self.tallies).await);
             term.judges.look(&records).await;
             self.parts.alone.latest().reports = term.judges.reports();
         }
-        term.follow_file(&self.parts, &self.files, records).await
+        taken.and(term.follow_file(&self.parts, &self.files, records).await)
     }
 
     async fn resign(&mut self) {
@@ -157,16 +159,26 @@ impl Term {
         }
     }
 
-    /// Adds the events of all processes to the rows. Returns the records, which are at least as new as those events.
-    async fn take_events(&mut self, parts: &RunningGate) -> Result<Vec<Record>, Status> {
+    /// Reads the records, and adds the events of all processes to the rows. It goes on after an error, and returns the first.
+    async fn take_events(&mut self, parts: &RunningGate) -> Result<(), Status> {
         let spool = &parts.outbox.spool;
+        // In this order, the records are at least as new as the events.
         let batches = spool.list().await;
-        let records = refresh(parts).await?;
+        let mut result = refresh(parts).await.map(drop);
+        let has_all_records = result.is_ok();
+        let records = parts.alone.latest().records.clone();
         for path in batches {
-            if let Some(batch) = spool.read::<EventBatch>(&path).await?
-                && let Some(rows) = self.rows.find(&records, batch.experiment)
-            {
-                rows.apply(Step::Take(batch.into())).await;
+            match spool.read::<EventBatch>(&path).await {
+                Ok(Some(batch)) => match self.rows.find(&records, batch.experiment) {
+                    Some(rows) => rows.apply(Step::Take(batch.into())).await,
+                    None if has_all_records => {}
+                    None => continue,
+                },
+                Ok(None) => {}
+                Err(error) => {
+                    result = result.and(Err(error.into()));
+                    continue;
+                }
             }
             spool.remove(path).await;
         }
@@ -178,7 +190,7 @@ impl Term {
                 }
             }
         }
-        Ok(records)
+        result
     }
 
     async fn take_tallies(&self, parts: &RunningGate, of_others: &Spool) -> Result<(), Status> {

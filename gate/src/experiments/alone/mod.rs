@@ -117,12 +117,16 @@ impl Alone {
     }
 }
 
-/// Puts the stored records in force, and returns them.
+/// Puts the stored records in force, and returns them. After an error the latest ones stay, without the arms that guards
+/// have stopped since.
 async fn refresh(parts: &RunningGate) -> Result<Vec<Record>, Status> {
     let _refreshing = parts.alone.refreshing.lock().await;
-    let records = parts.alone.records().await?;
+    let stored = parts.alone.records().await;
+    let records = stored
+        .clone()
+        .unwrap_or_else(|_| parts.alone.latest().records.clone());
     let enforced = Vec::from_iter(parts.alone.latest().with_stopped_arms(&records));
     parts.follow_records(&enforced).await;
-    parts.alone.latest().records.clone_from(&records);
-    Ok(records)
+    parts.alone.latest().records = records;
+    stored
 }

@@ -71,15 +71,14 @@ impl Experiments for Service {
         if !start.experiment.metrics.is_empty() && !self.0.alone.has_api {
             warnings.push(NO_API.to_owned());
         }
+        let mut records = files.records().await?;
+        warnings.extend(start.warnings(&records));
         let admit = |records: &mut Vec<Record>| {
             let position = start.admit(records).map_err(Status::failed_precondition)?;
             Ok(records[position].clone())
         };
         if is_dry_run {
-            return Ok(Response::new(reply(
-                &admit(&mut files.records().await?)?,
-                warnings,
-            )));
+            return Ok(Response::new(reply(&admit(&mut records)?, warnings)));
         }
         let record = files.change(admit).await?;
         info!(

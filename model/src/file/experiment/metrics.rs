@@ -9,7 +9,7 @@ use std::{
 
 use crate::{
     experiment::{Decide, Guard, MAX_NAME_BYTES, MAX_OWN_METRICS, Metric, OwnMetric},
-    file::{Diagnostic, Table, Value, quantity, requests::web},
+    file::{Diagnostic, Severity, Table, Value, quantity, requests::web},
     policy::PartsPerMillion,
 };
 
@@ -45,7 +45,7 @@ fn metric(mut table: Table<'_>, earlier: &[Option<OwnMetric>]) -> Option<OwnMetr
         .as_ref()
         .and_then(|value| value.parsed(|text| name(text, earlier)));
     let event = table.optional_as("event", |value| value.parsed(event));
-    let cap = table.optional_as("cap", |value| number(&value, CAPS));
+    let cap = table.optional_as("cap", |value| cap(&value));
     let better = table.optional_as("better", |value| {
         value.one_of(&[("higher", true), ("lower", false)])
     });
@@ -117,6 +117,21 @@ fn event(text: &str) -> Result<String, Diagnostic> {
             "`event` has {bytes} bytes, expected 1 to {MAX_NAME_BYTES}"
         ))),
     }
+}
+
+fn cap(value: &Value<'_>) -> Option<f64> {
+    let cap = number(value, CAPS)?;
+    let step = cap / f64::from(OwnMetric::FULL);
+    if step > 1.0 {
+        let note = Diagnostic::new(format!(
+            "with this cap, each amount is rounded to a multiple of {step}"
+        ));
+        value.remark(
+            Severity::Note,
+            note.suggest("choose about the 99th percentile of a buyer's total"),
+        );
+    }
+    Some(cap)
 }
 
 /// Reads an amount, with or without quotation marks.

@@ -15,4 +15,4 @@ mod splittable;
 pub use arm::no_such;
 pub use documents::{Documents, Standing, edited_requests, with_arms};
 pub use rollout::rollout;
-pub use root::{check, is_experiment_file, length, share};
+pub use root::{LENGTHS, check, is_experiment_file, length, share};

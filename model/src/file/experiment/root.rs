@@ -2,6 +2,7 @@
 
 use core::{ops::RangeInclusive, time::Duration};
 use std::{
+    collections::BTreeSet,
     format,
     string::{String, ToString},
     vec::Vec,
@@ -16,7 +17,7 @@ use crate::{
     experiment::{Experiment, Guard, MAX_ARMS, Metric, SLOTS, Unit},
     file::{
         Diagnostic, Document, Outcome, Severity, Table, Value, quantity,
-        requests::{amount, web},
+        requests::{self, amount, web},
         syntax,
     },
     requests::{Per, RequestLimit},
@@ -25,7 +26,7 @@ use crate::{
 const TEN_MINUTES: Duration = Duration::from_secs(600);
 const DAY: Duration = Duration::from_secs(86_400);
 /// The shortest and the longest planned length.
-const LENGTHS: RangeInclusive<Duration> = TEN_MINUTES..=DAY.saturating_mul(90);
+pub const LENGTHS: RangeInclusive<Duration> = TEN_MINUTES..=DAY.saturating_mul(90);
 pub(super) const DEFAULT_SLOW: Duration = Duration::from_millis(300);
 /// The words that follow `weir experiment` as commands.
 const COMMANDS: [&str; 6] = ["plan", "start", "stop", "adopt", "arm", "help"];
@@ -144,6 +145,9 @@ fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experim
         });
     experiment.guards = guards.iter().map(|(guard, _)| *guard).collect();
     check_division(&mut experiment, has_overrides, limits.as_deref(), &place);
+    if let Some(in_force) = in_force {
+        check_exposure(&experiment, in_force, &place);
+    }
     let metrics = guards.iter().map(|(guard, value)| (guard.metric, value));
     for (metric, value) in metrics.chain(decide.iter().map(|(rule, value)| (rule.metric, value))) {
         check_counted(&experiment, metric, limits.is_some(), value);
@@ -174,6 +178,40 @@ fn check_division(
         place.error(error.suggest(format!("write \"header:{}\"", name.replace('_', "-"))));
     } else if let Some(limits) = limits {
         check_unit(experiment, limits, place);
+    }
+}
+
+/// Warns if the unit does not fit the way in which the application gets a flag.
+fn check_exposure(experiment: &Experiment, in_force: &Documents<'_>, unit: &Value<'_>) {
+    let flags = BTreeSet::from_iter(experiment.flags());
+    if flags.is_empty() {
+        return;
+    }
+    let Ok(document) = requests::parse(in_force.requests, requests::Scope::Fleet) else {
+        return;
+    };
+    for flag in flags {
+        let route = document
+            .routes
+            .iter()
+            .find(|route| route.flags().any(|sent| sent == flag));
+        let (warning, advice) = match (route, experiment.unit == Unit::Id) {
+            (Some(route), true) => (
+                format!(
+                    "no request has the unit \"id\", so the route \"{}\" will send the value in force of {flag} to all users",
+                    route.name
+                ),
+                "write \"cookie:NAME\" or \"header:NAME\"",
+            ),
+            (None, false) => (
+                format!(
+                    "no route sends {{flag:{flag}}}, so only OFREP calls get the values of the arms"
+                ),
+                "add it to a route's `request_headers`, or write unit = \"id\"",
+            ),
+            _ => continue,
+        };
+        unit.warning(Diagnostic::new(warning).suggest(advice));
     }
 }
 
