@@ -9,7 +9,7 @@ use weir_bucket::{
 
 use crate::{
     environment::{Environment, Turn},
-    known::{count_protected, look_up_source},
+    known::count_protected,
     packet_state::{Match, PacketState, Progress, Standing, Verdict},
     prepaid::prepay,
 };
@@ -74,7 +74,7 @@ fn charge_in_turn<E: Environment>(environment: &E, state: &mut PacketState) -> R
         state.preferring.set(NO_MATCH);
         false
     };
-    if needs_source && !look_up_source(environment, state) {
+    if needs_source && !environment.look_up_source(state) {
         return Reason::OverLimit;
     }
     cold_path();
@@ -100,7 +100,7 @@ impl<E: Environment> Turn<E> for CheckNext {
     fn take(environment: &E, state: &mut PacketState, _: u32) -> bool {
         let reason = match check_next(environment, state) {
             Outcome::Continue => return true,
-            Outcome::LookUpSource if look_up_source(environment, state) => return true,
+            Outcome::LookUpSource if environment.look_up_source(state) => return true,
             Outcome::LookUpSource => Reason::OverLimit,
             Outcome::Decided(reason) => reason,
         };

@@ -241,7 +241,7 @@ fn find_in_loop<E: Environment>(
     let cached = state.service_cache.at(position);
     let count = (cached.service.count).saturating_sub(skipped * maps::SLOTS_PER_SERVICE as u32);
     state.service = cached.number.wrapping_add(skipped);
-    environment.repeat::<FindNext>(count, state);
+    environment.find_limits(count, state);
     if state.lacks_rule {
         Err(Reason::Internal)
     } else {
@@ -249,8 +249,9 @@ fn find_in_loop<E: Environment>(
     }
 }
 
-/// Checks one limit of the destination, counted from the entry in [`PacketState::service`].
-struct FindNext;
+/// Checks one limit of the destination, counted from the service entry that the state names.
+#[derive(Debug)]
+pub struct FindNext;
 
 impl<E: Environment> Turn<E> for FindNext {
     #[inline(always)]

@@ -9,7 +9,9 @@ use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 use crate::{
     clock::Clock,
     connections::Socket,
+    decide::FindNext,
     fragments::{Datagram, DatagramKey},
+    known::look_up_source,
     packet::{Address, Packet},
     packet_state::PacketState,
 };
@@ -109,6 +111,22 @@ pub trait Environment: Clock {
     /// It is not on the stack, because the verifier tracks every value there. It would check each
     /// combination of the matches' answers separately, and give up.
     fn with_state<R>(&self, act: impl FnOnce(&mut PacketState) -> R) -> Option<R>;
+
+    /// Calls [`look_up_source`]. `state` must be that of [`Self::with_state`].
+    fn look_up_source(&self, state: &mut PacketState) -> bool
+    where
+        Self: Sized,
+    {
+        look_up_source(self, state)
+    }
+
+    /// Repeats [`FindNext`]. `state` must be that of [`Self::with_state`].
+    fn find_limits(&self, count: u32, state: &mut PacketState)
+    where
+        Self: Sized,
+    {
+        self.repeat::<FindNext>(count, state);
+    }
 
     /// Runs a turn for each number below `count`, until one returns false. The verifier checks such
     /// a turn once, for any count.

@@ -12,10 +12,10 @@ use crate::{
     packet_state::{PacketState, Standing, Verdict},
 };
 
-/// Charges the packet to the allowance of its source, for the limit in [`PacketState::preferring`]. Returns true
+/// Charges the packet to the allowance of its source, for the limit that prefers known sources. Returns true
 /// if that limit has to be checked again, and false if the packet is refused.
-#[inline(never)]
-pub(crate) fn look_up_source<E: Environment>(environment: &E, state: &mut PacketState) -> bool {
+#[inline(always)]
+pub fn look_up_source<E: Environment>(environment: &E, state: &mut PacketState) -> bool {
     let index = state.preferring.get() as usize;
     let Some((slot, tokens)) = state.get(index).map(|one| (one.slot, one.tokens)) else {
         return false;

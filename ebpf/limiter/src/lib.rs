@@ -36,11 +36,12 @@ mod tunnel;
 
 pub use clock::Clock;
 pub use connections::Socket;
-pub use decide::decide;
+pub use decide::{FindNext, decide};
 pub use environment::{Environment, Turn};
 pub use essential::SPARED_KINDS;
 pub use fragments::{Datagram, DatagramKey};
 pub use frame::Frame;
+pub use known::look_up_source;
 pub use packet::{Address, Family, Packet, Transport};
 pub use packet_state::PacketState;
 pub use parse::{Parsed, parse};

@@ -17,7 +17,7 @@ use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, Socket, Turn,
 };
 
-use crate::{kernel_memory::KernelMemory, maps, sockets};
+use crate::{global, kernel_memory::KernelMemory, maps, sockets};
 
 /// In tests the cheap clock changes every 8.4 ms.
 const TEST_COARSE_CLOCK_BITS: u32 = 23;
@@ -237,6 +237,16 @@ impl Environment for Surroundings {
         let state = maps::WORK.get_ptr_mut(0)?;
         // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
         Some(act(unsafe { &mut *state }))
+    }
+
+    #[inline(always)]
+    fn find_limits(&self, count: u32, state: &mut PacketState) {
+        global::find_limits(self, count, state);
+    }
+
+    #[inline(always)]
+    fn look_up_source(&self, state: &mut PacketState) -> bool {
+        global::look_up_source(self, state)
     }
 
     #[inline(always)]

@@ -11,6 +11,7 @@
 
 mod environment;
 mod frame;
+mod global;
 mod kernel_memory;
 mod maps;
 mod requests;

@@ -1,0 +1,45 @@
+//! Rare parts of a decision, as global functions.
+//!
+//! The verifier checks a global function once, and any other function for each state of its callers. Without these,
+//! Linux 6.18 gives up. A global function cannot take a pointer into a map, so it looks up the state again. Its caller
+//! passes its own pointer to `black_box` first, so that the compiler expects the call to read and change the state.
+
+use core::hint::black_box;
+
+use aya_ebpf::bindings::xdp_md;
+use weir_limiter::{Environment as _, FindNext, PacketState};
+
+use crate::environment::Surroundings;
+
+#[inline(always)]
+pub(crate) fn find_limits(surroundings: &Surroundings, count: u32, state: *mut PacketState) {
+    black_box(state);
+    weir_find_limits(surroundings.context, count);
+}
+
+#[inline(always)]
+pub(crate) fn look_up_source(surroundings: &Surroundings, state: *mut PacketState) -> bool {
+    black_box(state);
+    weir_look_up_source(surroundings.context) != 0
+}
+
+/// The verifier demands a result.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn weir_find_limits(context: *mut xdp_md, count: u32) -> u32 {
+    let surroundings = Surroundings { context };
+    let done = surroundings.with_state(|state| surroundings.repeat::<FindNext>(count, state));
+    done.is_some().into()
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn weir_look_up_source(context: *mut xdp_md) -> u32 {
+    // The compiler would not pass an unused argument, and the verifier checks each one.
+    let surroundings = Surroundings {
+        context: black_box(context),
+    };
+    let continues =
+        surroundings.with_state(|state| weir_limiter::look_up_source(&surroundings, state));
+    (continues == Some(true)).into()
+}
