@@ -14,22 +14,37 @@ pub(crate) fn content_length(headers: &HeaderMap) -> Option<u64> {
 /// Returns the values of all cookies with a name, without quotation marks around them.
 pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a [u8]> {
     let lines = headers.get_all(COOKIE).into_iter();
-    let pairs = lines.flat_map(|line| line.as_bytes().split(|&byte| byte == b';'));
+    let pairs = lines.flat_map(|line| cookie_pairs(line.as_bytes()));
     pairs.filter_map(move |pair| cookie(name, pair))
 }
 
 /// Returns the first of those values, with less work.
 pub(crate) fn first_cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a [u8]> {
-    let mut pairs = headers.get(&COOKIE)?.as_bytes().split(|&byte| byte == b';');
-    pairs
+    cookie_pairs(headers.get(&COOKIE)?.as_bytes())
         .find_map(|pair| cookie(name, pair))
         .or_else(|| cookies(headers, name).next())
+}
+
+/// Splits a line at its semicolons. Browsers send hundreds of bytes, so it searches many at a time.
+#[inline]
+fn cookie_pairs(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        if rest.is_empty() {
+            return None;
+        }
+        let (pair, after) = rest.split_at(memchr::memchr(b';', rest).unwrap_or(rest.len()));
+        rest = after.get(1..).unwrap_or_default();
+        Some(pair)
+    })
 }
 
 /// Returns the value of a pair, if it has this name.
 #[inline]
 fn cookie<'a>(name: &str, pair: &'a [u8]) -> Option<&'a [u8]> {
-    let rest = pair.trim_ascii_start().strip_prefix(name.as_bytes())?;
+    let rest = pair.trim_ascii_start();
+    // Most other cookies differ in the first byte, which saves a call.
+    (rest.first() == name.as_bytes().first()).then_some(())?;
+    let rest = rest.strip_prefix(name.as_bytes())?;
     match rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii() {
         [b'"', value @ .., b'"'] | value => Some(value),
     }

@@ -89,8 +89,14 @@ impl<S: Store> Judges<S> {
             case.look();
             if let Err(error) = case.store(&self.store, record).await {
                 let experiment = &record.experiment.name;
+                let harmful = case
+                    .report
+                    .arms
+                    .iter()
+                    .filter(|arm| arm.stopped_after_s.is_some());
                 warn!(
                     experiment,
+                    harmful_arms = ?Vec::from_iter(harmful.map(|arm| &arm.name)),
                     error = error.message(),
                     "cannot store the results of an experiment; will retry"
                 );

@@ -127,7 +127,7 @@ fn by_users(
     } else {
         ensure!(
             value < 1.0 && plan.deviation.is_none(),
-            "{name} is a share of users: give --baseline like 4%, and no --deviation"
+            "{name} is a share of users: give --baseline like 4%, below 100%, and no --deviation"
         );
         percent(value)
     };

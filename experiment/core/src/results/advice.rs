@@ -189,6 +189,9 @@ fn outlook(summary: &Summary, report: &Report, arm: &ArmReport, row: &Row) -> St
         .filter(|_| matches!(metric, Measure::Own(_)));
     let mut text = match (row.values, row.effect, users) {
         _ if report.is_warm_up => "The arms do not differ before the warm-up is over.".into(),
+        (None, _, Some(users)) if users.missing > 0 => {
+            "Too few of the exposed users are left to compare.".into()
+        }
         (None, _, Some(users))
             if users
                 .in_window

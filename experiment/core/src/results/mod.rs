@@ -73,7 +73,10 @@ fn plausible(mut report: Report) -> Report {
             .and_then(|row| row.values)
             .map_or(f64::INFINITY, |[first, _]| first);
         for row in &mut arm.rows {
-            if row.metric == Measure::LatencyP99 && requests / 100.0 < MIN_BEYOND_QUANTILE {
+            let has_too_few =
+                row.metric == Measure::LatencyP99 && requests / 100.0 < MIN_BEYOND_QUANTILE;
+            // An effect without values is that of rows that are lost.
+            if has_too_few || row.values.is_none() {
                 row.effect = None;
                 row.is_clear = false;
             }

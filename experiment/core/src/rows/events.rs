@@ -29,8 +29,8 @@ impl Moment {
     /// Converts a time since 1970.
     #[must_use]
     pub fn new(record: &Record, unix: Duration) -> Self {
-        let start = Duration::from_millis(record.started_at_ms.try_into().unwrap_or(0));
-        Self(0).after(unix.saturating_sub(start))
+        let ms = (unix.as_millis() as i64).saturating_sub(record.started_at_ms);
+        Self((ms / 100).clamp(0, Self::MAX.0.into()) as u32)
     }
 
     /// Returns a later moment.

@@ -318,3 +318,21 @@ fn lost_rows_are_reported_until_they_return() {
         assert_eq!(text.contains("missing"), is_reported, "{text}");
     }
 }
+
+#[test]
+fn nothing_is_claimed_about_users_whose_rows_are_all_lost() {
+    let record = shop(&[1, 1]);
+    let mut judge = Judge::new(&record);
+    feed(&mut judge, &[[100, 1_000]; 2]);
+    judge.add(1, &even(&[2, 2]));
+    judge.look(10 * MINUTE);
+    judge.set_sums(Sums::new(2));
+    judge.look(MINUTE);
+    let text = text(&record, &judge.report());
+    assert!(
+        text.contains("are missing")
+            && !text.contains("No user")
+            && !text.contains("not known yet"),
+        "{text}"
+    );
+}
