@@ -101,7 +101,7 @@ fn the_kernel_falls_to_the_floor_without_a_daemon() {
             last = now;
         }
         assert!(
-            passed as f64 >= 100.0 * flooded.as_secs_f64() * 0.9,
+            passed as f64 >= 5.0 + 100.0 * flooded.as_secs_f64() * 0.9 - 1.0,
             "{passed} passed in {flooded:?}"
         );
     });
