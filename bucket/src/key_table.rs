@@ -190,6 +190,35 @@ pub fn check_key<T: KeyTable>(
     commit: bool,
 ) -> Option<KeyAnswer> {
     let target = find(table, charge.slots, now, commit)?;
+    Some(check_slot::<T::Memory>(
+        &target, charge, now, age_ns, commit,
+    ))
+}
+
+/// Does the same as [`check_key`] for a key that has a slot in its first line, as most do. Returns `None` for
+/// any other key.
+#[inline(always)]
+pub fn check_key_in_first_line<T: KeyTable>(
+    table: &T,
+    charge: &KeyCharge,
+    now: u64,
+    age_ns: u64,
+    commit: bool,
+) -> Option<KeyAnswer> {
+    let target = search::<T>(table.line(charge.slots.first)?, charge.slots, now)?;
+    Some(check_slot::<T::Memory>(
+        &target, charge, now, age_ns, commit,
+    ))
+}
+
+#[inline(always)]
+fn check_slot<M: Memory>(
+    target: &Target,
+    charge: &KeyCharge,
+    now: u64,
+    age_ns: u64,
+    commit: bool,
+) -> KeyAnswer {
     let from = if target.debt < age_ns {
         age_ns
     } else {
@@ -198,15 +227,15 @@ pub fn check_key<T: KeyTable>(
     let debt = from.wrapping_add(charge.cost_ns);
     let verdict = if debt > charge.burst_ns {
         KeyVerdict::Exceeds(debt - charge.burst_ns)
-    } else if commit && !target.charge::<T::Memory>(now.wrapping_add(debt)) {
+    } else if commit && !target.charge::<M>(now.wrapping_add(debt)) {
         KeyVerdict::Contended
     } else {
         KeyVerdict::Admits
     };
-    Some(KeyAnswer {
+    KeyAnswer {
         verdict,
         is_shared: target.is_shared,
-    })
+    }
 }
 
 /// The slot to charge.
@@ -225,6 +254,25 @@ struct Target {
 }
 
 impl Target {
+    /// Returns the slot as that of the key whose tag it has. If it is idle, the mark for sharing is removed with
+    /// the debt.
+    #[inline(always)]
+    const fn owned(self, now: u64) -> Self {
+        let debt = debt(self.word, now);
+        let mut owner = self.word & !TIME_MASK;
+        if owner & SHARED != 0 {
+            core::hint::cold_path();
+            if debt == 0 {
+                owner ^= SHARED;
+            }
+        }
+        Self {
+            owner,
+            debt,
+            ..self
+        }
+    }
+
     /// Sets the time at which the debt is repaid. Returns false if another CPU changed the slot.
     #[inline(always)]
     fn charge<M: Memory>(&self, until: u64) -> bool {
@@ -316,11 +364,17 @@ const fn choose(first: u32, second: u32) -> Choice {
 #[inline(always)]
 fn search<T: KeyTable>(line: *mut KeyLine, key_slots: KeySlots, now: u64) -> Option<Target> {
     for index in 0..KeyLine::SLOTS as u32 {
-        if differs(slot::<T>(line, index).word, key_slots.tag) == 0 {
-            return Some(own::<T>(line, index, key_slots, now));
+        let found = slot::<T>(line, index);
+        if tag_of(found.word) == key_slots.tag {
+            return Some(found.owned(now));
         }
     }
     None
+}
+
+#[inline(always)]
+const fn tag_of(word: u64) -> u32 {
+    (word >> KeyLine::TIME_BITS & TAG_MASK) as u32
 }
 
 /// Returns true if a slot of the line has this tag.
@@ -401,19 +455,18 @@ fn oldest<T: KeyTable>(line: *mut KeyLine, idle: u32, now: u64) -> Target {
     }
 }
 
-/// Returns the key's slot. If it is idle, the mark for sharing is removed with the debt.
+/// Returns the slot in which a scan has found the key.
 #[inline(always)]
 fn own<T: KeyTable>(line: *mut KeyLine, index: u32, key_slots: KeySlots, now: u64) -> Target {
     let found = slot::<T>(line, index);
-    let is_taken = found.word >> KeyLine::TIME_BITS & TAG_MASK != key_slots.tag as u64;
-    // The debt of another key must not count against this one.
-    let debt = if is_taken { 0 } else { debt(found.word, now) };
-    let mark = if debt == 0 { 0 } else { found.word & SHARED };
-    Target {
-        owner: (key_slots.tag as u64) << KeyLine::TIME_BITS | mark,
-        debt,
-        is_taken,
-        ..found
+    if tag_of(found.word) == key_slots.tag {
+        found.owned(now)
+    } else {
+        // The debt of another key must not count against this one.
+        Target {
+            is_taken: true,
+            ..found
+        }
     }
 }
 

@@ -120,6 +120,8 @@ pub const PINNED: [&str; 27] = [
 pub const KEY_LINE_MASK: &str = "KEY_LINE_MASK";
 /// The same for [`KNOWN`].
 pub const KNOWN_LINE_MASK: &str = "KNOWN_LINE_MASK";
+/// The read-only global (u32): no higher port has entries in [`MANAGEMENT_PORTS`].
+pub const HIGHEST_MANAGEMENT_PORT: &str = "HIGHEST_MANAGEMENT_PORT";
 
 /// The read-only global (u32): offset of the flags in the kernel's record of a packet; 0 if unknown.
 pub const PACKET_FLAGS_OFFSET: &str = "PACKET_FLAGS_OFFSET";

@@ -4,10 +4,10 @@ use weir_abi::{BanMap, BannedClient, Reason};
 
 use crate::{
     clock::{ClockReading, MAX_AGE_NS},
-    counting::{is_sample_due, send_sample},
+    counting::send_sample,
     environment::Environment,
     essential::is_answer,
-    packet::Family,
+    packet::{Address, Family},
     packet_state::PacketState,
 };
 
@@ -33,7 +33,7 @@ pub(crate) fn judge_by_bans<E: Environment>(
             environment.count_total(|totals| totals.offender_packets += 1);
             Some(Reason::Banned)
         }
-        Cause::Excess if is_sample_due(state) => {
+        Cause::Excess if state.sampler.count() => {
             state.is_banned.set(true);
             None
         }
@@ -63,11 +63,7 @@ enum Cause {
 fn cause<E: Environment>(environment: &E, maps: u32, state: &mut PacketState) -> Option<Cause> {
     let source = &state.packet.source;
     let clock = &mut state.clock;
-    let prefixes = match source.family {
-        Family::V4 => BanMap::Prefixes4,
-        Family::V6 => BanMap::Prefixes6,
-    };
-    if maps & prefixes as u32 != 0
+    if maps & prefixes_of(source) as u32 != 0
         && let Some(ban) = environment.banned_prefix(source)
         && is_before(environment, clock, ban.end_ns)
     {
@@ -77,10 +73,11 @@ fn cause<E: Environment>(environment: &E, maps: u32, state: &mut PacketState) ->
     if maps & BanMap::Clients as u32 == 0 {
         return None;
     }
-    let ban = environment.banned_client(&BannedClient {
-        bits: [source.words[0], source.words[1]],
-        family: source.family as u32,
-    })?;
+    let client = client_of(source);
+    if !environment.may_be_banned(&client) {
+        return None;
+    }
+    let ban = environment.banned_client(&client)?;
     if !is_before(environment, clock, ban.end_ns) {
         None
     } else if clock.now < ban.own_end_ns {
@@ -89,6 +86,28 @@ fn cause<E: Environment>(environment: &E, maps: u32, state: &mut PacketState) ->
         Some(Cause::Offence)
     } else {
         Some(Cause::Excess)
+    }
+}
+
+/// Returns false if [`judge_by_bans`] certainly finds no ban. It searches neither of the large maps.
+#[inline(always)]
+pub(crate) fn may_be_banned<E: Environment>(environment: &E, maps: u32, source: &Address) -> bool {
+    maps & prefixes_of(source) as u32 != 0 || environment.may_be_banned(&client_of(source))
+}
+
+#[inline(always)]
+const fn prefixes_of(source: &Address) -> BanMap {
+    match source.family {
+        Family::V4 => BanMap::Prefixes4,
+        Family::V6 => BanMap::Prefixes6,
+    }
+}
+
+#[inline(always)]
+const fn client_of(source: &Address) -> BannedClient {
+    BannedClient {
+        bits: [source.words[0], source.words[1]],
+        family: source.family as u32,
     }
 }
 

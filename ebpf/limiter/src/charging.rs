@@ -18,7 +18,7 @@ use crate::{
 /// Another CPU changed a bucket between read and charge; at the bound the packet is dropped and
 /// counted as [`Reason::Contended`]. Or the leased bucket of a hot key refused; at the bound that
 /// refusal is final.
-const MAX_MORE: u32 = 8;
+pub(crate) const MAX_MORE: u32 = 8;
 /// Number of turns without a call by the kernel: enough for two limits. The verifier follows each of
 /// them.
 const CHEAP_TURNS: u32 = 3;
@@ -174,7 +174,7 @@ fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Outco
 
 #[inline(always)]
 fn check_key<E: Environment>(environment: &E, now: u64, commit: bool, one: &mut Match) {
-    let Some(answer) = weir_bucket::check_key(environment.keys(), &one.key, now, 0, commit) else {
+    let Some(answer) = one.key.check(environment, now, commit) else {
         one.verdict = Verdict::Missing;
         return;
     };

@@ -44,7 +44,15 @@ impl ClockReading {
     #[inline(always)]
     pub(crate) fn is_recent(&mut self, clock: &impl Clock) -> bool {
         let is_recent = self.uses_left > 0 && self.coarse_clock == clock.coarse_clock();
-        self.uses_left = self.uses_left.saturating_sub(1);
+        if is_recent {
+            self.uses_left -= 1;
+        }
         is_recent
+    }
+
+    /// Makes the next decision read the clock.
+    #[inline(always)]
+    pub(crate) const fn expire(&mut self) {
+        self.uses_left = 0;
     }
 }

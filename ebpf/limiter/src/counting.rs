@@ -38,22 +38,42 @@ impl<E: Environment, const FIRST: u32> Turn<E> for CountNext<FIRST> {
         let Some(one) = state.get(number.wrapping_add(FIRST) as usize) else {
             return false;
         };
-        environment.count_limit(one.slot, |counters| {
-            count_one(counters, one, bytes, passes);
-        });
-        if one.is_hot {
-            environment.count_limit(one.lease_slot, |counters| {
-                if one.by_lease {
-                    count_one(counters, one, bytes, passes);
-                } else {
-                    // The leased bucket was checked first, whatever the result of the key's other
-                    // bucket.
-                    add(&mut counters.over_limit, bytes, one.tokens);
-                }
-            });
-        }
+        count_match(environment, one, bytes, passes);
         true
     }
+}
+
+/// Counts a packet for one limit, and for its key if that is hot.
+#[inline(always)]
+pub(crate) fn count_match<E: Environment>(environment: &E, one: &Match, bytes: u32, passes: bool) {
+    environment.count_limit(one.slot, |counters| {
+        count_one(counters, one, bytes, passes);
+    });
+    if one.is_hot {
+        environment.count_limit(one.lease_slot, |counters| {
+            if one.by_lease {
+                count_one(counters, one, bytes, passes);
+            } else {
+                // The leased bucket was checked first, whatever the result of the key's other
+                // bucket.
+                add(&mut counters.over_limit, bytes, one.tokens);
+            }
+        });
+    }
+}
+
+/// Counts a frame in the totals, by the number of its [`Reason`].
+#[inline(always)]
+pub(crate) fn count_frame<E: Environment>(environment: &E, reason: usize, length: u32) {
+    let bytes = u64::from(length);
+    environment.count_total(|totals| {
+        totals.received.packets += 1;
+        totals.received.bytes += bytes;
+        if let Some(tally) = totals.by_reason.get_mut(reason) {
+            tally.packets += 1;
+            tally.bytes += bytes;
+        }
+    });
 }
 
 #[inline(always)]
@@ -92,32 +112,12 @@ fn add(tally: &mut TokenTally, bytes: u32, tokens: u32) {
 }
 
 /// Sends an event for some of the packets.
-///
-/// The distance between two events is random around the configured one, or sources with a regular
-/// pattern could avoid being sampled. Each event contains the number of packets that it represents,
-/// so sums over events are correct for any distance.
 #[inline(always)]
 pub(crate) fn sample<E: Environment>(environment: &E, reason: Reason, state: &mut PacketState) {
-    if is_sample_due(state) {
+    if state.sampler.count() {
         cold_path();
         send_sample(environment, reason, state);
     }
-}
-
-/// Counts a packet towards the next event. Returns true if [`send_sample`] has to describe this one.
-#[inline(always)]
-pub(crate) fn is_sample_due(state: &mut PacketState) -> bool {
-    let one_in = state.sampling;
-    if one_in == 0 {
-        // After sampling is switched on again, only new packets count.
-        state.weight = 0;
-        state.unsent = 0;
-        return false;
-    }
-    state.weight = state.weight.wrapping_add(1);
-    // Between 0.5 and 1.5 times the interval. `one_in` is a power of two.
-    let distance = (one_in >> 1).wrapping_add(state.jitter & one_in.wrapping_sub(1));
-    state.weight >= distance
 }
 
 /// Sends the event for a packet, which represents those since the previous event.
@@ -127,14 +127,9 @@ pub(crate) fn send_sample<E: Environment>(
     reason: Reason,
     state: &mut PacketState,
 ) {
-    // The lowest bits of the clock vary from packet to packet, which is random enough.
-    state.jitter = (state.clock.now as u32).wrapping_mul(0x9e37_79b1) >> 8;
-    // The next successful event also represents these packets.
-    state.unsent = state.unsent.saturating_add(state.weight);
-    state.weight = 0;
     describe(environment, reason, state);
     if environment.emit(&state.event) {
-        state.unsent = 0;
+        state.sampler.confirm();
     } else {
         environment.count_total(|totals| totals.events_lost += 1);
     }
@@ -149,7 +144,7 @@ fn describe<E: Environment>(environment: &E, reason: Reason, state: &mut PacketS
         at_ns: state.clock.now,
         source: packet.source.words,
         destination: packet.destination.words,
-        weight: state.unsent,
+        weight: state.sampler.begin_event(state.clock.now),
         bytes: packet.bytes,
         reason: reason as u8,
         family: packet.source.family as u8,

@@ -1,9 +1,9 @@
-//! The decision about a packet.
+//! The general path, which decides about any packet.
 
 use core::hint::cold_path;
 
 use weir_abi::{HotKey, Reason, Rule, Service, maps};
-use weir_bucket::{KeyCharge, KeySlots, KeyTable as _, cost_ns};
+use weir_bucket::cost_ns;
 
 use crate::{
     arm_counting::count_arms,
@@ -11,18 +11,19 @@ use crate::{
     bans::{judge_by_bans, sample_banned},
     charging::charge_all,
     connections::is_reply,
-    counting::{count, sample},
+    counting::{count, count_frame, sample},
     environment::{Environment, Turn},
     essential::{is_answer, is_essential},
     fragments::{Datagram, DatagramKey},
     frame::through_memory,
+    key_check::KeyRequest,
     management::{Management, management},
     matching::{applies, tokens, units},
     packet::{Address, Packet, Transport},
     packet_state::{Match, PacketState, Standing},
     parse::Parsed,
     recent_clock::decide_by_last_reading,
-    service_cache::{Position, Services},
+    service_cache::Services,
     source_key::{hash, masked},
     tunnel::is_tunnel,
 };
@@ -34,7 +35,6 @@ pub fn decide<E: Environment>(
     length: u32,
     headers: impl FnOnce(&mut Packet) -> Parsed,
 ) -> Reason {
-    let bytes = u64::from(length);
     let reason = environment.with_state(
         #[inline(always)]
         |state| match headers(&mut state.packet) {
@@ -50,14 +50,7 @@ pub fn decide<E: Environment>(
     let reason = reason.unwrap_or(Reason::Internal);
     // The verifier of Linux 6.1 does not know that a reason is below their number.
     let number = through_memory(&mut 0, reason as usize);
-    environment.count_total(|totals| {
-        totals.received.packets += 1;
-        totals.received.bytes += bytes;
-        if let Some(tally) = totals.by_reason.get_mut(number) {
-            tally.packets += 1;
-            tally.bytes += bytes;
-        }
-    });
+    count_frame(environment, number, length);
     reason
 }
 
@@ -88,16 +81,15 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
         return Reason::Management;
     }
     let switches = environment.switches();
-    state.sampling = switches.sampling;
+    state.sampler.configure(switches.sampling);
     if switches.ban_maps != 0
         && state.is_management == 0
         && let Some(reason) = judge_by_bans(environment, switches.ban_maps, state)
     {
         return reason;
     }
-    let services = ServicesOf(environment, state.side);
-    let service = (state.service_cache).find(generation, &state.packet.destination, &services);
-    let found = find(environment, service, state);
+    select_service(environment, generation, state);
+    let found = find(environment, state);
     if state.is_banned.get() {
         cold_path();
         sample_banned(environment, state);
@@ -109,6 +101,29 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     let reason = enforce(environment, state);
     count_arms(environment, reason.passes(), state);
     reason
+}
+
+/// Sets the limits that may apply: those of the packet's flow if it has a plan, or else of its destination.
+#[inline(always)]
+fn select_service<E: Environment>(environment: &E, generation: u64, state: &mut PacketState) {
+    let mut wants_plan = false;
+    if state.packet.transport == Transport::Ports && !state.packet.is_fragment {
+        let flow = state.flow_of(&state.packet);
+        if let Some(plan) = state.flows.find(generation, &flow) {
+            state.service = plan.service;
+            state.service_number = plan.service_number;
+            return;
+        }
+        wants_plan = state.flows.count_miss(generation, &flow);
+    }
+    let services = ServicesOf(environment, state.side);
+    let cached = (state.service_cache).find(generation, &state.packet.destination, &services);
+    state.service = cached.service;
+    state.service_number = cached.number;
+    if wants_plan {
+        cold_path();
+        environment.make_plan(generation, state);
+    }
 }
 
 /// Decides about a packet by the limits that apply, and counts it for them.
@@ -195,14 +210,10 @@ fn unlimited(state: &PacketState) -> Reason {
 
 /// Collects the limits that apply.
 #[inline(always)]
-fn find<E: Environment>(
-    environment: &E,
-    position: Position,
-    state: &mut PacketState,
-) -> Result<(), Reason> {
+fn find<E: Environment>(environment: &E, state: &mut PacketState) -> Result<(), Reason> {
     state.clear();
     state.sets = 0;
-    let needs = state.service_cache.at(position).service.needs;
+    let needs = state.service.needs;
     let mut checked_entries = 0;
     'inline: {
         if needs != 0 {
@@ -214,7 +225,7 @@ fn find<E: Environment>(
             }
         }
         for index in 0..maps::SLOTS_PER_SERVICE {
-            let service = &state.service_cache.at(position).service;
+            let service = &state.service;
             if index as u32 >= service.count {
                 return Ok(());
             }
@@ -226,7 +237,7 @@ fn find<E: Environment>(
         checked_entries = 1;
     }
     cold_path();
-    find_in_loop(environment, position, checked_entries, state)
+    find_in_loop(environment, checked_entries, state)
 }
 
 /// Collects the limits that apply, without those in the first `skipped` entries of the service. The verifier
@@ -234,13 +245,12 @@ fn find<E: Environment>(
 #[inline(always)]
 fn find_in_loop<E: Environment>(
     environment: &E,
-    position: Position,
+
     skipped: u32,
     state: &mut PacketState,
 ) -> Result<(), Reason> {
-    let cached = state.service_cache.at(position);
-    let count = (cached.service.count).saturating_sub(skipped * maps::SLOTS_PER_SERVICE as u32);
-    state.service = cached.number.wrapping_add(skipped);
+    let count = (state.service.count).saturating_sub(skipped * maps::SLOTS_PER_SERVICE as u32);
+    state.service_number = state.service_number.wrapping_add(skipped);
     environment.find_limits(count, state);
     if state.lacks_rule {
         Err(Reason::Internal)
@@ -256,13 +266,26 @@ pub struct FindNext;
 impl<E: Environment> Turn<E> for FindNext {
     #[inline(always)]
     fn take(environment: &E, state: &mut PacketState, number: u32) -> bool {
-        const SLOTS: u32 = maps::SLOTS_PER_SERVICE as u32;
-        let service = environment.service(state.side, state.service.wrapping_add(number / SLOTS));
-        let slot = service.map(|service| service.slots[(number % SLOTS) as usize]);
+        let slot = slot_of_service(environment, state, number);
         state.lacks_rule =
             !slot.is_some_and(|slot| match_limit::<E, true>(environment, slot, state));
         !state.lacks_rule
     }
+}
+
+/// Returns the slot of a limit of the destination, counted from the service entry that the state names.
+#[inline(always)]
+pub(crate) fn slot_of_service<E: Environment>(
+    environment: &E,
+    state: &PacketState,
+    number: u32,
+) -> Option<u32> {
+    const SLOTS: u32 = maps::SLOTS_PER_SERVICE as u32;
+    let service = environment.service(
+        state.side,
+        state.service_number.wrapping_add(number / SLOTS),
+    )?;
+    Some(service.slots[(number % SLOTS) as usize])
 }
 
 /// Adds a limit to the matches if it applies. Returns false if the slot has no rule. `EXTENDED` must be true
@@ -321,9 +344,8 @@ fn add_match<E: Environment, const EXTENDED: bool>(
         ..Match::default()
     };
     if one.keyed {
-        let hash = hash(rule.key_seed, &key);
-        one.key = KeyCharge {
-            slots: KeySlots::of(hash, environment.keys().line_mask()),
+        one.key = KeyRequest {
+            hash: hash(rule.key_seed, &key),
             cost_ns: cost_ns(tokens, rule.key_interval, rule.key_shift),
             burst_ns: rule.key_burst_ns,
         };

@@ -2,7 +2,8 @@
 
 use weir_abi::{
     Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, LimitCounters, ManagementSource,
-    PolicyRecord, Rule, Service, Split, Switches, Totals, maps::UNITS_PER_LINE,
+    PolicyRecord, Rule, Service, Split, Switches, Totals,
+    maps::{UNITS_PER_LINE, sided},
 };
 use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 
@@ -11,9 +12,11 @@ use crate::{
     connections::Socket,
     decide::FindNext,
     fragments::{Datagram, DatagramKey},
+    key_check::KeyRequest,
     known::look_up_source,
     packet::{Address, Packet},
     packet_state::PacketState,
+    planning::make_plan,
 };
 
 /// Access to clocks and maps for the decision.
@@ -33,6 +36,8 @@ pub trait Environment: Clock {
     /// Returns the allow-list's entries that contain a port, by index into
     /// [`weir_abi::maps::MANAGEMENT_PORTS`].
     fn management_port(&self, index: u32) -> u32;
+    /// Returns an upper bound of the ports in the allow-list.
+    fn highest_management_port(&self) -> u32;
 
     /// Returns the allow-list's entries that contain a source.
     fn management_source(&self, source: &Address) -> ManagementSource;
@@ -40,6 +45,8 @@ pub trait Environment: Clock {
     /// Returns the settings that change without a new policy.
     fn switches(&self) -> Switches;
 
+    /// Returns false if [`Self::banned_client`] certainly has no ban for this client.
+    fn may_be_banned(&self, client: &BannedClient) -> bool;
     /// Returns the ban of one client.
     fn banned_client(&self, client: &BannedClient) -> Option<&Ban>;
 
@@ -69,7 +76,12 @@ pub trait Environment: Clock {
     fn source_sets(&self, side: u32, source: &Address) -> u64;
 
     /// Returns the match and the cost of the limit in a slot.
-    fn rule(&self, side: u32, slot: u32) -> Option<&Rule>;
+    #[inline(always)]
+    fn rule(&self, side: u32, slot: u32) -> Option<&Rule> {
+        self.rule_at(&sided(slot, side))
+    }
+    /// Returns the same by its [`sided`] slot. The kernel takes the address of an index.
+    fn rule_at(&self, index: &u32) -> Option<&Rule>;
 
     /// Returns the assignment of sources in an experiment.
     fn split(&self, side: u32, number: u32) -> Option<&Split>;
@@ -120,6 +132,17 @@ pub trait Environment: Clock {
         look_up_source(self, state)
     }
 
+    /// Calls [`KeyRequest::check_both_lines`].
+    fn check_both_lines(&self, request: KeyRequest, now: u64, options: u32) -> u64 {
+        request.check_both_lines(self.keys(), now, options)
+    }
+    /// Calls [`make_plan`]. `state` must be that of [`Self::with_state`].
+    fn make_plan(&self, generation: u64, state: &mut PacketState)
+    where
+        Self: Sized,
+    {
+        make_plan(self, generation, state);
+    }
     /// Repeats [`FindNext`]. `state` must be that of [`Self::with_state`].
     fn find_limits(&self, count: u32, state: &mut PacketState)
     where

@@ -139,6 +139,15 @@ pub(crate) fn is_answer<E: Environment>(environment: &E, state: &mut PacketState
     is_reply(environment, packet) && has_room(environment, state, Kind::ANSWERS)
 }
 
+/// Returns the source port from which on no packet of this one's protocol, TCP or UDP, is essential or an answer.
+#[inline(always)]
+pub(crate) const fn first_ordinary_source_port(packet: &Packet) -> u32 {
+    match packet.protocol {
+        protocol::UDP => DHCP6_SERVER as u32 + 1,
+        _ => 0,
+    }
+}
+
 /// Returns true if an IPv6 message comes from the host's own link. Routers lower the hop limit. Messages
 /// about multicast listeners have a hop limit of 1 and a link-local or unspecified source. Some routers
 /// forward such sources, so the destination must be one that nobody can address from afar.

@@ -18,6 +18,11 @@ pub trait Frame {
     /// Returns four bytes in memory order.
     fn word(&self, offset: usize) -> Option<u32>;
 
+    /// Returns the same frame if it has at least this many bytes. Reads within them need no further check.
+    fn with_at_least(&self, bytes: usize) -> Option<Self>
+    where
+        Self: Sized;
+
     /// Returns the frame without `bytes` bytes after the MAC addresses, so that offsets are lower.
     #[must_use]
     fn without(&self, bytes: usize) -> Self
@@ -39,6 +44,10 @@ impl Frame for &[u8] {
     fn word(&self, offset: usize) -> Option<u32> {
         let bytes = self.get(offset..)?.first_chunk()?;
         Some(u32::from_ne_bytes(*bytes))
+    }
+
+    fn with_at_least(&self, bytes: usize) -> Option<Self> {
+        (self.len() >= bytes).then_some(self)
     }
 
     fn without(&self, bytes: usize) -> Self {

@@ -30,10 +30,9 @@ pub(crate) enum Management {
 #[inline(always)]
 pub(crate) fn management<E: Environment>(environment: &E, packet: &Packet) -> Management {
     let (requested, replying) = if packet.transport == Transport::Ports {
-        let table = table_of(packet);
         (
-            environment.management_port(table + u32::from(packet.destination_port)),
-            environment.management_port(table + u32::from(packet.source_port)),
+            entries_with_port(environment, packet, packet.destination_port),
+            entries_with_port(environment, packet, packet.source_port),
         )
     } else {
         let index = maps::management_protocol(packet.protocol);
@@ -67,12 +66,21 @@ fn by_source<E: Environment>(
     }
 }
 
-/// Returns the first index of the packet's protocol in the allow-list.
+/// Returns the allow-list's entries that contain a port of the packet's protocol, one bit each.
 #[inline(always)]
-const fn table_of(packet: &Packet) -> u32 {
-    if packet.protocol == protocol::TCP {
+pub(crate) fn entries_with_port<E: Environment>(
+    environment: &E,
+    packet: &Packet,
+    port: u16,
+) -> u32 {
+    // Random source ports would bring the whole table into the cache.
+    if u32::from(port) > environment.highest_management_port() {
+        return 0;
+    }
+    let table = if packet.protocol == protocol::TCP {
         maps::PORTS as u32
     } else {
         0
-    }
+    };
+    environment.management_port(table + u32::from(port))
 }

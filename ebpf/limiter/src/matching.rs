@@ -17,10 +17,24 @@ pub(crate) fn applies<const EXTENDED: bool>(rule: &Rule, packet: &Packet, sets: 
     has_protocol(rule, packet)
         && has_source(rule, sets)
         && has_ports::<EXTENDED>(rule, packet)
-        && has_flags(rule, packet)
-        && (rule.fragments_only == 0 || packet.is_fragment)
-        && (rule.cost != Cost::Connections as u8 || opens(rule, packet))
+        && has_kind(rule, packet, packet.is_quic_initial)
         && (!EXTENDED || (has_icmp_type(rule, packet) && has_length(rule, packet)))
+}
+
+/// Returns false if the rule applies to no packet of this one's [flow](crate::flow_cache).
+#[inline(always)]
+pub(crate) fn may_apply_to_flow(rule: &Rule, packet: &Packet) -> bool {
+    has_protocol(rule, packet)
+        && is_within::<true>(packet.destination_port, &rule.ports, rule.port_ranges)
+        && has_kind(rule, packet, packet.protocol == protocol::UDP)
+}
+
+/// Returns true unless the rule is only for other flags, for fragments, or for packets that open a connection.
+#[inline(always)]
+fn has_kind(rule: &Rule, packet: &Packet, is_quic_initial: bool) -> bool {
+    has_flags(rule, packet)
+        && (rule.fragments_only == 0 || packet.is_fragment)
+        && (rule.cost != Cost::Connections as u8 || opens(rule, packet, is_quic_initial))
 }
 
 #[inline(always)]
@@ -63,9 +77,8 @@ fn has_flags(rule: &Rule, packet: &Packet) -> bool {
 /// Returns true if the packet opens a connection. A later fragment does not, since its first one
 /// did.
 #[inline(always)]
-fn opens(rule: &Rule, packet: &Packet) -> bool {
-    packet.tcp_flags & (flag::SYN | flag::ACK) == flag::SYN
-        || (rule.quic != 0 && packet.is_quic_initial)
+fn opens(rule: &Rule, packet: &Packet, is_quic_initial: bool) -> bool {
+    packet.tcp_flags & (flag::SYN | flag::ACK) == flag::SYN || (rule.quic != 0 && is_quic_initial)
 }
 
 #[inline(always)]

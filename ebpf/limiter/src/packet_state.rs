@@ -1,13 +1,18 @@
 //! The working state of a decision.
 
 use weir_abi::{
-    ArmSet, Event,
+    ArmSet, Event, Service,
     maps::{RULES_PER_SERVICE, SPLITS_PER_SIDE},
 };
-use weir_bucket::KeyCharge;
 
 use crate::{
-    clock::ClockReading, packet::Packet, prepaid_tokens::PrepaidTokens, service_cache::ServiceCache,
+    clock::ClockReading,
+    flow_cache::{Flow, FlowCache},
+    key_check::KeyRequest,
+    packet::Packet,
+    prepaid_tokens::PrepaidTokens,
+    sampler::Sampler,
+    service_cache::ServiceCache,
 };
 
 /// The limits that apply to a packet, with the answers of their buckets, and the state that a CPU
@@ -21,9 +26,9 @@ pub struct PacketState {
     /// The side of the active policy when the packet arrived.
     pub(crate) side: u32,
     /// Number of the next service entry of its destination, if limits are checked in a loop.
-    pub(crate) service: u32,
-    /// See [`Switches::sampling`](weir_abi::Switches::sampling).
-    pub(crate) sampling: u32,
+    pub(crate) service_number: u32,
+    /// The limits that may apply.
+    pub(crate) service: Service,
     /// The source lists that contain its source, one bit each.
     pub(crate) sets: u64,
     /// The place of its source in each split in which it was assigned and is not counted yet.
@@ -48,17 +53,13 @@ pub struct PacketState {
     pub(crate) service_cache: ServiceCache,
     /// Tokens that this CPU has charged in advance.
     pub(crate) prepaid: PrepaidTokens,
-    /// Number of packets to which limits applied since the last event.
-    pub(crate) weight: u32,
-    /// Random number from the last event.
-    pub(crate) jitter: u32,
-    /// Number of packets whose events were lost.
-    pub(crate) unsent: u32,
+    pub(crate) sampler: Sampler,
     matches: [Match; RULES_PER_SERVICE],
     /// Written before it is sent.
     pub(crate) event: Event,
     /// By split; valid for those in which its source has an arm.
     pub(crate) participations: [Participation; SPLITS_PER_SIDE],
+    pub(crate) flows: FlowCache,
 }
 
 /// The place of a packet's source in an experiment.
@@ -87,7 +88,7 @@ pub(crate) struct Match {
     /// The last instant at which the host may admit anything of the limit.
     pub(crate) open_until_ns: u64,
     /// The charge to the bucket of a key.
-    pub(crate) key: KeyCharge,
+    pub(crate) key: KeyRequest,
     /// The slot of the leased bucket.
     pub(crate) lease_slot: u32,
     pub(crate) keyed: bool,
@@ -187,8 +188,8 @@ impl Default for PacketState {
         Self {
             packet: Packet::NONE,
             side: 0,
-            service: 0,
-            sampling: 0,
+            service_number: 0,
+            service: Service::default(),
             sets: 0,
             arms: VolatileCell::default(),
             lacks_rule: false,
@@ -202,17 +203,22 @@ impl Default for PacketState {
             is_management: 0,
             service_cache: ServiceCache::NONE,
             prepaid: PrepaidTokens::NONE,
-            weight: 0,
-            jitter: 0,
-            unsent: 0,
+            sampler: Sampler::default(),
             matches: [Match::default(); RULES_PER_SERVICE],
             event: Event::default(),
             participations: Default::default(),
+            flows: FlowCache::default(),
         }
     }
 }
 
 impl PacketState {
+    /// Returns the flow of a TCP or UDP packet. If the cache of services is of an earlier policy, then so are all plans.
+    #[inline(always)]
+    pub(crate) fn flow_of(&self, packet: &Packet) -> Flow {
+        Flow::of(packet, self.service_cache.mask(packet.destination.family))
+    }
+
     #[inline(always)]
     pub(crate) fn clear(&mut self) {
         self.count.set(0);

@@ -33,11 +33,16 @@ const MAX_EXTENSION_HEADERS: usize = 8;
 /// The longest header has a length of 255, in units of eight bytes after the first.
 const MAX_EXTENSION_HEADER_BYTES: usize = 256 * 8;
 
+const ETHERTYPE: usize = 12;
+const IPV4_BYTES: usize = 20;
+const IPV6_BYTES: usize = 40;
+const PORTS_BYTES: usize = 4;
+const UDP_BYTES: usize = 8;
+
 /// Parses the headers of a frame into `packet`, which is valid only if the result is
 /// [`Parsed::Ip`].
 #[inline(always)]
 pub fn parse(frame: &impl Frame, packet: &mut Packet) -> Parsed {
-    const ETHERTYPE: usize = 12;
     *packet = Packet {
         bytes: frame.length(),
         packets: frame.packets(),
@@ -55,6 +60,71 @@ pub fn parse(frame: &impl Frame, packet: &mut Packet) -> Parsed {
         }
         None => Parsed::Malformed,
     }
+}
+
+/// Parses a plain IPv4 packet: TCP or UDP, without tags, options and fragments. Returns `None` for any other frame.
+#[inline(always)]
+pub(crate) fn plain_ipv4(frame: &impl Frame) -> Option<Packet> {
+    // The words are compared in memory order, which saves swapping their bytes.
+    const START: u32 = u32::from_ne_bytes([0x08, 0x00, 0x45, 0]);
+    const START_MASK: u32 = u32::from_ne_bytes([0xff, 0xff, 0xff, 0]);
+    const FRAGMENT_MASK: u32 = u32::from_ne_bytes([0x3f, 0xff, 0, 0]);
+    let frame = frame.with_at_least(ETHERNET_BYTES + IPV4_BYTES + PORTS_BYTES)?;
+    let middle = frame.word(ETHERNET_BYTES + 6)?;
+    if frame.word(ETHERTYPE)? & START_MASK != START || middle & FRAGMENT_MASK != 0 {
+        return None;
+    }
+    let packet = Packet {
+        source: Address::v4(frame.word(ETHERNET_BYTES + 12)?),
+        destination: Address::v4(frame.word(ETHERNET_BYTES + 16)?),
+        protocol: middle.to_ne_bytes()[3],
+        ..Packet::NONE
+    };
+    with_ports(&frame, ETHERNET_BYTES + IPV4_BYTES, packet)
+}
+
+/// Parses a plain IPv6 packet: TCP or UDP, without tags and extension headers. Returns `None` for any other frame.
+#[inline(always)]
+pub(crate) fn plain_ipv6(frame: &impl Frame) -> Option<Packet> {
+    const START: u32 = u32::from_ne_bytes([0x86, 0xdd, 0x60, 0]);
+    const START_MASK: u32 = u32::from_ne_bytes([0xff, 0xff, 0xf0, 0]);
+    let frame = frame.with_at_least(ETHERNET_BYTES + IPV6_BYTES + PORTS_BYTES)?;
+    if frame.word(ETHERTYPE)? & START_MASK != START {
+        return None;
+    }
+    let packet = Packet {
+        source: address6(&frame, ETHERNET_BYTES + 8)?,
+        destination: address6(&frame, ETHERNET_BYTES + 24)?,
+        protocol: frame.half(ETHERNET_BYTES + 6)?.to_be_bytes()[0],
+        ..Packet::NONE
+    };
+    with_ports(&frame, ETHERNET_BYTES + IPV6_BYTES, packet)
+}
+
+/// Completes a plain packet, except for its hop limit, the length in its header, and the mark of QUIC.
+#[inline(always)]
+fn with_ports(frame: &impl Frame, offset: usize, mut packet: Packet) -> Option<Packet> {
+    if packet.protocol == protocol::TCP {
+        packet.tcp_flags = tcp_flags(frame, offset)?;
+    } else if packet.protocol != protocol::UDP {
+        cold_path();
+        return None;
+    }
+    packet.transport = Transport::Ports;
+    packet.source_port = frame.half(offset)?;
+    packet.destination_port = frame.half(offset + 2)?;
+    packet.bytes = frame.length();
+    Some(packet)
+}
+
+/// Returns true if a plain UDP packet looks like the first one of a QUIC connection.
+#[inline(always)]
+pub(crate) fn is_plain_quic_initial(frame: &impl Frame, family: Family) -> bool {
+    let header_bytes = match family {
+        Family::V4 => IPV4_BYTES,
+        Family::V6 => IPV6_BYTES,
+    };
+    is_quic_initial(frame, ETHERNET_BYTES + header_bytes + UDP_BYTES)
 }
 
 /// Parses a frame with tags. A separate function in the kernel, so that the verifier checks regular
@@ -104,12 +174,13 @@ enum Above {
 fn ipv4(frame: &impl Frame, offset: usize, packet: &mut Packet) -> Option<Above> {
     const FRAGMENT_OFFSET: u16 = 0x1fff;
     const MORE_FRAGMENTS: u16 = 0x2000;
+    let frame = &frame.with_at_least(offset + IPV4_BYTES)?;
     let [version_and_length, _] = frame.half(offset)?.to_be_bytes();
     let words = version_and_length & 0xf;
     if version_and_length >> 4 != 4 || words < 5 {
         return None;
     }
-    // The last word is read first: if it exists, so do the others, without further checks.
+
     packet.destination = Address::v4(frame.word(offset + 16)?);
     packet.source = Address::v4(frame.word(offset + 12)?);
     let [hop_limit, protocol] = frame.half(offset + 8)?.to_be_bytes();
@@ -134,7 +205,7 @@ fn ipv4(frame: &impl Frame, offset: usize, packet: &mut Packet) -> Option<Above>
 
 #[inline(always)]
 fn ipv6(frame: &impl Frame, offset: usize, packet: &mut Packet) -> Option<Above> {
-    const HEADER_BYTES: usize = 40;
+    let frame = &frame.with_at_least(offset + IPV6_BYTES)?;
     if frame.half(offset)? >> 12 != 6 {
         return None;
     }
@@ -142,8 +213,8 @@ fn ipv6(frame: &impl Frame, offset: usize, packet: &mut Packet) -> Option<Above>
     packet.source = address6(frame, offset + 8)?;
     let [next, hop_limit] = frame.half(offset + 6)?.to_be_bytes();
     packet.hop_limit = hop_limit;
-    packet.ip_bytes = u32::from(frame.half(offset + 4)?) + HEADER_BYTES as u32;
-    walk(frame, next, offset + HEADER_BYTES, packet)
+    packet.ip_bytes = u32::from(frame.half(offset + 4)?) + IPV6_BYTES as u32;
+    walk(frame, next, offset + IPV6_BYTES, packet)
 }
 
 #[inline(always)]
@@ -203,8 +274,6 @@ fn walk(frame: &impl Frame, first: u8, offset: usize, packet: &mut Packet) -> Op
 /// Parses the header above IP; `None` if it ends too early.
 #[inline(always)]
 fn upper(frame: &impl Frame, offset: usize, protocol: u8, packet: &mut Packet) -> Option<()> {
-    const TCP_FLAGS: usize = 12;
-    const UDP_BYTES: usize = 8;
     // ICMP in IPv6, and ICMPv6 in IPv4, do not count as ICMP.
     let icmp = match packet.source.family {
         Family::V4 => protocol::ICMP,
@@ -215,9 +284,7 @@ fn upper(frame: &impl Frame, offset: usize, protocol: u8, packet: &mut Packet) -
         packet.source_port = frame.half(offset)?;
         packet.destination_port = frame.half(offset + 2)?;
         if protocol == protocol::TCP {
-            // Data offset and flags in one read; a first fragment too short for it (RFC 1858) is
-            // malformed.
-            packet.tcp_flags = frame.half(offset + TCP_FLAGS)?.to_be_bytes()[1];
+            packet.tcp_flags = tcp_flags(frame, offset)?;
         } else {
             packet.is_quic_initial = is_quic_initial(frame, offset + UDP_BYTES);
         }
@@ -226,6 +293,12 @@ fn upper(frame: &impl Frame, offset: usize, protocol: u8, packet: &mut Packet) -
         [packet.icmp_type, packet.icmp_code] = frame.half(offset)?.to_be_bytes();
     }
     Some(())
+}
+
+/// Reads the flags together with the data offset. A first fragment that is too short for them (RFC 1858) is malformed.
+#[inline(always)]
+fn tcp_flags(frame: &impl Frame, offset: usize) -> Option<u8> {
+    Some(frame.half(offset + 12)?.to_be_bytes()[1])
 }
 
 /// Returns true if a payload begins like a QUIC Initial packet, version 1 or 2: the two highest

@@ -53,17 +53,27 @@ pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
     {
         cold_path();
         let slot = one.slot;
-        charge_ahead(environment, slot, state);
+        charge_ahead(
+            environment,
+            state.side,
+            slot,
+            state.clock.now,
+            &mut state.prepaid,
+        );
     }
 }
 
 /// Tops up this CPU's tokens of a limit. A separate function in the kernel, since few packets of such a
 /// limit read the clock.
 #[inline(never)]
-fn charge_ahead<E: Environment>(environment: &E, slot: u32, state: &mut PacketState) {
-    let now = state.clock.now;
-    let (Some(rule), Some(limit)) = (environment.rule(state.side, slot), environment.limit(slot))
-    else {
+pub(crate) fn charge_ahead<E: Environment>(
+    environment: &E,
+    side: u32,
+    slot: u32,
+    now: u64,
+    tokens: &mut PrepaidTokens,
+) {
+    let (Some(rule), Some(limit)) = (environment.rule(side, slot), environment.limit(slot)) else {
         return;
     };
     let prepayment = rule.prepayment;
@@ -73,7 +83,7 @@ fn charge_ahead<E: Environment>(environment: &E, slot: u32, state: &mut PacketSt
     };
     let share = prepayment.share(grant.burst);
     let lasts = now.saturating_add(MAX_AGE_NS) < grant.expires_ns;
-    let entry = &mut state.prepaid.entries[slot as usize % ENTRIES];
+    let entry = &mut tokens.entries[slot as usize % ENTRIES];
     let is_own = entry.slot == u64::from(slot);
     if !lasts || share == 0 || !is_own && now.wrapping_sub(entry.charged_ns) < UNUSED_AFTER_NS {
         return;

@@ -10,7 +10,7 @@
 //! - An aggregate limit needs no time if this CPU has [prepaid](crate::prepaid) tokens.
 
 use weir_abi::Reason;
-use weir_bucket::{KeyVerdict, check_key};
+use weir_bucket::KeyVerdict;
 
 use crate::{
     clock::MAX_AGE_NS,
@@ -21,7 +21,7 @@ use crate::{
 
 /// Minimum burst of keys that pass by a recent reading. After a pause a key may get
 /// [`MAX_AGE_NS`] less than its burst, which is one part in 64 then.
-const MIN_BURST_NS: u64 = MAX_AGE_NS << 6;
+pub(crate) const MIN_BURST_NS: u64 = MAX_AGE_NS << 6;
 
 /// Decides about a packet, and charges the buckets if it passes. Returns `None` if that needs the
 /// present time.
@@ -61,7 +61,7 @@ pub(crate) fn decide_by_last_reading<E: Environment>(
         if first.is_hot || !is_suited {
             return None;
         }
-        let answer = check_key(environment.keys(), &first.key, now, MAX_AGE_NS, !is_slow)?;
+        let answer = first.key.check_since(environment, now, !is_slow)?;
         first.pressure = answer.is_shared;
         match answer.verdict {
             KeyVerdict::Admits if !is_slow => {}

@@ -15,7 +15,7 @@ use crate::packet::{Address, Family};
 const ENTRIES: usize = 16;
 /// 2^32 by the golden ratio: multiplication brings every bit of a word to the highest ones
 /// (Knuth, The Art of Computer Programming 3, 6.4).
-const GOLDEN: u32 = 0x9e37_79b9;
+pub(crate) const GOLDEN: u32 = 0x9e37_79b9;
 
 /// The maps of one policy that the cache copies from.
 pub(crate) trait Services {
@@ -57,10 +57,6 @@ pub(crate) struct CachedService {
     pub(crate) service: Service,
 }
 
-/// The position of an entry in the cache.
-#[derive(Clone, Copy)]
-pub(crate) struct Position(usize);
-
 const NO_LIMITS: Service = Service {
     count: 0,
     needs: 0,
@@ -81,14 +77,14 @@ impl ServiceCache {
         }; ENTRIES],
     };
 
-    /// Returns the position of a destination's service, after copying it if necessary.
+    /// Returns a destination's service, after copying it if necessary.
     #[inline(always)]
     pub(crate) fn find(
         &mut self,
         generation: u64,
         destination: &Address,
         services: &impl Services,
-    ) -> Position {
+    ) -> &CachedService {
         if self.generation != generation.wrapping_add(1) {
             cold_path();
             self.generation = generation.wrapping_add(1);
@@ -105,7 +101,7 @@ impl ServiceCache {
             Family::V4 => v4,
             Family::V6 => v6,
         };
-        let mask = of_family(self.masks);
+        let mask = self.mask(destination.family);
         let words @ [a, b, c, d] = destination.words.map(|word| word & mask);
         let family = destination.family as u32;
         let stirred = (family ^ a ^ b ^ c ^ d).wrapping_mul(GOLDEN);
@@ -131,13 +127,16 @@ impl ServiceCache {
                 (entry.number, entry.service) = (number, *service);
             }
         }
-        Position(position)
+        entry
     }
 
-    /// Returns the entry at a position.
+    /// Returns the bits of each word of a destination that select its service, in the policy of the last search.
     #[inline(always)]
-    pub(crate) const fn at(&self, position: Position) -> &CachedService {
-        &self.entries[position.0 % ENTRIES]
+    pub(crate) const fn mask(&self, family: Family) -> u32 {
+        match family {
+            Family::V4 => self.masks[0],
+            Family::V6 => self.masks[1],
+        }
     }
 }
 
@@ -223,8 +222,7 @@ mod tests {
             for (newer, number) in steps {
                 generation += newer / 2;
                 let (policy, destination) = (Policy::new(generation), address(number));
-                let position = cache.find(generation, &destination, &policy);
-                let found = cache.at(position);
+                let found = cache.find(generation, &destination, &policy);
                 match policy.number(&destination) {
                     Some(number) => {
                         prop_assert_eq!(found.number, number);
@@ -241,8 +239,8 @@ mod tests {
         let (mut cache, destination) = (ServiceCache::NONE, Address::v4(0));
         let policies = [0, 1].map(Policy::new);
         let limits = [0, 0, 1, 1, 0].map(|generation| {
-            let position = cache.find(generation as u64, &destination, &policies[generation]);
-            cache.at(position).service.count
+            let found = cache.find(generation as u64, &destination, &policies[generation]);
+            found.service.count
         });
         assert_eq!(limits, [0, 0, 1, 1, 0]);
         assert_eq!(policies.map(|policy| policy.searches.get()), [2, 1]);

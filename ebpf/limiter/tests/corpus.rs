@@ -178,6 +178,11 @@ impl Frame for Watched<'_> {
         self.note(offset, self.bytes.word(offset))
     }
 
+    fn with_at_least(&self, bytes: usize) -> Option<Self> {
+        self.note(bytes, self.bytes.with_at_least(bytes).map(drop))?;
+        Some(Self { ..*self })
+    }
+
     fn without(&self, bytes: usize) -> Self {
         Self {
             bytes: self.bytes.without(bytes),

@@ -147,6 +147,10 @@ impl Frame for Merged<'_> {
         self.0.word(offset)
     }
 
+    fn with_at_least(&self, bytes: usize) -> Option<Self> {
+        Some(Self(self.0.with_at_least(bytes)?, self.1))
+    }
+
     fn without(&self, bytes: usize) -> Self {
         Self(self.0.without(bytes), self.1)
     }

@@ -156,7 +156,7 @@ fn nothing_passes_after_the_membership_lease() {
             ..rule
         };
         let mut host = before_the_end([(rule, 0)]);
-        let mut cpu = PacketState::default();
+        let mut cpu = Box::<PacketState>::default();
         host.tick = u64::MAX;
         host.now = end - 1;
         assert_eq!(host.decide_on(&mut cpu, &udp(53)), Reason::Admitted);

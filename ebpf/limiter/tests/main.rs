@@ -8,6 +8,7 @@ mod decisions;
 mod essential;
 mod events;
 mod expiry;
+mod fast_path;
 mod fragments;
 mod hot;
 mod keyed;

@@ -141,8 +141,8 @@ fn at_every_access(
             assert_eq!(all, [allowed; 2], "at access {at}");
         }
         if at >= accesses {
-            // The shortest decision finds a slot, reads it and charges it.
-            assert!(accesses >= 3, "{accesses}");
+            // The shortest decision reads a slot and charges it.
+            assert!(accesses >= 2, "{accesses}");
             return;
         }
         at += 1;

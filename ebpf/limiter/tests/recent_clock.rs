@@ -162,7 +162,7 @@ fn keys_get_their_limit_by_recent_readings() {
         let interval = *random.pick(&[700_000, 5 * MILLISECOND, 16 * MILLISECOND]);
         let burst = 2 * SECOND / interval;
         let mut host = Host::new([(keyed(interval, burst), 0)]);
-        let mut cpus = [PacketState::default(); 2];
+        let mut cpus = <[Box<PacketState>; 2]>::default();
         let mut paid = [START; KEYS];
         let mut refused = 0;
         for _ in 0..20 {
@@ -216,7 +216,7 @@ fn lasting(now: u64, rate: u64, burst: u64) -> Piece {
 /// packets.
 struct Witnessed {
     host: Host,
-    cpus: [PacketState; 2],
+    cpus: [Box<PacketState>; 2],
     witness: Limit,
 }
 
@@ -224,7 +224,7 @@ impl Witnessed {
     fn new() -> Self {
         let host = Host::new([(prepaid(1), 0)]);
         Self {
-            cpus: [PacketState::default(); 2],
+            cpus: <[Box<PacketState>; 2]>::default(),
             witness: Limit::new(host.now),
             host,
         }

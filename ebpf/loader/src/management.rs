@@ -52,6 +52,18 @@ pub(crate) fn write(
         .map_err(|error| refused("the allow-list's sources", error))
 }
 
+/// Returns the highest TCP or UDP port of the allow-list; 0 if it has none.
+pub(crate) fn highest_port(entries: &[ManagementEntry]) -> u32 {
+    let of_ports = entries
+        .iter()
+        .flat_map(indexes)
+        .filter(|index| *index < maps::management_protocol(0));
+    of_ports
+        .map(|index| index % maps::PORTS as u32)
+        .max()
+        .unwrap_or(0)
+}
+
 fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
     bounded("entries", entries.len(), maps::MANAGEMENT_ENTRIES)?;
     let mut ports: BTreeMap<u32, u32> = BTreeMap::new();

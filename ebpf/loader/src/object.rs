@@ -135,6 +135,8 @@ fn load_object(
     loader.override_global(maps::TEST_CLOCK_SWITCH, &switch, true);
     loader.override_global(maps::KEY_LINE_MASK, &key_line_mask, true);
     loader.override_global(maps::KNOWN_LINE_MASK, &known_line_mask, true);
+    let highest_port = management::highest_port(&options.management);
+    loader.override_global(maps::HIGHEST_MANAGEMENT_PORT, &highest_port, true);
     let flags_offset = record.map_or(0, |record| record.flags);
     loader.override_global(maps::PACKET_FLAGS_OFFSET, &flags_offset, true);
     for name in [

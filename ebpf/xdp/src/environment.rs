@@ -1,11 +1,14 @@
 //! Access to maps and clock in the kernel.
 
-use core::{ffi::c_void, ptr::NonNull};
+use core::{
+    ffi::c_void,
+    ptr::{self, NonNull},
+};
 
 use aya_ebpf::{
     bindings::xdp_md,
-    btf_maps::lpm_trie::Key,
-    helpers::generated::{bpf_jiffies64, bpf_ktime_get_boot_ns, bpf_loop},
+    btf_maps::{Array, PerCpuArray, lpm_trie::Key},
+    helpers::generated::{bpf_jiffies64, bpf_ktime_get_boot_ns, bpf_loop, bpf_map_lookup_elem},
 };
 use weir_abi::{
     Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, KeyLine, LimitCounters,
@@ -14,7 +17,8 @@ use weir_abi::{
 };
 use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 use weir_limiter::{
-    Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, Socket, Turn,
+    Address, Clock, Datagram, DatagramKey, Environment, Family, KeyRequest, Packet, PacketState,
+    Socket, Turn,
 };
 
 use crate::{global, kernel_memory::KernelMemory, maps, sockets};
@@ -69,7 +73,7 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn generation(&self) -> u64 {
-        match maps::SIDE.get_ptr(0) {
+        match look_up(&maps::SIDE, &FIRST) {
             // SAFETY: the map's one value; volatile, for user space writes it at any time.
             Some(word) => unsafe { word.read_volatile() },
             None => 0,
@@ -87,6 +91,11 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
+    fn highest_management_port(&self) -> u32 {
+        maps::HIGHEST_MANAGEMENT_PORT.load()
+    }
+
+    #[inline(always)]
     fn management_source(&self, source: &Address) -> ManagementSource {
         match source.family {
             Family::V4 => maps::MANAGEMENT_SOURCES4.get(&key4(0, source.words[0])),
@@ -98,15 +107,19 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn switches(&self) -> Switches {
-        maps::SWITCHES.get(0).copied().unwrap_or_default()
+        // SAFETY: the map's one value.
+        look_up(&maps::SWITCHES, &FIRST).map_or_else(Switches::default, |value| unsafe { *value })
+    }
+
+    #[inline(always)]
+    fn may_be_banned(&self, client: &BannedClient) -> bool {
+        let bit = client.filter_bit();
+        let word = maps::BAN_FILTER.get(bit / u64::BITS);
+        word.is_some_and(|word| word >> (bit % u64::BITS) & 1 != 0)
     }
 
     #[inline(always)]
     fn banned_client(&self, client: &BannedClient) -> Option<&Ban> {
-        let bit = client.filter_bit();
-        if maps::BAN_FILTER.get(bit / u64::BITS)? >> (bit % u64::BITS) & 1 == 0 {
-            return None;
-        }
         // SAFETY: the kernel may reuse the memory of an entry that was just replaced or removed, but only
         // for another entry. One packet of a source that was banned until now then reads another end.
         unsafe { maps::BANNED_CLIENTS.get(client) }
@@ -167,8 +180,9 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
-    fn rule(&self, side: u32, slot: u32) -> Option<&Rule> {
-        maps::RULES.get(sided(slot, side))
+    fn rule_at(&self, index: &u32) -> Option<&Rule> {
+        // SAFETY: this is an array of rules, whose values live as long as the program.
+        unsafe { look_up(&maps::RULES, index).map(|rule| &*rule) }
     }
 
     #[inline(always)]
@@ -234,7 +248,7 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn with_state<R>(&self, act: impl FnOnce(&mut PacketState) -> R) -> Option<R> {
-        let state = maps::WORK.get_ptr_mut(0)?;
+        let state = look_up(&maps::WORK, &FIRST)?;
         // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
         Some(act(unsafe { &mut *state }))
     }
@@ -242,6 +256,22 @@ impl Environment for Surroundings {
     #[inline(always)]
     fn find_limits(&self, count: u32, state: &mut PacketState) {
         global::find_limits(self, count, state);
+    }
+
+    #[inline(always)]
+    fn check_both_lines(&self, request: KeyRequest, now: u64, options: u32) -> u64 {
+        global::weir_check_key(
+            request.hash,
+            request.cost_ns,
+            request.burst_ns,
+            now,
+            options,
+        )
+    }
+
+    #[inline(always)]
+    fn make_plan(&self, generation: u64, state: &mut PacketState) {
+        global::make_plan(self, generation, state);
     }
 
     #[inline(always)]
@@ -294,12 +324,37 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn count_total(&self, count: impl FnOnce(&mut Totals)) {
-        if let Some(totals) = maps::TOTALS.get_ptr_mut(0) {
+        if let Some(totals) = look_up(&maps::TOTALS, &FIRST) {
             // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
             count(unsafe { &mut *totals });
         }
     }
 }
+
+/// The index of an array's only value.
+#[unsafe(link_section = ".rodata")]
+static FIRST: u32 = 0;
+
+/// Returns a value of an array. Unlike aya's methods, it does not copy the index to the stack first.
+#[inline(always)]
+fn look_up<T>(array: &impl ArrayOf<T>, index: &u32) -> Option<*mut T> {
+    // SAFETY: these are a map, and a key of its size.
+    let value = unsafe {
+        bpf_map_lookup_elem(
+            ptr::from_ref(array).cast_mut().cast(),
+            ptr::from_ref(index).cast(),
+        )
+    };
+    if value.is_null() {
+        core::hint::cold_path();
+        return None;
+    }
+    Some(value.cast())
+}
+
+trait ArrayOf<T> {}
+impl<T, const N: usize, const F: usize> ArrayOf<T> for Array<T, N, F> {}
+impl<T, const N: usize, const F: usize> ArrayOf<T> for PerCpuArray<T, N, F> {}
 
 /// Returns the state of a limit.
 #[inline(always)]

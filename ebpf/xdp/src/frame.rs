@@ -1,6 +1,6 @@
 //! Access to a packet's bytes, including those in fragments.
 
-use core::hint::cold_path;
+use core::{hint::cold_path, intrinsics::is_val_statically_known};
 
 use aya_ebpf::{
     bindings::xdp_md,
@@ -16,6 +16,8 @@ pub(crate) struct XdpFrame {
     context: *mut xdp_md,
     data: usize,
     data_end: usize,
+    /// Number of bytes that are known to exist. The compiler keeps track of it.
+    checked: usize,
     length: u32,
     packets: u32,
 }
@@ -74,6 +76,7 @@ impl XdpFrame {
             context: context.ctx,
             data: context.data(),
             data_end: context.data_end(),
+            checked: 0,
             length,
             packets: if length > USUAL_BYTES {
                 cold_path();
@@ -84,12 +87,44 @@ impl XdpFrame {
         }
     }
 
+    /// Returns the frame if it is in one piece, and too short to be a merged one.
+    #[inline(always)]
+    pub(crate) fn regular(context: &XdpContext) -> Option<Self> {
+        if may_have_fragments(context) {
+            cold_path();
+            // SAFETY: the context is the one that the kernel handed to the program.
+            let whole = unsafe { bpf_xdp_get_buff_len(context.ctx) };
+            if whole as usize != context.data_end() - context.data() {
+                return None;
+            }
+        }
+        // SAFETY: the same context. The verifier needs one read of each pointer, which the compiler must not repeat.
+        let [data, data_end] = unsafe {
+            [
+                &raw const (*context.ctx).data,
+                &raw const (*context.ctx).data_end,
+            ]
+            .map(|field| field.read_volatile() as usize)
+        };
+        let length = data_end - data;
+        let is_regular = length <= USUAL_BYTES as usize;
+        is_regular.then_some(Self {
+            context: context.ctx,
+            data,
+            data_end,
+            checked: 0,
+            length: length as u32,
+            packets: 1,
+        })
+    }
+
     /// Returns the value at `offset`, if it ends before the end of the data. The verifier requires
     /// this form of comparison.
     #[inline(always)]
     fn value<T: Copy>(&self, offset: usize) -> Option<T> {
         let start = self.data + offset;
-        if start + size_of::<T>() > self.data_end {
+        let is_checked = is_val_statically_known(offset) && offset + size_of::<T>() <= self.checked;
+        if !is_checked && start + size_of::<T>() > self.data_end {
             return None;
         }
         // SAFETY: the bytes lie within the packet. The kernel checks alignment where the machine
@@ -131,11 +166,20 @@ impl Frame for XdpFrame {
     }
 
     #[inline(always)]
+    fn with_at_least(&self, bytes: usize) -> Option<Self> {
+        (self.data + bytes <= self.data_end).then_some(Self {
+            checked: bytes,
+            ..*self
+        })
+    }
+
+    #[inline(always)]
     fn without(&self, bytes: usize) -> Self {
         let data = self.data + bytes;
         Self {
             // SAFETY: a reference is valid. The verifier needs one pointer that all reads start from.
             data: unsafe { core::ptr::read_volatile(&raw const data) },
+            checked: 0,
             ..*self
         }
     }
@@ -226,6 +270,11 @@ impl Frame for ScatteredFrame<'_> {
     #[inline(always)]
     fn word(&self, offset: usize) -> Option<u32> {
         self.value(offset).map(u32::from_ne_bytes)
+    }
+
+    #[inline(always)]
+    fn with_at_least(&self, bytes: usize) -> Option<Self> {
+        (self.without + bytes <= self.length as usize).then_some(Self { ..*self })
     }
 
     #[inline(always)]

@@ -7,9 +7,9 @@
 use core::hint::black_box;
 
 use aya_ebpf::bindings::xdp_md;
-use weir_limiter::{Environment as _, FindNext, PacketState};
+use weir_limiter::{Environment as _, FindNext, KeyRequest, PacketState};
 
-use crate::environment::Surroundings;
+use crate::environment::{Maps, Surroundings};
 
 #[inline(always)]
 pub(crate) fn find_limits(surroundings: &Surroundings, count: u32, state: *mut PacketState) {
@@ -21,6 +21,12 @@ pub(crate) fn find_limits(surroundings: &Surroundings, count: u32, state: *mut P
 pub(crate) fn look_up_source(surroundings: &Surroundings, state: *mut PacketState) -> bool {
     black_box(state);
     weir_look_up_source(surroundings.context) != 0
+}
+
+#[inline(always)]
+pub(crate) fn make_plan(surroundings: &Surroundings, generation: u64, state: *mut PacketState) {
+    black_box(state);
+    weir_make_plan(surroundings.context, generation);
 }
 
 /// The verifier demands a result.
@@ -42,4 +48,32 @@ extern "C" fn weir_look_up_source(context: *mut xdp_md) -> u32 {
     let continues =
         surroundings.with_state(|state| weir_limiter::look_up_source(&surroundings, state));
     (continues == Some(true)).into()
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn weir_make_plan(context: *mut xdp_md, generation: u64) -> u32 {
+    let surroundings = Surroundings {
+        context: black_box(context),
+    };
+    let done =
+        surroundings.with_state(|state| weir_limiter::make_plan(&surroundings, generation, state));
+    done.is_some().into()
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub(crate) extern "C" fn weir_check_key(
+    hash: u64,
+    cost_ns: u64,
+    burst_ns: u64,
+    now: u64,
+    options: u32,
+) -> u64 {
+    KeyRequest {
+        hash,
+        cost_ns,
+        burst_ns,
+    }
+    .check_both_lines(&Maps, now, options)
 }

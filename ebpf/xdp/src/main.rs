@@ -17,7 +17,12 @@ mod maps;
 mod requests;
 mod sockets;
 
-use aya_ebpf::{bindings::xdp_action, macros::xdp, programs::XdpContext};
+use aya_ebpf::{
+    bindings::{xdp_action, xdp_md},
+    macros::xdp,
+    programs::XdpContext,
+};
+use weir_abi::Reason;
 use weir_limiter::{Frame as _, Packet};
 
 use crate::{environment::Surroundings, frame::XdpFrame};
@@ -26,12 +31,31 @@ use crate::{environment::Surroundings, frame::XdpFrame};
 #[xdp(frags)]
 #[inline(always)]
 fn weir_xdp(context: XdpContext) -> u32 {
-    let frame = XdpFrame::new(&context);
     let surroundings = Surroundings {
         context: context.ctx,
     };
+    match weir_limiter::decide_fast(&surroundings, || XdpFrame::regular(&context)) {
+        Some(reason) => action(reason),
+        None => weir_general_path(context.ctx),
+    }
+}
+
+/// Decides about a packet that the fast path has left. It is a [global function](global).
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn weir_general_path(context: *mut xdp_md) -> u32 {
+    let frame = XdpFrame::new(&XdpContext::new(context));
     let headers = |packet: &mut Packet| frame.headers(packet);
-    if weir_limiter::decide(&surroundings, frame.length(), headers).passes() {
+    action(weir_limiter::decide(
+        &Surroundings { context },
+        frame.length(),
+        headers,
+    ))
+}
+
+#[inline(always)]
+const fn action(reason: Reason) -> u32 {
+    if reason.passes() {
         xdp_action::XDP_PASS
     } else {
         xdp_action::XDP_DROP

@@ -143,3 +143,7 @@ pub(crate) static KEY_LINE_MASK: Global<u32> =
 /// Number of lines in [`KNOWN`], minus one.
 #[unsafe(no_mangle)]
 pub(crate) static KNOWN_LINE_MASK: Global<u32> = Global::new(KNOWN_LINES - 1);
+
+/// See `weir_abi::maps::HIGHEST_MANAGEMENT_PORT`.
+#[unsafe(no_mangle)]
+pub(crate) static HIGHEST_MANAGEMENT_PORT: Global<u32> = Global::new(u16::MAX as u32);

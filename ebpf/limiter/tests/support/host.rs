@@ -17,7 +17,7 @@ use weir_bucket::{
 };
 use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Packet, PacketState, SPARED_KINDS, Socket,
-    decide, parse,
+    decide, decide_fast, make_plan, parse,
 };
 
 use super::{START, table::Table};
@@ -103,6 +103,8 @@ pub struct Host<M: Memory = SharedMemory> {
     pub is_connected: bool,
     /// True if a socket listens on the destination port of every packet.
     pub is_listening: bool,
+    /// False if every packet takes the general path, and is matched against all rules.
+    pub makes_plans: bool,
     pub ban_maps: u32,
     pub banned_clients: BTreeMap<BannedClient, Ban>,
     /// The ban of a prefix that contains every source.
@@ -112,7 +114,7 @@ pub struct Host<M: Memory = SharedMemory> {
     report_budget: UnsafeCell<u64>,
     spared: Vec<UnsafeCell<u64>>,
     datagrams: RefCell<BTreeMap<DatagramKey, Datagram>>,
-    state: RefCell<PacketState>,
+    state: RefCell<Box<PacketState>>,
     slots: Vec<UnsafeCell<LimitSlot>>,
     counters: RefCell<Vec<LimitCounters>>,
     totals: RefCell<Totals>,
@@ -169,6 +171,7 @@ impl<M: Memory> Host<M> {
             management_sources: ManagementSource::default(),
             is_connected: false,
             is_listening: false,
+            makes_plans: true,
             ban_maps: 0,
             banned_clients: BTreeMap::new(),
             banned_prefix: None,
@@ -255,11 +258,20 @@ impl<M: Memory> Host<M> {
     }
 
     pub fn decide(&self, frame: &[u8]) -> Reason {
+        self.decide_fast(frame)
+            .unwrap_or_else(|| self.decide_generally(frame))
+    }
+
+    pub fn decide_fast(&self, frame: &[u8]) -> Option<Reason> {
+        decide_fast(self, || Some(frame))
+    }
+
+    pub fn decide_generally(&self, frame: &[u8]) -> Reason {
         decide(self, frame.len() as u32, |packet| parse(&frame, packet))
     }
 
     /// Decides about a frame on another CPU, with that CPU's state.
-    pub fn decide_on(&self, cpu: &mut PacketState, frame: &[u8]) -> Reason {
+    pub fn decide_on(&self, cpu: &mut Box<PacketState>, frame: &[u8]) -> Reason {
         std::mem::swap(cpu, &mut self.state.borrow_mut());
         let reason = self.decide(frame);
         std::mem::swap(cpu, &mut self.state.borrow_mut());
@@ -313,6 +325,14 @@ impl<M: Memory> Environment for Host<M> {
             .fold(0, |bits, (_, entry)| bits | entry)
     }
 
+    fn highest_management_port(&self) -> u32 {
+        let ports = self
+            .management_ports
+            .iter()
+            .map(|(index, _)| index % maps::PORTS as u32);
+        ports.max().unwrap_or(0)
+    }
+
     fn management_source(&self, _: &Address) -> ManagementSource {
         self.management_sources
     }
@@ -349,6 +369,10 @@ impl<M: Memory> Environment for Host<M> {
         }
     }
 
+    fn may_be_banned(&self, client: &BannedClient) -> bool {
+        self.banned_clients.contains_key(client)
+    }
+
     fn banned_client(&self, client: &BannedClient) -> Option<&Ban> {
         self.banned_clients.get(client)
     }
@@ -378,8 +402,14 @@ impl<M: Memory> Environment for Host<M> {
         self.source_sets
     }
 
-    fn rule(&self, _: u32, slot: u32) -> Option<&Rule> {
-        self.rules.get(slot as usize)
+    fn rule_at(&self, index: &u32) -> Option<&Rule> {
+        self.rules.get(*index as usize / 2)
+    }
+
+    fn make_plan(&self, generation: u64, state: &mut PacketState) {
+        if self.makes_plans {
+            make_plan(self, generation, state);
+        }
     }
 
     // This host has no experiments.

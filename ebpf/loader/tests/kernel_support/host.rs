@@ -364,6 +364,10 @@ impl Environment for HostKernel {
         }
     }
 
+    fn may_be_banned(&self, _: &BannedClient) -> bool {
+        false
+    }
+
     fn banned_client(&self, _: &BannedClient) -> Option<&Ban> {
         None
     }
@@ -378,6 +382,10 @@ impl Environment for HostKernel {
     }
 
     fn management_port(&self, _: u32) -> u32 {
+        0
+    }
+
+    fn highest_management_port(&self) -> u32 {
         0
     }
 
@@ -455,9 +463,12 @@ impl Environment for HostKernel {
             .fold(0, |bits, (index, _)| bits | 1 << index)
     }
 
-    fn rule(&self, _: u32, slot: u32) -> Option<&Rule> {
-        self.rules.get(slot as usize)
+    fn rule_at(&self, index: &u32) -> Option<&Rule> {
+        self.rules.get(*index as usize / 2)
     }
+
+    /// Makes none, so that the kernel's fast path is compared with the general one.
+    fn make_plan(&self, _: u64, _: &mut PacketState) {}
 
     // This host has no experiments.
     fn split(&self, _: u32, _: u32) -> Option<&Split> {

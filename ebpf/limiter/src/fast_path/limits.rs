@@ -1,0 +1,226 @@
+//! The two kinds of limits in the fast path.
+
+use core::hint::cold_path;
+
+use weir_abi::Rule;
+use weir_bucket::{KeyAnswer, KeyVerdict, charge, cost_ns};
+
+use crate::{
+    clock::MAX_AGE_NS,
+    environment::Environment,
+    flow_cache::PlannedLimit,
+    key_check::KeyRequest,
+    matching::{tokens, units},
+    packet::Packet,
+    packet_state::{Match, Verdict},
+    prepaid::{charge_ahead, covers},
+    prepaid_tokens::PrepaidTokens,
+    recent_clock::MIN_BURST_NS,
+    source_key::{hash, masked},
+};
+
+/// A limit, and the cost of the packet for it.
+pub(super) struct Charge<'a> {
+    planned: &'a PlannedLimit,
+    rule: &'a Rule,
+}
+
+impl<'a> Charge<'a> {
+    #[inline(always)]
+    fn new<E: Environment>(
+        environment: &'a E,
+        planned: &'a mut PlannedLimit,
+        packet: &Packet,
+        cost_of: impl FnOnce(&Rule, u32) -> u64,
+    ) -> Option<Self> {
+        let rule = environment.rule_at(&planned.rule)?;
+        if planned.counts_bits {
+            cold_path();
+            planned.tokens = tokens(rule, packet);
+            planned.cost = cost_of(rule, planned.tokens);
+        }
+        Some(Self { planned, rule })
+    }
+
+    /// Returns true if the host may admit packets of the limit at this time.
+    #[inline(always)]
+    pub(super) const fn is_open_at(&self, time: u64) -> bool {
+        self.rule.membership_end_ns == 0 || time < self.rule.membership_end_ns
+    }
+
+    /// Returns the limit in the form that is counted.
+    #[inline(always)]
+    pub(super) fn result(&self, verdict: Verdict) -> Match {
+        Match {
+            slot: self.planned.slot,
+            tokens: self.planned.tokens,
+            verdict,
+            ..Match::default()
+        }
+    }
+}
+
+/// A keyed limit without hot keys.
+pub(super) struct Keyed<'a> {
+    pub(super) charge: Charge<'a>,
+    hash: u64,
+    /// True if the key shared its bucket at the last check.
+    is_shared: bool,
+}
+
+impl<'a> Keyed<'a> {
+    #[inline(always)]
+    pub(super) fn new<E: Environment>(
+        environment: &'a E,
+        planned: &'a mut PlannedLimit,
+        packet: &Packet,
+    ) -> Option<Self> {
+        let cost_of = |rule: &Rule, tokens| cost_ns(tokens, rule.key_interval, rule.key_shift);
+        let charge = Charge::new(environment, planned, packet, cost_of)?;
+        let rule = charge.rule;
+        if rule.hot_keys != 0 {
+            cold_path();
+            return None;
+        }
+        Some(Self {
+            charge,
+            hash: hash(rule.key_seed, &masked(rule, &packet.source)),
+            is_shared: false,
+        })
+    }
+
+    /// Returns true if a [recent reading](crate::recent_clock) can refuse its packets, but admit none.
+    #[inline(always)]
+    pub(super) const fn is_slow(&self) -> bool {
+        self.charge.planned.cost > MAX_AGE_NS
+    }
+
+    /// Returns true if the key exceeds its limit by more than the age of a recent reading.
+    #[inline(always)]
+    pub(super) fn refuses_since(&mut self, environment: &impl Environment, reading: u64) -> bool {
+        self.note(
+            self.request(MAX_AGE_NS)
+                .check_since(environment, reading, false),
+        ) == Verdict::Over
+    }
+
+    /// Charges the key by a recent reading. Returns false if that needs the present time.
+    #[inline(always)]
+    pub(super) fn admits_since(&mut self, environment: &impl Environment, reading: u64) -> bool {
+        self.charge.rule.key_burst_ns >= MIN_BURST_NS
+            && self.note(self.request(0).check_since(environment, reading, true)) == Verdict::Admits
+    }
+
+    /// Checks the key at the present time, and charges it if `commit` is set.
+    #[inline(always)]
+    pub(super) fn check(
+        &mut self,
+        environment: &impl Environment,
+        now: u64,
+        commit: bool,
+    ) -> Verdict {
+        self.note(self.request(0).check(environment, now, commit))
+    }
+
+    /// Returns the request for a burst that is larger by `margin_ns`.
+    #[inline(always)]
+    const fn request(&self, margin_ns: u64) -> KeyRequest {
+        KeyRequest {
+            hash: self.hash,
+            cost_ns: self.charge.planned.cost,
+            burst_ns: self.charge.rule.key_burst_ns.wrapping_add(margin_ns),
+        }
+    }
+
+    #[inline(always)]
+    const fn note(&mut self, answer: Option<KeyAnswer>) -> Verdict {
+        let Some(answer) = answer else {
+            return Verdict::Missing;
+        };
+        self.is_shared = answer.is_shared;
+        match answer.verdict {
+            KeyVerdict::Admits => Verdict::Admits,
+            KeyVerdict::Contended => Verdict::Contended,
+            KeyVerdict::Exceeds(_) => Verdict::Over,
+        }
+    }
+
+    /// Returns the limit in the form that is counted.
+    #[inline(always)]
+    pub(super) fn result(&self, verdict: Verdict) -> Match {
+        Match {
+            pressure: self.is_shared,
+            ..self.charge.result(verdict)
+        }
+    }
+}
+
+/// An aggregate limit.
+pub(super) struct Aggregate<'a> {
+    pub(super) charge: Charge<'a>,
+}
+
+impl<'a> Aggregate<'a> {
+    #[inline(always)]
+    pub(super) fn new<E: Environment>(
+        environment: &'a E,
+        planned: &'a mut PlannedLimit,
+        packet: &Packet,
+    ) -> Option<Self> {
+        Some(Self {
+            charge: Charge::new(environment, planned, packet, units)?,
+        })
+    }
+
+    /// Returns true if this CPU has prepaid tokens for the packet.
+    #[inline(always)]
+    pub(super) fn is_prepaid<E: Environment>(
+        &self,
+        environment: &E,
+        tokens: &PrepaidTokens,
+        reading: u64,
+    ) -> bool {
+        covers(
+            tokens,
+            environment,
+            self.charge.planned.slot,
+            self.charge.planned.cost,
+            reading,
+        )
+    }
+
+    /// Spends those tokens.
+    #[inline(always)]
+    pub(super) const fn spend(&self, tokens: &mut PrepaidTokens) {
+        tokens.spend(self.charge.planned.slot, self.charge.planned.cost);
+    }
+
+    /// Charges the bucket, and returns false if it is empty. Returns `None` if the grant has expired, or another CPU
+    /// interferes.
+    #[inline(always)]
+    pub(super) fn admits<E: Environment>(&self, environment: &E, now: u64) -> Option<bool> {
+        let cost = self.charge.planned.cost;
+
+        let limit = environment.limit(self.charge.planned.slot)?;
+        let entitlement = limit.entitlement_at(now)?;
+        let level = limit.level();
+        match charge(level, limit.shared_part(entitlement), cost) {
+            Some(charged) => (limit.exchange_level(level, charged) == level).then_some(true),
+            None => Some(false),
+        }
+    }
+
+    /// Charges the bucket for the next packets of this CPU, if the limit is large enough.
+    #[inline(always)]
+    pub(super) fn prepay<E: Environment>(
+        &self,
+        environment: &E,
+        now: u64,
+        tokens: &mut PrepaidTokens,
+    ) {
+        if self.charge.rule.prepayment.units != 0 {
+            let planned = self.charge.planned;
+            charge_ahead(environment, planned.rule & 1, planned.slot, now, tokens);
+        }
+    }
+}
