@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Number of limits that are counted without a call by the kernel.
-const CHEAP_TURNS: u32 = 8;
+const CHEAP_TURNS: u32 = 4;
 
 /// Counts the packet once for each limit that applied.
 #[inline(always)]

@@ -214,30 +214,37 @@ fn find<E: Environment>(environment: &E, state: &mut PacketState) -> Result<(), 
     state.clear();
     state.sets = 0;
     let needs = state.service.needs;
+    if needs & Service::SOURCE_SETS != 0 {
+        state.sets = environment.source_sets(state.side, &state.packet.source);
+    }
     let mut checked_entries = 0;
-    'inline: {
-        if needs != 0 {
-            if needs & Service::SOURCE_SETS != 0 {
-                state.sets = environment.source_sets(state.side, &state.packet.source);
-            }
-            if needs & Service::EXTENDED != 0 {
-                break 'inline;
-            }
+    if needs & Service::EXTENDED == 0 {
+        if state.service.count != 0 && !environment.find_first_limits(state) {
+            return Err(Reason::Internal);
         }
-        for index in 0..maps::SLOTS_PER_SERVICE {
-            let service = &state.service;
-            if index as u32 >= service.count {
-                return Ok(());
-            }
-            if !match_limit::<E, false>(environment, service.slots[index], state) {
-                return Err(Reason::Internal);
-            }
+        if state.service.count as usize <= maps::SLOTS_PER_SERVICE {
+            return Ok(());
         }
         // Few destinations have more limits.
         checked_entries = 1;
     }
     cold_path();
     find_in_loop(environment, checked_entries, state)
+}
+
+/// Collects the limits that apply among those in the state's entry of the service, of which none is extended. Returns
+/// false if one has no rule.
+#[inline(always)]
+pub fn find_first_limits<E: Environment>(environment: &E, state: &mut PacketState) -> bool {
+    for index in 0..maps::SLOTS_PER_SERVICE {
+        if index as u32 >= state.service.count {
+            break;
+        }
+        if !match_limit::<E, false>(environment, state.service.slots[index], state) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Collects the limits that apply, without those in the first `skipped` entries of the service. The verifier

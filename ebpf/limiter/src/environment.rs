@@ -10,13 +10,15 @@ use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 use crate::{
     clock::Clock,
     connections::Socket,
-    decide::FindNext,
+    decide::{FindNext, find_first_limits},
     fragments::{Datagram, DatagramKey},
     key_check::KeyRequest,
     known::look_up_source,
     packet::{Address, Packet},
     packet_state::PacketState,
     planning::make_plan,
+    prepaid::charge_ahead,
+    prepaid_tokens::PrepaidTokens,
 };
 
 /// Access to clocks and maps for the decision.
@@ -136,12 +138,26 @@ pub trait Environment: Clock {
     fn check_both_lines(&self, request: KeyRequest, now: u64, options: u32) -> u64 {
         request.check_both_lines(self.keys(), now, options)
     }
+    /// Calls [`charge_ahead`]. `tokens` must be those of [`Self::with_state`].
+    fn charge_ahead(&self, rule: u32, now: u64, tokens: &mut PrepaidTokens)
+    where
+        Self: Sized,
+    {
+        charge_ahead(self, rule, now, tokens);
+    }
     /// Calls [`make_plan`]. `state` must be that of [`Self::with_state`].
     fn make_plan(&self, generation: u64, state: &mut PacketState)
     where
         Self: Sized,
     {
         make_plan(self, generation, state);
+    }
+    /// Calls [`find_first_limits`]. `state` must be that of [`Self::with_state`].
+    fn find_first_limits(&self, state: &mut PacketState) -> bool
+    where
+        Self: Sized,
+    {
+        find_first_limits(self, state)
     }
     /// Repeats [`FindNext`]. `state` must be that of [`Self::with_state`].
     fn find_limits(&self, count: u32, state: &mut PacketState)

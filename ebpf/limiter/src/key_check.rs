@@ -71,6 +71,17 @@ impl KeyRequest {
             return answer;
         }
         cold_path();
+        self.search(environment, now, options)
+    }
+
+    /// Charges the bucket after another CPU has interfered. It has less code than [`Self::check`].
+    #[inline(always)]
+    pub(crate) fn retry<E: Environment>(self, environment: &E, now: u64) -> Option<KeyAnswer> {
+        self.search(environment, now, COMMITS)
+    }
+
+    #[inline(always)]
+    fn search<E: Environment>(self, environment: &E, now: u64, options: u32) -> Option<KeyAnswer> {
         let word = environment.check_both_lines(self, now, options);
         let verdict = match word >> 1 {
             ADMITS => KeyVerdict::Admits,

@@ -41,7 +41,7 @@ mod tunnel;
 
 pub use clock::Clock;
 pub use connections::Socket;
-pub use decide::{FindNext, decide};
+pub use decide::{FindNext, decide, find_first_limits};
 pub use environment::{Environment, Turn};
 pub use essential::SPARED_KINDS;
 pub use fast_path::decide_fast;
@@ -53,3 +53,5 @@ pub use packet::{Address, Family, Packet, Transport};
 pub use packet_state::PacketState;
 pub use parse::{Parsed, parse};
 pub use planning::make_plan;
+pub use prepaid::charge_ahead;
+pub use prepaid_tokens::PrepaidTokens;

@@ -52,7 +52,7 @@ pub struct PacketState {
     pub(crate) is_management: u32,
     pub(crate) service_cache: ServiceCache,
     /// Tokens that this CPU has charged in advance.
-    pub(crate) prepaid: PrepaidTokens,
+    pub prepaid: PrepaidTokens,
     pub(crate) sampler: Sampler,
     matches: [Match; RULES_PER_SERVICE],
     /// Written before it is sent.

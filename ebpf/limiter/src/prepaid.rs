@@ -10,6 +10,7 @@
 
 use core::hint::cold_path;
 
+use weir_abi::maps::sided;
 use weir_bucket::{above_headroom, charge, entitlement_at, reserve};
 
 use crate::{
@@ -53,27 +54,20 @@ pub(crate) fn prepay<E: Environment>(environment: &E, state: &mut PacketState) {
     {
         cold_path();
         let slot = one.slot;
-        charge_ahead(
-            environment,
-            state.side,
-            slot,
-            state.clock.now,
-            &mut state.prepaid,
-        );
+        environment.charge_ahead(sided(slot, state.side), state.clock.now, &mut state.prepaid);
     }
 }
 
-/// Tops up this CPU's tokens of a limit. A separate function in the kernel, since few packets of such a
-/// limit read the clock.
-#[inline(never)]
-pub(crate) fn charge_ahead<E: Environment>(
+/// Tops up this CPU's tokens of the limit in a [`sided`] slot.
+#[inline(always)]
+pub fn charge_ahead<E: Environment>(
     environment: &E,
-    side: u32,
-    slot: u32,
+    rule: u32,
     now: u64,
     tokens: &mut PrepaidTokens,
 ) {
-    let (Some(rule), Some(limit)) = (environment.rule(side, slot), environment.limit(slot)) else {
+    let slot = rule / 2;
+    let (Some(rule), Some(limit)) = (environment.rule_at(&rule), environment.limit(slot)) else {
         return;
     };
     let prepayment = rule.prepayment;

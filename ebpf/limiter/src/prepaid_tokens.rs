@@ -6,7 +6,7 @@ pub(crate) const ENTRIES: usize = 16;
 /// The prepaid tokens of a CPU.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
-pub(crate) struct PrepaidTokens {
+pub struct PrepaidTokens {
     pub(crate) entries: [Entry; ENTRIES],
 }
 

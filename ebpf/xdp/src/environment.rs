@@ -18,7 +18,7 @@ use weir_abi::{
 use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 use weir_limiter::{
     Address, Clock, Datagram, DatagramKey, Environment, Family, KeyRequest, Packet, PacketState,
-    Socket, Turn,
+    PrepaidTokens, Socket, Turn,
 };
 
 use crate::{global, kernel_memory::KernelMemory, maps, sockets};
@@ -254,6 +254,11 @@ impl Environment for Surroundings {
     }
 
     #[inline(always)]
+    fn find_first_limits(&self, state: &mut PacketState) -> bool {
+        global::find_first_limits(self, state)
+    }
+
+    #[inline(always)]
     fn find_limits(&self, count: u32, state: &mut PacketState) {
         global::find_limits(self, count, state);
     }
@@ -267,6 +272,11 @@ impl Environment for Surroundings {
             now,
             options,
         )
+    }
+
+    #[inline(always)]
+    fn charge_ahead(&self, rule: u32, now: u64, tokens: &mut PrepaidTokens) {
+        global::charge_ahead(self, rule, now, tokens);
     }
 
     #[inline(always)]

@@ -31,26 +31,27 @@ use crate::{environment::Surroundings, frame::XdpFrame};
 #[xdp(frags)]
 #[inline(always)]
 fn weir_xdp(context: XdpContext) -> u32 {
+    let decided = weir_fast_path(context.ctx);
+    if decided != UNDECIDED {
+        return decided;
+    }
+    let frame = XdpFrame::new(&context);
     let surroundings = Surroundings {
         context: context.ctx,
     };
-    match weir_limiter::decide_fast(&surroundings, || XdpFrame::regular(&context)) {
-        Some(reason) => action(reason),
-        None => weir_general_path(context.ctx),
-    }
+    let headers = |packet: &mut Packet| frame.headers(packet);
+    action(weir_limiter::decide(&surroundings, frame.length(), headers))
 }
 
-/// Decides about a packet that the fast path has left. It is a [global function](global).
+const UNDECIDED: u32 = xdp_action::XDP_ABORTED;
+
+/// Returns an action, or [`UNDECIDED`]. It is a [global function](global). The general path cannot be one, since it
+/// needs all of the stack that Linux 6.1 allows.
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn weir_general_path(context: *mut xdp_md) -> u32 {
-    let frame = XdpFrame::new(&XdpContext::new(context));
-    let headers = |packet: &mut Packet| frame.headers(packet);
-    action(weir_limiter::decide(
-        &Surroundings { context },
-        frame.length(),
-        headers,
-    ))
+extern "C" fn weir_fast_path(context: *mut xdp_md) -> u32 {
+    let frame = || XdpFrame::regular(&XdpContext::new(context));
+    weir_limiter::decide_fast(&Surroundings { context }, frame).map_or(UNDECIDED, action)
 }
 
 #[inline(always)]

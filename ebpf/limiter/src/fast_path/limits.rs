@@ -6,6 +6,7 @@ use weir_abi::Rule;
 use weir_bucket::{KeyAnswer, KeyVerdict, charge, cost_ns};
 
 use crate::{
+    charging::MAX_MORE,
     clock::MAX_AGE_NS,
     environment::Environment,
     flow_cache::PlannedLimit,
@@ -13,7 +14,7 @@ use crate::{
     matching::{tokens, units},
     packet::Packet,
     packet_state::{Match, Verdict},
-    prepaid::{charge_ahead, covers},
+    prepaid::covers,
     prepaid_tokens::PrepaidTokens,
     recent_clock::MIN_BURST_NS,
     source_key::{hash, masked},
@@ -122,6 +123,24 @@ impl<'a> Keyed<'a> {
         self.note(self.request(0).check(environment, now, commit))
     }
 
+    /// Charges the key at the present time, and tries again while other CPUs interfere.
+    #[inline(always)]
+    pub(super) fn charge_with_retries(
+        &mut self,
+        environment: &impl Environment,
+        now: u64,
+    ) -> Verdict {
+        let mut verdict = self.check(environment, now, true);
+        for _ in 0..MAX_MORE {
+            if verdict != Verdict::Contended {
+                break;
+            }
+            cold_path();
+            verdict = self.note(self.request(0).retry(environment, now));
+        }
+        verdict
+    }
+
     /// Returns the request for a burst that is larger by `margin_ns`.
     #[inline(always)]
     const fn request(&self, margin_ns: u64) -> KeyRequest {
@@ -219,8 +238,7 @@ impl<'a> Aggregate<'a> {
         tokens: &mut PrepaidTokens,
     ) {
         if self.charge.rule.prepayment.units != 0 {
-            let planned = self.charge.planned;
-            charge_ahead(environment, planned.rule & 1, planned.slot, now, tokens);
+            environment.charge_ahead(self.charge.planned.rule, now, tokens);
         }
     }
 }

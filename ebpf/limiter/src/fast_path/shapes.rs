@@ -6,7 +6,6 @@ use weir_abi::Reason;
 
 use super::limits::{Aggregate, Keyed};
 use crate::{
-    charging::MAX_MORE,
     clock::{ClockReading, MAX_AGE_NS},
     counting::{count_frame, count_match},
     environment::Environment,
@@ -139,14 +138,7 @@ impl<E: Environment> Decision<'_, E> {
         }
 
         // After that charge, the general path can no longer take over.
-        let mut verdict = Verdict::Contended;
-        for _ in 0..=MAX_MORE {
-            verdict = keyed.check(self.environment, now, true);
-            if verdict != Verdict::Contended {
-                break;
-            }
-            cold_path();
-        }
+        let verdict = keyed.charge_with_retries(self.environment, now);
         if verdict == Verdict::Admits {
             aggregate.prepay(self.environment, now, self.prepaid);
         }
