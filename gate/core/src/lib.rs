@@ -40,7 +40,7 @@ mod window;
 
 pub use bucket::Bucket;
 pub use counter::Counter;
-pub use engine::{Decision, Engine, Statistics};
+pub use engine::{Decision, Detached, Engine, Scope, Statistics};
 pub use key::Key;
 pub use key_map::KeyMap;
 pub use limit::{Charge, Limit, Outcome, Receipt, Verdict};

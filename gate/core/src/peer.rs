@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use weir_model::partition::GateId;
 
-use crate::message::Ask;
+use crate::{key::Key, message::Ask};
 
 /// Maximum number of unanswered requests to one server. Further ones are decided without an owner.
 const MAX_PENDING: usize = 16_384;
@@ -118,6 +118,10 @@ impl Peer {
     /// Returns an open request. Its origin must stay as it is.
     pub(crate) fn request(&mut self, id: u64) -> Option<&mut Pending> {
         self.pending.get_mut(&id)
+    }
+
+    pub(crate) fn key_of(&self, id: u64) -> Option<Key> {
+        Some(self.pending.get(&id)?.ask.charge.key)
     }
 
     pub(crate) fn remove(&mut self, id: u64) -> Option<Pending> {

@@ -7,6 +7,8 @@ use alloc::{
 };
 use core::{cmp::Reverse, mem, num::NonZeroU32, time::Duration};
 
+use weir_model::partition::{PARTITIONS, Partition};
+
 use crate::{
     counter::Counter,
     key::Key,
@@ -31,8 +33,8 @@ const BLOCK_LIFETIME: Duration = TICK.saturating_mul(2);
 /// Number of requests in a tick from which a server asks for a block.
 const MIN_REQUESTS_FOR_BLOCK: u32 = 4;
 
-/// Maximum number of entries whose expiry one tick checks, since requests wait meanwhile.
-const CHECKS_PER_TICK: usize = 256;
+/// Maximum number of entries whose expiry one tick checks in a partition, since requests wait meanwhile.
+const CHECKS_PER_TICK: usize = 2;
 /// The number of checks with each request, so that they keep up with any number of keys.
 const CHECKS_PER_REQUEST: usize = 2;
 
@@ -51,15 +53,24 @@ pub(crate) enum Plan {
 /// A request is admitted in advance only when it creates an entry that stays until the window ends.
 /// So each server exceeds a window by at most one request.
 ///
-/// Invariants: `expiries` has each key of `entries` once, and `borrowed` those with a block.
-#[derive(Debug, Default)]
+/// Invariants: `keys` counts the entries, and `borrowed` has the keys of those with a block.
+#[derive(Debug)]
 pub(crate) struct Recent {
-    entries: KeyMap<Box<Entry>>,
-    /// The keys by the time at which their entries were to expire when last checked.
-    expiries: BinaryHeap<Reverse<(Duration, Key)>>,
+    shards: Vec<RecentShard>,
+    keys: usize,
     borrowed: BTreeSet<Key>,
     doorkeeper: Doorkeeper,
     ticks: u64,
+}
+
+/// The recent answers of one partition.
+///
+/// Invariant: `expiries` has each key of `entries` once.
+#[derive(Debug, Default)]
+pub(crate) struct RecentShard {
+    entries: KeyMap<Box<Entry>>,
+    /// The keys by the time at which their entries were to expire when last checked.
+    expiries: BinaryHeap<Reverse<(Duration, Key)>>,
 }
 
 /// The latest keys without an entry. Among many keys most come only once in the life of an entry, so only a second
@@ -95,11 +106,24 @@ struct Entry {
     expires_at: Duration,
 }
 
+impl Default for Recent {
+    fn default() -> Self {
+        Self {
+            shards: (0..PARTITIONS).map(|_| RecentShard::default()).collect(),
+            keys: 0,
+            borrowed: BTreeSet::new(),
+            doorkeeper: Doorkeeper::default(),
+            ticks: 0,
+        }
+    }
+}
+
 impl Recent {
     pub(crate) fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Time) -> Plan {
-        self.remove_expired(CHECKS_PER_REQUEST, now.monotonic);
-        let (keys, tick) = (self.entries.len(), self.ticks);
-        let is_new = match self.entries.value_mut(charge.key) {
+        let shard = &mut self.shards[charge.key.partition().index()];
+        self.keys -= shard.remove_expired(CHECKS_PER_REQUEST, now.monotonic);
+        let (keys, tick) = (self.keys, self.ticks);
+        let is_new = match shard.entries.value_mut(charge.key) {
             Some(entry) if entry.expires_at > now.monotonic => {
                 return entry.plan(charge, servers, tick, now.monotonic);
             }
@@ -127,9 +151,10 @@ impl Recent {
             && charge.hits > 0
             && charge.limit.tolerates(hits, servers);
         if is_new {
-            self.expiries.push(Reverse((entry.expires_at, charge.key)));
+            shard.expiries.push(Reverse((entry.expires_at, charge.key)));
+            self.keys += 1;
         }
-        self.entries.insert(charge.key, Box::new(entry));
+        shard.entries.insert(charge.key, Box::new(entry));
         if is_advanced {
             Plan::Advance(first)
         } else {
@@ -145,7 +170,10 @@ impl Recent {
         now: Duration,
     ) -> Option<(Charge, Block)> {
         let Ask { charge, wanted, .. } = request.ask;
-        let Some(entry) = self.entries.value_mut(charge.key) else {
+        let Some(entry) = self.shards[charge.key.partition().index()]
+            .entries
+            .value_mut(charge.key)
+        else {
             return Some((charge.with_hits(0), answer?.block?));
         };
         entry.is_borrowing &= wanted == 0;
@@ -166,14 +194,16 @@ impl Recent {
 
     /// Leaves the next refusal of a key to its owner, since this server has given hits back.
     pub(crate) fn forget_refusal(&mut self, key: Key) {
-        if let Some(entry) = self.entries.value_mut(key) {
+        if let Some(entry) = self.shards[key.partition().index()].entries.value_mut(key) {
             entry.over_until = Duration::ZERO;
         }
     }
 
     /// Returns the least count that a key's window has by the owner's last answer.
     pub(crate) fn least_count(&self, charge: Charge, now: Duration) -> u64 {
-        let entry = self.entries.get(charge.key);
+        let entry = self.shards[charge.key.partition().index()]
+            .entries
+            .get(charge.key);
         let entry = entry.filter(|entry| charge.limit.is_window() && now < entry.resets_at);
         entry.map_or(0, |entry| entry.count)
     }
@@ -184,7 +214,7 @@ impl Recent {
         self.ticks += 1;
         let mut unused = Vec::new();
         self.borrowed.retain(|&key| {
-            let Some(entry) = self.entries.value_mut(key) else {
+            let Some(entry) = self.shards[key.partition().index()].entries.value_mut(key) else {
                 return false;
             };
             if entry.expires_at <= now || entry.block_ends_at <= blocks_until {
@@ -192,16 +222,45 @@ impl Recent {
             }
             entry.block.is_some()
         });
-        self.remove_expired(CHECKS_PER_TICK, now);
+        if self.keys > 0 {
+            for shard in &mut self.shards {
+                self.keys -= shard.remove_expired(CHECKS_PER_TICK, now);
+            }
+        }
         unused
     }
 
-    fn remove_expired(&mut self, checks: usize, now: Duration) {
+    /// Moves a partition's answers out, and returns them with the number of the tick.
+    pub(crate) fn detach(&mut self, partition: Partition) -> (RecentShard, u64) {
+        (mem::take(&mut self.shards[partition.index()]), self.ticks)
+    }
+
+    pub(crate) fn attach(&mut self, partition: Partition, shard: RecentShard) {
+        debug_assert!(self.shards[partition.index()].entries.is_empty());
+        self.shards[partition.index()] = shard;
+    }
+}
+
+impl RecentShard {
+    /// Decides a charge by a block or a recent "over". Returns `None`, and changes nothing, if there is neither.
+    pub(crate) fn decide(&mut self, charge: Charge, tick: u64, now: Duration) -> Option<Outcome> {
+        let entry = self
+            .entries
+            .value_mut(charge.key)
+            .filter(|entry| entry.expires_at > now)?;
+        let outcome = entry.decide(charge, now)?;
+        entry.count_request(tick);
+        Some(outcome)
+    }
+
+    /// Returns the number of removed entries.
+    fn remove_expired(&mut self, checks: usize, now: Duration) -> usize {
+        let before = self.entries.len();
         for _ in 0..checks {
             let Some(&Reverse((_, key))) =
                 self.expiries.peek().filter(|Reverse((at, _))| *at <= now)
             else {
-                return;
+                break;
             };
             self.expiries.pop();
             let Some(entry) = self.entries.get(key) else {
@@ -215,6 +274,7 @@ impl Recent {
                 self.entries.remove(key);
             }
         }
+        before - self.entries.len()
     }
 }
 
@@ -241,45 +301,52 @@ impl Entry {
         }
     }
 
-    fn plan(&mut self, charge: Charge, servers: NonZeroU32, tick: u64, now: Duration) -> Plan {
+    fn count_request(&mut self, tick: u64) {
         match tick - mem::replace(&mut self.tick, tick) {
             0 => {}
             1 => self.requests = [0, self.requests[0]],
             _ => self.requests = [0, 0],
         }
         self.requests[0] = self.requests[0].saturating_add(1);
+    }
+
+    fn decide(&mut self, charge: Charge, now: Duration) -> Option<Outcome> {
+        let hits = u32::try_from(charge.hits)
+            .ok()
+            .filter(|_| charge.limit == self.limit)?;
+        let outcome = Outcome::at(charge, self.count, self.resets_at.saturating_sub(now));
+        if now < self.over_until && outcome.verdict == Verdict::Over && !charge.is_within_minimum {
+            // The time of a bucket is that for one hit.
+            let longer = charge.limit.refill_time(hits.saturating_sub(1).into());
+            return Some(Outcome {
+                verdict: Verdict::OverCached,
+                reset: outcome.reset.saturating_add(longer.unwrap_or_default()),
+                ..outcome
+            });
+        }
+        let block = self
+            .block
+            .as_mut()
+            .filter(|block| now < self.block_ends_at && block.tokens >= hits.max(1))?;
+        block.tokens -= hits;
+        self.count = outcome.after;
+        // The owner has counted these tokens within the limit, whatever came after them.
+        let count = charge.ceiling().saturating_sub(hits.into());
+        Some(Outcome::at(
+            charge,
+            outcome.before.min(count),
+            outcome.reset,
+        ))
+    }
+
+    fn plan(&mut self, charge: Charge, servers: NonZeroU32, tick: u64, now: Duration) -> Plan {
+        self.count_request(tick);
+        if let Some(outcome) = self.decide(charge, now) {
+            return Plan::Decided(outcome);
+        }
         let Ok(hits) = u32::try_from(charge.hits) else {
             return Plan::Ask { wanted: 0 };
         };
-        if charge.limit == self.limit {
-            let outcome = Outcome::at(charge, self.count, self.resets_at.saturating_sub(now));
-            if now < self.over_until
-                && outcome.verdict == Verdict::Over
-                && !charge.is_within_minimum
-            {
-                // The time of a bucket is that for one hit.
-                let longer = charge.limit.refill_time(hits.saturating_sub(1).into());
-                return Plan::Decided(Outcome {
-                    verdict: Verdict::OverCached,
-                    reset: outcome.reset.saturating_add(longer.unwrap_or_default()),
-                    ..outcome
-                });
-            }
-            if let Some(block) = &mut self.block
-                && now < self.block_ends_at
-                && block.tokens >= hits.max(1)
-            {
-                block.tokens -= hits;
-                self.count = outcome.after;
-                // The owner has counted these tokens within the limit, whatever came after them.
-                let count = charge.ceiling().saturating_sub(hits.into());
-                return Plan::Decided(Outcome::at(
-                    charge,
-                    outcome.before.min(count),
-                    outcome.reset,
-                ));
-            }
-        }
         let requests = self.requests[0].max(self.requests[1]);
         let wants_block = hits > 0
             && requests >= MIN_REQUESTS_FOR_BLOCK

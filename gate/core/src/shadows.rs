@@ -34,13 +34,16 @@ impl Shadows {
 
     pub(crate) fn note(&mut self, charge: &Charge) {
         let group = charge.key.group();
-        match (self.is_enforced[group], charge.is_shadow) {
-            (true, _) => {}
-            (false, true) => drop(self.groups.insert(group)),
-            (false, false) => {
-                self.is_enforced[group] = true;
-                self.groups.remove(&group);
-            }
+        if !charge.is_shadow {
+            self.note_enforced(charge.key);
+        } else if !self.is_enforced[group] {
+            self.groups.insert(group);
+        }
+    }
+
+    pub(crate) fn note_enforced(&mut self, key: Key) {
+        if !core::mem::replace(&mut self.is_enforced[key.group()], true) {
+            self.groups.remove(&key.group());
         }
     }
 

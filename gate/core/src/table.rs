@@ -45,6 +45,57 @@ struct Shard {
     sweep_at: Duration,
 }
 
+/// The counters of one partition, outside their table.
+#[derive(Debug)]
+pub(crate) struct DetachedShard {
+    shard: Shard,
+    /// The keys that the table does not count yet.
+    added: Vec<Key>,
+}
+
+impl DetachedShard {
+    /// Applies a charge. Returns `None` for a new key if `max_added` were added already.
+    pub(crate) fn charge(
+        &mut self,
+        charge: Charge,
+        excess: Excess,
+        max_added: usize,
+        now: Time,
+    ) -> Option<Outcome> {
+        let (outcome, new) = self.shard.charge(charge, excess, now);
+        if let Some(counter) = new {
+            if self.added.len() >= max_added {
+                return None;
+            }
+            self.added.push(charge.key);
+            self.shard
+                .insert(charge.key, counter, counter.lifetime(now), now);
+        }
+        Some(outcome)
+    }
+}
+
+impl Shard {
+    /// Applies a charge. The counter of a new key is returned instead of stored.
+    fn charge(&mut self, charge: Charge, excess: Excess, now: Time) -> (Outcome, Option<Counter>) {
+        let stored = self.counters.value_mut(charge.key);
+        let (counter, outcome) = Counter::charged(stored.as_deref().copied(), charge, excess, now);
+        let Some(stored) = stored else {
+            return (
+                outcome,
+                (!counter.lifetime(now).is_zero()).then_some(counter),
+            );
+        };
+        *stored = counter;
+        (outcome, None)
+    }
+
+    fn insert(&mut self, key: Key, counter: Counter, lifetime: Duration, now: Time) {
+        self.counters.insert(key, counter);
+        self.sweep_at = self.sweep_at.min(now.monotonic.saturating_add(lifetime));
+    }
+}
+
 impl Table {
     pub(crate) fn new(max_keys: usize) -> Self {
         Self {
@@ -85,6 +136,33 @@ impl Table {
     /// Returns the number of further keys that the bound of all limits allows.
     pub(crate) const fn free(&self) -> usize {
         self.max_keys.saturating_mul(2).saturating_sub(self.total)
+    }
+
+    /// Returns true if this many keys of any limit fit.
+    pub(crate) const fn has_room_for(&self, keys: usize) -> bool {
+        self.total + keys < self.max_keys
+    }
+
+    pub(crate) const fn is_less_than_half_full(&self) -> bool {
+        self.total < self.max_keys / 2
+    }
+
+    /// Moves a partition's counters out. They still count towards the bounds.
+    pub(crate) fn detach(&mut self, partition: Partition) -> DetachedShard {
+        let shard = &mut self.shards[partition.index()];
+        let counters = mem::take(&mut shard.counters);
+        DetachedShard {
+            shard: Shard { counters, ..*shard },
+            added: Vec::new(),
+        }
+    }
+
+    pub(crate) fn attach(&mut self, partition: Partition, detached: DetachedShard) {
+        debug_assert!(!self.has_counters(partition));
+        let shard = &mut self.shards[partition.index()];
+        shard.counters = detached.shard.counters;
+        shard.sweep_at = shard.sweep_at.min(detached.shard.sweep_at);
+        detached.added.into_iter().for_each(|key| self.count(key));
     }
 
     /// Returns the room for further keys in the group of this one.
@@ -138,11 +216,8 @@ impl Table {
     /// Applies a charge. A new key beyond the bound is refused, once expired counters are removed.
     pub(crate) fn charge(&mut self, charge: Charge, excess: Excess, now: Time) -> Outcome {
         let key = charge.key;
-        let stored = self.shards[key.partition().index()].counters.value_mut(key);
-        let (counter, outcome) = Counter::charged(stored.as_deref().copied(), charge, excess, now);
-        if let Some(stored) = stored {
-            *stored = counter;
-        } else if !counter.lifetime(now).is_zero() {
+        let (outcome, new) = self.shards[key.partition().index()].charge(charge, excess, now);
+        if let Some(counter) = new {
             if !self.has_room(&charge) {
                 self.sweep(now);
             }
@@ -311,15 +386,17 @@ impl Table {
     }
 
     fn insert(&mut self, key: Key, counter: Counter, now: Time) {
-        let expires_at = now.monotonic.saturating_add(self.lifetime()(counter, now));
-        let shard = &mut self.shards[key.partition().index()];
-        shard.counters.insert(key, counter);
-        shard.sweep_at = shard.sweep_at.min(expires_at);
+        let lifetime = self.lifetime()(counter, now);
+        self.shards[key.partition().index()].insert(key, counter, lifetime, now);
+        self.count(key);
+    }
+
+    fn count(&mut self, key: Key) {
         self.groups[key.group()] += 1;
         self.total += 1;
         if self.total == self.lingering_below {
             for shard in &mut self.shards {
-                shard.sweep_at = now.monotonic;
+                shard.sweep_at = Duration::ZERO;
             }
         }
     }

@@ -76,7 +76,7 @@ impl Crowd {
         let is_news = match outcome.verdict {
             Verdict::Within => {
                 outcome.before == 0
-                    && (self.is_watched() || requester.counting().room(charge).is_half_used())
+                    && (self.is_watched() || requester.counting().is_half_used(charge))
             }
             verdict => verdict == Verdict::TooManyKeys,
         };

@@ -70,12 +70,9 @@ impl Counting {
         }
         if !admission.is_admitted() {
             admission.refund();
-        } else if admission.slots().next().is_some() {
-            self.hub().with_engine(|engine, _| {
-                admission
-                    .slots()
-                    .for_each(|(charge, outcome)| engine.hold(charge, outcome.receipt));
-            });
+        }
+        for (charge, outcome) in admission.slots() {
+            self.hub().hold(charge, outcome.receipt);
         }
         admission
     }

@@ -84,6 +84,11 @@ impl Counting {
         self.hub().room(charge)
     }
 
+    /// Returns true if half of that room is used.
+    pub(crate) fn is_half_used(&self, charge: &Charge) -> bool {
+        self.hub().is_half_used(charge)
+    }
+
     /// Counts the charges of one request, within [`Settings::timeout`]. Returns an outcome for each, in
     /// the same order.
     pub async fn charge(&self, charges: &[Charge], mode: Mode) -> PerLimit<Outcome> {
@@ -97,8 +102,7 @@ impl Counting {
 
     /// Gives back the hits that a charge with this outcome has counted. It does not wait for the owner.
     pub fn refund(&self, charge: Charge, outcome: Outcome) {
-        self.hub()
-            .with_engine(|engine, now| engine.refund(charge, outcome.receipt, now));
+        self.hub().refund(charge, outcome.receipt);
     }
 
     /// Warns once if the `longest` window of any limit is worth keeping, but this server has no state directory.

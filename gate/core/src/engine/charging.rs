@@ -89,7 +89,7 @@ impl Engine {
     }
 
     /// Returns this server's room for further keys of a charge's limit. Keys are spread evenly, so other owners have
-    /// about as much.
+    /// about as much. It leaves out the few keys that detached partitions have added.
     #[must_use]
     pub fn room(&self, charge: &Charge) -> Room {
         match charge.is_strict {
@@ -98,7 +98,13 @@ impl Engine {
         }
     }
 
-    /// Renews the slot of an admitted charge until it is refunded. Other charges need nothing.
+    /// Returns true if no limit has used half of its [room](Self::room).
+    #[must_use]
+    pub fn has_ample_room(&self) -> bool {
+        self.counts.elastic.is_less_than_half_full() && self.counts.strict.is_less_than_half_full()
+    }
+
+    /// Renews the slot of an admitted charge until it is refunded. Other charges need nothing. It uses no partition.
     pub fn hold(&mut self, charge: Charge, receipt: Receipt) {
         if charge.limit.is_slots() {
             let (key, number) = (charge.scoped().key, receipt.position);
@@ -167,6 +173,7 @@ impl Engine {
     fn decide_as_owner(&mut self, id: u64, pending: Pending, now: Time) -> Local {
         let ask @ Ask { charge, .. } = pending.ask;
         let partition = charge.key.partition();
+        debug_assert!(!self.is_detached(partition));
         if let Some(members) = self.ownership.members_mut()
             && members.barrier.is_closed_for(partition)
         {

@@ -1,6 +1,10 @@
 //! The state of an engine, and its inputs other than charges.
 
-use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::{net::SocketAddr, time::Duration};
 
 use weir_model::{
@@ -73,6 +77,7 @@ pub struct Engine {
     /// False if the owner decides every request.
     pub(super) uses_recent: bool,
     pub(super) held_slots: HeldSlots,
+    pub(super) detached: BTreeSet<Partition>,
     pub(super) last_id: u64,
     pub(super) statistics: Statistics,
 }
@@ -94,6 +99,7 @@ impl Engine {
             recent: Recent::default(),
             uses_recent: true,
             held_slots: HeldSlots::default(),
+            detached: BTreeSet::new(),
             last_id: 0,
             statistics: Statistics::default(),
         }
@@ -404,6 +410,7 @@ impl Engine {
 
     /// Takes and hands over partitions if there is no leader, and pays debts.
     pub(super) fn settle_owners(&mut self, now: Time) {
+        debug_assert!(self.detached.is_empty());
         if let Some(members) = self.ownership.members_mut() {
             self.statistics.keys_refused += members.settle(&mut self.counts, &mut self.links, now);
         }
@@ -466,12 +473,22 @@ impl Engine {
 
     /// Notes a changed counter of an elastic limit for the next copy or write.
     pub(super) fn note_change(&mut self, key: Key, now: Time) {
+        self.note_unsent_change(key);
+        // The changes may be of any partition.
+        if self.detached.is_empty()
+            && let Some(members) = self.ownership.members_mut()
+        {
+            members
+                .backups
+                .send_full_batch(&self.counts.elastic, &mut self.links, now);
+        }
+    }
+
+    pub(super) fn note_unsent_change(&mut self, key: Key) {
         match &mut self.ownership {
             Ownership::Fleet(fleet) => fleet.note_change(key),
             Ownership::Members(members) => {
-                members
-                    .backups
-                    .note_change(key, &self.counts.elastic, &mut self.links, now);
+                members.backups.note_change(key);
                 self.changes.note(key);
             }
         }

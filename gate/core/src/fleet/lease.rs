@@ -17,7 +17,7 @@ const SLOWNESS_DIVISOR: u32 = 8;
 pub(super) struct Lease {
     /// It has no rows before the first message.
     pub(super) table: Table,
-    end: Duration,
+    pub(super) end: Duration,
     /// The start of the latest lease.
     pub(super) anchor: Option<Nanos>,
 }

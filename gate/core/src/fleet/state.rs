@@ -90,6 +90,10 @@ impl Fleet {
         self.lease.holds(now) && self.phase != GatePhase::Retired
     }
 
+    pub(crate) const fn lease_end(&self) -> Duration {
+        self.lease.end
+    }
+
     pub(crate) const fn has_disk(&self) -> bool {
         !self.common.journal.is_failing
     }

@@ -7,12 +7,13 @@ use weir_model::partition::{GateId, PARTITIONS, Partition};
 use crate::{
     key::Key,
     links::Links,
-    message::{Backup, Message, Record},
+    message::{Backup, MAX_COUNTERS_PER_MESSAGE, Message, Record},
     table::Table,
     time::Time,
 };
 
-/// Maximum number of changes that wait for the tick. At this bound they are sent at once.
+/// Maximum number of changes that wait for the tick. At this bound they are sent at once, unless a partition is
+/// detached.
 const MAX_UNSENT: usize = 1_024;
 
 /// Invariant: a partition's backup was sent every counter but those in `changed`, on its present link.
@@ -45,17 +46,26 @@ impl Backups {
         }
     }
 
-    /// Notes a counter that has changed in `table`.
-    pub(crate) fn note_change(&mut self, key: Key, table: &Table, links: &mut Links, now: Time) {
+    /// Notes a counter that has changed.
+    pub(crate) fn note_change(&mut self, key: Key) {
         if self.of(key.partition()).is_some() && self.changed.last() != Some(&key) {
             self.changed.push(key);
-            if self.changed.len() >= MAX_UNSENT {
-                self.send_changes(table, links, now);
-            }
         }
     }
 
-    /// Sends one message to each backup with changes.
+    /// Sends the changes before the tick, if there are many.
+    pub(crate) fn send_full_batch(&mut self, table: &Table, links: &mut Links, now: Time) {
+        if self.changed.len() >= MAX_UNSENT {
+            self.send_changes(table, links, now);
+        }
+    }
+
+    /// Returns true if changes must no longer wait for detached partitions.
+    pub(crate) const fn is_overdue(&self) -> bool {
+        self.changed.len() >= MAX_COUNTERS_PER_MESSAGE
+    }
+
+    /// Sends each backup its changes.
     pub(super) fn send_changes(&mut self, table: &Table, links: &mut Links, now: Time) {
         self.changed.sort_unstable();
         self.changed.dedup();
@@ -67,7 +77,9 @@ impl Backups {
             }
         }
         for (backup, records) in by_backup {
-            links.send(backup, Message::Backup(Backup::Copy(records)));
+            for batch in records.chunks(MAX_UNSENT) {
+                links.send(backup, Message::Backup(Backup::Copy(batch.to_vec())));
+            }
         }
     }
 

@@ -57,6 +57,11 @@ impl Barrier {
         self.is_rejoining
     }
 
+    /// Returns the time after which an input would follow a pause.
+    pub(crate) fn trusts_rows_until(&self) -> Duration {
+        self.ran_at + MAX_PAUSE
+    }
+
     /// Closes all partitions if the process has not run for a while. Call it before each input.
     pub(crate) fn notice_pause(&mut self, links: &mut Links, now: Duration) {
         if now > mem::replace(&mut self.ran_at, now) + MAX_PAUSE {

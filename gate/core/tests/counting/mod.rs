@@ -1,6 +1,7 @@
 //! Tests of the engine: one server, and properties. The simulator has those of several servers.
 
 mod alone;
+mod detached;
 mod gateway;
 mod properties;
 mod strict;

@@ -33,7 +33,7 @@ struct Owner {
 impl Owner {
     fn start(file: Option<Record>, now: Time) -> Self {
         let saved = file.filter(|record| !record.has_expired(now.unix));
-        let engine = Engine::in_fleet(GATE, 1_000, STORE, saved.into_iter().collect(), now);
+        let engine = Engine::in_fleet(GATE, 100_000, STORE, saved.into_iter().collect(), now);
         let mut owner = Self {
             engine,
             file,
@@ -115,6 +115,17 @@ fn strict(limit: Limit, hits: i64) -> Charge {
 fn quota(quota: u32) -> Limit {
     let seconds = NonZeroU64::new(10).expect("it is not zero");
     Limit::Quota { seconds, quota }
+}
+
+#[test]
+fn a_detached_partition_decides_no_strict_charge_and_nothing_after_the_lease() {
+    let mut owner = Owner::start(None, at_ms(0));
+    let mut detached = owner.engine.detach(Partition(0), at_ms(0)).unwrap();
+    assert_eq!(detached.charge(strict(quota(5), 1), at_ms(0)), None);
+    for now in (0..=3_600).map(|second| at_ms(second * 1_000)) {
+        let outcome = detached.charge(Charge::new(Key([0, 0]), quota(5), 1), now);
+        assert_eq!(outcome.is_some(), owner.engine.has_lease(now));
+    }
 }
 
 #[test]

@@ -3,7 +3,10 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{self, Mutex, MutexGuard, PoisonError},
+    sync::{
+        self, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, SystemTime},
 };
 
@@ -14,12 +17,12 @@ use tokio::{
 };
 use tracing::warn;
 use weir_gate_core::{
-    Charge, Decision, Engine, GateId, Message, Outcome, Output, PARTITIONS, Record, Statistics,
-    Ticket, Time, crowding::Room,
+    Charge, Decision, Detached, Engine, GateId, Message, Outcome, Output, PARTITIONS, Receipt,
+    Record, Scope, Statistics, Ticket, Time, crowding::Room,
 };
 use weir_proto::gate::v1::{Frame, Level, Levels, Members, frame::Kind};
 
-use super::wire;
+use super::{partitions::Partitions, wire};
 use crate::counting::PerLimit;
 
 /// The time after which the levels of a silent server no longer count.
@@ -50,10 +53,14 @@ pub(super) struct Partner {
     pub(super) address: Option<SocketAddr>,
 }
 
-/// Connects the engine to tasks. Its outputs are queued under the lock, which keeps their order.
+/// Connects the engine to tasks. Its outputs are queued under the lock, which keeps their order. Most charges
+/// take only the lock of their partition.
 pub(crate) struct Hub {
     me: GateId,
     state: Mutex<State>,
+    partitions: Partitions,
+    /// A copy of [`Engine::has_ample_room`].
+    has_ample_room: AtomicBool,
     /// Wakes the task that reports to the node.
     pub(crate) report: Notify,
     /// Wakes the task that opens links, when one has ended or another server has named its members.
@@ -110,6 +117,8 @@ impl Hub {
         Self {
             me,
             state,
+            partitions: Partitions::new(),
+            has_ample_room: AtomicBool::new(false),
             report: Notify::new(),
             redial: Notify::new(),
         }
@@ -122,20 +131,49 @@ impl Hub {
     /// Returns the outcomes of the charges that are decided at once, and the other charges.
     pub(crate) fn charge(&self, charges: &[Charge]) -> (PerLimit<Outcome>, PerLimit<Waiting>) {
         let (mut outcomes, mut waiting) = (PerLimit::with_capacity(charges.len()), PerLimit::new());
-        self.change(|state, now| {
-            for (index, &charge) in charges.iter().enumerate() {
+        for (index, &charge) in charges.iter().enumerate() {
+            if let Some(outcome) =
+                self.in_partition(&charge, |partition, now| partition.charge(charge, now))
+            {
+                outcomes.push(outcome);
+                continue;
+            }
+            self.change_for(&charge, |state, now| {
                 match state.engine.charge(charge, now) {
-                    Decision::Now(outcome) => outcomes.push(outcome),
+                    Decision::Now(outcome) => {
+                        outcomes.push(outcome);
+                        if Detached::may_decide(&charge) {
+                            self.partitions
+                                .detach(&mut state.engine, charge.key.partition(), now);
+                        }
+                    }
                     Decision::Later(ticket) => waiting.push(state.wait_for(index, ticket)),
                 }
-            }
-        });
+            });
+        }
         (outcomes, waiting)
+    }
+
+    /// Gives hits of an admitted charge back, or releases its slot.
+    pub(crate) fn refund(&self, charge: Charge, receipt: Receipt) {
+        let refunded = self.in_partition(&charge, |partition, now| {
+            partition.refund(charge, receipt, now).then_some(())
+        });
+        if refunded.is_none() {
+            self.change_for(&charge, |state, now| {
+                state.engine.refund(charge, receipt, now)
+            });
+        }
+    }
+
+    /// Renews the slot of an admitted charge until it is refunded.
+    pub(crate) fn hold(&self, charge: Charge, receipt: Receipt) {
+        self.lock().engine.hold(charge, receipt);
     }
 
     /// Counts hits of a request that was admitted before. Only a strict limit has an outcome.
     pub(crate) fn charge_afterwards(&self, charge: Charge) -> Option<Waiting> {
-        self.change(|state, now| {
+        self.change_for(&charge, |state, now| {
             let ticket = state.engine.charge_afterwards(charge, now)?;
             Some(state.wait_for(0, ticket))
         })
@@ -164,6 +202,11 @@ impl Hub {
 
     pub(crate) fn room(&self, charge: &Charge) -> Room {
         self.lock().engine.room(charge)
+    }
+
+    /// Returns [`Room::is_half_used`], mostly without the lock.
+    pub(crate) fn is_half_used(&self, charge: &Charge) -> bool {
+        !self.has_ample_room.load(Relaxed) && self.room(charge).is_half_used()
     }
 
     /// Returns the number of writes that the engine has requested.
@@ -259,7 +302,7 @@ impl Hub {
                 return None;
             }
             state.unlink(member, now);
-            state.flush(now);
+            state.flush(&self.partitions);
             state.last_link += 1;
             let number = state.last_link;
             let levels = Default::default();
@@ -289,7 +332,9 @@ impl Hub {
 
     /// Passes a message to the engine. Returns false if the link is not in use any more.
     pub(super) fn receive(&self, link: LinkId, message: Message) -> bool {
-        self.change(|state, now| {
+        let state = self.lock();
+        let scope = state.engine.scope_of(link.member, &message);
+        self.change_within(state, scope, |state, now| {
             let is_in_use = state.is_in_use(link);
             if is_in_use {
                 state.engine.receive(link.member, message, now);
@@ -318,14 +363,43 @@ impl Hub {
         });
     }
 
+    /// Calls the partition of a charge, if it is detached.
+    fn in_partition<T>(
+        &self,
+        charge: &Charge,
+        call: impl FnOnce(&mut Detached, Time) -> Option<T>,
+    ) -> Option<T> {
+        if !Detached::may_decide(charge) {
+            return None;
+        }
+        call(
+            self.partitions.lock(charge.key.partition()).as_mut()?,
+            now(),
+        )
+    }
+
     fn change<T>(&self, change: impl FnOnce(&mut State, Time) -> T) -> T {
-        let mut state = self.lock();
-        // Read under the lock, so that the engine never sees time go back.
-        let now = now();
-        let result = change(&mut state, now);
-        if state.flush(now) {
+        self.change_within(self.lock(), Scope::All, change)
+    }
+
+    fn change_for<T>(&self, charge: &Charge, change: impl FnOnce(&mut State, Time) -> T) -> T {
+        self.change_within(self.lock(), Scope::One(charge.key.partition()), change)
+    }
+
+    fn change_within<T>(
+        &self,
+        mut state: MutexGuard<'_, State>,
+        scope: Scope,
+        change: impl FnOnce(&mut State, Time) -> T,
+    ) -> T {
+        self.partitions.attach(&mut state.engine, scope);
+        // The clock is read under the locks, so that no counter sees time go back.
+        let result = change(&mut state, now());
+        if state.flush(&self.partitions) {
             self.report.notify_one();
         }
+        self.has_ample_room
+            .store(state.engine.has_ample_room(), Relaxed);
         result
     }
 
@@ -374,7 +448,7 @@ impl State {
 
     /// Carries out the engine's outputs. A link that cannot take a message is broken. Returns true
     /// if a report is due.
-    fn flush(&mut self, now: Time) -> bool {
+    fn flush(&mut self, partitions: &Partitions) -> bool {
         let (mut broken, mut is_report_due) = (Vec::new(), false);
         for output in self.engine.outputs() {
             match output {
@@ -404,8 +478,9 @@ impl State {
             }
         }
         for member in broken {
-            self.unlink(member, now);
-            is_report_due |= self.flush(now);
+            partitions.attach(&mut self.engine, Scope::All);
+            self.unlink(member, now());
+            is_report_due |= self.flush(partitions);
         }
         is_report_due
     }

@@ -8,5 +8,6 @@ pub(crate) mod link;
 pub(crate) mod listed;
 pub(crate) mod local;
 pub(crate) mod named;
+mod partitions;
 mod tunnel;
 mod wire;

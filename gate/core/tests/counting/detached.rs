@@ -1,0 +1,186 @@
+//! Detached partitions change no outcome.
+
+use std::collections::BTreeMap;
+
+use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
+use weir_gate_core::{
+    Charge, Decision, Detached, Engine, GateId, Outcome, Output, Partition, Phase, Scope, Time,
+};
+
+use super::{at_ms, bucket, decide, hit, single, window};
+
+const MAX_KEYS: usize = 30_000;
+
+/// An engine, which detaches partitions as a gate does, or never.
+struct Server {
+    engine: Engine,
+    detached: BTreeMap<Partition, Detached>,
+    detaches: bool,
+}
+
+impl Server {
+    fn new(engine: Engine, detaches: bool) -> Self {
+        Self {
+            engine,
+            detached: BTreeMap::new(),
+            detaches,
+        }
+    }
+
+    fn engine(&mut self, scope: Scope) -> &mut Engine {
+        let needs_all = scope == Scope::All || !self.engine.allows_detached();
+        for (_, detached) in self
+            .detached
+            .extract_if(.., |&one, _| needs_all || scope == Scope::One(one))
+        {
+            self.engine.attach(detached);
+        }
+        &mut self.engine
+    }
+
+    fn charge(&mut self, charge: Charge, now: Time) -> Option<Outcome> {
+        let partition = charge.key.partition();
+        if let Some(outcome) = self
+            .detached
+            .get_mut(&partition)
+            .and_then(|one| one.charge(charge, now))
+        {
+            return Some(outcome);
+        }
+        let decision = self.engine(Scope::One(partition)).charge(charge, now);
+        if self.detaches {
+            self.detached.extend(
+                self.engine
+                    .detach(partition, now)
+                    .map(|one| (partition, one)),
+            );
+        }
+        match decision {
+            Decision::Now(outcome) => Some(outcome),
+            Decision::Later(_) => None,
+        }
+    }
+
+    fn refund(&mut self, charge: Charge, outcome: Outcome, now: Time) {
+        let partition = charge.key.partition();
+        if !self
+            .detached
+            .get_mut(&partition)
+            .is_some_and(|one| one.refund(charge, outcome.receipt, now))
+        {
+            self.engine(Scope::One(partition))
+                .refund(charge, outcome.receipt, now);
+        }
+    }
+}
+
+/// Two servers with a link that delivers at once.
+struct Pair([Server; 2]);
+
+impl Pair {
+    fn new(detaches: bool) -> Self {
+        let mut pair = Self([0, 1].map(|number| {
+            let mut engine = Engine::new(GateId(number), MAX_KEYS);
+            engine.link(GateId(1 - number), at_ms(0));
+            Server::new(engine, detaches)
+        }));
+        for number in 0..2 {
+            pair.deliver(at_ms(0));
+            pair.0[number].engine.enter(Phase::Active, at_ms(0));
+        }
+        pair.tick(at_ms(0));
+        pair
+    }
+
+    /// Delivers all messages, and returns the outcome that they have brought.
+    fn deliver(&mut self, now: Time) -> Option<Outcome> {
+        let mut decided = None;
+        loop {
+            let outputs =
+                Vec::from_iter(self.0.iter_mut().flat_map(|server| server.engine.outputs()));
+            if outputs.is_empty() {
+                return decided;
+            }
+            for output in outputs {
+                match output {
+                    Output::Send(GateId(to), message) => {
+                        let server = &mut self.0[to as usize];
+                        let scope = server.engine.scope_of(GateId(1 - to), &message);
+                        server.engine(scope).receive(GateId(1 - to), message, now);
+                    }
+                    Output::Decided(_, outcome) => decided = Some(outcome),
+                    Output::Store(_) | Output::Report => {}
+                }
+            }
+        }
+    }
+
+    fn tick(&mut self, now: Time) {
+        self.0
+            .iter_mut()
+            .for_each(|server| server.engine(Scope::All).tick(now));
+        self.deliver(now);
+    }
+
+    fn charge(&mut self, server: usize, charge: Charge, is_refunded: bool, now: Time) -> Outcome {
+        let outcome = self.0[server]
+            .charge(charge, now)
+            .or(self.deliver(now))
+            .expect("the owner answers");
+        if is_refunded && !outcome.verdict.is_over() {
+            self.0[server].refund(charge, outcome, now);
+            self.deliver(now);
+        }
+        outcome
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 12, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn outcomes_counters_and_copies_stay_the_same(steps in vec((0..2_usize, 0..12_u64, -1..4_i64, 0..10), 3_000)) {
+        let mut pairs = [true, false].map(Pair::new);
+        for (ms, (server, number, hits, refund)) in (1..).zip(steps) {
+            let now = at_ms(ms);
+            let limit = [window(20, 1), window(5_000, 1), bucket(30, 10), bucket(5_000, 5_000)][number as usize % 4];
+            let charge = hit(number, limit).with_hits(hits);
+            let [detached, whole] = pairs.each_mut().map(|pair| pair.charge(server, charge, refund == 0, now));
+            prop_assert_eq!(detached, whole);
+            if ms % 100 == 0 {
+                prop_assert!(pairs[0].0.iter().any(|one| !one.detached.is_empty()), "at {ms} ms");
+                pairs.iter_mut().for_each(|pair| pair.tick(now));
+                let [detached, whole] = pairs.each_ref().map(|pair| {
+                    let engine = &pair.0[server].engine;
+                    engine.check_invariants();
+                    (engine.statistics(now), Vec::from_iter(Partition::all().flat_map(|one| engine.records_of(one, now))))
+                });
+                prop_assert_eq!(detached, whole);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_bound_of_keys_stays_exact() {
+    let mut server = Server::new(single(MAX_KEYS), true);
+    for number in 0..2 * MAX_KEYS as u64 {
+        server.charge(hit(number, window(1, 60)), at_ms(0));
+    }
+    let statistics = server.engine(Scope::All).statistics(at_ms(0));
+    assert_eq!(
+        [statistics.keys, statistics.keys_refused],
+        [MAX_KEYS as u64; 2]
+    );
+}
+
+#[test]
+fn a_detached_partition_decides_nothing_after_a_pause() {
+    let mut engine = single(MAX_KEYS);
+    let charge = hit(0, window(5, 60));
+    let mut detached = engine.detach(charge.key.partition(), at_ms(0)).unwrap();
+    assert_eq!(detached.charge(charge, at_ms(999)).unwrap().after, 1);
+    assert_eq!(detached.charge(charge, at_ms(1_001)), None);
+    engine.attach(detached);
+    assert_eq!(decide(&mut engine, charge, at_ms(1_001)).after, 2);
+}
