@@ -2,6 +2,7 @@
 
 mod admin;
 pub mod admission;
+pub mod allocator;
 mod api;
 pub mod config;
 mod console;
@@ -22,6 +23,7 @@ mod regular_file;
 mod serving;
 mod system_tls;
 mod tail;
+mod text;
 pub mod throttle;
 mod usage;
 mod utc;

@@ -107,6 +107,7 @@ const FLEETS: [Step; 12] = [
         let short = [
             "data-plane",
             "--quick",
+            "--gate-instructions",
             "--pairs",
             "1",
             "--window",

@@ -9,14 +9,14 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
-use aya::programs::{ProgramFd, ProgramInfo, loaded_programs};
+use anyhow::{Context as _, Result, ensure};
+use aya::{
+    maps::{MapInfo, MapType},
+    programs::{ProgramFd, ProgramInfo, loaded_programs},
+};
 use weir_chaos::command;
 
-use crate::{
-    frame::{self, Family},
-    testbed::Site,
-};
+use crate::{frame, testbed::Site};
 
 /// XDP verdict that drops a packet.
 pub(super) const XDP_DROP: u32 = 1;
@@ -82,11 +82,18 @@ impl AttachedProgram {
         Ok(information(self.id)?.verified_instruction_count())
     }
 
+    /// Returns the maps that the program uses.
+    pub(super) fn maps(&self) -> Result<Vec<MapInfo>> {
+        let ids = information(self.id)?.map_ids()?.unwrap_or_default();
+        ids.into_iter()
+            .map(|id| Ok(MapInfo::from_id(id)?))
+            .collect()
+    }
+
     /// Runs the program repeatedly on a frame of a flood's first source. Returns the last verdict and the mean
     /// duration of a run.
     pub(super) fn test_run(&self, runs: u32) -> Result<(u32, Duration)> {
-        let mut frame = frame::template(Family::V4);
-        frame::set_source(&mut frame, Family::V4, 0);
+        let frame = frame::of_first_source();
         let mut attributes = Attributes {
             program: self.program.as_fd().as_raw_fd().cast_unsigned(),
             size_in: u32::try_from(frame.len())?,
@@ -109,6 +116,42 @@ impl AttachedProgram {
         }
         let duration = Duration::from_nanos(attributes.duration_ns.into());
         Ok((attributes.returned, duration))
+    }
+}
+
+/// Returns the value of a key in a map of any layout; zeros if each CPU has its own value.
+pub(super) fn read_value(map: &MapInfo, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    const BPF_MAP_LOOKUP_ELEM: libc::c_long = 1;
+    let mut value = vec![0; map.value_size() as usize];
+    if !matches!(
+        map.map_type()?,
+        MapType::Array | MapType::Hash | MapType::LruHash | MapType::LpmTrie
+    ) {
+        return Ok(Some(value));
+    }
+    ensure!(
+        key.len() == map.key_size() as usize,
+        "a key has the wrong size"
+    );
+    let descriptor = map.fd()?;
+    let attributes = [
+        descriptor.as_fd().as_raw_fd() as u64,
+        key.as_ptr() as u64,
+        value.as_mut_ptr() as u64,
+    ];
+    // SAFETY: the key and the value have the sizes of the map, and live during the call.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_bpf,
+            BPF_MAP_LOOKUP_ELEM,
+            &raw const attributes,
+            size_of_val(&attributes),
+        )
+    };
+    match io::Error::last_os_error() {
+        _ if result == 0 => Ok(Some(value)),
+        error if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        error => Err(error).context("cannot read a map"),
     }
 }
 

@@ -25,6 +25,36 @@ pub(crate) struct FeatureRow {
     pub ns_per_packet: f64,
     /// Median without the cost of the empty program with the same verdict.
     pub above_empty_ns: f64,
+    /// Instructions that a packet executes in Weir.
+    #[serde(default)]
+    pub instructions: Option<f64>,
+}
+
+/// The most instructions that a packet may execute, by feature. They leave a tenth for other versions of the compiler.
+const MAX_INSTRUCTIONS: [(&str, f64); 8] = [
+    ("weir: no limit", 120.0),
+    ("weir: aggregate, passes", 235.0),
+    ("weir: aggregate, drops", 315.0),
+    ("weir: keyed, passes", 270.0),
+    ("weir: keyed, drops", 255.0),
+    ("weir: keyed + aggregate, passes", 370.0),
+    ("weir: … + 30 other rules", 295.0),
+    ("weir: … + source list", 1_150.0),
+];
+
+/// Describes each feature that executes too many instructions, or was not counted.
+pub(crate) fn misses(rows: &[FeatureRow]) -> impl Iterator<Item = String> {
+    MAX_INSTRUCTIONS.into_iter().filter_map(|(feature, most)| {
+        match rows
+            .iter()
+            .find(|row| row.feature == feature)
+            .and_then(|row| row.instructions)
+        {
+            Some(count) if count <= most => None,
+            Some(count) => Some(format!("{feature}: {count} instructions, at most {most}")),
+            None => Some(format!("{feature}: the instructions were not counted")),
+        }
+    })
 }
 
 /// Measures every feature.
@@ -40,6 +70,11 @@ pub(crate) fn measure(laboratory: &Laboratory, weir_node: &Path) -> Result<Vec<F
         .iter()
         .map(|(_, verdict, variant)| laboratory.set_up(variant, Family::V4, 1, *verdict));
     let mut subjects = subjects.collect::<Result<Vec<_>>>()?;
+    let counts = subjects
+        .iter()
+        .zip(&features)
+        .map(|(subject, (.., variant))| subject.instructions(variant));
+    let counts = counts.collect::<Result<Vec<_>>>()?;
     let mut subjects: Vec<_> = subjects.iter_mut().collect();
     let mut costs = vec![Vec::new(); subjects.len()];
     for _ in 0..laboratory.rounds {
@@ -51,8 +86,9 @@ pub(crate) fn measure(laboratory: &Laboratory, weir_node: &Path) -> Result<Vec<F
         }
     }
     let costs: Vec<f64> = costs.into_iter().map(median).collect();
-    let rows = features.iter().zip(&costs);
-    let rows = rows.map(|((feature, verdict, _), cost)| FeatureRow {
+    let rows = features.iter().zip(&costs).zip(counts);
+    let rows = rows.map(|(((feature, verdict, _), cost), instructions)| FeatureRow {
+        instructions,
         feature: (*feature).to_owned(),
         verdict: *verdict,
         ns_per_packet: rounded(*cost),

@@ -74,6 +74,13 @@ pub(crate) fn template(family: Family) -> Vec<u8> {
     frame
 }
 
+/// Returns the IPv4 frame of a flood's first source.
+pub(crate) fn of_first_source() -> Vec<u8> {
+    let mut frame = template(Family::V4);
+    set_source(&mut frame, Family::V4, 0);
+    frame
+}
+
 /// Writes the address of the pool's source with this number: an address in 10.0.0.0/8, or one in a separate
 /// /64 of 2001:db8::/32.
 pub(crate) fn set_source(frame: &mut [u8], family: Family, number: u32) {

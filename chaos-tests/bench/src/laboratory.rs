@@ -17,7 +17,8 @@ use crate::{
     attached::{AttachedProgram, XDP_DROP, XDP_PASS},
     flood::{FULL_BURST, Flood, paced},
     footprint::Footprint,
-    frame::Family,
+    frame::{self, Family},
+    instructions,
     plan::Group,
     processor::{CPU, run_with_priority},
     row::{Conditions, Method, Row, Sample, median},
@@ -254,10 +255,7 @@ fn test_runs(subjects: &[&mut Subject]) -> Result<Vec<Sample>> {
         (0..TURNS).map(|_| turn()).collect()
     })?;
     let sample = |(index, subject): (usize, &&mut Subject)| {
-        let expected = match subject.behind {
-            Some(_) => XDP_PASS,
-            None => XDP_DROP,
-        };
+        let expected = subject.expected_verdict();
         let wrong = turns
             .iter()
             .filter(|turn| turn[index].0 != expected)
@@ -299,6 +297,27 @@ impl Subject {
     pub(crate) fn verified_instructions(&self) -> Result<Option<u32>> {
         let program = self.program.as_ref().context("no XDP program")?;
         program.verified_instructions()
+    }
+
+    /// Returns the instructions that a packet of the first source executes; `None` unless the variant is Weir.
+    pub(crate) fn instructions(&self, variant: &Variant) -> Result<Option<f64>> {
+        let (Variant::Weir(_, daemon), Some(program)) = (variant, &self.program) else {
+            return Ok(None);
+        };
+        let count = instructions::count(
+            daemon,
+            program,
+            &frame::of_first_source(),
+            self.expected_verdict(),
+        );
+        count.map(Some).with_context(|| self.name.clone())
+    }
+
+    const fn expected_verdict(&self) -> u32 {
+        match self.behind {
+            Some(_) => XDP_PASS,
+            None => XDP_DROP,
+        }
     }
 
     /// Sends from every source until all packets get the expected verdict. The first packet of a source

@@ -12,6 +12,7 @@ mod frame;
 mod gate;
 mod goodput;
 mod idle;
+mod instructions;
 mod laboratory;
 mod lists;
 mod plan;
@@ -92,9 +93,12 @@ struct DataPlane {
     /// Length of a window in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 200)]
     window: u64,
-    /// Fail if a ratio is below its bar
+    /// Fail if a ratio is below its bar, or a packet executes too many instructions
     #[arg(long)]
     gate: bool,
+    /// Fail only for the instructions, which do not depend on the machine
+    #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "prefer"])]
+    gate_instructions: bool,
     /// File with the bars
     #[arg(long, value_name = "FILE", default_value = gate::DEFAULT_PATH)]
     bars: PathBuf,
@@ -224,7 +228,10 @@ impl DataPlane {
         if self.record {
             keep(&report, &options)?;
         }
-        let misses = gate::misses(&bars, &report.ratios);
+        let mut misses = gate::misses(&bars, &report.ratios);
+        if self.gate || self.gate_instructions {
+            misses.extend(features::misses(&report.features));
+        }
         for miss in &misses {
             eprintln!("missed: {miss}");
         }

@@ -84,7 +84,7 @@ pub(crate) fn quick(weir_node: &Path) -> Vec<Group> {
         Variant::IptablesDrop,
         Variant::Hashlimit,
     ];
-    let group = |keys, others| group(keys, others, &[Weir::WHOLE], weir_node);
+    let group = |keys, others| group(keys, others, &[Weir::WHOLE, Weir::KEYED], weir_node);
     vec![
         group(1, &others),
         group(FULL_POOL, &others),

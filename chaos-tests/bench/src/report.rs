@@ -13,6 +13,7 @@ use crate::{
     laboratory::Laboratory,
     plan,
     row::{Method, Ratios, Row, ratios},
+    variant::Weir,
 };
 
 /// Name of the variant with Weir's whole path.
@@ -29,6 +30,9 @@ const OTHERS: [(&str, &str, Method); 5] = [
 const LIMITERS: [&str; 3] = ["xdp-lru", "nft", "hashlimit"];
 /// Prefix of the keys of ratios that use [`Row::above_empty_ns`].
 const ABOVE_EMPTY: &str = "above_empty_";
+
+/// Prefix of the keys of such ratios for Weir with one keyed limit, as the other limiters have.
+const ONE_LIMIT: &str = "one_limit_";
 
 /// Results of a benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -94,6 +98,10 @@ impl Report {
             if LIMITERS.contains(&other) {
                 let limit = ratios(&rows, method, WEIR, other, |row| row.above_empty_ns);
                 by_key.insert(format!("{ABOVE_EMPTY}{key}"), limit);
+                let keyed = ratios(&rows, method, Weir::KEYED.name, other, |row| {
+                    row.above_empty_ns
+                });
+                by_key.insert(format!("{ONE_LIMIT}{key}"), keyed);
             }
         }
         Self {
@@ -118,7 +126,7 @@ impl fmt::Display for Report {
         for method in [Method::BpfStats, Method::Softirq] {
             write_rows(text, &rows, method)?;
         }
-        writeln!(text, "## Weir's whole path against the others\n")?;
+        writeln!(text, "## Weir against the others\n")?;
         write_ratios(text, &self.ratios)?;
         if !self.features.is_empty() {
             writeln!(text, "\n## Each feature by itself\n")?;
@@ -197,17 +205,18 @@ fn write_ratios(text: &mut fmt::Formatter<'_>, ratios: &BTreeMap<String, Ratios>
 fn write_features(text: &mut fmt::Formatter<'_>, rows: &[FeatureRow]) -> fmt::Result {
     writeln!(
         text,
-        "| program | verdict | ns a packet | above the empty one |"
+        "| program | verdict | ns a packet | above the empty one | instructions |"
     )?;
-    writeln!(text, "| --- | --- | ---: | ---: |")?;
+    writeln!(text, "| --- | --- | ---: | ---: | ---: |")?;
     for row in rows {
         writeln!(
             text,
-            "| {} | {} | {:.0} | {:.0} |",
+            "| {} | {} | {:.0} | {:.0} | {} |",
             row.feature,
             row.verdict.name(),
             row.ns_per_packet,
-            row.above_empty_ns
+            row.above_empty_ns,
+            whole_number(row.instructions)
         )?;
     }
     Ok(())
@@ -229,8 +238,8 @@ fn write_accuracy(text: &mut fmt::Formatter<'_>, rows: &[AccuracyRow]) -> fmt::R
     Ok(())
 }
 
-fn time(microseconds: Option<f64>) -> String {
-    microseconds.map_or_else(|| "–".to_owned(), |time| format!("{time:.0}"))
+fn whole_number(figure: Option<f64>) -> String {
+    figure.map_or_else(|| "–".to_owned(), |figure| format!("{figure:.0}"))
 }
 
 fn write_goodput(text: &mut fmt::Formatter<'_>, rows: &[GoodputRow]) -> fmt::Result {
@@ -248,8 +257,8 @@ fn write_goodput(text: &mut fmt::Formatter<'_>, rows: &[GoodputRow]) -> fmt::Res
             row.offered_mpps,
             row.mpps,
             row.goodput * 100.0,
-            time(row.p50_us),
-            time(row.p99_us),
+            whole_number(row.p50_us),
+            whole_number(row.p99_us),
         )?;
     }
     Ok(())

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName};
+use http::HeaderMap;
 
-const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
-const ENVOY_TIMEOUT: HeaderName = HeaderName::from_static("x-envoy-expected-rq-timeout-ms");
+const GRPC_TIMEOUT: &str = "grpc-timeout";
+const ENVOY_TIMEOUT: &str = "x-envoy-expected-rq-timeout-ms";
 /// Maximum number of digits in `grpc-timeout`, by its specification.
 const MAX_GRPC_DIGITS: usize = 8;
 
@@ -13,6 +13,10 @@ const MAX_GRPC_DIGITS: usize = 8;
 /// ignored.
 #[must_use]
 pub fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
+    // Few requests have either, and comparing lengths is faster than hashing these names.
+    headers
+        .keys()
+        .find(|name| [GRPC_TIMEOUT, ENVOY_TIMEOUT].contains(&name.as_str()))?;
     let text = |name| headers.get(name)?.to_str().ok();
     let grpc = text(GRPC_TIMEOUT).and_then(grpc_timeout);
     // For Envoy zero means no timeout.
@@ -58,7 +62,8 @@ mod tests {
             ("", "", None),
         ] {
             let headers = [(GRPC_TIMEOUT, grpc), (ENVOY_TIMEOUT, envoy)];
-            let headers = headers.map(|(name, value)| (name, value.parse().unwrap()));
+            let headers =
+                headers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
             let timeout = client_timeout(&headers.into_iter().collect());
             assert_eq!(timeout, expected_ms.map(Duration::from_millis), "{grpc}");
         }

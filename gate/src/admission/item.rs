@@ -57,7 +57,7 @@ impl Item {
         }
         let charge = rule.charge(
             subject.counting,
-            &limit.key(subject),
+            &subject.key(limit),
             allowance,
             hits,
             time_left,

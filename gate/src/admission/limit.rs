@@ -224,6 +224,9 @@ fn tokens_within(allowance: Allowance, time: Duration) -> u32 {
     else {
         return 0;
     };
+    if time.is_zero() {
+        return 0;
+    }
     let period = Duration::from_secs(seconds.get());
     let returned = time.as_nanos() * u128::from(tokens.get()) / period.as_nanos();
     returned.try_into().unwrap_or(u32::MAX)

@@ -1,9 +1,11 @@
 //! The headers that tell a client the state of its limits.
 
-use std::{cmp::Reverse, fmt::Write as _, time::Duration};
+use std::{cmp::Reverse, time::Duration};
 
 use http::{HeaderName, HeaderValue};
 use weir_model::requests::{Allowance, Window};
+
+use crate::text::Append as _;
 
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
@@ -49,7 +51,8 @@ pub(super) fn x_ratelimit_headers<'a>(
 pub(super) fn standard_headers<'a>(
     standings: impl Iterator<Item = Standing<'a>>,
 ) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
-    let (mut states, mut policies) = (String::new(), String::new());
+    const EXPECTED_BYTES: usize = 96;
+    let [mut states, mut policies] = [EXPECTED_BYTES; 2].map(String::with_capacity);
     for standing in standings {
         let Standing {
             limit,
@@ -57,16 +60,21 @@ pub(super) fn standard_headers<'a>(
             reset,
             ..
         } = standing;
-        let comma = if states.is_empty() { "" } else { ", " };
-        let _ = write!(states, "{comma}\"{limit}\";r={}", standing.remaining());
-        let _ = write!(policies, "{comma}\"{limit}\";q={}", allowance.capacity());
+        for list in [&mut states, &mut policies] {
+            if !list.is_empty() {
+                list.push_str(", ");
+            }
+            list.text("\"").text(limit);
+        }
+        states.text("\";r=").number(standing.remaining());
+        policies.text("\";q=").number(allowance.capacity());
         if let Some(seconds) = window_seconds(allowance) {
-            let _ = write!(policies, ";w={seconds}");
+            policies.text(";w=").number(seconds);
         }
         if matches!(allowance, Allowance::Concurrent { .. }) {
             policies.push_str(";qu=\"concurrent-requests\"");
         } else {
-            let _ = write!(states, ";t={}", whole_seconds(reset));
+            states.text(";t=").number(whole_seconds(reset));
             if standing.is_in_tokens {
                 policies.push_str(";qu=\"tokens\"");
             }
@@ -75,7 +83,7 @@ pub(super) fn standard_headers<'a>(
     [(RATE_LIMIT, states), (RATE_LIMIT_POLICY, policies)]
         .into_iter()
         .filter(|(_, value)| !value.is_empty())
-        .filter_map(|(name, value)| Some((name, value.try_into().ok()?)))
+        .filter_map(|(name, value)| Some((name, value.parse().ok()?)))
 }
 
 /// Returns a time in seconds, rounded up.

@@ -43,6 +43,10 @@ impl Step {
         subject: &Subject<'_>,
         deadline: Instant,
     ) -> Result<Option<Self>, Refusal> {
+        let mut rules = rules.peekable();
+        if rules.peek().is_none() {
+            return Ok(None);
+        }
         let time_left = deadline.saturating_duration_since(Instant::now());
         let (mut items, mut charges) = (PerLimit::new(), PerLimit::new());
         for rule in rules {

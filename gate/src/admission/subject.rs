@@ -14,6 +14,7 @@ use super::{identity::Identity, requester::Requester};
 use crate::{
     counting::Counting,
     fields::{cookies, is_alike},
+    text::Append as _,
 };
 
 /// Maximum length of a value that is hashed. The address counts in place of a longer one.
@@ -145,7 +146,17 @@ impl Requester for Subject<'_> {
     }
 
     fn key(&self, limit: &RequestLimit) -> String {
-        limit.key(self)
+        if !matches!(
+            (&limit.per[..], self.address, limit.prefix.v4),
+            ([Per::Address], IpAddr::V4(_), 32)
+        ) {
+            return limit.key(self);
+        }
+        // This is the most common key, and that of floods.
+        let mut key = String::with_capacity("255.255.255.255".len());
+        key.address(self.address);
+        debug_assert_eq!(key, limit.key(self));
+        key
     }
 
     fn holder_key(&self, limit: &RequestLimit) -> Option<String> {

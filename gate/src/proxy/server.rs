@@ -27,6 +27,7 @@ use super::{
     gateway::Gateway,
     report::access_log::AccessLog,
     settings::{Listeners, Settings, StartError},
+    socket,
     upstream::checks,
     watch::SWEEP_INTERVAL,
     worker::{Shared, Worker},
@@ -185,6 +186,7 @@ fn start(index: usize, shared: Shared) -> io::Result<(Inbox, oneshot::Receiver<(
     let run = move || {
         let _running = running;
         let mut builder = Builder::new_current_thread();
+
         match builder.enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => {
                 drop(started);
@@ -213,6 +215,7 @@ async fn work(index: usize, shared: Shared, mut inbox: mpsc::Receiver<Accepted>)
     let Shared {
         settings, gateway, ..
     } = &worker.shared;
+    spawn_local(socket::pump());
     if index == 0 {
         spawn_local(checks::run(gateway.clone(), settings.bounds.check_interval));
     }
@@ -235,11 +238,13 @@ async fn work(index: usize, shared: Shared, mut inbox: mpsc::Receiver<Accepted>)
             gateway.figures().dropped_connections.fetch_add(1, Relaxed);
             continue;
         }
-        let (worker, open) = (worker.clone(), open.clone());
+        let begun = Box::pin(connection::begin(worker.clone(), stream, peer, is_tls));
+        let open = open.clone();
         spawn_local(async move {
             let _counts = (open, load);
             // The errors of a connection concern only its client.
-            let _ = connection::serve(worker, stream, peer, is_tls).await;
+            let Ok(serving) = begun.await else { return };
+            serving.await;
         });
     }
     worker.is_draining.set(true);

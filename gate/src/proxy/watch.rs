@@ -14,6 +14,8 @@ use super::{cause::Cause, settings::Bounds};
 
 /// The interval of [`Watches::sweep`], and so the precision of the limits.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
+const PAUSE_SWEEPS: u32 = 2;
+
 /// The time without progress after which a body may have to make room for a new connection.
 const CROWDED_STALL: Duration = Duration::from_secs(1);
 
@@ -130,6 +132,11 @@ impl Watch {
         }
     }
 
+    /// Returns true if a whole interval between two sweeps has passed without progress.
+    pub(super) fn has_paused(&self) -> bool {
+        self.age.get() >= PAUSE_SWEEPS
+    }
+
     /// Ends the present [`Self::guard`], or the next one.
     pub(super) fn expire(&self) {
         self.cause.update(|first| first.or(self.phase().cause()));
@@ -162,15 +169,17 @@ impl Watch {
     }
 
     /// Runs `work`. Returns `None` if the watch expires first.
-    pub(super) async fn guard<F: Future>(&self, mut work: Pin<&mut F>) -> Option<F::Output> {
-        poll_fn(|cx| {
+    pub(super) fn guard<F: Future + Unpin>(
+        &self,
+        mut work: F,
+    ) -> impl Future<Output = Option<F::Output>> {
+        poll_fn(move |cx| {
             if self.is_expired.take() {
                 return Poll::Ready(None);
             }
             self.waker.borrow_mut().clone_from(cx.waker());
-            work.as_mut().poll(cx).map(Some)
+            Pin::new(&mut work).poll(cx).map(Some)
         })
-        .await
     }
 }
 
@@ -203,6 +212,9 @@ impl Watches {
             let age = watch.age.replace(watch.age.get().saturating_add(1));
             if SWEEP_INTERVAL * age >= watch.phase().limit(bounds, is_draining) {
                 watch.expire();
+            } else if watch.age.get() == PAUSE_SWEEPS && watch.phase() == Phase::Idle {
+                // The connection may park.
+                watch.waker.borrow().wake_by_ref();
             }
             true
         });

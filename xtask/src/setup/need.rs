@@ -209,7 +209,7 @@ impl Need {
             ],
             Self::Browser => &[CHROMIUM],
             Self::Valgrind => &[("valgrind", "callgrind_control", "counts instructions")],
-            Self::RivalProxies => &[
+            Self::RivalProxies => &[ ("openssl", "openssl", "makes the certificate of the proxies"),
                 ("nghttp2-client", "h2load", "the load of a benchmark"),
                 LUA,
                 OPENTRACING,

@@ -34,7 +34,7 @@ weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-pr
 weir-reference:
 weir-chaos-arguments:
 weir-chaos: weir-bpf-builder weir-chaos-arguments weir-model weir-proto weir-reference
-weir-bench: weir-chaos weir-loader weir-model
+weir-bench: weir-abi weir-chaos weir-loader weir-model
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
@@ -42,7 +42,7 @@ weir-customers-bench: weir-bench-servers weir-proto weir-testkit
 weir-decisions-bench: weir-bench-servers weir-testkit
 weir-experiments-bench: weir-bench-servers weir-testkit
 weir-views-bench: weir-bench-servers weir-testkit
-weir-gateway-bench: weir-bench-servers
+weir-gateway-bench: weir-bench-servers weir-gate
 weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim

@@ -3,6 +3,7 @@
 use std::{fs, path::Path, process::Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum;
 use serde::Serialize;
 use tempfile::NamedTempFile;
 use weir_bench_servers::command;
@@ -12,33 +13,76 @@ const GROUPS: usize = 50;
 /// A prime by which requests step through the routes.
 const ROUTE_STEP: usize = 7_919;
 
-/// A kind of load, with 64 requests in flight. All proxies speak HTTP/1.1 with the backend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// Maximum number of requests in a turn that a limit of one a minute admits.
+const MAX_ADMITTED: usize = 2;
+
+/// A kind of load, with 64 requests in flight unless it says otherwise. All proxies speak HTTP/1.1 with the backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Case {
     /// 64 connections.
-    #[serde(rename = "http1")]
     Http1,
     /// 8 connections with 8 streams each.
-    #[serde(rename = "http2")]
     Http2,
     /// As `Http1`, with a hundred times the routes.
     #[serde(rename = "5000-routes")]
+    #[value(name = "5000-routes")]
     ManyRoutes,
     /// As `ManyRoutes`, with a variable segment in each path.
     #[serde(rename = "5000-patterns")]
+    #[value(name = "5000-patterns")]
     ManyPatterns,
     /// As `Http1`, with a limit for each address and an access log.
     #[serde(rename = "limit-and-log")]
+    #[value(name = "limit-and-log")]
     Limited,
+    /// As `Http1`, with a limit that refuses all but the first request.
+    Refused,
+    /// As `Http2`, with TLS 1.3, a limit for each address and an access log.
+    Tls,
+    /// As `Http1`, with responses of 1 MB.
+    Large,
+    /// As `Http1`, with 900 connections.
+    #[serde(rename = "900-connections")]
+    #[value(name = "900-connections")]
+    ManyConnections,
 }
 
 impl Case {
+    /// The cases in which Weir has to be ahead of nginx and HAProxy.
+    pub(crate) const CONTESTED: [Self; 6] = [
+        Self::Http1,
+        Self::Limited,
+        Self::Refused,
+        Self::Tls,
+        Self::Large,
+        Self::ManyConnections,
+    ];
+
+    pub(crate) const fn has_limit(self) -> bool {
+        matches!(self, Self::Limited | Self::Refused | Self::Tls)
+    }
+
+    pub(crate) const fn has_log(self) -> bool {
+        matches!(self, Self::Limited | Self::Tls)
+    }
+
+    /// Returns the options of `h2load`. All proxies get the same cipher.
+    const fn options(self) -> &'static str {
+        match self {
+            Self::Http2 => "-c 8 -m 8",
+            Self::Tls => "-c 8 -m 8 --tls13-ciphers=TLS_AES_128_GCM_SHA256",
+            Self::ManyConnections => "--h1 -c 900",
+            _ => "--h1 -c 64",
+        }
+    }
+
     /// Returns the prefixes of its routes.
     pub(crate) fn paths(self) -> Vec<String> {
         let (count, variable) = match self {
             Self::ManyRoutes => (5_000, ""),
             Self::ManyPatterns => (5_000, "/{id}"),
-            Self::Http1 | Self::Http2 | Self::Limited => (50, ""),
+            _ => (50, ""),
         };
         let path = |number| format!("/group-{:02}{variable}/route-{number:04}", number % GROUPS);
         (0..count)
@@ -47,20 +91,17 @@ impl Case {
     }
 
     /// Sends requests to a port for some time, and returns the microseconds of each. Fails unless all
-    /// get 200.
+    /// get the status of the case.
     pub(crate) fn run(self, port: u16, seconds: u32) -> Result<Vec<u64>> {
         let (urls, log) = (NamedTempFile::new()?, NamedTempFile::new()?);
-        let url =
-            |path: &String| format!("http://127.0.0.1:{port}{path}/item\n").replace("{id}", "4711");
-        fs::write(&urls, String::from_iter(self.paths().iter().map(url)))?;
-        let shape = if self == Self::Http2 {
-            "-c 8 -m 8"
-        } else {
-            "--h1 -c 64"
+        let scheme = if self == Self::Tls { "https" } else { "http" };
+        let url = |path: &String| {
+            format!("{scheme}://127.0.0.1:{port}{path}/item\n").replace("{id}", "4711")
         };
+        fs::write(&urls, String::from_iter(self.paths().iter().map(url)))?;
         let mut h2load = command(Path::new("h2load"));
         h2load
-            .args(shape.split(' '))
+            .args(self.options().split(' '))
             .arg(format!("--duration={seconds}"));
         h2load
             .arg("-i")
@@ -72,23 +113,21 @@ impl Case {
             .output()
             .context("cannot run h2load")?;
         let summary = String::from_utf8_lossy(&output.stdout);
+        let log = fs::read_to_string(log)?;
+        // A line has the start, the status and the duration.
+        let (status, exceptions) = match self {
+            Self::Refused => ("\t429\t", MAX_ADMITTED),
+            _ => ("\t200\t", 0),
+        };
+        let times = log
+            .lines()
+            .filter_map(|line| line.split_once(status)?.1.parse().ok());
+        let times: Vec<u64> = times.collect();
         ensure!(
-            summary.contains(" 0 failed, 0 errored"),
+            summary.contains(" 0 errored") && log.lines().count() <= times.len() + exceptions,
             "requests have failed:\n{summary}"
         );
-        let times = fs::read_to_string(log)?
-            .lines()
-            .map(microseconds)
-            .collect::<Result<Vec<_>>>()?;
         ensure!(!times.is_empty(), "no request was answered:\n{summary}");
         Ok(times)
     }
-}
-
-/// Reads a line of the log: start, status, duration.
-fn microseconds(line: &str) -> Result<u64> {
-    let (_, duration) = line
-        .split_once("\t200\t")
-        .with_context(|| format!("not 200: {line}"))?;
-    Ok(duration.parse()?)
 }

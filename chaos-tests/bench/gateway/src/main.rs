@@ -1,13 +1,15 @@
 //! `bench gateway`: measures the gateway beside other proxies.
 
+mod idle;
 mod load;
 mod proxies;
 mod report;
+mod threads;
 
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use weir_bench_servers::{Cpus, Programs};
 
 use crate::{
@@ -31,6 +33,12 @@ struct Arguments {
         default_value = "nginx,envoy,haproxy,caddy,traefik"
     )]
     rivals: Vec<Proxy>,
+    /// Parts to run
+    #[arg(long, value_delimiter = ',', default_value = "requests,idle,threads")]
+    parts: Vec<Part>,
+    /// Cases of the part `requests` [default: all]
+    #[arg(long, value_delimiter = ',')]
+    cases: Vec<Case>,
     /// Seconds of each measurement
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=60))]
     seconds: u32,
@@ -42,6 +50,23 @@ struct Arguments {
     json: bool,
     #[command(flatten)]
     programs: Programs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// CPU time of a request in each case
+    Requests,
+    /// Memory of an idle connection, beside HAProxy
+    Idle,
+    /// Decisions of the engine on one thread and on two
+    Threads,
+}
+
+impl Arguments {
+    /// Returns Weir and the chosen rivals.
+    fn proxies(&self) -> impl Iterator<Item = Proxy> {
+        [Proxy::Weir].into_iter().chain(self.rivals.iter().copied())
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -58,26 +83,57 @@ async fn main() -> ExitCode {
 
 /// Returns false if a figure misses its bar.
 async fn run(arguments: Arguments) -> Result<bool> {
-    let programs = arguments.programs;
-    let rivals = arguments
-        .rivals
-        .iter()
-        .filter(|&&proxy| proxy != Proxy::Weir);
-    let all = Vec::from_iter([&Proxy::Weir].into_iter().chain(rivals));
-    let compared = |case| all.iter().map(move |&&proxy| (proxy, case));
-    let plan = compared(Case::Http1).chain(compared(Case::Http2));
-    let alone = [Case::ManyRoutes, Case::ManyPatterns, Case::Limited];
-    let plan = plan.chain(alone.map(|case| (Proxy::Weir, case)));
+    let connections = idle::connections()?;
+    let mut report = Report::new(match arguments.parts.contains(&Part::Requests) {
+        true => measure_requests(&arguments).await?,
+        false => Vec::new(),
+    });
+    if arguments.parts.contains(&Part::Idle) {
+        let backend = start_backend(&arguments.programs, false).await?;
+        for proxy in arguments
+            .proxies()
+            .filter(|proxy| matches!(proxy, Proxy::Weir | Proxy::Haproxy))
+        {
+            let server = start_proxy(&arguments.programs, proxy, Case::Http1, backend.port).await?;
+            report.add_idle(proxy, connections, idle::bytes_each(&server, connections)?);
+        }
+    }
+    if arguments.parts.contains(&Part::Threads) {
+        for keys in [1, 10_000] {
+            report.add_scaling(threads::measure(keys, 3 * arguments.rounds).await?);
+        }
+    }
+    if arguments.json {
+        println!("{}", serde_json::to_string(&report)?);
+    } else {
+        print!("{report}");
+    }
+    Ok(report.has_passed())
+}
 
+/// Returns the medians of each proxy in each case.
+async fn measure_requests(arguments: &Arguments) -> Result<Vec<Row>> {
+    let programs = &arguments.programs;
+    let cases = match arguments.cases.is_empty() {
+        true => Case::value_variants(),
+        false => &arguments.cases,
+    };
     // The proxies take turns on one CPU. The backend and the load share another.
     let cpus = Cpus::new()?;
     cpus.pin(0)?;
-    let backend = start_backend(&programs).await?;
+    let small = start_backend(programs, false).await?;
+    let large = start_backend(programs, true).await?;
     cpus.pin(1)?;
     let mut entrants = Vec::new();
-    for (proxy, case) in plan {
-        let server = start_proxy(&programs, proxy, case, backend.port).await?;
-        entrants.push((proxy, case, server, Vec::new()));
+    for &case in cases {
+        let backend = if case == Case::Large { &large } else { &small };
+        for proxy in arguments
+            .proxies()
+            .filter(|proxy| proxy.takes_part_in(case))
+        {
+            let server = start_proxy(programs, proxy, case, backend.port).await?;
+            entrants.push((proxy, case, server, Vec::new()));
+        }
     }
     cpus.pin(0)?;
     for round in 0..=arguments.rounds {
@@ -91,16 +147,8 @@ async fn run(arguments: Arguments) -> Result<bool> {
             }
         }
     }
-    let report = Report::new(
-        entrants
-            .iter()
-            .map(|(.., rows)| Row::median(rows))
-            .collect(),
-    );
-    if arguments.json {
-        println!("{}", serde_json::to_string(&report)?);
-    } else {
-        print!("{report}");
-    }
-    Ok(report.has_passed())
+    Ok(entrants
+        .iter()
+        .map(|(.., rows)| Row::median(rows))
+        .collect())
 }

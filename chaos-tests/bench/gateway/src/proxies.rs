@@ -3,16 +3,19 @@
 //! Each proxy has one worker, routes by prefix, keeps its connections to the backend, sets
 //! `X-Forwarded-For`, `-Host` and `-Proto`, and gives the request and its answer an `X-Request-Id`.
 //! Traefik cannot do the last.
+//!
+//! With a limit, nginx and HAProxy send the same headers as Weir, but with fixed values. Their logs have the same
+//! fields in JSON, and go to a file. HAProxy has no buffer for that.
 
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::{Map, json};
 use weir_bench_servers::{Programs, Server, Setup, envoy};
 
-use crate::load::Case;
+use crate::{idle, load::Case};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -26,11 +29,36 @@ pub(crate) enum Proxy {
     Traefik,
 }
 
-/// Starts an nginx that answers every request with 64 bytes.
-pub(crate) async fn start_backend(programs: &Programs) -> Result<Server> {
+impl Proxy {
+    /// Returns true if the benchmark has files for this proxy in a case.
+    pub(crate) fn takes_part_in(self, case: Case) -> bool {
+        match self {
+            Self::Weir => true,
+            Self::Nginx | Self::Haproxy if Case::CONTESTED.contains(&case) => true,
+            _ => matches!(case, Case::Http1 | Case::Http2),
+        }
+    }
+}
+
+/// The headers of a response under a limit.
+const LIMIT_HEADERS: [(&str, &str); 2] = [
+    ("RateLimit", "'\"each\";r=0;t=1'"),
+    ("RateLimit-Policy", "'\"each\";q=1;w=60'"),
+];
+
+/// Starts an nginx that answers every request with 64 bytes, or with 1 MB.
+pub(crate) async fn start_backend(programs: &Programs, is_large: bool) -> Result<Server> {
     let setup = Setup::new(programs)?;
-    let (port, answer) = (setup.port, "x".repeat(64));
-    let server = format!("server {{ listen 127.0.0.1:{port}; return 200 {answer}; }}");
+    let response = if is_large {
+        setup.write("large", "x".repeat(1_000_000))?;
+        "root .; sendfile on; try_files /large =404".to_owned()
+    } else {
+        format!("return 200 {}", "x".repeat(64))
+    };
+    let server = format!(
+        "server {{ listen 127.0.0.1:{} backlog=4096; {response}; }}",
+        setup.port
+    );
     let command = setup.nginx(&server)?;
     setup.start(command).await
 }
@@ -48,6 +76,9 @@ pub(crate) async fn start_proxy(
         port: setup.port,
         backend,
     };
+    if case == Case::Tls {
+        files.write_certificate()?;
+    }
     let command = match proxy {
         Proxy::Weir => files.weir(),
         Proxy::Nginx => files.nginx(),
@@ -77,6 +108,28 @@ impl Files<'_> {
             .collect()
     }
 
+    /// Writes `site.crt` and `site.key`, and the key again under the name that HAProxy expects.
+    fn write_certificate(&self) -> Result<()> {
+        let key = self.setup.write("site.key", "")?;
+        let mut openssl = Command::new("openssl");
+        openssl.args("req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256".split(' '));
+        openssl.args([
+            "-subj",
+            "/CN=localhost",
+            "-addext",
+            "subjectAltName=DNS:localhost",
+        ]);
+        openssl
+            .arg("-keyout")
+            .arg(&key)
+            .arg("-out")
+            .arg(key.with_extension("crt"));
+        let output = openssl.output().context("cannot run openssl")?;
+        ensure!(output.status.success(), "openssl has failed: {output:?}");
+        std::fs::copy(&key, key.with_extension("crt.key"))?;
+        Ok(())
+    }
+
     fn weir(&self) -> Result<Command> {
         let backend = self.backend;
         let mut requests = format!(
@@ -86,26 +139,70 @@ impl Files<'_> {
             format!("[[route]]\nname = 'route-{number}'\npath = '{path}'\nservice = 'backend'\n")
         });
         let mut host = String::new();
-        if self.case == Case::Limited {
-            requests += "[[limit]]\nname = 'wide'\nper = ['address']\nrate = '10M requests/s'\n";
-            host += &format!("log.access = {:?}\n", self.setup.write("access.log", "")?);
+        if self.case.has_limit() {
+            requests += "[[limit]]\nname = 'each'\nper = ['address']\n";
+            requests += match self.case {
+                Case::Refused => "rate = '1 requests/min'\n",
+                _ => "rate = '1M requests/s'\n",
+            };
+        }
+        let log = self.setup.write("access.log", "")?;
+        if self.case.has_log() {
+            host += &format!("log.access = {log:?}\n");
+        }
+        if self.case == Case::Tls {
+            host += &format!("https.certificates = {:?}\n", log.with_file_name(""));
+            return self.setup.gate_with("https", &requests, &host);
         }
         self.setup.gate(&requests, &host)
     }
 
+    /// Returns the lines of nginx for the limit and the log: those of the block `http`, and those of the server.
+    fn nginx_features(&self) -> (String, String) {
+        let (mut http, mut server) = (String::new(), String::new());
+        if self.case.has_limit() {
+            let (rate, rest) = match self.case {
+                Case::Refused => ("1r/m", "; add_header Retry-After 60 always"),
+                _ => ("1000000r/s", " burst=1000000 nodelay"),
+            };
+            http += &format!("limit_req_zone $binary_remote_addr zone=each:1m rate={rate};");
+            server += &format!(
+                "limit_req_status 429; limit_req_log_level info; limit_req zone=each{rest};"
+            );
+            server.extend(
+                LIMIT_HEADERS.map(|(name, value)| format!("add_header {name} {value} always;")),
+            );
+        }
+        if self.case.has_log() {
+            http += r#"log_format json escape=json '{"time":"$time_iso8601","request_id":"$request_id",'
+                '"address":"$remote_addr","method":"$request_method","host":"$host","path":"$uri",'
+                '"endpoint":"$upstream_addr","route":"$proxy_host","status":$status,'
+                '"duration_ms":$request_time,"bytes":$body_bytes_sent}';"#;
+            server += "access_log access.log json buffer=64k flush=200ms;";
+        }
+        (http, server)
+    }
+
     fn nginx(&self) -> Result<Command> {
         let Self { port, backend, .. } = self;
-        let protocol = if self.case == Case::Http2 {
-            "http2"
-        } else {
-            ""
+        let protocol = match self.case {
+            Case::Http2 => "http2",
+            Case::Tls => {
+                "ssl http2; ssl_protocols TLSv1.3; ssl_certificate site.crt; ssl_certificate_key site.key"
+            }
+            // The default buffers are small, and overflow into files.
+            Case::Large => "; proxy_buffering off; proxy_buffer_size 64k; proxy_buffers 4 64k",
+            _ => "",
         };
+        let (http, server) = self.nginx_features();
         let routes =
             self.routes(|_, path| format!("location {path}/ {{ proxy_pass http://backend; }}\n"));
         self.setup.nginx(&format!(
-            "upstream backend {{ server 127.0.0.1:{backend}; keepalive 256; keepalive_requests 1000000000; }}
+            "upstream backend {{ server 127.0.0.1:{backend}; keepalive 1024; keepalive_requests 1000000000; }}
+             {http}
             server {{
-                listen 127.0.0.1:{port} {protocol};
+                listen 127.0.0.1:{port} backlog=4096 {protocol};
+               {server}
                 proxy_http_version 1.1;
                 proxy_set_header Connection '';
                 proxy_set_header Host $http_host;
@@ -113,7 +210,7 @@ impl Files<'_> {
                 proxy_set_header X-Forwarded-Host $http_host;
                 proxy_set_header X-Forwarded-Proto $scheme;
                 proxy_set_header X-Request-Id $request_id;
-                add_header X-Request-Id $request_id;
+                add_header X-Request-Id $request_id always;
                 {routes}
             }}"
         ))
@@ -140,25 +237,64 @@ impl Files<'_> {
             .envoy(&listener, &envoy::cluster("backend", &[self.backend]))
     }
 
+    /// Returns the lines of HAProxy for the limit and the log.
+    fn haproxy_features(&self) -> String {
+        let mut lines = String::new();
+        if self.case.has_limit() {
+            let most = if self.case == Case::Refused {
+                1
+            } else {
+                60_000_000
+            };
+            lines += &format!(
+                "stick-table type ip size 100k expire 1h store http_req_rate(1m)
+                 http-request track-sc0 src
+                 http-request return status 429 content-type text/plain string 'Too Many Requests' \
+                   hdr Retry-After 60 if {{ sc_http_req_rate(0) gt {most} }}\n"
+            );
+            lines.extend(
+                LIMIT_HEADERS.map(|(name, value)| {
+                    format!("http-after-response set-header {name} {value}\n")
+                }),
+            );
+        }
+        if self.case.has_log() {
+            lines += concat!(
+                "http-request capture req.hdr(host) len 64\nlog stdout format raw local0\n",
+                r#"log-format '{"time":"%tr","request_id":"%ID","address":"%ci","method":"%HM","#,
+                r#""host":"%[capture.req.hdr(0),json]","path":%{+Q,+E}HPO,"endpoint":"%si","#,
+                r#""route":"%b","status":%ST,"duration_ms":%Ta,"bytes":%B}'"#,
+            );
+        }
+        lines
+    }
+
     fn haproxy(&self) -> Result<Command> {
+        let features = self.haproxy_features();
         let backend = self.backend;
         self.setup.write(
             "routes.map",
             self.routes(|_, path| format!("{path}/ service\n")),
         )?;
         let file = format!(
-            "option forwardfor
+            "{features}
+               option forwardfor
                 unique-id-format %[uuid()]
                 unique-id-header X-Request-Id
                 http-request set-header X-Forwarded-Host %[req.hdr(host)]
                 http-request set-header X-Forwarded-Proto http
-                http-response set-header X-Request-Id %[unique-id]
+                http-after-response set-header X-Request-Id %[unique-id]
                 use_backend %[path,map_beg(routes.map)]
             backend service
                 http-reuse always
                 server one 127.0.0.1:{backend}"
         );
-        self.setup.haproxy(400, &file)
+        let tls = if self.case == Case::Tls {
+            "ssl crt site.crt alpn h2"
+        } else {
+            ""
+        };
+        self.setup.haproxy(idle::connections()? as u32, tls, &file)
     }
 
     fn caddy(&self) -> Result<Command> {

@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde::Serialize;
 use weir_bench_servers::{Check, Server, median};
 
-use crate::{load::Case, proxies::Proxy};
+use crate::{load::Case, proxies::Proxy, threads::Scaling};
 
 const MIB: f64 = 1_048_576.0;
 
@@ -78,6 +78,8 @@ pub(crate) struct Report {
     rows: Vec<Row>,
     /// Weir's requests for each CPU second, divided by each rival's: the lowest of all cases.
     ratio: BTreeMap<Proxy, f64>,
+    idle_bytes: BTreeMap<Proxy, f64>,
+    threads: Vec<Scaling>,
     checks: Vec<Check>,
 }
 
@@ -97,6 +99,9 @@ impl Report {
             let speed = |least| Check::new(name("requests for each CPU second"), speed, least..);
             let memory = || Check::new(name("memory"), own.memory_mib / rival.memory_mib, ..=1.0);
             match rival.name {
+                Proxy::Nginx | Proxy::Haproxy if Case::CONTESTED.contains(&rival.case) => {
+                    checks.push(speed(1.1))
+                }
                 Proxy::Nginx => checks.push(speed(0.8)),
                 Proxy::Envoy => checks.extend([speed(1.0), memory()]),
                 _ => {}
@@ -126,8 +131,47 @@ impl Report {
         Self {
             rows,
             ratio,
+            idle_bytes: BTreeMap::new(),
+            threads: Vec::new(),
             checks,
         }
+    }
+
+    /// Adds the memory of an idle connection. That of Weir comes first.
+    pub(crate) fn add_idle(&mut self, proxy: Proxy, connections: u64, bytes: f64) {
+        let name = format!(
+            "{}: bytes for each of {connections} idle connections",
+            label(proxy)
+        );
+        self.checks.push(Check::new(name, bytes.round(), ..));
+        if let Some(own) = self.idle_bytes.get(&Proxy::Weir) {
+            let name = format!("memory of an idle connection ÷ {}", label(proxy));
+            self.checks.push(Check::new(name, own / bytes, ..=1.0));
+        }
+        self.idle_bytes.insert(proxy, bytes);
+    }
+
+    pub(crate) fn add_scaling(&mut self, scaling: Scaling) {
+        let name = |figure| {
+            format!(
+                "keys for each thread, {}: {figure}",
+                scaling.keys_per_thread
+            )
+        };
+        self.checks.extend([
+            Check::new(
+                name("decisions/s of one thread"),
+                scaling.decisions_per_s.round(),
+                ..,
+            ),
+            Check::new(name("two threads ÷ one"), scaling.ratio, 1.8..),
+            Check::new(
+                name("the same with two engines"),
+                scaling.ratio_without_sharing,
+                ..,
+            ),
+        ]);
+        self.threads.push(scaling);
     }
 
     pub(crate) fn has_passed(&self) -> bool {
@@ -137,11 +181,13 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "| case | proxy | requests/s | CPU, µs each | p99, ms | memory, MiB |"
-        )?;
-        writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: |")?;
+        if !self.rows.is_empty() {
+            writeln!(
+                f,
+                "| case | proxy | requests/s | CPU, µs each | p99, ms | memory, MiB |"
+            )?;
+            writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: |")?;
+        }
         self.rows.iter().try_for_each(|row| writeln!(f, "{row}"))?;
         writeln!(f, "\n| figure | bar | measured |\n| --- | ---: | ---: |")?;
         self.checks
@@ -166,7 +212,7 @@ mod tests {
         };
         let rows = [
             (Proxy::Weir, Case::Http1, 10.0),
-            (Proxy::Nginx, Case::Http1, 9.0),
+            (Proxy::Nginx, Case::Http1, 12.0),
             (Proxy::Weir, Case::Http2, 20.0),
             (Proxy::Nginx, Case::Http2, 15.0),
         ];

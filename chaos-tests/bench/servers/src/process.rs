@@ -86,6 +86,11 @@ impl Process {
         peak_memory(self.id())
     }
 
+    /// Returns its present resident memory without mapped files, in bytes.
+    pub fn private_memory(&self) -> Result<u64> {
+        memory(self.id(), "RssAnon:")
+    }
+
     /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.child.id()
@@ -111,10 +116,14 @@ pub fn cpu_time(id: u32) -> Result<Duration> {
 
 /// Returns [`Process::peak_memory`] of any process.
 pub fn peak_memory(id: u32) -> Result<u64> {
+    memory(id, "VmHWM:")
+}
+
+fn memory(id: u32, label: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{id}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(label));
     let kib = line.and_then(|line| line.split_whitespace().next());
-    Ok(kib.context("no VmHWM")?.parse::<u64>()? * 1_024)
+    Ok(kib.with_context(|| format!("no {label}"))?.parse::<u64>()? * 1_024)
 }
 
 /// The CPUs of this thread, which its children inherit. Dropping this allows all of them again.

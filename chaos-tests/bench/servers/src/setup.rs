@@ -83,9 +83,15 @@ impl<'a> Setup<'a> {
 
     /// Returns the command of a gate, with a requests file and further keys of its host file.
     pub fn gate(&self, requests: &str, host: &str) -> Result<Command> {
+        self.gate_with("http", requests, host)
+    }
+
+    /// Returns the command of a gate whose port serves this scheme.
+    pub fn gate_with(&self, scheme: &str, requests: &str, host: &str) -> Result<Command> {
         let (port, admin) = (self.port, free_ports(1)?[0]);
-        let host =
-            format!("http.listen = '127.0.0.1:{port}'\nadmin.listen = '127.0.0.1:{admin}'\n{host}");
+        let host = format!(
+            "{scheme}.listen = '127.0.0.1:{port}'\nadmin.listen = '127.0.0.1:{admin}'\n{host}"
+        );
         let mut gate = command(&self.programs.gate);
         let host = self.write("gate.toml", host)?;
         // No run continues the counters of another.
@@ -106,7 +112,7 @@ impl<'a> Setup<'a> {
             .map(|kind| format!("{kind}_temp_path .;"))
             .concat();
         let file = format!(
-            "daemon off; master_process off; pid nginx.pid; events {{ worker_connections 4096; }}
+            "daemon off; master_process off; pid nginx.pid; events {{ worker_connections 8192; }}
             http {{ access_log off; keepalive_requests 1000000000; {temporary} {http} }}"
         );
         self.write("nginx.conf", file)?;
@@ -121,8 +127,8 @@ impl<'a> Setup<'a> {
         Ok(envoy)
     }
 
-    /// Returns the command of HAProxy, with the lines of its frontend and the sections after it.
-    pub fn haproxy(&self, connections: u32, frontend: &str) -> Result<Command> {
+    /// Returns the command of HAProxy, with the options of its port, the lines of its frontend and the sections after it.
+    pub fn haproxy(&self, connections: u32, bind: &str, frontend: &str) -> Result<Command> {
         let file = format!(
             "global
                 nbthread 1
@@ -133,7 +139,7 @@ impl<'a> Setup<'a> {
                 timeout client 30s
                 timeout server 15s
             frontend clients
-                bind 127.0.0.1:{}
+                bind 127.0.0.1:{} {bind}
                 {frontend}\n",
             self.port
         );

@@ -33,9 +33,23 @@ pub(crate) struct Comparison {
     pub against: Vec<Difference>,
     /// Other limiters against a keyed limit of this build.
     pub rivals: Vec<Difference>,
+    /// The same kinds of packets from one source, by the instructions that they execute.
+    pub instructions: Vec<Executed>,
     /// Sizes of both programs.
     pub verified_insns: Verified,
     pub environment: Environment,
+}
+
+/// Instructions that one kind of packet executes.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Executed {
+    /// The limits in force.
+    pub variant: String,
+    pub verdict: Verdict,
+    /// In this build.
+    pub this: f64,
+    /// In the other one.
+    pub against: f64,
 }
 
 /// Instructions that the kernel's verifier followed; `None` before Linux 5.16.
@@ -85,6 +99,7 @@ impl Comparison {
             commit,
             against: Vec::new(),
             rivals: Vec::new(),
+            instructions: Vec::new(),
             verified_insns: Verified::default(),
             environment: Environment::here(),
         };
@@ -109,6 +124,9 @@ impl Comparison {
             let name = format!("{verdict}, {keys} sources: {number} of {rounds}");
             self.verified_insns = progress::step(&name, || {
                 let mut round = Round::set_up(laboratory, group, &series)?;
+                if keys == 1 && number == 1 {
+                    self.instructions.extend(round.executed()?);
+                }
                 round.sample(&mut series)?;
                 round.verified()
             })?;
@@ -187,6 +205,25 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
+    fn executed(&mut self) -> Result<Vec<Executed>> {
+        let group = self.group;
+        let mut count = |variant| {
+            self.subject(variant)?
+                .instructions(variant)?
+                .context("it is not Weir")
+        };
+        let rows = group.builds.iter().map(|pair| {
+            let [this, other] = &pair.variants;
+            Ok(Executed {
+                variant: this.name(),
+                verdict: group.verdict,
+                this: count(this)?,
+                against: count(other)?,
+            })
+        });
+        rows.collect()
+    }
+
     /// Returns the sizes of both programs, which are the same for all limits.
     fn verified(&mut self) -> Result<Verified> {
         let [this, other] = &self.group.builds[0].variants;
@@ -243,6 +280,7 @@ impl fmt::Display for Comparison {
         )?;
         writeln!(text, "## This build against {commit}\n")?;
         write_differences(text, ["limits", "this build", commit], &self.against)?;
+        write_executed(text, commit, &self.instructions)?;
         let [this, other] = [self.verified_insns.this, self.verified_insns.against]
             .map(|count| count.map_or_else(|| "unknown".to_owned(), |count| count.to_string()));
         writeln!(
@@ -253,6 +291,26 @@ impl fmt::Display for Comparison {
         write_differences(text, ["limiter", "other", "this build"], &self.rivals)?;
         writeln!(text, "\n## Machine\n\n{}", self.environment)
     }
+}
+
+fn write_executed(text: &mut fmt::Formatter<'_>, commit: &str, rows: &[Executed]) -> fmt::Result {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    writeln!(text, "\nInstructions that a packet executes:\n")?;
+    writeln!(text, "| limits | packets | this build | {commit} | ratio |")?;
+    writeln!(text, "| --- | --- | ---: | ---: | ---: |")?;
+    rows.iter().try_for_each(|row| {
+        let ratio = row.this / row.against;
+        writeln!(
+            text,
+            "| {} | {} | {} | {} | {ratio:.2} |",
+            row.variant,
+            row.verdict.name(),
+            row.this,
+            row.against
+        )
+    })
 }
 
 fn write_differences(
@@ -327,6 +385,12 @@ mod tests {
                 [&[900.0], &[700.0]],
                 [&[600.0], &[500.0]],
             )],
+            instructions: vec![Executed {
+                variant: "keyed".to_owned(),
+                verdict: Verdict::Drop,
+                this: 100.0,
+                against: 400.0,
+            }],
             verified_insns: Verified {
                 this: Some(123_456),
                 against: None,
@@ -346,6 +410,7 @@ mod tests {
         for part in [
             "| keyed | drop | 100000 | bpf-stats | 50 | 40 | 1.25 | 1.25 to 1.25 |",
             "| nft | drop | 100000 | softirq | 300 | 200 | 1.50 | 1.50 to 1.50 |",
+            "| keyed | drop | 100 | 400 | 0.25 |",
             "123456 in this build, unknown in v1",
         ] {
             assert!(text.contains(part), "{text}");

@@ -165,7 +165,7 @@ fn haproxy(setup: &Setup<'_>, slots: u32, service: u16) -> Result<Command> {
             timeout queue 100ms
             server one 127.0.0.1:{service} maxconn {slots}"
     );
-    setup.haproxy(2_000, &sections)
+    setup.haproxy(2_000, "", &sections)
 }
 
 fn traefik(setup: &Setup<'_>, slots: u32, service: u16) -> Result<Command> {

@@ -19,9 +19,8 @@ use weir_gate::{
     ratelimit::{self, ServeError},
 };
 
-/// HTTP/2 allocates often for each call, and this allocator is faster than the C library's.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: weir_gate::allocator::Allocator = weir_gate::allocator::Allocator;
 
 /// The exit status for a server that cannot start.
 const FAILED: u8 = 1;

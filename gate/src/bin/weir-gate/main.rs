@@ -18,9 +18,8 @@ use weir_gate::{
 };
 use weir_model::file::host::socket_address;
 
-/// HTTP allocates often for each request, and this allocator is faster than the C library's.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: weir_gate::allocator::Allocator = weir_gate::allocator::Allocator;
 
 /// The exit status for wrong usage, and for a start with invalid files.
 const WRONG_USAGE: u8 = 2;

@@ -8,9 +8,10 @@ pub(super) mod intake;
 pub(super) mod send;
 
 use std::{
+    cell::Cell,
     pin::Pin,
     rc::Rc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
@@ -36,11 +37,21 @@ pub(crate) struct Inbound(Source);
 
 enum Source {
     Empty,
-    Http1(Incoming),
+    /// It may be part of a count of unread bodies.
+    Http1(Incoming, Option<Rc<Cell<u32>>>),
     Http2(Inbox),
 }
 
 impl Inbound {
+    /// Returns a body that counts in `unread` until it has been read to its end.
+    pub(super) fn counted(body: Incoming, unread: &Rc<Cell<u32>>) -> Self {
+        if body.is_end_stream() {
+            return Self(Source::Empty);
+        }
+        unread.update(|count| count.saturating_add(1));
+        Self(Source::Http1(body, Some(unread.clone())))
+    }
+
     /// Returns the body that follows `headers` on the connection of `intake`.
     pub(super) fn http2(stream: RecvStream, headers: &HeaderMap, intake: &Rc<Intake>) -> Self {
         if stream.is_end_stream() {
@@ -54,7 +65,7 @@ impl Inbound {
 
 impl From<Incoming> for Inbound {
     fn from(body: Incoming) -> Self {
-        Self(Source::Http1(body))
+        Self(Source::Http1(body, None))
     }
 }
 
@@ -68,9 +79,15 @@ impl Body for Inbound {
     ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
         match &mut self.0 {
             Source::Empty => Poll::Ready(None),
-            Source::Http1(body) => Pin::new(body)
-                .poll_frame(cx)
-                .map_err(|_| Incomplete::default()),
+            Source::Http1(body, unread) => {
+                let frame = ready!(Pin::new(&mut *body).poll_frame(cx))
+                    .transpose()
+                    .map_err(|_| Incomplete::default())?;
+                if let Some(unread) = unread.take_if(|_| frame.is_none() || body.is_end_stream()) {
+                    unread.update(|count| count - 1);
+                }
+                Poll::Ready(frame.map(Ok))
+            }
             Source::Http2(inbox) => inbox.poll_frame(cx),
         }
     }
@@ -78,7 +95,7 @@ impl Body for Inbound {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Source::Empty => true,
-            Source::Http1(body) => body.is_end_stream(),
+            Source::Http1(body, _) => body.is_end_stream(),
             Source::Http2(inbox) => inbox.is_read(),
         }
     }
@@ -86,7 +103,7 @@ impl Body for Inbound {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Source::Empty => SizeHint::with_exact(0),
-            Source::Http1(body) => body.size_hint(),
+            Source::Http1(body, _) => body.size_hint(),
             Source::Http2(inbox) => inbox
                 .bytes_left()
                 .map(SizeHint::with_exact)

@@ -1,7 +1,8 @@
 //! The start of a connection: the PROXY protocol, TLS, and the version of HTTP.
 
-use std::{io, net::SocketAddr, rc::Rc};
+use std::{io, net::SocketAddr, pin::pin, rc::Rc};
 
+use futures::future::LocalBoxFuture;
 use tokio::net::TcpStream;
 
 use super::{
@@ -17,27 +18,26 @@ use crate::proxy::worker::Worker;
 /// The first line of HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
 
-/// Serves a connection until it ends.
-pub(crate) async fn serve(
+/// Completes the handshakes, and returns the work of serving the connection. Each stage has its own future, so that a
+/// connection has only the memory of its present one.
+pub(crate) async fn begin(
     worker: Rc<Worker>,
     socket: std::net::TcpStream,
     from: SocketAddr,
     is_tls: bool,
-) -> io::Result<()> {
+) -> io::Result<LocalBoxFuture<'static, ()>> {
     socket.set_nodelay(true)?;
     let watch = worker.watches.add(Phase::Idle, None);
     let stream = ClientStream::new(TcpStream::from_std(socket)?, watch.clone(), is_tls);
-    // Each stage is boxed, so that a connection has only the memory of its present one.
+
     let opened = watch
-        .guard(Box::pin(open(&worker, &watch, stream, from, is_tls)).as_mut())
+        .guard(pin!(open(&worker, &watch, stream, from, is_tls)))
         .await;
     let (peer, transport, is_http2) = opened.ok_or(io::ErrorKind::TimedOut)??;
-    if is_http2 {
-        Box::pin(http2::serve(worker, peer, watch, transport)).await;
-    } else {
-        Box::pin(http1::serve(worker, peer, watch, transport)).await;
-    }
-    Ok(())
+    Ok(match is_http2 {
+        true => Box::pin(http2::serve(worker, peer, watch, transport)),
+        false => Box::pin(http1::serve(worker, peer, watch, transport)),
+    })
 }
 
 /// Completes the handshakes. The last result is true for HTTP/2.

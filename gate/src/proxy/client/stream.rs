@@ -14,7 +14,10 @@ use tokio::{
 };
 
 use super::half_close::HalfClosed;
-use crate::proxy::watch::{Phase, Watch};
+use crate::proxy::{
+    socket::Socket,
+    watch::{Phase, Watch},
+};
 
 /// The size of a read while the protocol is unknown.
 const FIRST_READ_BYTES: usize = 2_048;
@@ -25,7 +28,7 @@ pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Transport for T {}
 
 pub(super) struct ClientStream {
-    socket: TcpStream,
+    socket: Socket,
     /// Bytes that the next reads return first.
     unread: Bytes,
     watch: Rc<Watch>,
@@ -39,7 +42,7 @@ pub(super) struct ClientStream {
 impl ClientStream {
     pub(super) fn new(socket: TcpStream, watch: Rc<Watch>, is_tls: bool) -> Self {
         Self {
-            socket,
+            socket: Socket::new(socket),
             unread: Bytes::new(),
             watch,
             is_tls,
@@ -83,11 +86,21 @@ impl ClientStream {
     #[cold]
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let phase = self.watch.phase();
-        if !self.has_ended && self.half_closed.is_none() && !self.is_tls && !self.is_blocked {
-            self.half_closed = HalfClosed::probe(&self.socket, phase);
+        if !self.has_ended
+            && self.half_closed.is_none()
+            && !self.is_tls
+            && !self.is_blocked
+            && self.socket.try_flush()
+        {
+            self.half_closed = self
+                .socket
+                .with_stream(|stream| HalfClosed::probe(stream, phase));
         }
         if let Some(half_closed) = self.half_closed.as_mut().filter(|_| !self.has_ended) {
-            ready!(half_closed.poll_end(&self.socket, phase, cx));
+            ready!(
+                self.socket
+                    .with_stream(|stream| half_closed.poll_end(stream, phase, cx))
+            );
         }
         self.has_ended = true;
         Poll::Ready(())
@@ -107,7 +120,7 @@ impl Drop for ClientStream {
     fn drop(&mut self) {
         let is_responding = self.watch.ends_by_close.get() && self.watch.phase() != Phase::Idle;
         if is_responding || self.check_intact().is_err() {
-            let _ = self.socket.set_zero_linger();
+            let _ = self.socket.with_stream(TcpStream::set_zero_linger);
         }
     }
 }
@@ -139,9 +152,17 @@ impl AsyncRead for ClientStream {
 
 impl AsyncWrite for ClientStream {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.check_intact()?;
         if self
@@ -151,16 +172,6 @@ impl AsyncWrite for ClientStream {
         {
             return Poll::Ready(Ok(1));
         }
-        let written = Pin::new(&mut self.socket).poll_write(cx, bytes);
-        self.note(written)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.check_intact()?;
         let written = Pin::new(&mut self.socket).poll_write_vectored(cx, slices);
         self.note(written)
     }
@@ -169,8 +180,8 @@ impl AsyncWrite for ClientStream {
         true
     }
 
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

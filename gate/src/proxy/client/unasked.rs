@@ -3,11 +3,12 @@
 
 use std::{
     cell::Cell,
-    io,
+    io::{self, IoSlice},
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
+use bytes::Bytes;
 use http::StatusCode;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -17,7 +18,11 @@ use crate::proxy::watch::{Phase, Watch};
 /// A transport that sends only the responses to requests which hyper has passed on.
 pub(super) struct Filtered<'a> {
     pub(super) transport: Box<dyn Transport>,
+    /// Bytes that the next reads return first.
+    pub(super) unread: Bytes,
     pub(super) watch: &'a Watch,
+    /// True while all that hyper has written is with the socket.
+    pub(super) is_flushed: &'a Cell<bool>,
     /// True from the arrival of a request until its whole response has been written.
     pub(super) owes_response: &'a Cell<bool>,
     /// The status of the response that was not sent.
@@ -30,22 +35,41 @@ impl AsyncRead for Filtered<'_> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.transport).poll_read(cx, buffer)
+        if self.unread.is_empty() {
+            return Pin::new(&mut self.transport).poll_read(cx, buffer);
+        }
+        let length = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(&self.unread.split_to(length));
+        Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for Filtered<'_> {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         if self.owes_response.get() {
-            return Pin::new(&mut self.transport).poll_write(cx, bytes);
+            self.is_flushed.set(false);
+            return Pin::new(&mut self.transport).poll_write_vectored(cx, slices);
         }
-        let code = bytes.split(|&byte| byte == b' ').nth(1);
+        let head = slices.first().map_or(&[][..], |head| head);
+        let code = head.split(|&byte| byte == b' ').nth(1);
         self.withheld = code.and_then(|code| StatusCode::from_bytes(code).ok());
-        Poll::Ready(Ok(bytes.len()))
+        Poll::Ready(Ok(head.len()))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     /// Notes the end of a response: hyper flushes only after it has written all that it holds.
@@ -53,7 +77,11 @@ impl AsyncWrite for Filtered<'_> {
         if matches!(self.watch.phase(), Phase::Idle | Phase::Head) {
             self.owes_response.set(false);
         }
-        Pin::new(&mut self.transport).poll_flush(cx)
+        if !self.is_flushed.get() {
+            ready!(Pin::new(&mut self.transport).poll_flush(cx))?;
+            self.is_flushed.set(true);
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

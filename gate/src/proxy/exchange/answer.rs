@@ -156,6 +156,9 @@ impl Body for Answer {
             }
             _ => return Poll::Ready(None),
         };
+        if exchange.bytes > 0 {
+            lease.read_now();
+        }
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
             exchange.watch.enter(exchange.pause);
             return Poll::Pending;

@@ -48,7 +48,7 @@ pub(super) async fn decide(
         .replace('>', "%3E");
     head.uri = encoded.parse().map_err(|_| invalid("x-forwarded-uri"))?;
     exchange.log_target(&head.method, &host, &head.uri);
-    exchange.log("is_subrequest", true);
+    exchange.log_flag("is_subrequest");
     let policy = exchange.policy()?;
 
     let admitted = decision::admit(exchange, &policy, &host, head, Forwarder::Other).await?;

@@ -8,7 +8,7 @@ pub(super) mod decision;
 pub(super) mod explain;
 mod forward;
 pub(super) mod head;
-mod headers;
+pub(super) mod headers;
 pub(super) mod hints;
 mod outcome;
 mod prompt;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
-use serde::Serialize;
 
 use crate::{
     admission::{self, RefusalContent},
     proxy::{grpc, report::figures::Verdict, upstream::upload::UploadError},
+    text::{Append as _, append_json},
 };
 
 /// An answer that the gate gives in place of a service.
@@ -23,16 +23,6 @@ pub(crate) struct Refusal {
     headers: Vec<(HeaderName, HeaderValue)>,
     /// A media type and a body in place of the usual ones.
     body: Option<Box<(HeaderValue, String)>>,
-}
-
-#[derive(Serialize)]
-struct Problem<'a> {
-    status: u16,
-    title: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    detail: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<&'a str>,
 }
 
 impl Refusal {
@@ -91,6 +81,23 @@ impl Refusal {
         }
     }
 
+    /// Returns the usual body.
+    fn problem(&self, title: &str) -> String {
+        const EXPECTED_BYTES: usize = 128;
+        let mut json = String::with_capacity(EXPECTED_BYTES);
+        json.text(r#"{"status":"#).text(self.status.as_str());
+        for (key, text) in [
+            (r#","title":"#, Some(title)),
+            (r#","detail":"#, self.detail.as_deref()),
+            (r#","limit":"#, self.limit.as_deref()),
+        ] {
+            if let Some(text) = text {
+                append_json(json.text(key), text);
+            }
+        }
+        json + "}"
+    }
+
     pub(super) fn into_response(self, is_grpc: bool) -> Response<Bytes> {
         // The `refusal` of a limit does not apply to gRPC.
         let status = match self.reason {
@@ -112,15 +119,9 @@ impl Refusal {
             *response.status_mut() = status;
             content_type
         } else {
-            let problem = Problem {
-                status: self.status.as_u16(),
-                title,
-                detail: self.detail.as_deref(),
-                limit: self.limit.as_deref(),
-            };
-            *response.body_mut() = serde_json::to_vec(&problem).unwrap_or_default().into();
+            *response.body_mut() = self.problem(title).into();
             *response.status_mut() = self.status;
-            HeaderValue::from_static("application/problem+json")
+            const { HeaderValue::from_static("application/problem+json") }
         };
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, content_type);

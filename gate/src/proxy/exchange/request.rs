@@ -33,10 +33,10 @@ pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) fn handle(
     client: Rc<Client>,
     watch: Rc<Watch>,
-    request: Request<impl Into<Inbound>>,
+    request: Request<Inbound>,
 ) -> impl Future<Output = Response<Answer>> + Unpin {
     let (mut head, body) = request.into_parts();
-    let body: Inbound = body.into();
+
     let is_question = head.uri.path() == authorize::PATH;
     // A proxy that asks would take the status 200 of gRPC for a permission.
     let is_grpc = head::is_grpc(&head.headers) && !is_question;

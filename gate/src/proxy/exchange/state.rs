@@ -115,8 +115,8 @@ impl Exchange {
         let id = headers::request_id(trusted);
         let line = shared.access_log.as_ref().map(|_| {
             let mut line = Line::begin();
-            line.add("request_id", id.to_str().ok());
-            line.add("address", address);
+            line.add_text("request_id", id.to_str().unwrap_or_default());
+            line.add_address("address", address);
             line
         });
         Self {
@@ -143,18 +143,26 @@ impl Exchange {
     }
 
     /// Adds a field to the line in the access log.
-    pub(super) fn log(&mut self, key: &'static str, value: impl serde::Serialize) {
+    #[inline]
+    pub(super) fn log(&mut self, key: &'static str, text: &str) {
         if let Some(line) = &mut self.line {
-            line.add(key, value);
+            line.add_text(key, text);
+        }
+    }
+
+    /// Adds a field with the value `true`.
+    pub(super) fn log_flag(&mut self, key: &'static str) {
+        if let Some(line) = &mut self.line {
+            line.add(key, true);
         }
     }
 
     /// Logs what a request asks for, without its query. A request with a malformed head has no host.
     pub(super) fn log_target(&mut self, method: &Method, host: &str, uri: &Uri) {
         if let Some(line) = &mut self.line {
-            line.add("method", method.as_str());
-            line.add("host", host_name(host));
-            line.add("path", uri.path());
+            line.add_text("method", method.as_str());
+            line.add_text("host", &host_name(host));
+            line.add_text("path", uri.path());
         }
     }
 
@@ -243,8 +251,8 @@ impl Exchange {
             ..
         }) = identity
         {
-            self.log("auth", &**auth);
-            self.log("customer", &**customer);
+            self.log("auth", auth);
+            self.log("customer", customer);
             self.log("user", user.as_deref().unwrap_or_default());
         }
         if let Some(plan) = decision
@@ -280,7 +288,7 @@ impl Exchange {
     /// Reports a refusal to the access log and to the readers of `weir tail`.
     pub(super) fn report_refusal(&mut self, refusal: &Refusal, head: Option<&Parts>) {
         if let Some(limit) = &refusal.limit {
-            self.log("limit", &**limit);
+            self.log("limit", limit);
         }
         if self.client.tail().has_readers() {
             let identity = self.pass.identity();
@@ -344,11 +352,11 @@ impl Exchange {
         self.figures().count(verdict, status, waited);
         let Some(line) = &mut self.line else { return };
         if let Some((policy, index)) = self.policy.as_deref().zip(self.route) {
-            line.add("route", &policy.requests.routes[index].name);
+            line.add_text("route", &policy.requests.routes[index].name);
         }
-        line.add("status", status);
+        line.add_number("status", status.into());
         if let Verdict::Refused(reason) | Verdict::Failed(reason) = verdict {
-            line.add("reason", reason);
+            line.add_text("reason", reason);
         }
     }
 
@@ -404,7 +412,7 @@ impl Exchange {
     #[cold]
     fn count_cut_off(&mut self, verdict: Verdict, cause: Cause) {
         self.figures().count_cut_off(cause);
-        self.log("is_cut_off", true);
+        self.log_flag("is_cut_off");
         // The line of a refusal has its reason already.
         if verdict == Verdict::Admitted {
             self.log("reason", cause.reason());
@@ -442,8 +450,8 @@ impl Drop for Exchange {
             .as_mut()
             .zip(self.client.worker.shared.access_log.as_ref())
         {
-            line.add("duration_ms", self.begun.elapsed().as_micros() as f64 / 1e3);
-            line.add("bytes", self.bytes);
+            line.add_milliseconds("duration_ms", self.begun.elapsed());
+            line.add_number("bytes", self.bytes);
             let costs = self.pass.close();
             if let Some(highest) = costs.values().max() {
                 line.add("cost", highest);

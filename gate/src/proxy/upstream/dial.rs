@@ -7,6 +7,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use weir_model::requests::{Location, Scheme};
 
 use super::{target::Target, tls::Verifier, unix::AllowedSockets};
+use crate::proxy::socket::Socket;
 
 pub(super) type ConnectError = Box<dyn Error + Send + Sync>;
 
@@ -37,6 +38,7 @@ pub(super) async fn open(
         }
         None => weir_tls::dial(&server.host, server.port).await?,
     };
+    let socket = Socket::new(socket);
     Ok(TokioIo::new(if server.scheme == Scheme::Https {
         Box::new(tls.secure(socket, &server.host, is_http2).await?)
     } else {

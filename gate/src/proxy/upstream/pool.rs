@@ -292,6 +292,13 @@ impl Lease {
         }
     }
 
+    /// Calls [`Http1::read_now`], unless the connection is shared.
+    pub(crate) fn read_now(&self) {
+        if let Connection::Own(own) = &self.connection {
+            own.link.http.read_now();
+        }
+    }
+
     /// Takes the endpoint's idle timeout from the first response on a connection.
     pub(crate) fn note_response(&mut self, headers: &HeaderMap) {
         if !self.is_reused

@@ -6,13 +6,13 @@ use std::{
 };
 
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
+
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use weir_model::requests::ServiceTls;
 use weir_tls::{TlsError, WatchedFiles};
 
 use super::dial::ConnectError;
-use crate::system_tls;
+use crate::{proxy::socket::Socket, system_tls};
 
 /// A client of TLS with the name and the authorities of a service.
 pub(super) struct Verifier {
@@ -37,10 +37,10 @@ impl Verifier {
     /// Completes the handshake with the endpoint at `host`.
     pub(super) async fn secure(
         &self,
-        socket: TcpStream,
+        socket: Socket,
         host: &str,
         is_http2: bool,
-    ) -> Result<TlsStream<TcpStream>, ConnectError> {
+    ) -> Result<TlsStream<Socket>, ConnectError> {
         let name = self.declared.name.as_deref().unwrap_or(host);
         let name = ServerName::try_from(name.to_owned())?;
         let both = self.connectors()?;

@@ -11,6 +11,7 @@ mod headers;
 mod http2;
 mod https;
 mod links;
+mod parking;
 mod refusals;
 mod respond;
 mod response_headers;

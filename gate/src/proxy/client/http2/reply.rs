@@ -21,6 +21,7 @@ use crate::proxy::{
     exchange::{
         answer::Answer,
         head,
+        headers::X_REQUEST_ID,
         hints::{Hints, MAX_HINTS},
     },
     grpc,
@@ -87,6 +88,10 @@ impl Reply {
         let headers = &mut head.headers;
         for name in [CONNECTION, TE] {
             headers.remove(name);
+        }
+        if let Some(id) = headers.get_mut(&X_REQUEST_ID) {
+            // No identifier comes twice, so it would only displace other headers from the table of HPACK.
+            id.set_sensitive(true);
         }
         headers.entry(DATE).or_insert_with(|| worker.date());
         let is_empty = body.is_end_stream();

@@ -123,7 +123,7 @@ pub(super) async fn admit(
     let plan = plan::plan(policy, host, head, &mut exchange.route);
     let is_preflight = matches!(plan, Ok(Plan::Preflight(_)));
     if is_preflight {
-        exchange.log("is_preflight", true);
+        exchange.log_flag("is_preflight");
     }
     if is_preflight && policy.requests.version.defaults().exempts_preflights {
         policy.rules.refuse_banned(exchange.address)?;

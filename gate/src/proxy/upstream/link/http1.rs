@@ -1,13 +1,19 @@
 //! A connection to an endpoint with HTTP/1.1.
 
 use std::{
+    cell::RefCell,
+    future::poll_fn,
     io::{self, ErrorKind},
     pin::Pin,
-    task::{Context, Poll, ready},
+    rc::{Rc, Weak},
+    task::{Context, Poll, Waker, ready},
     time::Duration,
 };
 
-use futures::FutureExt as _;
+use futures::{
+    FutureExt as _,
+    future::{Fuse, LocalBoxFuture},
+};
 use http::{HeaderMap, HeaderName, Request};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -22,13 +28,30 @@ use crate::proxy::{
 };
 
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+/// The most that is read at once.
+const MAX_READ_BYTES: usize = 128 << 10;
+
 /// The time by which the gate closes an unused connection before the endpoint does.
 const IDLE_MARGIN: Duration = Duration::from_secs(1);
 
 /// A connection. Dropping it cancels its request.
 pub(crate) struct Http1 {
     pub(crate) sender: SendRequest<Upload>,
+    driver: Weak<RefCell<Driver>>,
     _task: Task,
+}
+
+/// The work of the connection, and the task that does it.
+struct Driver {
+    connection: Fuse<LocalBoxFuture<'static, ()>>,
+    task: Waker,
+}
+
+impl Driver {
+    fn poll(&mut self) -> Poll<()> {
+        self.connection
+            .poll_unpin(&mut Context::from_waker(&self.task))
+    }
 }
 
 impl Http1 {
@@ -36,14 +59,35 @@ impl Http1 {
         let connected = logged(target, async {
             let transport = ReadToEnd::new(open(target, false).await?.into_inner());
             let (sender, connection) = Builder::new()
-                .max_buf_size(MAX_HEAD_BYTES as usize)
+                .max_header_size(MAX_HEAD_BYTES as usize)
+                .max_buf_size(MAX_READ_BYTES)
                 .writev(false)
                 .handshake(TokioIo::new(transport))
                 .await?;
-            let _task = Task::spawn(connection.with_upgrades().map(drop));
-            Ok(Self { sender, _task })
+            let owned = Rc::new(RefCell::new(Driver {
+                connection: connection.with_upgrades().map(drop).boxed_local().fuse(),
+                task: Waker::noop().clone(),
+            }));
+            let driver = Rc::downgrade(&owned);
+            let _task = Task::spawn(poll_fn(move |cx| {
+                let mut driver = owned.borrow_mut();
+                driver.task.clone_from(cx.waker());
+                driver.poll()
+            }));
+            Ok(Self {
+                sender,
+                driver,
+                _task,
+            })
         });
         connected.await
+    }
+
+    /// Reads on in the caller's task, which can then forward the bytes while they are in the processor's cache.
+    pub(crate) fn read_now(&self) {
+        if let Some(driver) = self.driver.upgrade() {
+            let _ = driver.borrow_mut().poll();
+        }
     }
 
     pub(crate) fn send(

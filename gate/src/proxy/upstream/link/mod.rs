@@ -15,7 +15,7 @@ use crate::proxy::body::Inbound;
 
 /// The time limit for the name, the connection and the handshakes together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest head of an answer, and the most that is read at once. A longer head is a failure.
+/// The longest head of an answer. A longer head is a failure.
 const MAX_HEAD_BYTES: u32 = 64 << 10;
 
 /// The head of an answer.

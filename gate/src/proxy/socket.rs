@@ -1,0 +1,297 @@
+//! TCP sockets whose system calls run in batches.
+//!
+//! A system call displaces the gate's code from the processor's caches, and some mitigations clear its branch
+//! predictions too. So one task of each worker, the pump, reads all sockets that have become readable. Their requests
+//! are then handled one after the other, and the pump sends what they have written. Nothing waits for a batch to fill.
+//! Long reads and writes bypass the pump, and are not copied.
+
+use std::{
+    cell::RefCell,
+    future::poll_fn,
+    io::{self, IoSlice},
+    mem::{MaybeUninit, replace, swap},
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll, Wake, Waker, ready},
+};
+
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+    task::coop::unconstrained,
+};
+
+/// The most that the pump reads from a socket, or holds for it.
+const MAX_PUMPED_BYTES: usize = 8 << 10;
+
+thread_local! {
+    static WORK: RefCell<Work> = RefCell::default();
+}
+
+/// A connection. The pump sends short writes before the worker sleeps, and a shutdown waits for them.
+pub(super) struct Socket(Arc<Shared>);
+
+/// The state, until the socket is dropped. Only one thread takes the lock; hyper and wakers demand it.
+struct Shared(Mutex<Option<State>>);
+
+struct State {
+    stream: TcpStream,
+    /// The result of the pump's read, as far as it has not been returned. Without bytes, the stream is read directly.
+    input: io::Result<Vec<u8>>,
+    /// The task that waits for bytes. The stream then wakes the pump.
+    reader: Option<Waker>,
+    /// True if the last read was too long for the pump.
+    is_bulk: bool,
+    /// The bytes that the kernel has not accepted yet.
+    output: Vec<u8>,
+    /// True while the pump has to send them. Otherwise a task waits until they are sent.
+    is_queued: bool,
+    write_error: Option<io::ErrorKind>,
+}
+
+impl Socket {
+    /// Takes a stream of a thread that runs [`pump`].
+    pub(super) fn new(stream: TcpStream) -> Self {
+        let state = State {
+            stream,
+            input: Ok(Vec::new()),
+            reader: None,
+            is_bulk: false,
+            output: Vec::new(),
+            is_queued: false,
+            write_error: None,
+        };
+        Self(Arc::new(Shared(Mutex::new(Some(state)))))
+    }
+
+    /// Sends the written bytes now. Returns false if some are left.
+    pub(super) fn try_flush(&self) -> bool {
+        self.with(|state| {
+            state.send(&self.0);
+            state.output.is_empty()
+        })
+    }
+
+    pub(super) fn with_stream<T>(&self, action: impl FnOnce(&TcpStream) -> T) -> T {
+        self.with(|state| action(&state.stream))
+    }
+
+    fn with<T>(&self, action: impl FnOnce(&mut State) -> T) -> T {
+        action(
+            self.0
+                .lock()
+                .as_mut()
+                .expect("only a drop removes the state"),
+        )
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if let Some(state) = self
+            .0
+            .lock()
+            .take()
+            .filter(|state| !state.output.is_empty())
+        {
+            let _ = state.stream.try_write(&state.output);
+        }
+    }
+}
+
+impl State {
+    /// Reads for the task that waits, and wakes it.
+    fn receive(&mut self, buffer: &mut ReadBuf<'_>) {
+        let Some(reader) = self.reader.take() else {
+            return;
+        };
+        if !self.is_bulk {
+            // Without bytes, the reader waits anew or finds the end itself.
+            let read = Pin::new(&mut self.stream)
+                .poll_read(&mut Context::from_waker(Waker::noop()), buffer);
+            if let Poll::Ready(read) = read {
+                self.input = read.map(|()| buffer.filled().to_vec());
+            }
+        }
+        reader.wake();
+    }
+
+    /// Sends the output for the pump, which is woken again if the kernel takes only a part.
+    fn send(&mut self, socket: &Arc<Shared>) {
+        if self.is_queued {
+            let pump = Waker::from(socket.clone());
+            self.is_queued = self
+                .poll_drain(&mut Context::from_waker(&pump))
+                .is_pending();
+        }
+    }
+
+    /// Takes the output from the pump, and sends it.
+    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.is_queued = false;
+        while !self.output.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(cx, &self.output)) {
+                Ok(sent) => discard(&mut self.output, sent),
+                Err(error) => {
+                    self.write_error = Some(error.kind());
+                    self.output = Vec::new();
+                }
+            }
+        }
+        Poll::Ready(self.write_error.map_or(Ok(()), |kind| Err(kind.into())))
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.with(|state| {
+            if let Some(reader) = &mut state.reader {
+                reader.clone_from(cx.waker());
+                return Poll::Pending;
+            }
+            let room = buffer.remaining();
+            let mut input = replace(&mut state.input, Ok(Vec::new()))?;
+            if !input.is_empty() {
+                let length = input.len().min(room);
+                buffer.put_slice(&input[..length]);
+                discard(&mut input, length);
+                state.input = Ok(input);
+                return Poll::Ready(Ok(()));
+            }
+            let pump = Waker::from(self.0.clone());
+            let read =
+                Pin::new(&mut state.stream).poll_read(&mut Context::from_waker(&pump), buffer);
+            match read {
+                Poll::Pending => state.reader = Some(cx.waker().clone()),
+                // The kernel reports a reset only once. It must not pass for the end of the stream.
+                Poll::Ready(Ok(()))
+                    if buffer.remaining() == room
+                        && state.write_error == Some(io::ErrorKind::ConnectionReset) =>
+                {
+                    return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+                }
+                Poll::Ready(_) => state.is_bulk = room - buffer.remaining() >= MAX_PUMPED_BYTES,
+            }
+            read
+        })
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let length: usize = slices.iter().map(|slice| slice.len()).sum();
+        self.with(|state| {
+            if !state.is_queued || state.output.len() + length > MAX_PUMPED_BYTES {
+                ready!(state.poll_drain(cx))?;
+                if length > MAX_PUMPED_BYTES {
+                    return Pin::new(&mut state.stream).poll_write_vectored(cx, slices);
+                }
+                state.is_queued = true;
+                Work::add(|work| work.writes.push(self.0.clone()));
+            }
+            state.output.reserve(length);
+            slices
+                .iter()
+                .for_each(|slice| state.output.extend_from_slice(slice));
+            Poll::Ready(Ok(length))
+        })
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.with(|state| match state.is_queued {
+            true => Poll::Ready(Ok(())),
+            false => state.poll_drain(cx),
+        })
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.with(|state| {
+            ready!(state.poll_drain(cx))?;
+            Pin::new(&mut state.stream).poll_shutdown(cx)
+        })
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, Option<State>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// An event of the stream wakes the pump.
+impl Wake for Shared {
+    fn wake(self: Arc<Self>) {
+        Work::add(|work| work.events.push(self));
+    }
+}
+
+/// The sockets that wait for the pump's next turn. Their number is bounded by that of the connections.
+#[derive(Default)]
+struct Work {
+    events: Vec<Arc<Shared>>,
+    writes: Vec<Arc<Shared>>,
+    pump: Option<Waker>,
+}
+
+/// Reads and writes for the sockets of this thread. It never ends.
+pub(super) async fn pump() {
+    let mut work = Work::default();
+    unconstrained(poll_fn(|cx| {
+        work.pump = Some(cx.waker().clone());
+        WORK.with_borrow_mut(|waiting| swap(waiting, &mut work));
+        for socket in work.writes.drain(..) {
+            if let Some(state) = socket.lock().as_mut() {
+                state.send(&socket);
+            }
+        }
+        let mut buffer = [MaybeUninit::uninit(); MAX_PUMPED_BYTES];
+        for socket in work.events.drain(..) {
+            if let Some(state) = socket.lock().as_mut() {
+                state.send(&socket);
+                state.receive(&mut ReadBuf::uninit(&mut buffer));
+            }
+        }
+
+        Poll::Pending
+    }))
+    .await
+}
+
+impl Work {
+    fn add(add: impl FnOnce(&mut Self)) {
+        let pump = WORK.with_borrow_mut(|work| {
+            add(work);
+            work.pump.take()
+        });
+        pump.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// Removes the first bytes. An empty buffer keeps no memory.
+fn discard(bytes: &mut Vec<u8>, count: usize) {
+    if count == bytes.len() {
+        *bytes = Vec::new();
+    } else {
+        bytes.drain(..count);
+    }
+}
