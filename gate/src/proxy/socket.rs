@@ -10,7 +10,7 @@ use std::{
     future::poll_fn,
     io::{self, IoSlice},
     mem::{MaybeUninit, replace, swap},
-    pin::Pin,
+    pin::{Pin, pin},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, Wake, Waker, ready},
 };
@@ -18,11 +18,14 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
-    task::coop::unconstrained,
+    task::{coop::unconstrained, yield_now},
 };
 
 /// The most that the pump reads from a socket, or holds for it.
 const MAX_PUMPED_BYTES: usize = 8 << 10;
+
+/// The bytes after which a socket that always has more lets the worker look for other events.
+const MAX_TURN_BYTES: u32 = 1 << 20;
 
 thread_local! {
     static WORK: RefCell<Work> = RefCell::default();
@@ -42,11 +45,24 @@ struct State {
     reader: Option<Waker>,
     /// True if the last read was too long for the pump.
     is_bulk: bool,
+    turn_bytes: u32,
+    /// True if the last long write has to be repeated.
+    is_blocked: bool,
     /// The bytes that the kernel has not accepted yet.
     output: Vec<u8>,
     /// True while the pump has to send them. Otherwise a task waits until they are sent.
     is_queued: bool,
     write_error: Option<io::ErrorKind>,
+}
+
+/// A view of a socket that does not keep it open.
+pub(super) struct SendQueue(Arc<Shared>);
+
+impl SendQueue {
+    /// Returns true if written bytes wait for the peer to read.
+    pub(super) fn has_unsent(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(State::has_unsent)
+    }
 }
 
 impl Socket {
@@ -57,6 +73,8 @@ impl Socket {
             input: Ok(Vec::new()),
             reader: None,
             is_bulk: false,
+            turn_bytes: 0,
+            is_blocked: false,
             output: Vec::new(),
             is_queued: false,
             write_error: None,
@@ -68,8 +86,12 @@ impl Socket {
     pub(super) fn try_flush(&self) -> bool {
         self.with(|state| {
             state.send(&self.0);
-            state.output.is_empty()
+            !state.has_unsent()
         })
+    }
+
+    pub(super) fn send_queue(&self) -> SendQueue {
+        SendQueue(self.0.clone())
     }
 
     pub(super) fn with_stream<T>(&self, action: impl FnOnce(&TcpStream) -> T) -> T {
@@ -100,6 +122,10 @@ impl Drop for Socket {
 }
 
 impl State {
+    const fn has_unsent(&self) -> bool {
+        self.is_blocked || !self.output.is_empty()
+    }
+
     /// Reads for the task that waits, and wakes it.
     fn receive(&mut self, buffer: &mut ReadBuf<'_>) {
         let Some(reader) = self.reader.take() else {
@@ -163,18 +189,29 @@ impl AsyncRead for Socket {
                 return Poll::Ready(Ok(()));
             }
             let pump = Waker::from(self.0.clone());
-            let read =
-                Pin::new(&mut state.stream).poll_read(&mut Context::from_waker(&pump), buffer);
+            let pump = &mut Context::from_waker(&pump);
+            let read = match state.turn_bytes < MAX_TURN_BYTES {
+                true => Pin::new(&mut state.stream).poll_read(pump, buffer),
+                false => pin!(yield_now())
+                    .poll(pump)
+                    .map(|()| unreachable!("its first poll yields")),
+            };
+            let length = room - buffer.remaining();
             match read {
-                Poll::Pending => state.reader = Some(cx.waker().clone()),
+                Poll::Pending => {
+                    state.reader = Some(cx.waker().clone());
+                    state.turn_bytes = 0;
+                }
                 // The kernel reports a reset only once. It must not pass for the end of the stream.
                 Poll::Ready(Ok(()))
-                    if buffer.remaining() == room
-                        && state.write_error == Some(io::ErrorKind::ConnectionReset) =>
+                    if length == 0 && state.write_error == Some(io::ErrorKind::ConnectionReset) =>
                 {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
                 }
-                Poll::Ready(_) => state.is_bulk = room - buffer.remaining() >= MAX_PUMPED_BYTES,
+                Poll::Ready(_) => {
+                    state.is_bulk = length >= MAX_PUMPED_BYTES;
+                    state.turn_bytes += length as u32;
+                }
             }
             read
         })
@@ -200,7 +237,9 @@ impl AsyncWrite for Socket {
             if !state.is_queued || state.output.len() + length > MAX_PUMPED_BYTES {
                 ready!(state.poll_drain(cx))?;
                 if length > MAX_PUMPED_BYTES {
-                    return Pin::new(&mut state.stream).poll_write_vectored(cx, slices);
+                    let written = Pin::new(&mut state.stream).poll_write_vectored(cx, slices);
+                    state.is_blocked = written.is_pending();
+                    return written;
                 }
                 state.is_queued = true;
                 Work::add(|work| work.writes.push(self.0.clone()));

@@ -2,7 +2,7 @@
 //! them ends those that have stayed in a phase for too long.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     future::poll_fn,
     pin::Pin,
     rc::{Rc, Weak},
@@ -10,10 +10,11 @@ use std::{
     time::Duration,
 };
 
-use super::{cause::Cause, settings::Bounds};
+use super::{cause::Cause, settings::Bounds, socket::SendQueue};
 
 /// The interval of [`Watches::sweep`], and so the precision of the limits.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
+/// Number of sweeps without progress that make a [pause](Watch::has_paused).
 const PAUSE_SWEEPS: u32 = 2;
 
 /// The time without progress after which a body may have to make room for a new connection.
@@ -104,6 +105,8 @@ pub(crate) struct Watch {
     /// The watch of a stream's connection.
     connection: Option<Rc<Self>>,
     waker: RefCell<Waker>,
+    /// The socket of a connection, which may hold the end of a response after its request has ended.
+    pub(super) send_queue: OnceCell<SendQueue>,
 }
 
 impl Watch {
@@ -161,6 +164,10 @@ impl Watch {
         self.connection.as_deref().unwrap_or(self)
     }
 
+    fn is_still_sending(&self) -> bool {
+        self.phase() == Phase::Idle && self.send_queue.get().is_some_and(SendQueue::has_unsent)
+    }
+
     fn is_stalled(&self) -> bool {
         matches!(
             self.phase(),
@@ -196,6 +203,7 @@ impl Watches {
             is_expired: Cell::new(false),
             cause: Cell::new(None),
             ends_by_close: Cell::new(false),
+            send_queue: OnceCell::new(),
             connection,
             waker: RefCell::new(Waker::noop().clone()),
         });
@@ -210,7 +218,10 @@ impl Watches {
                 return false;
             };
             let age = watch.age.replace(watch.age.get().saturating_add(1));
-            if SWEEP_INTERVAL * age >= watch.phase().limit(bounds, is_draining) {
+            let time = SWEEP_INTERVAL * age;
+            if time >= watch.phase().limit(bounds, is_draining)
+                && !(time < bounds.stall && watch.is_still_sending())
+            {
                 watch.expire();
             } else if watch.age.get() == PAUSE_SWEEPS && watch.phase() == Phase::Idle {
                 // The connection may park.

@@ -33,20 +33,20 @@ pub(super) struct ClientStream {
     unread: Bytes,
     watch: Rc<Watch>,
     is_tls: bool,
-    /// True while a part of a response waits for the socket.
-    is_blocked: bool,
     has_ended: bool,
     half_closed: Option<Box<HalfClosed>>,
 }
 
 impl ClientStream {
     pub(super) fn new(socket: TcpStream, watch: Rc<Watch>, is_tls: bool) -> Self {
+        let socket = Socket::new(socket);
+        watch.send_queue.get_or_init(|| socket.send_queue());
         Self {
-            socket: Socket::new(socket),
+            socket,
             unread: Bytes::new(),
             watch,
             is_tls,
-            is_blocked: false,
+
             has_ended: false,
             half_closed: None,
         }
@@ -86,11 +86,7 @@ impl ClientStream {
     #[cold]
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let phase = self.watch.phase();
-        if !self.has_ended
-            && self.half_closed.is_none()
-            && !self.is_tls
-            && !self.is_blocked
-            && self.socket.try_flush()
+        if !self.has_ended && self.half_closed.is_none() && !self.is_tls && self.socket.try_flush()
         {
             self.half_closed = self
                 .socket
@@ -106,8 +102,7 @@ impl ClientStream {
         Poll::Ready(())
     }
 
-    fn note(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        self.is_blocked = written.is_pending();
+    fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if written.is_ready() {
             self.watch.note_progress();
         }
@@ -118,7 +113,8 @@ impl ClientStream {
 impl Drop for ClientStream {
     /// Resets the connection if nothing else tells the client that its response is incomplete.
     fn drop(&mut self) {
-        let is_responding = self.watch.ends_by_close.get() && self.watch.phase() != Phase::Idle;
+        let is_responding = self.watch.ends_by_close.get()
+            && (self.watch.phase() != Phase::Idle || !self.socket.try_flush());
         if is_responding || self.check_intact().is_err() {
             let _ = self.socket.with_stream(TcpStream::set_zero_linger);
         }
@@ -186,7 +182,8 @@ impl AsyncWrite for ClientStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.check_intact()?;
+        ready!(Pin::new(&mut self.socket).poll_shutdown(cx))?;
         self.watch.ends_by_close.set(false);
-        Pin::new(&mut self.socket).poll_shutdown(cx)
+        Poll::Ready(Ok(()))
     }
 }

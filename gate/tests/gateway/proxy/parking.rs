@@ -110,13 +110,16 @@ async fn a_client_that_reads_late_gets_every_short_response() {
     let requests = format!(
         "version = 1\n[[route]]\nname = 'all'\npath = '/'\nrespond = {{ status = 200, body = '{body}' }}"
     );
-    let gate = Gate::new(&requests).start().await;
+    let gate = Gate::new(&requests)
+        .set_text("timeouts.idle", "1s")
+        .start()
+        .await;
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(1 << 16).unwrap();
     let mut raw = Raw(BufReader::new(socket.connect(gate.http).await.unwrap()));
     raw.write(HIDDEN.repeat(RESPONSES)).await;
-    // The responses fill the buffers of both sockets meanwhile.
-    sleep(2 * LONG_PAUSE).await;
+    // The responses fill the buffers of both sockets meanwhile. That connection is not idle.
+    sleep(6 * LONG_PAUSE).await;
     for _ in 0..RESPONSES {
         assert_eq!(raw.reply().await.unwrap().body, body);
     }
