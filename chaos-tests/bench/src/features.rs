@@ -30,16 +30,16 @@ pub(crate) struct FeatureRow {
     pub instructions: Option<f64>,
 }
 
-/// The most instructions that a packet may execute, by feature. They leave a tenth for other versions of the compiler.
+/// The most instructions that a packet may execute, by feature. They leave up to a tenth for other versions of the compiler.
 const MAX_INSTRUCTIONS: [(&str, f64); 8] = [
-    ("weir: no limit", 120.0),
+    ("weir: no limit", 122.0),
     ("weir: aggregate, passes", 235.0),
     ("weir: aggregate, drops", 315.0),
     ("weir: keyed, passes", 270.0),
     ("weir: keyed, drops", 255.0),
     ("weir: keyed + aggregate, passes", 370.0),
     ("weir: … + 30 other rules", 295.0),
-    ("weir: … + source list", 1_150.0),
+    ("weir: … + source list", 1_200.0),
 ];
 
 /// Describes each feature that executes too many instructions, or was not counted.

@@ -2,7 +2,7 @@
 //!
 //! That is a plain TCP or UDP packet whose flow has a [plan](crate::flow_cache) with at most one keyed and one
 //! aggregate limit. Its state stays in registers. The fast path either has exactly the effect of the
-//! [general path](crate::decide), or leaves the packet to it without a charge.
+//! [general path](mod@crate::decide), or leaves the packet to it without a charge.
 
 mod limits;
 mod shapes;
@@ -24,7 +24,7 @@ use crate::{
     parse::{is_plain_quic_initial, plain_ipv4, plain_ipv6},
 };
 
-/// Decides about a frame, charges its cost, and counts it. Returns `None` if [`decide`](crate::decide) has to do
+/// Decides about a frame, charges its cost, and counts it. Returns `None` if [`decide`](crate::decide()) has to do
 /// that. `frame` returns `None` for a frame that is scattered or merged.
 #[inline(always)]
 pub fn decide_fast<E: Environment, F: Frame>(
