@@ -77,11 +77,11 @@ fn save_history(host: &Host) {
     fs::write(host.path("state/known-sources"), saved).unwrap();
 }
 
-/// Sends up to 100 packets a second to the limit's port, until the result is dropped.
-fn exceed(host: &Host) -> mpsc::Sender<()> {
+/// Sends up to 100 packets a second to the limit's port, until the result is dropped or sends a message.
+fn exceed(host: &Host) -> mpsc::SyncSender<()> {
     let socket = UdpSocket::bind((client_of(host), 0)).unwrap();
     let server = host.socket_address(53);
-    let (running, stopped) = mpsc::channel();
+    let (running, stopped) = mpsc::sync_channel(0);
     thread::spawn(move || {
         while stopped.recv_timeout(Duration::from_millis(10)) == Err(RecvTimeoutError::Timeout) {
             let _ = socket.send_to(&[0; 64], server);
@@ -156,8 +156,10 @@ fn a_known_source_is_only_limited() {
     let daemon = start(&host);
     daemon.wait_for_log("restored the known sources");
 
-    let _sender = exceed(&host);
+    let sender = exceed(&host);
     daemon.wait_for_log("did not ban a heavy source: it is known");
+    // The packets that the limit admits would count with the next ones.
+    sender.send(()).unwrap();
     assert_eq!(host.flood(10), 10);
     let outcomes = ["known", "banned"].map(|outcome| {
         let name = format!("weir_heavy_sources_total{{outcome=\"{outcome}\"}}");
