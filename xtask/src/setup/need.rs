@@ -209,7 +209,8 @@ impl Need {
             ],
             Self::Browser => &[CHROMIUM],
             Self::Valgrind => &[("valgrind", "callgrind_control", "counts instructions")],
-            Self::RivalProxies => &[ ("openssl", "openssl", "makes the certificate of the proxies"),
+            Self::RivalProxies => &[
+                ("openssl", "openssl", "makes the certificate of the proxies"),
                 ("nghttp2-client", "h2load", "the load of a benchmark"),
                 LUA,
                 OPENTRACING,
