@@ -45,6 +45,7 @@ struct State {
     reader: Option<Waker>,
     /// True if the last read was too long for the pump.
     is_bulk: bool,
+    /// The bytes that were read directly since the reader last waited.
     turn_bytes: u32,
     /// True if the last long write has to be repeated.
     is_blocked: bool,

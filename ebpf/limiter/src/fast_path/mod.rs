@@ -1,6 +1,6 @@
 //! The fast path, which decides about the common packet.
 //!
-//! That is a plain TCP or UDP packet whose flow has a [plan](crate::flow_cache) with at most one keyed and one
+//! The common packet is plain TCP or UDP, and its flow has a [plan](crate::flow_cache) with at most one keyed and one
 //! aggregate limit. Its state stays in registers. The fast path either has exactly the effect of the
 //! [general path](mod@crate::decide), or leaves the packet to it without a charge.
 

@@ -33,9 +33,9 @@ const RESERVED_KEYS: usize = PARTITIONS * MAX_NEW_KEYS + MAX_COUNTERS_PER_MESSAG
 pub enum Scope {
     /// No partition.
     None,
-    /// That of one key. This is the scope of charges and refunds.
+    /// The partition of one key, as for charges and refunds.
     One(Partition),
-    /// All of them. This is the scope of any method that names no other.
+    /// All partitions, as for any method that names no other scope.
     All,
 }
 
