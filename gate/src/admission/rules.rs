@@ -37,6 +37,8 @@ pub struct Arrival<'a> {
     pub client: IpAddr,
     /// True if the client is the peer of the connection, and no trusted proxy.
     pub is_direct: bool,
+    /// The time of its arrival.
+    pub begun: Instant,
     /// The host that it names.
     pub host: &'a str,
     /// Its head. Credentials are removed, and `Accept-Encoding` is replaced if the answer has to be read.
@@ -226,7 +228,7 @@ impl Rules {
             ..
         } = arrival;
         let admission = &self.admission;
-        let deadline = Instant::now() + route.time_allowed(&head.headers);
+        let time_allowed = route.time_allowed(&head.headers);
         let applies = |limit: &RouteRule, enrolment: &Enrolment| {
             enrolment.meets(limit.rule.condition)
                 && !(is_subrequest && limit.rule.limit.needs_response())
@@ -244,7 +246,7 @@ impl Rules {
             .address_limits
             .iter()
             .filter(|limit| applies(limit, enrolment));
-        if let Some(mut step) = Step::take(limits, &subject, deadline).await? {
+        if let Some(mut step) = Step::take(limits, &subject, || time_allowed).await? {
             if let Err(refusal) = step.enforce(admission).await {
                 if arrival.is_direct {
                     step.record_offence(admission, &subject);
@@ -280,7 +282,8 @@ impl Rules {
             .customer_limits
             .iter()
             .filter(|limit| applies(limit, enrolment));
-        let mut step = match Step::take(limits, &subject, deadline).await {
+        let time_left = || time_allowed.saturating_sub(arrival.begun.elapsed());
+        let mut step = match Step::take(limits, &subject, time_left).await {
             Ok(step) => step,
             Err(refusal) => return Err(held.refuse(refusal, None)),
         };

@@ -41,13 +41,13 @@ impl Step {
     pub(super) async fn take<'a>(
         rules: impl Iterator<Item = &'a RouteRule>,
         subject: &Subject<'_>,
-        deadline: Instant,
+        time_left: impl FnOnce() -> Duration,
     ) -> Result<Option<Self>, Refusal> {
         let mut rules = rules.peekable();
         if rules.peek().is_none() {
             return Ok(None);
         }
-        let time_left = deadline.saturating_duration_since(Instant::now());
+        let time_left = time_left();
         let (mut items, mut charges) = (PerLimit::new(), PerLimit::new());
         for rule in rules {
             if let Some((item, charge)) = Item::new(rule, subject, time_left)? {

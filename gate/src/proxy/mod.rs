@@ -16,6 +16,7 @@ mod report;
 pub(crate) mod secrets;
 mod server;
 mod settings;
+mod simple;
 mod socket;
 mod task;
 mod upstream;

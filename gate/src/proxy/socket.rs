@@ -15,6 +15,7 @@ use std::{
     task::{Context, Poll, Wake, Waker, ready},
 };
 
+use bytes::Bytes;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -325,6 +326,17 @@ impl Work {
         });
         pump.into_iter().for_each(Waker::wake);
     }
+}
+
+/// Waits for the next bytes of any transport, or for their end, without holding a buffer.
+pub(super) fn poll_bytes(
+    transport: &mut (impl AsyncRead + Unpin),
+    cx: &mut Context<'_>,
+) -> Poll<io::Result<Bytes>> {
+    let mut buffer = [MaybeUninit::uninit(); MAX_PUMPED_BYTES];
+    let mut buffer = ReadBuf::uninit(&mut buffer);
+    ready!(Pin::new(transport).poll_read(cx, &mut buffer))?;
+    Poll::Ready(Ok(Bytes::copy_from_slice(buffer.filled())))
 }
 
 /// Removes the first bytes. An empty buffer keeps no memory.

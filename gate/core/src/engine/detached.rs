@@ -40,26 +40,26 @@ pub enum Scope {
 }
 
 /// The state of one partition outside its engine.
+///
+/// The fields that each charge writes come first. They then share a cache line with the caller's lock, and only that
+/// line moves between cores.
 #[derive(Debug)]
+#[repr(C)]
 pub struct Detached {
+    charges: u64,
+    /// The keys whose counters have changed.
+    changed: Vec<Key>,
     partition: Partition,
     epoch: u64,
     /// The time from which only the engine decides.
     ends_at: Duration,
-    charges: u64,
     state: State,
 }
 
 #[derive(Debug)]
 enum State {
-    Owned {
-        counters: DetachedShard,
-        changed: Vec<Key>,
-    },
-    Foreign {
-        recent: RecentShard,
-        tick: u64,
-    },
+    Owned { counters: DetachedShard },
+    Foreign { recent: RecentShard, tick: u64 },
 }
 
 impl Detached {
@@ -94,17 +94,22 @@ impl Detached {
         }
         let charge = charge.scoped();
         let mut outcome = match &mut self.state {
-            State::Owned { changed, .. } if changed.len() >= MAX_CHANGES => return None,
-            State::Owned { counters, changed } => {
+            State::Owned { .. } if self.changed.len() >= MAX_CHANGES => return None,
+            State::Owned { counters } => {
                 let excess = match charge.limit.counts_refusals() {
                     true => Excess::Counted,
                     false => Excess::Dropped,
                 };
-                let outcome = counters.charge(charge, excess, MAX_NEW_KEYS, now)?;
-                if changed.last() != Some(&charge.key) {
-                    changed.push(charge.key);
+                // The key is noted first, so that the list and the counter arrive from another core at the same time.
+                let noted = self.changed.len();
+                if self.changed.last() != Some(&charge.key) {
+                    self.changed.push(charge.key);
                 }
-                outcome
+                let outcome = counters.charge(charge, excess, MAX_NEW_KEYS, now);
+                if outcome.is_none() {
+                    self.changed.truncate(noted);
+                }
+                outcome?
             }
             State::Foreign { recent, tick } => recent.decide(charge, *tick, now.monotonic)?,
         };
@@ -164,7 +169,6 @@ impl Engine {
         let state = if self.owns(partition, now) {
             State::Owned {
                 counters: self.counts.elastic.detach(partition),
-                changed: Vec::new(),
             }
         } else {
             let (recent, tick) = self.recent.detach(partition);
@@ -179,6 +183,7 @@ impl Engine {
             epoch: self.ownership.epoch(partition),
             ends_at,
             charges: 0,
+            changed: Vec::new(),
             state,
         })
     }
@@ -188,12 +193,11 @@ impl Engine {
         let partition = detached.partition;
         self.detached.remove(&partition);
         self.statistics.charges += detached.charges;
-        let (counters, changed) = match detached.state {
-            State::Foreign { recent, .. } => return self.recent.attach(partition, recent),
-            State::Owned { counters, changed } => (counters, changed),
-        };
-        self.counts.elastic.attach(partition, counters);
-        for key in changed {
+        match detached.state {
+            State::Foreign { recent, .. } => self.recent.attach(partition, recent),
+            State::Owned { counters } => self.counts.elastic.attach(partition, counters),
+        }
+        for key in detached.changed {
             self.counts.shadows.note_enforced(key);
             self.note_unsent_change(key);
         }

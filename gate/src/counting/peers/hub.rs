@@ -398,8 +398,11 @@ impl Hub {
         if state.flush(&self.partitions) {
             self.report.notify_one();
         }
-        self.has_ample_room
-            .store(state.engine.has_ample_room(), Relaxed);
+        // A store would take the cache line from all threads that read it.
+        let has_ample_room = state.engine.has_ample_room();
+        if self.has_ample_room.load(Relaxed) != has_ample_room {
+            self.has_ample_room.store(has_ample_room, Relaxed);
+        }
         result
     }
 

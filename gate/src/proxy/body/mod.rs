@@ -9,6 +9,7 @@ pub(super) mod send;
 
 use std::{
     cell::Cell,
+    mem::take,
     pin::Pin,
     rc::Rc,
     task::{Context, Poll, ready},
@@ -36,7 +37,8 @@ pub(crate) struct Incomplete {
 pub(crate) struct Inbound(Source);
 
 enum Source {
-    Empty,
+    /// The unread bytes of a body that has arrived with its head.
+    Whole(Bytes),
     /// It may be part of a count of unread bodies.
     Http1(Incoming, Option<Rc<Cell<u32>>>),
     Http2(Inbox),
@@ -46,20 +48,34 @@ impl Inbound {
     /// Returns a body that counts in `unread` until it has been read to its end.
     pub(super) fn counted(body: Incoming, unread: &Rc<Cell<u32>>) -> Self {
         if body.is_end_stream() {
-            return Self(Source::Empty);
+            return Bytes::new().into();
         }
         unread.update(|count| count.saturating_add(1));
         Self(Source::Http1(body, Some(unread.clone())))
     }
 
+    /// Takes all bytes of a body that has arrived with its head.
+    pub(super) fn take_whole(&mut self) -> Option<Bytes> {
+        match &mut self.0 {
+            Source::Whole(bytes) => Some(take(bytes)),
+            _ => None,
+        }
+    }
+
     /// Returns the body that follows `headers` on the connection of `intake`.
     pub(super) fn http2(stream: RecvStream, headers: &HeaderMap, intake: &Rc<Intake>) -> Self {
         if stream.is_end_stream() {
-            return Self(Source::Empty);
+            return Bytes::new().into();
         }
         // h2 holds the sender to this length.
         let length = content_length(headers);
         Self(Source::Http2(Inbox::new(stream, length, intake.clone())))
+    }
+}
+
+impl From<Bytes> for Inbound {
+    fn from(body: Bytes) -> Self {
+        Self(Source::Whole(body))
     }
 }
 
@@ -78,7 +94,9 @@ impl Body for Inbound {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
         match &mut self.0 {
-            Source::Empty => Poll::Ready(None),
+            Source::Whole(bytes) => {
+                Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(take(bytes)))))
+            }
             Source::Http1(body, unread) => {
                 let frame = ready!(Pin::new(&mut *body).poll_frame(cx))
                     .transpose()
@@ -94,7 +112,7 @@ impl Body for Inbound {
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            Source::Empty => true,
+            Source::Whole(bytes) => bytes.is_empty(),
             Source::Http1(body, _) => body.is_end_stream(),
             Source::Http2(inbox) => inbox.is_read(),
         }
@@ -102,7 +120,7 @@ impl Body for Inbound {
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            Source::Empty => SizeHint::with_exact(0),
+            Source::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Source::Http1(body, _) => body.size_hint(),
             Source::Http2(inbox) => inbox
                 .bytes_left()

@@ -73,6 +73,21 @@ impl Answer {
         None
     }
 
+    /// Takes and counts the whole body, if it is in memory.
+    pub(crate) fn take_whole(&mut self) -> Option<Bytes> {
+        let exchange = self.exchange.as_mut()?;
+        let bytes = match &mut self.content {
+            Content::Own(bytes) => std::mem::take(bytes),
+            Content::Service(body, _) => body
+                .take_whole()
+                .inspect(|bytes| exchange.pass.read_answer(bytes))?,
+            Content::CutOff(..) | Content::Tunnel(..) => return None,
+        };
+        exchange.bytes = bytes.len() as u64;
+        self.complete();
+        Some(bytes)
+    }
+
     fn complete(&mut self) {
         if let (Content::Service(_, lease), Some(exchange)) =
             (std::mem::take(&mut self.content), &mut self.exchange)
@@ -156,8 +171,10 @@ impl Body for Answer {
             }
             _ => return Poll::Ready(None),
         };
-        if exchange.bytes > 0 {
-            lease.read_now();
+        if exchange.bytes > 0
+            && let Some(link) = lease.http1()
+        {
+            link.read_now();
         }
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
             exchange.watch.enter(exchange.pause);

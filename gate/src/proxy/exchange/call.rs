@@ -166,8 +166,16 @@ impl Call<'_> {
                 Err(cause) => break Attempt::Unsent(cause),
             };
             *self.is_sent = true;
-            let sending = lease.send(self.take_request(keeps_head, is_http2));
-            let failure = match sending.await {
+            let sent = if self.upload.is_end_stream()
+                && let Some(link) = lease.http1()
+                && let Some(request) = link.encode_simple(self.head)
+            {
+                link.send_simple(request, self.head).await
+            } else {
+                let sending = lease.send(self.take_request(keeps_head, is_http2));
+                sending.await
+            };
+            let failure = match sent {
                 Ok(response) => {
                     self.upload.forget_copy();
                     lease.note_response(response.headers());

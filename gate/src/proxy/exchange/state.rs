@@ -224,6 +224,7 @@ impl Exchange {
             route,
             client: self.address,
             is_direct: self.client.peer.is_direct,
+            begun: self.begun,
             host,
             head,
             enrolment: &mut self.enrolment,

@@ -2,16 +2,13 @@
 
 use std::rc::Rc;
 
-use http::{
-    Request, StatusCode,
-    header::{CONTENT_LENGTH, DATE},
-};
+use http::{Request, StatusCode};
 
 use super::{
     refusal::Refusal,
     state::{Client, Exchange},
 };
-use crate::proxy::watch::Watch;
+use crate::proxy::{simple, watch::Watch};
 
 /// Reports a head that the parser has refused with `status`, and returns the bytes of the response.
 pub(crate) fn refuse(
@@ -34,17 +31,10 @@ pub(crate) fn refuse(
     let mut exchange = begin(client, watch);
     exchange.report_refusal(&refusal, None);
     let verdict = refusal.verdict();
-    let (mut head, body) = refusal.closing().into_response(false).into_parts();
-    head.headers.insert(CONTENT_LENGTH, body.len().into());
-    head.headers.insert(DATE, exchange.client.worker.date());
-    exchange.answer(head.status, verdict, &mut head.headers);
-    exchange.bytes = body.len() as u64;
-
-    let mut bytes = format!("HTTP/1.1 {}\r\n", head.status).into_bytes();
-    for (name, value) in &head.headers {
-        bytes.extend([name.as_ref(), &b": "[..], value.as_bytes(), b"\r\n"].concat());
-    }
-    [&bytes[..], b"\r\n", &body].concat()
+    let mut response = refusal.closing().into_response(false);
+    exchange.answer(response.status(), verdict, response.headers_mut());
+    exchange.bytes = response.body().len() as u64;
+    simple::encode_response(&response, response.body(), || exchange.client.worker.date())
 }
 
 /// Reports a head whose connection the gate has ended, with the cause that `watch` has.

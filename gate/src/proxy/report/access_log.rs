@@ -69,6 +69,10 @@ impl AccessLog {
         line.append_to(&mut self.lines.borrow_mut());
         if self.lines.borrow().len() >= BATCH_BYTES {
             self.flush();
+            // The next batch will probably fill too, and growing would copy it several times.
+            self.lines
+                .borrow_mut()
+                .reserve_exact(BATCH_BYTES + BATCH_BYTES / 16);
         }
     }
 

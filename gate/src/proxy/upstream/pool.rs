@@ -33,7 +33,7 @@ const MAX_IDLE_CONNECTIONS: usize = 1_024;
 /// The time for the rest of a request's body after the end of its answer. Then it is cut off.
 const LATE_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Own = Pooled<Counted<Http1>>;
+type Own = Box<Pooled<Counted<Http1>>>;
 type Shared = Rc<Pooled<OnceCell<Result<Counted<Http2>, NoLink>>>>;
 
 pub(crate) struct Pools {
@@ -151,7 +151,7 @@ impl Pools {
         } else {
             let link = Box::pin(self.connect(Http1::connect, target)).await?;
             (
-                Connection::Own(Pooled::new(link, target, self.now.get())),
+                Connection::Own(Box::new(Pooled::new(link, target, self.now.get()))),
                 false,
             )
         };
@@ -173,12 +173,12 @@ impl Pools {
             }
             Connection::Shared(..) => return,
         };
-        if own.link.http.sender.is_ready() {
+        if own.link.http.is_ready() {
             self.keep(id, own);
-        } else if !own.link.http.sender.is_closed() {
+        } else if !own.link.http.is_closed() {
             let pools = self.clone();
             spawn_local(async move {
-                if let Ok(Ok(())) = timeout(LATE_BODY_TIMEOUT, own.link.http.sender.ready()).await {
+                if timeout(LATE_BODY_TIMEOUT, own.link.http.becomes_ready()).await == Ok(true) {
                     pools.keep(id, own);
                 }
             });
@@ -233,7 +233,7 @@ impl Pools {
     fn take_idle(&self, target: &Target) -> Option<Own> {
         let mut pools = self.by_target.borrow_mut();
         let idle = &mut pools.get_mut(&target.id)?.idle;
-        std::iter::from_fn(|| idle.pop()).find(|own| own.link.http.sender.is_ready())
+        std::iter::from_fn(|| idle.pop()).find(|own| own.link.http.is_ready())
     }
 
     fn share(&self, target: &Target) -> Shared {
@@ -292,10 +292,11 @@ impl Lease {
         }
     }
 
-    /// Calls [`Http1::read_now`], unless the connection is shared.
-    pub(crate) fn read_now(&self) {
-        if let Connection::Own(own) = &self.connection {
-            own.link.http.read_now();
+    /// Returns the connection, if it has HTTP/1.1.
+    pub(crate) fn http1(&mut self) -> Option<&mut Http1> {
+        match &mut self.connection {
+            Connection::Own(own) => Some(&mut own.link.http),
+            Connection::Shared(..) => None,
         }
     }
 

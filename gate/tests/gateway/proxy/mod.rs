@@ -3,6 +3,7 @@
 mod access_log;
 mod cut_off;
 mod endpoints;
+mod fast_path;
 mod frames;
 mod framing;
 mod grpc;

@@ -28,8 +28,7 @@ impl Scripted {
         let (stream, _) = accepted.expect("a connection").unwrap();
         stream.set_nodelay(true).unwrap();
         let mut raw = Raw(BufReader::new(stream));
-        let mut head = String::new();
-        while raw.0.read_line(&mut head).await.unwrap() > 2 {}
+        let head = next_head(&mut raw).await;
         (raw, head)
     }
 
@@ -44,6 +43,18 @@ impl Scripted {
             .await;
         Frames(raw)
     }
+}
+
+/// Reads the head of a request in HTTP/1. It is empty at the end of the connection.
+pub(super) async fn next_head(link: &mut Raw) -> String {
+    let mut head = String::new();
+    while timeout(DEADLINE, link.0.read_line(&mut head))
+        .await
+        .expect("a request")
+        .unwrap()
+        > 2
+    {}
+    head
 }
 
 /// Returns the head of a response with the status 200.

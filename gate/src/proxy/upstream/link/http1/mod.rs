@@ -1,30 +1,39 @@
 //! A connection to an endpoint with HTTP/1.1.
 
+mod lending;
+mod read_to_end;
+
 use std::{
     cell::RefCell,
     future::poll_fn,
-    io::{self, ErrorKind},
-    pin::Pin,
     rc::{Rc, Weak},
-    task::{Context, Poll, Waker, ready},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::{
     FutureExt as _,
     future::{Fuse, LocalBoxFuture},
 };
-use http::{HeaderMap, HeaderName, Request};
+use http::{HeaderMap, HeaderName, Request, request::Parts};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::AsyncWriteExt as _;
 
+use self::{lending::Borrower, read_to_end::ReadToEnd};
 use super::{Failure, MAX_HEAD_BYTES, NoLink, Sent, logged};
 use crate::proxy::{
     body::Inbound,
     exchange::hints::Hints,
+    simple,
+    socket::poll_bytes,
     task::Task,
-    upstream::{dial::open, service::Target, upload::Upload},
+    upstream::{
+        dial::{Transport, open},
+        service::Target,
+        upload::Upload,
+    },
 };
 
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
@@ -34,9 +43,18 @@ const MAX_READ_BYTES: usize = 128 << 10;
 /// The time by which the gate closes an unused connection before the endpoint does.
 const IDLE_MARGIN: Duration = Duration::from_secs(1);
 
+/// Number of requests that skip the fast path after a response that was not simple, since that is parsed twice.
+const SKIPPED_REQUESTS: u8 = 16;
+
+type Wire = ReadToEnd<Box<dyn Transport>>;
+
 /// A connection. Dropping it cancels its request.
 pub(crate) struct Http1 {
-    pub(crate) sender: SendRequest<Upload>,
+    sender: SendRequest<Upload>,
+    wire: Borrower<Wire>,
+    /// True if the fast path has closed the transport, which hyper does not notice.
+    is_closed: bool,
+    requests_to_skip: u8,
     driver: Weak<RefCell<Driver>>,
     _task: Task,
 }
@@ -58,6 +76,7 @@ impl Http1 {
     pub(crate) async fn connect(target: &Target) -> Result<Self, NoLink> {
         let connected = logged(target, async {
             let transport = ReadToEnd::new(open(target, false).await?.into_inner());
+            let (transport, wire) = lending::share(transport);
             let (sender, connection) = Builder::new()
                 .max_header_size(MAX_HEAD_BYTES as usize)
                 .max_buf_size(MAX_READ_BYTES)
@@ -76,6 +95,9 @@ impl Http1 {
             }));
             Ok(Self {
                 sender,
+                wire,
+                is_closed: false,
+                requests_to_skip: 0,
                 driver,
                 _task,
             })
@@ -88,6 +110,76 @@ impl Http1 {
         if let Some(driver) = self.driver.upgrade() {
             let _ = driver.borrow_mut().poll();
         }
+    }
+
+    /// Returns true if it can take a request now.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.is_closed && self.sender.is_ready()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed || self.sender.is_closed()
+    }
+
+    /// Waits until the last request is sent. Returns false if the connection ends first.
+    pub(crate) async fn becomes_ready(&mut self) -> bool {
+        self.sender.ready().await.is_ok()
+    }
+
+    /// Returns the bytes of a request without a body, if it takes the fast path.
+    pub(crate) fn encode_simple(&mut self, head: &Parts) -> Option<Vec<u8>> {
+        if self.requests_to_skip > 0 {
+            self.requests_to_skip -= 1;
+            return None;
+        }
+        simple::encode_request(head)
+    }
+
+    /// Sends the bytes of a [simple] request with this head, and reads the response in the caller's task.
+    pub(crate) async fn send_simple(&mut self, request: Vec<u8>, head: &Parts) -> Sent {
+        let unsent = || Failure::Unsent(Box::new(head.clone()));
+        let mut wire = self.wire.take().ok_or_else(unsent)?;
+        if !poll_fn(|cx| Poll::Ready(is_quiet(&mut wire, cx))).await {
+            return Err(unsent());
+        }
+        wire.write_all(&request)
+            .await
+            .map_err(|_| Failure::Broken)?;
+        drop(request);
+        wire.flush().await.map_err(|_| Failure::Broken)?;
+        let read = poll_fn(|cx| poll_bytes(&mut wire, cx)).await;
+        let bytes = read
+            .ok()
+            .filter(|bytes| !bytes.is_empty())
+            .ok_or(Failure::Broken)?;
+        if let Some(response) = simple::parse_response(&bytes) {
+            self.give_back(wire);
+            return Ok(response.map(Inbound::from));
+        }
+        Box::pin(self.hand_over(wire, bytes, head)).await
+    }
+
+    /// Lets hyper watch the unused transport for its end.
+    fn give_back(&mut self, mut wire: Wire) {
+        match self.driver.upgrade() {
+            Some(driver)
+                if is_quiet(&mut wire, &mut Context::from_waker(&driver.borrow().task)) =>
+            {
+                self.wire.give_back(wire)
+            }
+            _ => self.is_closed = true,
+        }
+    }
+
+    /// Lets hyper read a response that is not simple. It does so only after a request, so it gets a stand-in.
+    async fn hand_over(&mut self, wire: Wire, start: Bytes, head: &Parts) -> Sent {
+        self.requests_to_skip = SKIPPED_REQUESTS;
+        self.wire.hand_over(wire, start);
+        let mut stand_in = Request::default();
+        if let Some(hints) = head.extensions.get::<Hints>() {
+            stand_in.extensions_mut().insert(hints.clone());
+        }
+        self.send(stand_in).await.map_err(|_| Failure::Broken)
     }
 
     pub(crate) fn send(
@@ -111,6 +203,11 @@ impl Http1 {
     }
 }
 
+/// Returns false if the endpoint has closed the connection, or has sent bytes that belong to no request.
+fn is_quiet(wire: &mut Wire, cx: &mut Context<'_>) -> bool {
+    poll_bytes(wire, cx).is_pending()
+}
+
 /// Returns the time for which the connection can safely stay unused, by `Keep-Alive: timeout=`.
 pub(crate) fn announced_idle(headers: &HeaderMap) -> Option<Duration> {
     let lines = headers.get_all(KEEP_ALIVE).into_iter();
@@ -121,103 +218,4 @@ pub(crate) fn announced_idle(headers: &HeaderMap) -> Option<Duration> {
         .filter_map(|(_, value)| value.trim().trim_matches('"').parse().ok());
     let timeout = Duration::from_secs(seconds.min()?);
     Some(timeout - IDLE_MARGIN.min(timeout / 2))
-}
-
-/// A transport that reports the peer's close only after its last byte has been read.
-///
-/// A service may refuse an upload and close. hyper would stop at the failed write, and lose the response.
-struct ReadToEnd<T> {
-    transport: T,
-    write_error: Option<ErrorKind>,
-    is_read: bool,
-}
-
-impl<T: Unpin> ReadToEnd<T> {
-    const fn new(transport: T) -> Self {
-        Self {
-            transport,
-            write_error: None,
-            is_read: false,
-        }
-    }
-
-    /// Writes, or returns `discarded` if the peer has closed.
-    fn write<R>(
-        &mut self,
-        discarded: R,
-        write: impl FnOnce(Pin<&mut T>) -> Poll<io::Result<R>>,
-    ) -> Poll<io::Result<R>> {
-        let closed = [ErrorKind::BrokenPipe, ErrorKind::ConnectionReset];
-        Poll::Ready(match ready!(write(Pin::new(&mut self.transport))) {
-            Err(error) if closed.contains(&error.kind()) && !self.is_read => {
-                self.write_error.get_or_insert(error.kind());
-                Ok(discarded)
-            }
-            written => written,
-        })
-    }
-}
-
-impl<T: AsyncRead + Unpin> AsyncRead for ReadToEnd<T> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let room = buffer.remaining();
-        ready!(Pin::new(&mut self.transport).poll_read(cx, buffer))?;
-        self.is_read = buffer.remaining() == room;
-        // The kernel reports a reset only once. It must not pass for the end of a response.
-        if self.is_read && self.write_error == Some(ErrorKind::ConnectionReset) {
-            return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<T: AsyncWrite + Unpin> AsyncWrite for ReadToEnd<T> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.write(bytes.len(), |transport| transport.poll_write(cx, bytes))
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.write((), |transport| transport.poll_flush(cx))
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.transport).poll_shutdown(cx)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn idle_ms(text: &str) -> Option<u128> {
-        let headers = HeaderMap::from_iter([(KEEP_ALIVE, text.parse().unwrap())]);
-        announced_idle(&headers).map(|idle| idle.as_millis())
-    }
-
-    #[test]
-    fn the_idle_time_is_below_the_announced_one_among_any_other_parameters() {
-        let noise = ["max", "=", "7", " ", "\"", ",", "xtimeout", "-"];
-        for seed in 0..200 {
-            let mut random = fastrand::Rng::with_seed(seed);
-            let mut other = || String::from_iter((0..6).map(|_| random.choice(noise).unwrap()));
-            for (parameter, expected) in [
-                ("timeout=5", Some(4_000)),
-                (" Timeout = \"1\"", Some(500)),
-                ("timeout=9, timeout=0", Some(0)),
-                ("timeout=-1", None),
-                ("timeout=99999999999999999999999", None),
-            ] {
-                let text = format!("{},{parameter},{}", other(), other());
-                assert_eq!(idle_ms(&text), expected, "seed {seed}: {text}");
-            }
-        }
-    }
 }

@@ -1,107 +1,49 @@
-//! A client's connection with HTTP/1.
-//!
-//! hyper's buffers take many times the memory of a socket. So a connection without a request is *parked*: it drops
-//! hyper's state, and gets a new one with its next bytes.
+//! The general path of HTTP/1, on which hyper reads requests and writes responses.
 
 use std::{
     cell::Cell,
     convert::Infallible,
-    future::{pending, poll_fn},
+    future::{pending, poll_fn, ready},
     io,
-    mem::MaybeUninit,
-    pin::Pin,
     rc::Rc,
-    task::{Context, Poll, ready},
+    task::Poll,
 };
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use http::Request;
+use http::{Request, Response};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{
-    io::{
-        AsyncRead as _, AsyncReadExt as _, AsyncWriteExt as _, ReadBuf, copy, copy_bidirectional,
-        sink,
-    },
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy, copy_bidirectional, sink},
     time::timeout,
 };
 
-use super::{address::Peer, stream::Transport, unasked::Filtered};
-use crate::proxy::body::Inbound;
-use crate::proxy::exchange::{
-    answer::Tunnel,
-    head::MAX_READ_HEAD_BYTES,
-    request::{self, DISCARD_TIMEOUT, MAX_DISCARDED_BYTES},
-    state::Client,
-    unparsed,
+use super::Parked;
+use crate::proxy::{
+    body::Inbound,
+    client::{stream::Transport, unasked::Filtered},
+    exchange::{
+        answer::{Answer, Tunnel},
+        head::MAX_READ_HEAD_BYTES,
+        request::{self, DISCARD_TIMEOUT, MAX_DISCARDED_BYTES},
+        state::Client,
+        unparsed,
+    },
+    watch::{Phase, Watch},
 };
-use crate::proxy::watch::{Phase, Watch};
-use crate::proxy::worker::Worker;
-
-/// The size of the read that ends the parking.
-const FIRST_READ_BYTES: usize = 8 << 10;
-
-/// A connection between two requests, and the start of the next one.
-type Parked = (Box<dyn Transport>, Bytes);
-
-pub(super) fn serve(
-    worker: Rc<Worker>,
-    peer: Peer,
-    watch: Rc<Watch>,
-    mut transport: Box<dyn Transport>,
-) -> impl Future<Output = ()> {
-    let client = Rc::new(Client { worker, peer });
-    let mut unread = Bytes::new();
-    let mut is_busy = false;
-    async move {
-        loop {
-            let serving = Box::pin(serve_requests(
-                &client,
-                &watch,
-                (transport, unread),
-                is_busy,
-            ));
-            (transport, unread) = match watch.guard(serving).await {
-                Some(Ok(Some(parked))) => parked,
-                Some(_) => return,
-                None => break,
-            };
-            is_busy = true;
-            if !unread.is_empty() {
-                continue;
-            }
-            let reading = poll_fn(|cx| {
-                is_busy = !watch.has_paused();
-                poll_bytes(&mut transport, cx)
-            });
-            unread = match watch.guard(reading).await {
-                Some(Ok(bytes)) => bytes,
-                Some(Err(_)) => return,
-                None => break,
-            };
-        }
-        if watch.phase() == Phase::Head {
-            unparsed::report_unfinished(client, watch);
-        }
-    }
-}
-
-/// Waits for more bytes, or for their end, without holding a buffer.
-fn poll_bytes(transport: &mut Box<dyn Transport>, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
-    let mut buffer = [MaybeUninit::uninit(); FIRST_READ_BYTES];
-    let mut buffer = ReadBuf::uninit(&mut buffer);
-    ready!(Pin::new(transport).poll_read(cx, &mut buffer))?;
-    Poll::Ready(Ok(Bytes::copy_from_slice(buffer.filled())))
-}
 
 /// Serves requests until the connection ends, or can be parked. A busy one is parked only after a pause.
-async fn serve_requests(
+///
+/// `prepared` is the response to the first request, if the fast path has handled that.
+pub(super) async fn serve(
     client: &Rc<Client>,
     watch: &Rc<Watch>,
     (transport, unread): Parked,
+    prepared: Option<Box<Response<Answer>>>,
     is_busy: bool,
 ) -> io::Result<Option<Parked>> {
+    let prepared = Cell::new(prepared);
     let owes_response = Cell::new(false);
     let is_flushed = Cell::new(true);
 
@@ -122,7 +64,11 @@ async fn serve_requests(
         let tunnel = &tunnel;
         let owes_response = &owes_response;
         let request = request.map(|body| Inbound::counted(body, &unread_bodies));
-        request::handle(client.clone(), watch.clone(), request).map(move |mut response| {
+        let handling = match prepared.take() {
+            Some(response) => ready(response).map(|response| *response).left_future(),
+            None => request::handle(client.clone(), watch.clone(), request).right_future(),
+        };
+        handling.map(move |mut response| {
             // With pipelining, the previous response may have ended after this request arrived.
             owes_response.set(true);
             tunnel.set(response.body_mut().take_tunnel());

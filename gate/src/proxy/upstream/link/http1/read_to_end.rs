@@ -1,0 +1,108 @@
+//! The response of a service that has closed its connection during a request.
+
+use std::{
+    io::{self, ErrorKind},
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// A transport that reports the peer's close only after its last byte has been read.
+///
+/// A service may refuse an upload and close. hyper would stop at the failed write, and lose the response.
+pub(super) struct ReadToEnd<T> {
+    transport: T,
+    write_error: Option<ErrorKind>,
+    is_read: bool,
+}
+
+impl<T: Unpin> ReadToEnd<T> {
+    pub(super) const fn new(transport: T) -> Self {
+        Self {
+            transport,
+            write_error: None,
+            is_read: false,
+        }
+    }
+
+    /// Writes, or returns `discarded` if the peer has closed.
+    fn write<R>(
+        &mut self,
+        discarded: R,
+        write: impl FnOnce(Pin<&mut T>) -> Poll<io::Result<R>>,
+    ) -> Poll<io::Result<R>> {
+        let closed = [ErrorKind::BrokenPipe, ErrorKind::ConnectionReset];
+        Poll::Ready(match ready!(write(Pin::new(&mut self.transport))) {
+            Err(error) if closed.contains(&error.kind()) && !self.is_read => {
+                self.write_error.get_or_insert(error.kind());
+                Ok(discarded)
+            }
+            written => written,
+        })
+    }
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for ReadToEnd<T> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let room = buffer.remaining();
+        ready!(Pin::new(&mut self.transport).poll_read(cx, buffer))?;
+        self.is_read = buffer.remaining() == room;
+        // The kernel reports a reset only once. It must not pass for the end of a response.
+        if self.is_read && self.write_error == Some(ErrorKind::ConnectionReset) {
+            return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<T: AsyncWrite + Unpin> AsyncWrite for ReadToEnd<T> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.write(bytes.len(), |transport| transport.poll_write(cx, bytes))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.write((), |transport| transport.poll_flush(cx))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.transport).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn idle_ms(text: &str) -> Option<u128> {
+        let headers = HeaderMap::from_iter([(KEEP_ALIVE, text.parse().unwrap())]);
+        announced_idle(&headers).map(|idle| idle.as_millis())
+    }
+
+    #[test]
+    fn the_idle_time_is_below_the_announced_one_among_any_other_parameters() {
+        let noise = ["max", "=", "7", " ", "\"", ",", "xtimeout", "-"];
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut other = || String::from_iter((0..6).map(|_| random.choice(noise).unwrap()));
+            for (parameter, expected) in [
+                ("timeout=5", Some(4_000)),
+                (" Timeout = \"1\"", Some(500)),
+                ("timeout=9, timeout=0", Some(0)),
+                ("timeout=-1", None),
+                ("timeout=99999999999999999999999", None),
+            ] {
+                let text = format!("{},{parameter},{}", other(), other());
+                assert_eq!(idle_ms(&text), expected, "seed {seed}: {text}");
+            }
+        }
+    }
+}
