@@ -254,9 +254,10 @@ impl Installed for Daemon {
         self.drops.count()
     }
 
-    /// An idle daemon samples every packet. It adapts to a flood within two ticks.
+    /// An idle daemon samples every packet. It adapts to a flood within two ticks, and in a development build
+    /// those samples can double the length of a tick.
     fn settling_time(&self) -> Duration {
-        Duration::from_millis(250)
+        Duration::from_millis(450)
     }
 }
 

@@ -95,13 +95,16 @@ impl Observation {
         }
     }
 
-    /// Processes the samples since the last tick, adapts the sampling rate, and returns the samples.
+    /// Adapts the sampling rate, processes the samples since the last tick, and returns them.
     pub(super) fn tick(
         &mut self,
         dataplane: &mut Dataplane,
         policy: Option<&Policy>,
         now: Nanos,
     ) -> Vec<Sample> {
+        // A flood begins with every packet sampled. That must not last until those samples are processed.
+        let adapted = self.adapt(dataplane);
+        self.sampling_failures.note(adapted);
         let tidied = dataplane.run_maintenance();
         self.maintenance_failures.note(tidied);
         self.heaviest.rotate_windows(now);
@@ -111,8 +114,6 @@ impl Observation {
         for sample in &samples {
             self.observe(sample, policy);
         }
-        let adapted = self.adapt(dataplane);
-        self.sampling_failures.note(adapted);
         samples
     }
 
