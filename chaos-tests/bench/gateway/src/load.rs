@@ -90,10 +90,65 @@ impl Case {
             .collect()
     }
 
-    /// Sends requests to a port for some time, and returns the microseconds of each. Fails unless all
-    /// get the status of the case.
-    pub(crate) fn run(self, port: u16, seconds: u32) -> Result<Vec<u64>> {
-        let (urls, log) = (NamedTempFile::new()?, NamedTempFile::new()?);
+    /// Sends requests to a port for some time, and returns their number. Fails unless their statuses have the class of
+    /// the case.
+    pub(crate) fn count(self, port: u16, seconds: u32) -> Result<usize> {
+        let summary = self.run(port, seconds, None)?;
+        let (status, exceptions) = self.expected();
+        // The line reads `status codes: 9 2xx, 0 3xx, 0 4xx, 0 5xx`.
+        let line = summary
+            .lines()
+            .find_map(|line| line.strip_prefix("status codes: "));
+        let classes = line
+            .unwrap_or_default()
+            .split(", ")
+            .filter_map(|class| class.split_once(' '));
+        let (mut expected, mut others) = (0, 0);
+        for (count, class) in classes {
+            match class.starts_with(&status[..1]) {
+                true => expected += count.parse::<usize>()?,
+                false => others += count.parse::<usize>()?,
+            }
+        }
+        ensure!(
+            expected > 0 && others <= exceptions,
+            "requests have failed:\n{summary}"
+        );
+        Ok(expected)
+    }
+
+    /// Does the same, but checks each status, and returns the p99 of the durations in milliseconds. `h2load` then writes
+    /// to a file for each request, and is too slow to keep a fast proxy busy.
+    pub(crate) fn p99_ms(self, port: u16, seconds: u32) -> Result<f64> {
+        let log = NamedTempFile::new()?;
+        let summary = self.run(port, seconds, Some(log.path()))?;
+        let log = fs::read_to_string(log)?;
+        let (status, exceptions) = self.expected();
+        // A line has the start, the status and the microseconds.
+        let status = format!("\t{status}\t");
+        let times = log
+            .lines()
+            .filter_map(|line| line.split_once(&status)?.1.parse().ok());
+        let mut times: Vec<u64> = times.collect();
+        ensure!(
+            !times.is_empty() && log.lines().count() <= times.len() + exceptions,
+            "requests have failed:\n{summary}"
+        );
+        times.sort_unstable();
+        Ok(times[times.len() * 99 / 100] as f64 / 1e3)
+    }
+
+    /// Returns the status of its responses, and the number that may have another one.
+    const fn expected(self) -> (&'static str, usize) {
+        match self {
+            Self::Refused => ("429", MAX_ADMITTED),
+            _ => ("200", 0),
+        }
+    }
+
+    /// Runs `h2load`, and returns its summary.
+    fn run(self, port: u16, seconds: u32, log: Option<&Path>) -> Result<String> {
+        let urls = NamedTempFile::new()?;
         let scheme = if self == Self::Tls { "https" } else { "http" };
         let url = |path: &String| {
             format!("{scheme}://127.0.0.1:{port}{path}/item\n").replace("{id}", "4711")
@@ -103,31 +158,19 @@ impl Case {
         h2load
             .args(self.options().split(' '))
             .arg(format!("--duration={seconds}"));
-        h2load
-            .arg("-i")
-            .arg(urls.path())
-            .arg("--log-file")
-            .arg(log.path());
+        h2load.arg("-i").arg(urls.path());
+        if let Some(log) = log {
+            h2load.arg("--log-file").arg(log);
+        }
         let output = h2load
             .stderr(Stdio::inherit())
             .output()
             .context("cannot run h2load")?;
-        let summary = String::from_utf8_lossy(&output.stdout);
-        let log = fs::read_to_string(log)?;
-        // A line has the start, the status and the duration.
-        let (status, exceptions) = match self {
-            Self::Refused => ("\t429\t", MAX_ADMITTED),
-            _ => ("\t200\t", 0),
-        };
-        let times = log
-            .lines()
-            .filter_map(|line| line.split_once(status)?.1.parse().ok());
-        let times: Vec<u64> = times.collect();
+        let summary = String::from_utf8(output.stdout)?;
         ensure!(
-            summary.contains(" 0 errored") && log.lines().count() <= times.len() + exceptions,
+            summary.contains(" 0 errored"),
             "requests have failed:\n{summary}"
         );
-        ensure!(!times.is_empty(), "no request was answered:\n{summary}");
-        Ok(times)
+        Ok(summary)
     }
 }

@@ -15,7 +15,7 @@ use weir_bench_servers::{Cpus, Programs};
 use crate::{
     load::Case,
     proxies::{Proxy, start_backend, start_proxy},
-    report::{Report, Row},
+    report::{Report, Row, Turn, label},
 };
 
 /// Measure the gateway beside other proxies: same backend, same CPU, same features
@@ -137,18 +137,21 @@ async fn measure_requests(arguments: &Arguments) -> Result<Vec<Row>> {
     }
     cpus.pin(0)?;
     for round in 0..=arguments.rounds {
-        for (proxy, case, server, rows) in &mut entrants {
-            let row = Row::measure(*proxy, *case, server, arguments.seconds);
-            let row = row.with_context(|| format!("{proxy:?}, {case:?}"))?;
+        for (proxy, case, server, turns) in &mut entrants {
+            let name = format!("{}, {}", label(*case), label(*proxy));
+            let turn = Turn::measure(*case, server, arguments.seconds).context(name.clone())?;
             // The first round opens connections and fills caches.
             if round > 0 {
-                eprintln!("{row}");
-                rows.push(row);
+                eprintln!("{name}: {:.1} µs", turn.cpu_us_per_request);
+                turns.push(turn);
             }
         }
     }
-    Ok(entrants
+    entrants
         .iter()
-        .map(|(.., rows)| Row::median(rows))
-        .collect())
+        .map(|(proxy, case, server, turns)| {
+            Row::conclude(*proxy, *case, server, turns, arguments.seconds)
+                .with_context(|| format!("{}, {}", label(case), label(proxy)))
+        })
+        .collect()
 }

@@ -22,31 +22,42 @@ pub(crate) struct Row {
     memory_mib: f64,
 }
 
-impl Row {
-    pub(crate) fn measure(name: Proxy, case: Case, server: &Server, seconds: u32) -> Result<Self> {
+/// The figures of one proxy in one turn.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Turn {
+    requests_per_s: f64,
+    pub(crate) cpu_us_per_request: f64,
+}
+
+impl Turn {
+    pub(crate) fn measure(case: Case, server: &Server, seconds: u32) -> Result<Self> {
         let before = server.process.cpu_time()?;
-        let mut times = case.run(server.port, seconds)?;
-        let (cpu, requests) = (server.process.cpu_time()? - before, times.len() as f64);
-        times.sort_unstable();
+        let requests = case.count(server.port, seconds)? as f64;
+        let cpu = server.process.cpu_time()? - before;
+        Ok(Self {
+            requests_per_s: requests / f64::from(seconds),
+            cpu_us_per_request: cpu.as_secs_f64() * 1e6 / requests,
+        })
+    }
+}
+
+impl Row {
+    /// Takes the medians of `turns`, and measures the p99 in one more.
+    pub(crate) fn conclude(
+        name: Proxy,
+        case: Case,
+        server: &Server,
+        turns: &[Turn],
+        seconds: u32,
+    ) -> Result<Self> {
         Ok(Self {
             name,
             case,
-            requests_per_s: requests / f64::from(seconds),
-            cpu_us_per_request: cpu.as_secs_f64() * 1e6 / requests,
-            p99_ms: times[times.len() * 99 / 100] as f64 / 1e3,
+            requests_per_s: median(turns.iter().map(|turn| turn.requests_per_s)),
+            cpu_us_per_request: median(turns.iter().map(|turn| turn.cpu_us_per_request)),
+            p99_ms: case.p99_ms(server.port, seconds)?,
             memory_mib: server.process.peak_memory()? as f64 / MIB,
         })
-    }
-
-    /// Returns the median of each figure, and the peak of the memory.
-    pub(crate) fn median(rounds: &[Self]) -> Self {
-        let of = |figure: fn(&Self) -> f64| median(rounds.iter().map(figure));
-        Self {
-            requests_per_s: of(|row| row.requests_per_s),
-            cpu_us_per_request: of(|row| row.cpu_us_per_request),
-            p99_ms: of(|row| row.p99_ms),
-            ..rounds[rounds.len() - 1]
-        }
     }
 }
 
@@ -66,7 +77,7 @@ impl fmt::Display for Row {
 }
 
 /// Returns the name of a proxy or a case, as in JSON.
-fn label(value: impl Serialize) -> String {
+pub(crate) fn label(value: impl Serialize) -> String {
     serde_json::json!(value)
         .as_str()
         .unwrap_or_default()
