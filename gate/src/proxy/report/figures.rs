@@ -75,6 +75,8 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
+    const OVER_LIMIT: Self = Self::Refused("over_limit");
+
     fn has_listed_reason(self) -> bool {
         match self {
             Self::Admitted => true,
@@ -92,6 +94,8 @@ pub(crate) struct RouteFigures {
     pub(super) statuses: [AtomicU64; 3],
     /// The times of the requests that were not refused, since the last sample.
     pub(crate) latency: LatencyCounters,
+    /// The refusals of limits. In a flood all threads count them, so they take no lock.
+    over_limit: AtomicU64,
     /// The other verdicts. Reasons are constants, which bounds the map.
     others: Mutex<BTreeMap<Verdict, u64>>,
     /// The responses that ended after their head and before their end, by reason.
@@ -108,8 +112,10 @@ impl RouteFigures {
         if verdict == Verdict::Admitted {
             self.admitted.fetch_add(1, Relaxed);
             self.count_status(status);
+        } else if verdict == Verdict::OVER_LIMIT {
+            self.over_limit.fetch_add(1, Relaxed);
         } else {
-            *self.others().entry(verdict).or_default() += 1;
+            *self.lock_others().entry(verdict).or_default() += 1;
         }
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = DURATION_BOUNDS.partition_point(|&bound| bound < micros);
@@ -135,7 +141,16 @@ impl RouteFigures {
         self.cut_off.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn others(&self) -> MutexGuard<'_, BTreeMap<Verdict, u64>> {
+    /// Returns the count of each verdict that has occurred, except [`Verdict::Admitted`].
+    pub(super) fn others(&self) -> BTreeMap<Verdict, u64> {
+        let mut others = self.lock_others().clone();
+        if let count @ 1.. = self.over_limit.load(Relaxed) {
+            others.insert(Verdict::OVER_LIMIT, count);
+        }
+        others
+    }
+
+    fn lock_others(&self) -> MutexGuard<'_, BTreeMap<Verdict, u64>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

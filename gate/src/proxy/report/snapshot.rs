@@ -138,7 +138,7 @@ impl RouteSnapshot {
             durations: figures.durations.iter().map(|n| n.load(Relaxed)).collect(),
             ..Self::default()
         };
-        for (&verdict, &count) in figures.others().iter() {
+        for (verdict, count) in figures.others() {
             match verdict {
                 Verdict::Refused(reason) => counts.refused.insert(reason, count),
                 Verdict::Failed(reason) => counts.failed.insert(reason, count),
