@@ -347,3 +347,35 @@ fn discard(bytes: &mut Vec<u8>, count: usize) {
         bytes.drain(..count);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use futures::FutureExt as _;
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_that_always_has_bytes_yields_and_then_continues() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let (mut peer, _) = listener.accept().unwrap();
+        let mut socket = Socket::new(stream);
+        let mut block = [0; 2 * MAX_PUMPED_BYTES];
+        tokio::spawn(pump());
+        peer.set_nodelay(true).unwrap();
+        peer.write_all(&block.repeat(2)).unwrap();
+        socket.read_exact(&mut block).await.unwrap();
+        let mut bytes = 0;
+        while let Some(read) = socket.read(&mut block).now_or_never() {
+            bytes += read.unwrap();
+            assert!(bytes <= MAX_TURN_BYTES as usize + block.len());
+            peer.write_all(&block).unwrap();
+        }
+        socket.read_exact(&mut block).await.unwrap();
+    }
+}

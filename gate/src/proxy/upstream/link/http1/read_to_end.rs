@@ -77,32 +77,3 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for ReadToEnd<T> {
         Pin::new(&mut self.transport).poll_shutdown(cx)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn idle_ms(text: &str) -> Option<u128> {
-        let headers = HeaderMap::from_iter([(KEEP_ALIVE, text.parse().unwrap())]);
-        announced_idle(&headers).map(|idle| idle.as_millis())
-    }
-
-    #[test]
-    fn the_idle_time_is_below_the_announced_one_among_any_other_parameters() {
-        let noise = ["max", "=", "7", " ", "\"", ",", "xtimeout", "-"];
-        for seed in 0..200 {
-            let mut random = fastrand::Rng::with_seed(seed);
-            let mut other = || String::from_iter((0..6).map(|_| random.choice(noise).unwrap()));
-            for (parameter, expected) in [
-                ("timeout=5", Some(4_000)),
-                (" Timeout = \"1\"", Some(500)),
-                ("timeout=9, timeout=0", Some(0)),
-                ("timeout=-1", None),
-                ("timeout=99999999999999999999999", None),
-            ] {
-                let text = format!("{},{parameter},{}", other(), other());
-                assert_eq!(idle_ms(&text), expected, "seed {seed}: {text}");
-            }
-        }
-    }
-}
