@@ -42,7 +42,6 @@ pub(super) struct Call<'a> {
     pub(super) is_sent: &'a mut bool,
 }
 
-#[expect(clippy::large_enum_variant, reason = "the large one is the common one")]
 enum Attempt {
     Answered(Response<Inbound>, Lease),
     /// There was no connection, so the request is intact.

@@ -5,6 +5,7 @@ use std::{rc::Rc, time::Duration};
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Version,
     header::{CONNECTION, EXPECT},
+    request::Parts,
 };
 use http_body::Body as _;
 use http_body_util::{BodyExt as _, Limited};
@@ -27,6 +28,34 @@ pub(crate) const MAX_DISCARDED_BYTES: u64 = 64 << 10;
 /// The time for it.
 pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A request before its first step, which logs its target. If the client leaves earlier, the drop does that.
+struct Arrived {
+    exchange: Option<Box<Exchange>>,
+    head: Parts,
+}
+
+impl Arrived {
+    fn start(&mut self) -> (Box<Exchange>, &mut Parts) {
+        (
+            self.exchange.take().expect("a request starts once"),
+            &mut self.head,
+        )
+    }
+}
+
+impl Drop for Arrived {
+    fn drop(&mut self) {
+        if let Some(exchange) = &mut self.exchange {
+            let host = head::check(&self.head).unwrap_or(HeaderValue::from_static(""));
+            exchange.log_target(
+                &self.head.method,
+                host.to_str().unwrap_or_default(),
+                &self.head.uri,
+            );
+        }
+    }
+}
+
 /// Answers a request.
 ///
 /// The steps borrow the head, since each `async fn` would keep copies of an argument that it owns.
@@ -35,7 +64,7 @@ pub(crate) fn handle(
     watch: Rc<Watch>,
     request: Request<Inbound>,
 ) -> impl Future<Output = Response<Answer>> + Unpin {
-    let (mut head, body) = request.into_parts();
+    let (head, body) = request.into_parts();
 
     let is_question = head.uri.path() == authorize::PATH;
     // A proxy that asks would take the status 200 of gRPC for a permission.
@@ -46,9 +75,16 @@ pub(crate) fn handle(
     let has_body = body.is_some();
     let awaits_consent = has_body && head.headers.contains_key(EXPECT);
     let client_header = is_question.then_some(&X_FORWARDED_FOR);
-    let mut exchange = Box::new(Exchange::begin(client, watch, &head, client_header));
+    let exchange = Some(Box::new(Exchange::begin(
+        client,
+        watch,
+        &head,
+        client_header,
+    )));
+    let mut arrived = Arrived { exchange, head };
     Box::pin(async move {
-        let mut refusal = match decide(&mut exchange, &mut head, &mut body, is_grpc).await {
+        let (mut exchange, head) = arrived.start();
+        let mut refusal = match decide(&mut exchange, head, &mut body, is_grpc).await {
             Ok(mut response) => {
                 let status = response.status();
                 if is_grpc
@@ -81,7 +117,7 @@ pub(crate) fn handle(
         if is_http1 && !(is_sound && (!has_body || Box::pin(discard(body)).await)) {
             refusal = refusal.closing();
         }
-        exchange.report_refusal(&refusal, Some(&head));
+        exchange.report_refusal(&refusal, Some(head));
         let content = |bytes| {
             if method == Method::HEAD {
                 Content::default()

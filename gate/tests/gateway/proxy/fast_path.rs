@@ -99,3 +99,42 @@ async fn a_request_that_arrives_during_another_is_served_after_it() {
         assert_eq!(logged(&gate, "/second").await["bytes"], 6);
     }
 }
+
+#[tokio::test]
+async fn a_request_whose_client_leaves_at_once_is_logged_with_its_target() {
+    let service = Scripted::new().await;
+    let gate = logging_gate(1, &service.endpoints("http"), "")
+        .start()
+        .await;
+    let paths = Vec::from_iter((0..40).map(|number| format!("/{number}")));
+    for (path, method) in paths.iter().zip(["GET", "HEAD"].iter().cycle()) {
+        let client = Raw::send(gate.http, get(path).replace("GET", method)).await;
+        client.0.get_ref().set_zero_linger().unwrap();
+    }
+    for path in &paths {
+        let line = logged(&gate, path).await;
+        assert!(line["status"] == 499 && line["host"] == "a", "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_reads_no_simple_response_stalls() {
+    let service = Scripted::new().await;
+    let gate = logging_gate(1, &service.endpoints("http"), "")
+        .set_text("timeouts.stall", "1s")
+        .start()
+        .await;
+    let mut client = Raw::send(gate.http, get("/")).await;
+    let (mut link, _) = service.http1().await;
+    let response = simple(&"x".repeat(7_000));
+    tokio::spawn(async move {
+        while link.write(&response).await && client.write(get("/")).await {
+            next_head(&mut link).await;
+        }
+    });
+    gate.metric_reaches(
+        r#"weir_responses_cut_off_total{reason="client_stalled"}"#,
+        1.0,
+    )
+    .await;
+}

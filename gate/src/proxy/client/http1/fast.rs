@@ -23,7 +23,8 @@ use crate::proxy::{
 
 /// The outcome of a simple request.
 enum Reply {
-    Simple(Vec<u8>),
+    /// The bytes of a response, and its emptied body. The request lasts until that is dropped.
+    Simple(Vec<u8>, Answer),
     /// A response that only hyper can write.
     General(Box<Response<Answer>>),
     /// The client has left.
@@ -56,7 +57,7 @@ pub(super) async fn serve(
         .await;
         drop(handling);
         match reply {
-            Reply::Simple(bytes) => {
+            Reply::Simple(bytes, _body) => {
                 drop(unread);
                 transport.write_all(&bytes).await?;
                 transport.flush().await?;
@@ -96,9 +97,8 @@ impl Reply {
         if simple::has_simple_head(&response)
             && let Some(body) = response.body_mut().take_whole()
         {
-            return Self::Simple(simple::encode_response(&response, &body, || {
-                client.worker.date()
-            }));
+            let bytes = simple::encode_response(&response, &body, || client.worker.date());
+            return Self::Simple(bytes, response.into_body());
         }
         Self::General(Box::new(response))
     }
