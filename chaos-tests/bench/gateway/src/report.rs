@@ -10,6 +10,9 @@ use crate::{load::Case, proxies::Proxy, threads::Scaling};
 
 const MIB: f64 = 1_048_576.0;
 
+/// Number of further turns whose median is the p99.
+const TIMED_TURNS: usize = 3;
+
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Row {
     name: Proxy,
@@ -42,7 +45,7 @@ impl Turn {
 }
 
 impl Row {
-    /// Takes the medians of `turns`, and measures the p99 in one more.
+    /// Takes the medians of `turns`, and measures the p99.
     pub(crate) fn conclude(
         name: Proxy,
         case: Case,
@@ -50,12 +53,13 @@ impl Row {
         turns: &[Turn],
         seconds: u32,
     ) -> Result<Self> {
+        let p99s_ms = (0..TIMED_TURNS).map(|_| case.p99_ms(server.port, seconds));
         Ok(Self {
             name,
             case,
             requests_per_s: median(turns.iter().map(|turn| turn.requests_per_s)),
             cpu_us_per_request: median(turns.iter().map(|turn| turn.cpu_us_per_request)),
-            p99_ms: case.p99_ms(server.port, seconds)?,
+            p99_ms: median(p99s_ms.collect::<Result<Vec<_>>>()?.into_iter()),
             memory_mib: server.process.peak_memory()? as f64 / MIB,
         })
     }

@@ -33,9 +33,11 @@ pub(crate) async fn measure(keys_per_thread: usize, turns: u32) -> Result<Scalin
     let shared = Counting::start(Settings::default()).await?;
     let other = Counting::start(Settings::default()).await?;
     let turn = move |_| {
-        let one = rate(&[&shared], keys_per_thread)?;
+        // The CPUs of a virtual machine differ in speed, so the single thread runs on each.
+        let first = decide(&shared, 0, keys_per_thread)?;
         let two = rate(&[&shared, &shared], keys_per_thread)?;
         let apart = rate(&[&shared, &other], keys_per_thread)?;
+        let one = first.midpoint(decide(&shared, 1, keys_per_thread)?);
         Ok([one, two / one, apart / one])
     };
     let turns = spawn_blocking(move || (0..turns).map(turn).collect::<Result<Vec<_>>>()).await??;
