@@ -432,8 +432,9 @@ impl Exchange {
 impl Drop for Exchange {
     fn drop(&mut self) {
         self.note_request_bytes();
+        // After a cancelled request too, the connection needs a time limit while it sends its last bytes.
+        self.watch.enter(Phase::Idle);
         if let Some(verdict) = self.verdict {
-            self.watch.enter(Phase::Idle);
             if let Some(cause) = self.cause() {
                 self.count_cut_off(verdict, cause);
             }
