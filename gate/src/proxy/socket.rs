@@ -339,6 +339,12 @@ pub(super) fn poll_bytes(
     Poll::Ready(Ok(Bytes::copy_from_slice(buffer.filled())))
 }
 
+/// Moves as many bytes of an earlier read into `buffer` as fit.
+pub(super) fn replay(unread: &mut Bytes, buffer: &mut ReadBuf<'_>) {
+    let length = unread.len().min(buffer.remaining());
+    buffer.put_slice(&unread.split_to(length));
+}
+
 /// Removes the first bytes. An empty buffer keeps no memory.
 fn discard(bytes: &mut Vec<u8>, count: usize) {
     if count == bytes.len() {

@@ -15,7 +15,7 @@ use tokio::{
 
 use super::half_close::HalfClosed;
 use crate::proxy::{
-    socket::Socket,
+    socket::{Socket, replay},
     watch::{Phase, Watch},
 };
 
@@ -134,8 +134,7 @@ impl AsyncRead for ClientStream {
                 return self.poll_end(cx).map(Ok);
             }
         } else {
-            let length = self.unread.len().min(buffer.remaining());
-            buffer.put_slice(&self.unread.split_to(length));
+            replay(&mut self.unread, buffer);
         }
         match self.watch.phase() {
             Phase::Idle => self.watch.enter(Phase::Head),

@@ -13,7 +13,10 @@ use http::StatusCode;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::stream::Transport;
-use crate::proxy::watch::{Phase, Watch};
+use crate::proxy::{
+    socket::replay,
+    watch::{Phase, Watch},
+};
 
 /// A transport that sends only the responses to requests which hyper has passed on.
 pub(super) struct Filtered<'a> {
@@ -38,8 +41,7 @@ impl AsyncRead for Filtered<'_> {
         if self.unread.is_empty() {
             return Pin::new(&mut self.transport).poll_read(cx, buffer);
         }
-        let length = self.unread.len().min(buffer.remaining());
-        buffer.put_slice(&self.unread.split_to(length));
+        replay(&mut self.unread, buffer);
         Poll::Ready(Ok(()))
     }
 }

@@ -243,9 +243,7 @@ impl Call<'_> {
         } else {
             (take(&mut self.head.uri), take(&mut self.head.headers))
         };
-        if let Some(hints) = self.head.extensions.get::<Hints>() {
-            request.extensions_mut().insert(hints.clone());
-        }
+        Hints::pass_on(self.head, &mut request);
         if is_http2 {
             self.upload.keep_copy();
         }

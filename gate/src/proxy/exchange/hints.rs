@@ -5,6 +5,7 @@
 use http::{
     HeaderMap, Method, Request, Response, StatusCode,
     header::{ACCEPT, CONTENT_LENGTH},
+    request::Parts,
 };
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
@@ -25,6 +26,13 @@ impl Hints {
             request.extensions_mut().insert(Self(sender));
             receiver
         })
+    }
+
+    /// Copies the subscription of a client's request, if it has one, to a request for the service.
+    pub(crate) fn pass_on<B>(head: &Parts, request: &mut Request<B>) {
+        if let Some(hints) = head.extensions.get::<Self>() {
+            request.extensions_mut().insert(hints.clone());
+        }
     }
 
     /// Passes an informational response of the service on, if it is a hint.

@@ -11,6 +11,8 @@ use std::{
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::proxy::socket::replay;
+
 /// hyper's handle. Dropping it closes the transport, unless that is borrowed.
 pub(super) struct Owner<T>(Borrower<T>);
 
@@ -88,8 +90,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Owner<T> {
         if state.unread.is_empty() {
             return state.poll(|transport| transport.poll_read(cx, buffer));
         }
-        let length = state.unread.len().min(buffer.remaining());
-        buffer.put_slice(&state.unread.split_to(length));
+        replay(&mut state.unread, buffer);
         Poll::Ready(Ok(()))
     }
 }

@@ -176,9 +176,7 @@ impl Http1 {
         self.requests_to_skip = SKIPPED_REQUESTS;
         self.wire.hand_over(wire, start);
         let mut stand_in = Request::default();
-        if let Some(hints) = head.extensions.get::<Hints>() {
-            stand_in.extensions_mut().insert(hints.clone());
-        }
+        Hints::pass_on(head, &mut stand_in);
         self.send(stand_in).await.map_err(|_| Failure::Broken)
     }
 
