@@ -237,6 +237,7 @@ pub struct SharedMemory;
 
 #[cfg(not(target_arch = "bpf"))]
 impl Memory for SharedMemory {
+    #[inline]
     unsafe fn load(word: *const u64) -> u64 {
         use core::sync::atomic::{AtomicU64, Ordering};
         // SAFETY: the caller promises a valid, aligned word.

@@ -5,7 +5,7 @@
 
 use weir_coord_core::{follower::Grant, host::Host as _, timing::DRIFT_PER_MILLE};
 use weir_model::{
-    Amount, HeavyKey, HotKey, Nanos, UnitsPerSecond,
+    Amount, HeavyKey, Nanos, UnitsPerSecond,
     message::{LimitReport, Report},
     policy::Promise,
 };
@@ -21,7 +21,7 @@ impl Host {
     #[must_use]
     pub fn is_hot(&self, policies: &Policies, source: &Source) -> bool {
         let limit = source.limit_of(policies, self.policy());
-        let id = HotKey::new(limit, source.key.key).id;
+        let id = source.key.id;
         let grant = self.machine.kernel.grant(id);
         let is_granted = grant.is_some_and(|grant| grant.floor != Amount::ZERO);
         let is_judged = is_granted || limit.promise == Promise::Strict;
@@ -37,7 +37,7 @@ impl Host {
         local: Nanos,
     ) -> u64 {
         let limit = source.limit_of(policies, self.policy());
-        let id = HotKey::new(limit, source.key.key).id;
+        let id = source.key.id;
         let bits = limit.scale.fraction_bits;
         if self.machine.is_closed(limit, local) {
             return 0;
@@ -98,7 +98,7 @@ impl Host {
         self.machine.keys.reported_at = (tick, report.seen.term);
         for source in sources {
             let limit = source.limit_of(policies, self.policy());
-            let id = HotKey::new(limit, source.key.key).id;
+            let id = source.key.id;
             let (offered, _) = self.machine.keys.offered.entry(source.key.id).or_default();
             let per_second = std::mem::take(offered) * 10 / elapsed;
             let rate = UnitsPerSecond(per_second << limit.scale.fraction_bits);

@@ -22,7 +22,7 @@ pub enum Spread {
 pub struct Source {
     /// The keyed limit under the first policy.
     pub limit: Limit,
-    /// The key, with its identity as a hot key under the first policy.
+    /// The key, with its identity as a hot key, which is the same under every policy.
     pub key: HotKey,
     /// Tokens a second for all hosts together.
     pub demand: f64,
