@@ -57,13 +57,7 @@ pub(crate) fn run(options: &Options) -> Result<PathBuf> {
     } else {
         ("release", "release", "-Zxz")
     };
-    // Other packages of the workspace would switch on features that are meant for tests.
-    let mut build = shell::cargo("build --profile");
-    build.arg(profile);
-    for name in PROGRAMS {
-        build.args(["--package", name, "--bin", name]);
-    }
-    shell::run(&mut build)?;
+    shell::run(&mut build(profile))?;
 
     let tree = Tree::empty(shell::beside("debian")?)?;
     tree.add_programs(&shell::beside(directory)?)?;
@@ -73,6 +67,17 @@ pub(crate) fn run(options: &Options) -> Result<PathBuf> {
     let path = tree.pack(compression)?;
     output::success(&format!("packaged: {}", path.display()));
     Ok(path)
+}
+
+/// Returns the command that builds the packaged programs with a profile of Cargo.
+pub(crate) fn build(profile: &str) -> Command {
+    // Other packages of the workspace would switch on features that are meant for tests.
+    let mut build = shell::cargo("build --profile");
+    build.arg(profile);
+    for name in PROGRAMS {
+        build.args(["--package", name, "--bin", name]);
+    }
+    build
 }
 
 /// The files of the package, at the places where it installs them.

@@ -5,7 +5,7 @@ use std::{
     env, fs,
     io::{BufRead as _, BufReader, Read},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{Command, Output, Stdio},
     sync::mpsc,
     thread,
     time::Duration,
@@ -110,12 +110,30 @@ fn passed_on(reader: impl Read) -> String {
     Vec::from(last).join("\n")
 }
 
+/// Runs a command without printing anything. The error of a failed command includes all its output.
+pub(crate) fn silent(command: &mut Command) -> Result<()> {
+    let output = captured(command)?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let printed = [output.stderr, output.stdout].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    let status = output.status;
+    bail!(
+        "{} failed ({status}):\n{}",
+        shown(command),
+        printed.trim_end()
+    )
+}
+
+fn captured(command: &mut Command) -> Result<Output> {
+    let output = command.stdin(Stdio::null()).output();
+    output.with_context(|| format!("cannot run {}", shown(command)))
+}
+
 /// Runs a command and returns its standard output.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .with_context(|| format!("cannot run {}", shown(command)))?;
+    let output = captured(command)?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
@@ -164,6 +182,9 @@ mod tests {
             "{error}"
         );
         assert!(watch(&mut Command::new("true")).is_ok());
+        let error = silent(Command::new("sh").args(["-c", "echo found; echo why >&2; false"]));
+        assert!(error.unwrap_err().to_string().ends_with("why\nfound"));
+        assert!(silent(&mut Command::new("true")).is_ok());
         assert!(output(&mut Command::new("/nonexistent/program")).is_err());
     }
 

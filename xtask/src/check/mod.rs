@@ -1,17 +1,18 @@
-//! Runs all checks, one step after the other. A failed step does not stop the others.
+//! The steps of `cargo xtask test`.
+
+mod schedule;
 
 use std::{
     io::{BufRead as _, BufReader},
-    mem,
     process::{Command, Stdio},
-    time::Instant,
 };
 
 use anyhow::{Context as _, Result};
 use clap::Args;
 
+use self::schedule::{Schedule, Step};
 use crate::{
-    alerts, chart, output, package, programs,
+    alerts, chart, package, programs,
     setup::{self, Need},
     shell,
     tally::Tally,
@@ -37,21 +38,16 @@ const BENCH_WINDOW_MS: &str = "20";
 /// Minimum number of tests that run at a time. Most of the slow ones wait for leases and timeouts.
 const MIN_TEST_THREADS: usize = 4;
 
-type Step = (&'static str, fn() -> Result<Tally>);
-
 /// Number of random steps in the explorer's short form. Small scopes are always explored completely.
 const MODEL_STEPS: &str = "10000000";
 
-const QUICK: [Step; 10] = [
+/// Cargo's selection for the daemon with traces. It has all packages, so that libraries have the same features as
+/// for the normal programs.
+const TRACES: &str = "--workspace --features weir-node/otlp,weir-node/broken-rules --test otlp";
+
+/// The shortest checks, and the builds.
+const FIRST: &[Step] = &[
     ("format", || command(&mut shell::cargo("fmt --all --check"))),
-    ("clippy", || {
-        let lints = "clippy --workspace --all-targets --quiet -- -D warnings";
-        command(&mut shell::cargo(lints))
-    }),
-    ("documentation", || {
-        let mut cargo = shell::cargo("doc --workspace --no-deps --quiet");
-        command(cargo.env("RUSTDOCFLAGS", "-D warnings"))
-    }),
     ("tidy", tidy::tally),
     ("alert rules and dashboard", alerts::tally),
     ("chart and manifests", chart::tally),
@@ -60,26 +56,42 @@ const QUICK: [Step; 10] = [
     ("build", || {
         command(&mut shell::cargo("build --workspace --all-targets"))
     }),
-    // All tests of all packages, including those that need root, kernel features or ZooKeeper.
-    ("tests", || {
-        let mut cargo = shell::cargo("test --workspace --no-fail-fast -- --test-threads");
-        counted(cargo.arg(test_threads().to_string()))
+];
+
+/// The last build. From here until [`TESTS`], the programs have the features that users get.
+const PACKAGED: Step = ("build of the packaged programs", || {
+    command(&mut package::build("dev"))
+});
+
+/// Steps that only compute. They must not replace a program, since other steps run it meanwhile.
+const BACKGROUND: &[Step] = &[
+    ("clippy", || {
+        let lints = "clippy --workspace --all-targets --quiet -- -D warnings";
+        silent(&mut shell::cargo(lints))
+    }),
+    ("clippy of a daemon with traces", || {
+        let lints = format!("clippy --quiet --lib {TRACES} -- -D warnings");
+        silent(&mut shell::cargo(&lints))
     }),
     ("explorer of the protocol, short", || {
-        lab("weir-model-check", &["--steps", MODEL_STEPS])
+        silent(&mut lab_command(
+            "weir-model-check",
+            &["--steps", MODEL_STEPS],
+        )?)
+    }),
+    ("documentation", || {
+        let mut cargo = shell::cargo("doc --workspace --no-deps --quiet");
+        silent(cargo.env("RUSTDOCFLAGS", "-D warnings"))
     }),
 ];
 
-const FLEETS: [Step; 12] = [
+/// Steps with whole fleets. They do not call Cargo, whose lock the background holds.
+const FLEETS: &[Step] = &[
     ("fault scenarios, short", || {
         lab("weir-chaos", &["chaos", "--short", "--without-times"])
     }),
     ("fault scenario with a broken rule", || {
         lab("weir-chaos", &["chaos", "--broken", "--rule", BROKEN_RULE])
-    }),
-    ("commands in documents", || {
-        package::run(&package::Options { development: true })?;
-        lab("weir-chaos", &["documents"])
     }),
     ("fail2ban and CrowdSec", || {
         lab("weir-chaos", &["bans", "test"])
@@ -88,9 +100,6 @@ const FLEETS: [Step; 12] = [
         lab("weir-applications", &["test", "--short"])
     }),
     ("containers with Compose", compose),
-    ("demonstration, short", || {
-        lab("weir-chaos", &["demo", "--seconds", DEMO_SECONDS])
-    }),
     ("benchmark of decisions, short", || {
         command(programs::loopback_bench(&programs::DECISIONS, "debug")?.arg("--short"))
     }),
@@ -117,6 +126,20 @@ const FLEETS: [Step; 12] = [
     }),
 ];
 
+const TESTS: Step = ("tests", tests);
+
+/// Steps that need the machine to themselves. The documents call Cargo, and the demonstration judges no times on a
+/// busy machine.
+const LAST: &[Step] = &[
+    ("commands in documents", || {
+        package::run(&package::Options { development: true })?;
+        lab("weir-chaos", &["documents"])
+    }),
+    ("demonstration, short", || {
+        lab("weir-chaos", &["demo", "--seconds", DEMO_SECONDS])
+    }),
+];
+
 /// Runs all steps. The last line on standard output is `N passed, N failed`, with `, N skipped` if there are any.
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let further = if options.quick {
@@ -125,28 +148,14 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         [Need::COMPOSE_TEST, &[Need::BanSources, Need::Applications]].concat()
     };
     setup::run(&[&[Need::Kernel], Need::CHECKS, &further].concat())?;
-    let fleets: &[Step] = if options.quick { &[] } else { &FLEETS };
-    let steps: Vec<&Step> = QUICK.iter().chain(fleets).collect();
-    let mut sum = Tally::default();
-    let mut failed = Vec::new();
-    for (number, (name, step)) in (1..).zip(&steps) {
-        output::heading(&format!("[{number}/{}] {name}", steps.len()));
-        let begun = Instant::now();
-        let mut tally = step().unwrap_or_else(|error| Tally::of_error(&error));
-        let line = format!("{name}: {tally} ({:.1} s)", begun.elapsed().as_secs_f64());
-        if tally.failed == 0 {
-            output::success(&line);
-        } else {
-            output::failure(&line);
-            failed.push((*name, mem::take(&mut tally.said)));
-        }
-        sum += tally;
-    }
-    // Repeat the output of failed steps, which has scrolled away.
-    for (name, said) in failed {
-        output::heading(&format!("failed: {name}"));
-        eprint!("{said}");
-    }
+    let unless_quick = |steps| if options.quick { &[][..] } else { steps };
+    let schedule = Schedule {
+        first: &[FIRST, unless_quick(&[PACKAGED])].concat(),
+        foreground: &[unless_quick(FLEETS), &[TESTS]].concat(),
+        background: BACKGROUND,
+        last: unless_quick(LAST),
+    };
+    let sum = schedule.run();
     println!("{sum}");
     Ok(sum.failed == 0)
 }
@@ -161,16 +170,23 @@ fn command(command: &mut Command) -> Result<Tally> {
     shell::watch(command).map(|()| Tally::of(true))
 }
 
+/// Runs a command of the background. Its output appears only if it fails.
+fn silent(command: &mut Command) -> Result<Tally> {
+    shell::silent(command).map(|()| Tally::of(true))
+}
+
 /// Tests the parts of the daemon that need the feature for traces. The same daemon later breaks a rule, which
 /// saves a build.
 fn traces() -> Result<Tally> {
-    // Build all packages, so that libraries have the same features as for the normal programs.
-    const DAEMON: &str = "--workspace --features weir-node/otlp,weir-node/broken-rules --test otlp";
-    let lints = format!("clippy --quiet --lib {DAEMON} -- -D warnings");
-    command(&mut shell::cargo(&lints))?;
-    let tally = counted(&mut shell::cargo(&format!("test {DAEMON}")))?;
+    let tally = counted(&mut shell::cargo(&format!("test {TRACES}")))?;
     programs::keep_broken_daemon()?;
     Ok(tally)
+}
+
+/// Runs all tests of all packages, including those that need root, kernel features or ZooKeeper.
+fn tests() -> Result<Tally> {
+    let mut cargo = shell::cargo("test --workspace --no-fail-fast -- --test-threads");
+    counted(cargo.arg(test_threads().to_string()))
 }
 
 /// Tests the fleet in containers, unless the kernel refuses what every container needs.
@@ -193,10 +209,15 @@ fn compose() -> Result<Tally> {
 }
 
 fn lab(program: &str, arguments: &[&str]) -> Result<Tally> {
+    command(&mut lab_command(program, arguments)?)
+}
+
+fn lab_command(program: &str, arguments: &[&str]) -> Result<Command> {
     let mut lab = Command::new(shell::beside("debug")?.join(program));
     lab.env(programs::ALREADY_BUILT, "1");
     lab.env("PATH", setup::search_path()?);
-    command(lab.current_dir(shell::root()).args(arguments))
+    lab.current_dir(shell::root()).args(arguments);
+    Ok(lab)
 }
 
 /// Counts the results of all test binaries, and prints the output as it arrives.
