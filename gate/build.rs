@@ -6,6 +6,9 @@ const ROOT: &str = "proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
+    // This package is half of the time of `cargo install`, which reads no settings of the repository. Huge pages for
+    // the compiler's allocator shorten it.
+    println!("cargo::rustc-env=MALLOC_CONF=thp:always,metadata_thp:always");
     // Weir serves the first three without tonic. Tests play the server of the last.
     for (file, has_client, has_server) in [
         ("ratelimit.proto", true, false),

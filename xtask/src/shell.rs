@@ -17,6 +17,11 @@ use anyhow::{Context as _, Result, bail};
 const LINES_AFTER_FAILURE: usize = 40;
 /// Maximum time to wait for these lines after the command has exited.
 const MAX_OUTPUT_WAIT: Duration = Duration::from_secs(5);
+/// The variable with the options of jemalloc, which is the allocator of rustup's compiler.
+const JEMALLOC_OPTIONS: &str = "MALLOC_CONF";
+/// The options for transparent huge pages, with which the compiler needs an eighth less time. They are not in
+/// `.cargo/config.toml`, where they would also apply to the rivals of benchmarks.
+const HUGE_PAGES: &str = "thp:always,metadata_thp:always";
 
 /// Returns the root of the workspace.
 pub(crate) fn root() -> &'static Path {
@@ -37,6 +42,9 @@ pub(crate) fn cargo(arguments: &str) -> Command {
     let program = env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut command = command(&program);
     command.args(arguments.split(' '));
+    if env::var_os(JEMALLOC_OPTIONS).is_none() {
+        command.env(JEMALLOC_OPTIONS, HUGE_PAGES);
+    }
     command
 }
 
