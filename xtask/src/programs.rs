@@ -3,7 +3,8 @@
 use std::{
     env,
     ffi::OsString,
-    os::unix::process::CommandExt as _,
+    fs,
+    os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
     process::{self, Command, Stdio},
     time::Instant,
 };
@@ -292,9 +293,9 @@ pub(crate) fn become_loopback_bench(bench: &LoopbackBench, arguments: &[OsString
     replace(loopback_bench(bench, profile)?.args(arguments))
 }
 
-/// Returns the command of a benchmark that is built.
-pub(crate) fn loopback_bench(bench: &LoopbackBench, profile: &str) -> Result<Command> {
-    let built = shell::beside(profile)?;
+/// Returns the command of a benchmark, whose programs are in this directory below `target`.
+pub(crate) fn loopback_bench(bench: &LoopbackBench, directory: &str) -> Result<Command> {
+    let built = shell::beside(directory)?;
     let mut bench = Command::new(built.join(bench.program));
     bench
         .env("WEIR_GATE", built.join("weir-gate"))
@@ -378,7 +379,21 @@ fn development(programs: &[&str]) -> Command {
 pub(crate) fn keep_broken_daemon() -> Result<()> {
     let daemon = shell::beside("debug")?.join("weir-node");
     let broken = daemon.with_file_name("weir-node-broken");
-    std::fs::copy(&daemon, &broken).with_context(|| broken.display().to_string())?;
+    fs::copy(&daemon, &broken).with_context(|| broken.display().to_string())?;
+    Ok(())
+}
+
+/// Links the development programs into another directory below `target`, where later builds do not replace them.
+pub(crate) fn keep_in(name: &str) -> Result<()> {
+    let directory = shell::emptied(shell::beside(name)?)?;
+    for entry in fs::read_dir(shell::beside("debug")?)? {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 {
+            let link = directory.join(entry.file_name());
+            fs::hard_link(entry.path(), &link).with_context(|| link.display().to_string())?;
+        }
+    }
     Ok(())
 }
 

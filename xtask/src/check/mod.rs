@@ -12,7 +12,8 @@ use clap::Args;
 
 use self::schedule::{Schedule, Step};
 use crate::{
-    alerts, chart, package, programs,
+    alerts, chart, package,
+    programs::{self, LoopbackBench},
     setup::{self, Need},
     shell,
     tally::Tally,
@@ -45,7 +46,10 @@ const MODEL_STEPS: &str = "10000000";
 /// for the normal programs.
 const TRACES: &str = "--workspace --features weir-node/otlp,weir-node/broken-rules --test otlp";
 
-/// The shortest checks, and the builds.
+/// The directory below `target` with the programs of the fleets. The build of the tests replaces those in `debug`.
+const FLEET_PROGRAMS: &str = "fleet-programs";
+
+/// The shortest checks, and the builds that all other steps need.
 const FIRST: &[Step] = &[
     ("format", || command(&mut shell::cargo("fmt --all --check"))),
     ("tidy", tidy::tally),
@@ -53,18 +57,24 @@ const FIRST: &[Step] = &[
     ("chart and manifests", chart::tally),
     // This runs before the normal programs are built, which replace its files.
     ("tests of a daemon with traces", traces),
-    ("build", || {
-        command(&mut shell::cargo("build --workspace --all-targets"))
+    // With one test among the targets, libraries get the same features as for all tests.
+    ("build of the programs", || {
+        command(&mut shell::cargo("build --workspace --bins --test proto"))
     }),
 ];
 
-/// The last build. From here until [`TESTS`], the programs have the features that users get.
+/// The last build before the fleets, which then run the programs with the features that users get.
 const PACKAGED: Step = ("build of the packaged programs", || {
-    command(&mut package::build("dev"))
+    let tally = command(&mut package::build("dev"))?;
+    programs::keep_in(FLEET_PROGRAMS)?;
+    Ok(tally)
 });
 
-/// Steps that only compute. They must not replace a program, since other steps run it meanwhile.
+/// Steps that only compute.
 const BACKGROUND: &[Step] = &[
+    ("build of the tests", || {
+        silent(&mut shell::cargo("build --workspace --all-targets --quiet"))
+    }),
     ("clippy", || {
         let lints = "clippy --workspace --all-targets --quiet -- -D warnings";
         silent(&mut shell::cargo(lints))
@@ -74,10 +84,8 @@ const BACKGROUND: &[Step] = &[
         silent(&mut shell::cargo(&lints))
     }),
     ("explorer of the protocol, short", || {
-        silent(&mut lab_command(
-            "weir-model-check",
-            &["--steps", MODEL_STEPS],
-        )?)
+        let explorer = shell::beside("debug")?.join("weir-model-check");
+        silent(Command::new(explorer).args(["--steps", MODEL_STEPS]))
     }),
     ("documentation", || {
         let mut cargo = shell::cargo("doc --workspace --no-deps --quiet");
@@ -101,16 +109,16 @@ const FLEETS: &[Step] = &[
     }),
     ("containers with Compose", compose),
     ("benchmark of decisions, short", || {
-        command(programs::loopback_bench(&programs::DECISIONS, "debug")?.arg("--short"))
+        short_bench(&programs::DECISIONS)
     }),
     ("benchmark of customers, short", || {
-        command(programs::loopback_bench(&programs::CUSTOMERS, "debug")?.arg("--short"))
+        short_bench(&programs::CUSTOMERS)
     }),
     ("benchmark of A/B tests, short", || {
-        command(programs::loopback_bench(&programs::EXPERIMENTS, "debug")?.arg("--short"))
+        short_bench(&programs::EXPERIMENTS)
     }),
     ("benchmark of the views, short", || {
-        command(programs::loopback_bench(&programs::VIEWS, "debug")?.arg("--short"))
+        short_bench(&programs::VIEWS)
     }),
     ("benchmark of the data plane, short", || {
         let short = [
@@ -209,15 +217,14 @@ fn compose() -> Result<Tally> {
 }
 
 fn lab(program: &str, arguments: &[&str]) -> Result<Tally> {
-    command(&mut lab_command(program, arguments)?)
-}
-
-fn lab_command(program: &str, arguments: &[&str]) -> Result<Command> {
-    let mut lab = Command::new(shell::beside("debug")?.join(program));
+    let mut lab = Command::new(shell::beside(FLEET_PROGRAMS)?.join(program));
     lab.env(programs::ALREADY_BUILT, "1");
     lab.env("PATH", setup::search_path()?);
-    lab.current_dir(shell::root()).args(arguments);
-    Ok(lab)
+    command(lab.current_dir(shell::root()).args(arguments))
+}
+
+fn short_bench(bench: &LoopbackBench) -> Result<Tally> {
+    command(programs::loopback_bench(bench, FLEET_PROGRAMS)?.arg("--short"))
 }
 
 /// Counts the results of all test binaries, and prints the output as it arrives.
