@@ -29,7 +29,7 @@ pub(crate) struct Options {
 /// Pattern for Debian's packages of that kernel. Those for clouds are the smallest.
 const KERNEL_PACKAGES: &str = r"^linux-image-6\.1\.0-[0-9]+-cloud-amd64$";
 /// The verifier must follow fewer instructions than this. It gives up at a million.
-const INSTRUCTIONS_BAR: u32 = 650_000;
+const INSTRUCTIONS_BAR: u32 = include!("../../ebpf/xdp/verifier-bound");
 /// Seconds after which the machine is stopped.
 const DEADLINE_SECONDS: &str = "900";
 

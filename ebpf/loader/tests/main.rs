@@ -36,3 +36,4 @@ mod kernel_traffic;
 mod kernel_upgrade;
 mod kernel_upgrade_flood;
 mod kernel_verdicts;
+mod kernel_verifier;

@@ -1,6 +1,10 @@
 //! Requests to `install` and `sweep`, in the data of test-runs.
+//!
+//! The verifier walks through every round of a loop, so the body of each loop is a [global function](crate::global).
 
-use aya_ebpf::programs::XdpContext;
+use core::hint::black_box;
+
+use aya_ebpf::{bindings::xdp_md, programs::XdpContext};
 use weir_abi::{InstallHeader, InstallRequest, InstallStatus, REQUEST_VERSION, SweepRequest};
 use weir_bucket::KeyTable as _;
 
@@ -9,12 +13,13 @@ use crate::{
     kernel_memory::KernelMemory,
 };
 
+/// The result of [`weir_sweep_line`] beyond the end of the table.
+const NO_LINE: u32 = u32::MAX;
+
 /// Returns the number of handled requests; 0 if the data is not a batch.
 #[inline(always)]
 pub(crate) fn install_all(context: &XdpContext) -> u32 {
-    let data = context.data();
-    let data_end = context.data_end();
-    let Some(header) = value::<InstallHeader>(data, data_end) else {
+    let Some(header) = value::<InstallHeader>(context.data(), context.data_end()) else {
         return 0;
     };
     // SAFETY: `value` checked that all of it lies within the data.
@@ -23,19 +28,32 @@ pub(crate) fn install_all(context: &XdpContext) -> u32 {
         return 0;
     }
     let mut decided = 0;
-    for index in 0..InstallHeader::MAX_COUNT {
-        if index >= header.count as usize {
+    while decided < InstallHeader::MAX_COUNT as u32 && decided < header.count {
+        if weir_install_request(context.ctx, decided) == 0 {
             break;
         }
-        let start = data + size_of::<InstallHeader>() + index * size_of::<InstallRequest>();
-        let Some(request) = value::<InstallRequest>(start, data_end) else {
-            break;
-        };
-        // SAFETY: `value` checked that all of it lies within the data, which nobody else has.
-        install_one(unsafe { &mut *request });
         decided += 1;
     }
     decided
+}
+
+/// Handles the request with this index. Returns 0 if the data has no such request.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn weir_install_request(context: *mut xdp_md, index: u32) -> u32 {
+    let context = XdpContext::new(context);
+    // The verifier assumes any value of the argument, and the compiler would leave out a test that the caller has made.
+    let index = black_box(index as usize);
+    if index >= InstallHeader::MAX_COUNT {
+        return 0;
+    }
+    let start = context.data() + size_of::<InstallHeader>() + index * size_of::<InstallRequest>();
+    let Some(request) = value::<InstallRequest>(start, context.data_end()) else {
+        return 0;
+    };
+    // SAFETY: `value` checked that all of it lies within the data, which nobody else has.
+    install_one(unsafe { &mut *request });
+    1
 }
 
 #[inline(always)]
@@ -68,15 +86,23 @@ pub(crate) fn sweep_lines(context: &XdpContext) -> u32 {
     let mut busy = 0;
     let mut seen = 0;
     while seen < SweepRequest::MAX_LINES && seen < lines {
-        let Some(line) = Maps.line(first_line.wrapping_add(seen)) else {
-            break;
-        };
-        // SAFETY: a line of the map, which the programs access in this way alone.
-        busy += unsafe { weir_bucket::sweep::<KernelMemory>(line, now) };
+        match weir_sweep_line(first_line.wrapping_add(seen), now) {
+            NO_LINE => break,
+            slots => busy += slots,
+        }
         seen += 1;
     }
     request.busy = busy;
     seen
+}
+
+/// Sweeps a line of the table of keys. Returns the number of its busy slots, or [`NO_LINE`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn weir_sweep_line(index: u32, now: u64) -> u32 {
+    // SAFETY: a line of the map, which the programs access in this way alone.
+    let sweep = |line| unsafe { weir_bucket::sweep::<KernelMemory>(line, now) };
+    Maps.line(index).map_or(NO_LINE, sweep)
 }
 
 /// Returns the value at `start`, if it ends before the end of the data.
