@@ -309,6 +309,12 @@ fn killed_after(step: Step, from: Build, to: Build, next: Build) {
 fn an_interrupted_handover_is_finished() {
     for step in Step::ALL {
         killed_after(step, SMALL, LATER, LATER);
+    }
+}
+
+#[test]
+fn an_interrupted_handover_to_other_sizes_is_finished() {
+    for step in Step::ALL {
         killed_after(step, LARGE, SMALL, SMALL);
     }
 }
@@ -317,6 +323,12 @@ fn an_interrupted_handover_is_finished() {
 fn the_former_version_finishes_a_handover() {
     for step in Step::ALL {
         killed_after(step, SMALL, LATER, SMALL);
+    }
+}
+
+#[test]
+fn a_third_version_finishes_a_handover() {
+    for step in Step::ALL {
         killed_after(step, SMALL, LARGE, LATER);
     }
 }
