@@ -3,12 +3,16 @@
 use std::{env, error::Error, fs, path::PathBuf};
 
 const ROOT: &str = "proto";
+/// The options of jemalloc for transparent huge pages.
+const HUGE_PAGES: &str = include_str!("../.cargo/malloc.conf");
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
-    // This package is half of the time of `cargo install`, which reads no settings of the repository. Huge pages for
-    // the compiler's allocator shorten it.
-    println!("cargo::rustc-env=MALLOC_CONF=thp:always,metadata_thp:always");
+    // This package is half of the time of an installation. Huge pages for the compiler's allocator shorten it, unless
+    // the user has chosen other options.
+    if env::var_os("MALLOC_CONF").is_none() {
+        println!("cargo::rustc-env=MALLOC_CONF={}", HUGE_PAGES.trim_end());
+    }
     // Weir serves the first three without tonic. Tests play the server of the last.
     for (file, has_client, has_server) in [
         ("ratelimit.proto", true, false),
