@@ -102,7 +102,7 @@ pub fn build(crate_dir: &Path, out_dir: &Path, features: &[&str]) -> Result<Path
     // A separate directory inside OUT_DIR, since the outer cargo locks its own target directory
     // while this runs.
     let target_dir = out_dir.join("bpf-target");
-    let build_dir = shared_build_dir(out_dir, &package).unwrap_or_else(|| target_dir.clone());
+    let build_dir = shared_build_dir(out_dir).unwrap_or_else(|| target_dir.clone());
     compile(&crate_dir, &package, [&target_dir, &build_dir], features)?;
 
     let built = target_dir.join(TARGET).join("release").join(&package);
@@ -112,18 +112,16 @@ pub fn build(crate_dir: &Path, out_dir: &Path, features: &[&str]) -> Result<Path
     Ok(object)
 }
 
-/// Returns the directory in which all builds of a package share compiled dependencies. Cargo gives
-/// a build script another `OUT_DIR` for each profile and set of features, so each would compile
-/// them again.
+/// Returns the directory in which the builds of all kernel crates share compiled dependencies. Cargo
+/// gives a build script another `OUT_DIR` for each package, profile and set of features, so each
+/// would compile them again.
 ///
 /// Cargo before 1.91 ignores the setting, and compiles them again.
-fn shared_build_dir(out_dir: &Path, package: &str) -> Option<PathBuf> {
+fn shared_build_dir(out_dir: &Path) -> Option<PathBuf> {
     // TARGET/PROFILE/build/PACKAGE-HASH/out
     let build = out_dir.ancestors().nth(2)?;
     let target = build.ancestors().nth(2)?;
-    build
-        .ends_with("build")
-        .then(|| target.join("bpf").join(package))
+    build.ends_with("build").then(|| target.join("bpf"))
 }
 
 fn compile(
@@ -186,8 +184,8 @@ mod tests {
 
     #[test]
     fn builds_of_all_profiles_share_a_directory() {
-        let shared = |out_dir| shared_build_dir(Path::new(out_dir), "weir-xdp");
-        let expected = Some(PathBuf::from("/target/bpf/weir-xdp"));
+        let shared = |out_dir| shared_build_dir(Path::new(out_dir));
+        let expected = Some(PathBuf::from("/target/bpf"));
         assert_eq!(shared("/target/debug/build/object-1/out"), expected);
         assert_eq!(shared("/target/release/build/object-2/out"), expected);
         assert_eq!(shared("/elsewhere/a/b/c/d"), None);
