@@ -40,6 +40,7 @@ impl Record<'_> {
 
 /// The content of a record.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "FlatData<'a>")]
 pub struct Data<'a> {
     /// The route, or the action.
     #[serde(borrow)]
@@ -49,6 +50,39 @@ pub struct Data<'a> {
     /// The sums.
     #[serde(flatten)]
     pub sums: Sums,
+}
+
+/// [`Data`] as it is read. To read a flattened field, serde would buffer all values of each record.
+#[derive(Deserialize)]
+#[serde(expecting = "struct Data")]
+struct FlatData<'a> {
+    #[serde(borrow)]
+    route: Cow<'a, str>,
+    plan: Option<Cow<'a, str>>,
+    requests: u64,
+    failed: u64,
+    refused: u64,
+    cost: u64,
+    tokens: u64,
+    estimated_tokens: u64,
+}
+
+impl<'a> From<FlatData<'a>> for Data<'a> {
+    #[inline]
+    fn from(flat: FlatData<'a>) -> Self {
+        Self {
+            route: flat.route,
+            plan: flat.plan,
+            sums: Sums {
+                requests: flat.requests,
+                failed: flat.failed,
+                refused: flat.refused,
+                cost: flat.cost,
+                tokens: flat.tokens,
+                estimated_tokens: flat.estimated_tokens,
+            },
+        }
+    }
 }
 
 /// The sums over some requests. They saturate.
