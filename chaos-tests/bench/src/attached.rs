@@ -156,11 +156,8 @@ pub(super) fn read_value(map: &MapInfo, key: &[u8]) -> Result<Option<Vec<u8>>> {
 }
 
 fn information(id: u32) -> Result<ProgramInfo> {
-    for program in loaded_programs() {
-        let program = program?;
-        if program.id() == id {
-            return Ok(program);
-        }
-    }
-    anyhow::bail!("the attached program {id} is gone")
+    // Another program of the machine may be unloaded while this lists it.
+    let mut programs = loaded_programs().flatten();
+    let found = programs.find(|program| program.id() == id);
+    found.with_context(|| format!("the attached program {id} is gone"))
 }

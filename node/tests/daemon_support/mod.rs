@@ -39,7 +39,10 @@ fn reserve_net(number: u32) -> u32 {
     const COUNT: u32 = 100;
     let first = std::process::id() * 7 + number;
     let mut nets = (first..first + COUNT).map(|net| 100 + net % COUNT);
-    let free = nets.find(|net| NETS.lock().unwrap().insert(*net));
+    // A test that was interrupted has left its interface.
+    let addresses = Ran::of(Command::new("ip").args(["-4", "address"])).text();
+    let is_left = |net: &u32| addresses.contains(&format!("inet 198.18.{net}."));
+    let free = nets.find(|net| !is_left(net) && NETS.lock().unwrap().insert(*net));
     free.expect("a free subnet")
 }
 

@@ -13,3 +13,5 @@ echo '{}' >docker.json
 dockerd --config-file docker.json --data-root "$data" --exec-opt native.cgroupdriver=cgroupfs \
     --cgroup-parent "/$CGROUP" >dockerd.log 2>&1 &
 wait_for docker version
+# Each build leaves the image that it has replaced.
+docker image prune --force
