@@ -8,6 +8,8 @@ use serde_json::Value;
 
 use crate::{output, setup, shell, tally::Tally};
 
+/// The folders and files that these checks read.
+pub(crate) const INPUTS: [&str; 3] = ["deploy/prometheus/", "deploy/grafana/", EXAMPLE];
 const RULES: &str = "deploy/prometheus/alerts.yml";
 const TESTS: &str = "deploy/prometheus/alerts.test.yml";
 const SCRAPED: &str = "deploy/prometheus/prometheus.yml";
@@ -75,7 +77,7 @@ fn expressions() -> Result<PathBuf> {
         format!("      - record: weir:panel:{number}\n        expr: {quoted}\n")
     });
     let rules: String = rules.collect();
-    let path = setup::tools().join("dashboard.rules.yml");
+    let path = shell::target()?.join("dashboard.rules.yml");
     fs::write(
         &path,
         format!("groups:\n  - name: dashboard\n    rules:\n{rules}"),

@@ -11,6 +11,8 @@ use crate::{
     tally::Tally,
 };
 
+/// The folders that these checks read.
+pub(crate) const INPUTS: [&str; 2] = ["deploy/helm/", "deploy/kubernetes/"];
 const CHART: &str = "deploy/helm";
 /// The line of a manifest that ends its own text.
 const MARK: &str = "# `cargo xtask manifests` generates the rest of this file from the chart.\n";
@@ -118,7 +120,6 @@ pub(crate) fn tally() -> Result<Tally> {
     if setup::check(&[Need::Helm]).is_err() {
         return Ok(Tally::skipped("it needs helm, or micromamba to install it"));
     }
-    setup::run(&[Need::Helm])?;
     let linted = shell::output(helm()?.args(["lint", "--strict", CHART])).map(drop);
     // With `--reuse-values`, an upgrade lacks the values that the installed chart did not have.
     let upgraded =

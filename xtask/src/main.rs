@@ -9,11 +9,13 @@ mod chart;
 mod check;
 mod dependencies;
 mod ebpf;
+mod metadata;
 mod old_kernel;
 mod output;
 mod package;
 mod programs;
 mod release;
+mod selection;
 mod setup;
 mod shell;
 mod tally;
@@ -82,10 +84,18 @@ enum Chore {
     ///
     /// Example: cargo xtask manifests
     Manifests,
+    /// Run the suites that a change can affect, nearest first, for about five minutes
+    ///
+    /// The next call goes on with the suites that remain.
+    ///
+    /// Example: cargo xtask check
+    ///
+    /// Example: cargo xtask check --suite gateway::proxy
+    Check(check::CheckOptions),
     /// Run every check; the last line is `N passed, N failed`
     ///
     /// Example: cargo xtask test --quick
-    Test(check::Options),
+    Test(check::TestOptions),
     /// Check licences, sources and security advisories of dependencies
     ///
     /// Example: cargo xtask dependencies
@@ -198,13 +208,10 @@ fn main() -> ExitCode {
 fn run(chore: Chore) -> Result<bool> {
     match chore {
         Chore::Setup => {
-            let further = [
-                Need::Containers,
-                Need::Compose,
-                Need::BanSources,
-                Need::Applications,
-            ];
-            setup::run(&[Need::CHECKS, &further].concat()).map(|()| true)
+            let mut needs = setup::of_checks(true);
+            // The tools can be installed where the checks cannot run.
+            needs.retain(|need| !matches!(need, Need::Kernel | Need::Debian));
+            setup::run(&needs).map(|()| true)
         }
         Chore::Ebpf => ebpf::run().map(|()| true),
         Chore::OldKernel(options) => old_kernel::run(&options),
@@ -223,7 +230,8 @@ fn run(chore: Chore) -> Result<bool> {
             programs::become_pure("weir-model-check", &forwarded.arguments, false)
         }
         Chore::Bench(bench) => measure(bench),
-        Chore::Test(options) => check::run(&options),
+        Chore::Check(options) => check::check(&options),
+        Chore::Test(options) => check::test(&options),
         Chore::Dependencies(options) => dependencies::run(&options),
         Chore::Tidy => tidy::run(),
     }

@@ -21,7 +21,7 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-1");
 const HOMEPAGE: &str = env!("CARGO_PKG_REPOSITORY");
 const LICENCES: &str = env!("CARGO_PKG_LICENSE");
 /// Packaged programs, which have the names of their crates.
-const PROGRAMS: [&str; 3] = ["weir-node", "weir-gate", "weir"];
+pub(crate) const PROGRAMS: [&str; 3] = ["weir-node", "weir-gate", "weir"];
 /// Shells, with the places of their completions.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "usr/share/bash-completion/completions/weir"),
@@ -70,7 +70,7 @@ pub(crate) fn run(options: &Options) -> Result<PathBuf> {
 }
 
 /// Returns the command that builds the packaged programs with a profile of Cargo.
-pub(crate) fn build(profile: &str) -> Command {
+fn build(profile: &str) -> Command {
     // Other packages of the workspace would switch on features that are meant for tests.
     let mut build = shell::cargo("build --profile");
     build.arg(profile);

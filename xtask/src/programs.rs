@@ -3,8 +3,7 @@
 use std::{
     env,
     ffi::OsString,
-    fs,
-    os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
+    os::unix::process::CommandExt as _,
     process::{self, Command, Stdio},
     time::Instant,
 };
@@ -14,6 +13,7 @@ use weir_chaos_arguments::applications;
 
 use crate::{
     against, output, package,
+    selection::{self, SIMULATORS, Selection},
     setup::{self, Need},
     shell,
 };
@@ -54,6 +54,7 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
     match words[..] {
         ["documents", ..] => {
             build(&[])?;
+            build(&SIMULATORS)?;
             package::run(&package::Options { development: true })?;
             command.env(ALREADY_BUILT, "1");
             command.env("PATH", setup::search_path()?);
@@ -86,10 +87,8 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             let breaks_rule =
                 |word: &&str| *word == "--broken" || word.split('=').next() == Some("--without");
             if words.iter().any(breaks_rule) {
-                shell::run(
-                    development(&["weir-node"]).args(["--features", "weir-node/broken-rules"]),
-                )?;
-                keep_broken_daemon()?;
+                shell::run(&mut Selection::SpecialDaemon.cargo("build --bin weir-node")?)?;
+                selection::link_special_daemon()?;
             }
             let gate = is_chaos.then_some("weir-gate");
             let packages = [program, "weir-node", "weir"].into_iter().chain(gate);
@@ -174,7 +173,7 @@ pub(crate) fn become_pure(package: &str, arguments: &[OsString], release: bool) 
         "release"
     } else {
         if !is_already_built() {
-            shell::run(development(&[package]).arg("--quiet"))?;
+            shell::run(development(&[package])?.arg("--quiet"))?;
         }
         "debug"
     };
@@ -359,42 +358,20 @@ fn is_already_built() -> bool {
     env::var_os(ALREADY_BUILT).is_some()
 }
 
-/// Builds these development programs, or all if the list is empty.
+/// Builds these development programs, which must be of one [`Selection`].
 pub(crate) fn build(programs: &[&str]) -> Result<()> {
     let begun = Instant::now();
-    shell::run(&mut development(programs))?;
+    shell::run(&mut development(programs)?)?;
     output::success(&format!("built ({:.1} s)", begun.elapsed().as_secs_f64()));
     Ok(())
 }
 
-/// Returns the command for a development build. It selects the whole workspace, so that libraries have the same
-/// features in every chore and are compiled once. Cargo still compiles only what the programs need.
-fn development(programs: &[&str]) -> Command {
-    let mut cargo = shell::cargo("build --workspace");
-    cargo.args(programs.iter().flat_map(|program| ["--bin", program]));
-    cargo
-}
-
-/// Stores the daemon that was built last under the name of the daemon that can break a rule.
-pub(crate) fn keep_broken_daemon() -> Result<()> {
-    let daemon = shell::beside("debug")?.join("weir-node");
-    let broken = daemon.with_file_name("weir-node-broken");
-    fs::copy(&daemon, &broken).with_context(|| broken.display().to_string())?;
-    Ok(())
-}
-
-/// Links the development programs into another directory below `target`, where later builds do not replace them.
-pub(crate) fn keep_in(name: &str) -> Result<()> {
-    let directory = shell::emptied(shell::beside(name)?)?;
-    for entry in fs::read_dir(shell::beside("debug")?)? {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 {
-            let link = directory.join(entry.file_name());
-            fs::hard_link(entry.path(), &link).with_context(|| link.display().to_string())?;
-        }
-    }
-    Ok(())
+/// Returns the command for a development build of these programs, or of all except the simulators.
+pub(crate) fn development(programs: &[&str]) -> Result<Command> {
+    let Some(first) = programs.first() else {
+        return Selection::Product.cargo("build --bins");
+    };
+    Selection::of(first).cargo(&format!("build --bin {}", programs.join(" --bin ")))
 }
 
 #[cfg(test)]

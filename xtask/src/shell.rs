@@ -2,11 +2,13 @@
 
 use std::{
     collections::VecDeque,
-    env, fs,
+    env,
+    ffi::{OsStr, OsString},
+    fs,
     io::{BufRead as _, BufReader, Read},
     path::{Path, PathBuf},
-    process::{Command, Output, Stdio},
-    sync::mpsc,
+    process::{Command, Stdio},
+    sync::{OnceLock, mpsc},
     thread,
     time::Duration,
 };
@@ -21,26 +23,48 @@ const MAX_OUTPUT_WAIT: Duration = Duration::from_secs(5);
 const JEMALLOC_OPTIONS: &str = "MALLOC_CONF";
 /// The options for transparent huge pages, with which the compiler needs an eighth less time. They are not in
 /// `.cargo/config.toml`, where they would also apply to the rivals of benchmarks.
-const HUGE_PAGES: &str = "thp:always,metadata_thp:always";
+const HUGE_PAGES: &str = include_str!("../../.cargo/malloc.conf").trim_ascii_end();
+
+/// The copy of the workspace in which this process works, if it has left its own.
+static COPY: OnceLock<PathBuf> = OnceLock::new();
 
 /// Returns the root of the workspace.
 pub(crate) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("this package is in a folder of the root")
+    let own = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
+    let root = COPY.get().map(PathBuf::as_path).or(own);
+    root.expect("this package is in a folder of the root")
+}
+
+/// Makes a copy of the workspace the root for the rest of this process. Builds and tools go to the copy's `target`.
+pub(crate) fn move_to(copy: PathBuf) {
+    COPY.set(copy).expect("a process moves only once");
 }
 
 /// Returns a command that runs in the root of the workspace.
-pub(crate) fn command(program: &str) -> Command {
+pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
+    if let Some(copy) = COPY.get() {
+        // These describe the checkout. Some build scripts would run again for each other value.
+        let is_of_checkout = |name: &OsString| {
+            let prefixes = ["CARGO_MANIFEST_", "CARGO_PKG_", "GIT_"];
+            prefixes
+                .iter()
+                .any(|prefix| name.to_string_lossy().starts_with(prefix))
+        };
+        for name in env::vars_os().map(|(name, _)| name).filter(is_of_checkout) {
+            command.env_remove(name);
+        }
+        command.env("CARGO_TARGET_DIR", copy.join("target"));
+        command.env("CARGO_BUILD_BUILD_DIR", copy.join("target"));
+    }
     command
 }
 
 /// Returns a command for the cargo that runs this program. Spaces separate its arguments.
 pub(crate) fn cargo(arguments: &str) -> Command {
     let program = env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let mut command = command(&program);
+    let mut command = command(program);
     command.args(arguments.split(' '));
     if env::var_os(JEMALLOC_OPTIONS).is_none() {
         command.env(JEMALLOC_OPTIONS, HUGE_PAGES);
@@ -48,24 +72,56 @@ pub(crate) fn cargo(arguments: &str) -> Command {
     command
 }
 
-/// Returns the directory with the programs of a profile, in the target directory of this program.
-pub(crate) fn beside(profile: &str) -> Result<PathBuf> {
+/// Returns the target directory of this program, or that of the copy.
+pub(crate) fn target() -> Result<PathBuf> {
+    if let Some(copy) = COPY.get() {
+        return Ok(copy.join("target"));
+    }
     let own = env::current_exe().context("cannot find the path of this program")?;
     let target = own.ancestors().nth(2);
     let target = target.context("this program is not in a target directory")?;
-    Ok(target.join(profile))
+    Ok(target.to_owned())
+}
+
+/// Returns the directory with the programs of a profile, in the target directory.
+pub(crate) fn beside(profile: &str) -> Result<PathBuf> {
+    Ok(target()?.join(profile))
 }
 
 /// Creates a directory, or removes all that it contains.
 pub(crate) fn emptied(directory: PathBuf) -> Result<PathBuf> {
-    let removed = if directory.exists() {
-        fs::remove_dir_all(&directory)
-    } else {
-        Ok(())
-    };
-    let created = removed.and_then(|()| fs::create_dir_all(&directory));
-    created.with_context(|| directory.display().to_string())?;
+    remove(&directory)?;
+    fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
     Ok(directory)
+}
+
+/// Removes a file, a link or a whole directory, if there is one.
+pub(crate) fn remove(path: &Path) -> Result<()> {
+    let removed = match fs::symlink_metadata(path) {
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
+        Ok(_) => fs::remove_file(path),
+        Err(_) => Ok(()),
+    };
+    removed.with_context(|| format!("cannot remove {}", path.display()))
+}
+
+/// Writes a file, so that it has its old text or its new one whenever this process ends.
+pub(crate) fn replace_file(path: &Path, text: &str) -> Result<()> {
+    let new = path.with_extension("new");
+    let replaced = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
+    replaced.with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Returns the files that Git tracks or would add. It lists a deleted file until the deletion is staged.
+pub(crate) fn listed_files() -> Result<Vec<String>> {
+    git_paths("ls-files -z --cached --others --exclude-standard")
+        .context("the checks need a Git repository")
+}
+
+/// Returns the paths that a command of Git prints with its option `-z`.
+pub(crate) fn git_paths(arguments: &str) -> Result<Vec<String>> {
+    let listing = output(command("git").args(arguments.split(' ')))?;
+    Ok(listing.split_terminator('\0').map(str::to_owned).collect())
 }
 
 /// Runs a command and prints its output.
@@ -118,30 +174,10 @@ fn passed_on(reader: impl Read) -> String {
     Vec::from(last).join("\n")
 }
 
-/// Runs a command without printing anything. The error of a failed command includes all its output.
-pub(crate) fn silent(command: &mut Command) -> Result<()> {
-    let output = captured(command)?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let printed = [output.stderr, output.stdout].concat();
-    let printed = String::from_utf8_lossy(&printed);
-    let status = output.status;
-    bail!(
-        "{} failed ({status}):\n{}",
-        shown(command),
-        printed.trim_end()
-    )
-}
-
-fn captured(command: &mut Command) -> Result<Output> {
-    let output = command.stdin(Stdio::null()).output();
-    output.with_context(|| format!("cannot run {}", shown(command)))
-}
-
 /// Runs a command and returns its standard output.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
-    let output = captured(command)?;
+    let output = command.stdin(Stdio::null()).output();
+    let output = output.with_context(|| format!("cannot run {}", shown(command)))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
@@ -167,7 +203,7 @@ pub(crate) fn find(program: &str) -> Option<PathBuf> {
 }
 
 /// Formats a command as a user would type it.
-fn shown(command: &Command) -> String {
+pub(crate) fn shown(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     let words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
     words.join(" ")
@@ -190,9 +226,6 @@ mod tests {
             "{error}"
         );
         assert!(watch(&mut Command::new("true")).is_ok());
-        let error = silent(Command::new("sh").args(["-c", "echo found; echo why >&2; false"]));
-        assert!(error.unwrap_err().to_string().ends_with("why\nfound"));
-        assert!(silent(&mut Command::new("true")).is_ok());
         assert!(output(&mut Command::new("/nonexistent/program")).is_err());
     }
 

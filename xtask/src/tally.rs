@@ -28,6 +28,11 @@ impl Tally {
     /// Prints the error of a single check, and returns its result.
     pub(crate) fn of_error(error: &anyhow::Error) -> Self {
         output::failure(&format!("{error:#}"));
+        Self::failure(error)
+    }
+
+    /// Returns the result of a single check that has failed with an error.
+    pub(crate) fn failure(error: &anyhow::Error) -> Self {
         Self {
             said: format!("{error:#}\n"),
             ..Self::of(false)

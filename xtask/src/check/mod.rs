@@ -1,313 +1,185 @@
-//! The steps of `cargo xtask test`.
+//! `cargo xtask check` and `cargo xtask test`.
+//!
+//! Both copy the checkout into the machine's [`cache`], and run [`suites`] there. `test` runs all of them. `check`
+//! runs those whose [`inputs`] have changed since their [`receipts`]. The [`runner`] builds what each suite needs,
+//! and starts it when the [`schedule`] has room.
 
+mod build;
+mod cache;
+mod inputs;
+mod libtest;
+mod process;
+mod receipts;
+mod references;
+mod report;
+mod runner;
 mod schedule;
+mod snapshot;
+mod steps;
+mod suite;
+mod suites;
+#[cfg(test)]
+mod tests;
+mod workspace;
 
 use std::{
-    io::{BufRead as _, BufReader},
-    process::{Command, Stdio},
+    process::exit,
+    time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result, ensure};
 use clap::Args;
 
-use self::schedule::{Schedule, Step};
+use self::{
+    cache::Cache,
+    inputs::Inputs,
+    receipts::Receipts,
+    runner::Deadline,
+    snapshot::Snapshot,
+    suite::{Role, Suite},
+    workspace::Workspace,
+};
 use crate::{
-    alerts, chart, package,
-    programs::{self, LoopbackBench},
+    metadata, output,
     setup::{self, Need},
     shell,
-    tally::Tally,
-    tidy,
 };
 
-/// Options of the checks.
+/// Time after which `check` starts no further suite.
+const TIME_LIMIT: Duration = Duration::from_secs(5 * 60);
+/// Exit code that shells report for a program that SIGINT ended.
+const INTERRUPTED: i32 = 130;
+
+/// Options of `check`.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct CheckOptions {
+    /// Go on after five minutes, until no suite remains
+    #[arg(long)]
+    all: bool,
+    /// Run only the suites whose names contain this text, even if they have passed
+    #[arg(long, value_name = "TEXT", conflicts_with = "all")]
+    suite: Vec<String>,
+    /// Print one JSON object on standard output; progress goes to standard error
+    #[arg(long)]
+    json: bool,
+}
+
+/// Options of `test`.
+#[derive(Debug, Args)]
+pub(crate) struct TestOptions {
     /// Skip steps that need whole fleets: scenarios, applications, containers, demonstration, benchmark
     #[arg(long)]
     quick: bool,
+    /// Empty the cache first, so that all is built and all tools are downloaded again
+    #[arg(long)]
+    cold: bool,
+    /// Print one JSON object on standard output; progress goes to standard error
+    #[arg(long)]
+    json: bool,
 }
 
-/// Seconds of the demonstration's short form.
-const DEMO_SECONDS: &str = "16";
-/// Example of a rule for `cargo xtask chaos --broken`; the other rules use the same code.
-const BROKEN_RULE: &str = "CommitByMinority";
-/// Window of the benchmark's short form. This step only checks that every variant drops its frames and that
-/// figures exist. Their values depend on other work on the machine.
-const BENCH_WINDOW_MS: &str = "20";
-
-/// Minimum number of tests that run at a time. Most of the slow ones wait for leases and timeouts.
-const MIN_TEST_THREADS: usize = 4;
-
-/// Number of random steps in the explorer's short form. Small scopes are always explored completely.
-const MODEL_STEPS: &str = "10000000";
-
-/// Cargo's selection for the daemon with traces. It has all packages, so that libraries have the same features as
-/// for the normal programs.
-const TRACES: &str = "--workspace --features weir-node/otlp,weir-node/broken-rules --test otlp";
-
-/// The directory below `target` with the programs of the fleets. The build of the tests replaces those in `debug`.
-const FLEET_PROGRAMS: &str = "fleet-programs";
-
-/// The shortest checks, and the builds that all other steps need.
-const FIRST: &[Step] = &[
-    ("format", || command(&mut shell::cargo("fmt --all --check"))),
-    ("tidy", tidy::tally),
-    ("alert rules and dashboard", alerts::tally),
-    ("chart and manifests", chart::tally),
-    // This runs before the normal programs are built, which replace its files.
-    ("tests of a daemon with traces", traces),
-    // With one test among the targets, libraries get the same features as for all tests.
-    ("build of the programs", || {
-        command(&mut shell::cargo("build --workspace --bins --test proto"))
-    }),
-];
-
-/// The last build before the fleets, which then run the programs with the features that users get.
-const PACKAGED: Step = ("build of the packaged programs", || {
-    let tally = command(&mut package::build("dev"))?;
-    programs::keep_in(FLEET_PROGRAMS)?;
-    Ok(tally)
-});
-
-/// Steps that only compute.
-const BACKGROUND: &[Step] = &[
-    ("build of the tests", || {
-        silent(&mut shell::cargo("build --workspace --all-targets --quiet"))
-    }),
-    ("clippy", || {
-        let lints = "clippy --workspace --all-targets --quiet -- -D warnings";
-        silent(&mut shell::cargo(lints))
-    }),
-    ("clippy of a daemon with traces", || {
-        let lints = format!("clippy --quiet --lib {TRACES} -- -D warnings");
-        silent(&mut shell::cargo(&lints))
-    }),
-    ("explorer of the protocol, short", || {
-        let explorer = shell::beside("debug")?.join("weir-model-check");
-        silent(Command::new(explorer).args(["--steps", MODEL_STEPS]))
-    }),
-    ("documentation", || {
-        let mut cargo = shell::cargo("doc --workspace --no-deps --quiet");
-        silent(cargo.env("RUSTDOCFLAGS", "-D warnings"))
-    }),
-];
-
-/// Steps with whole fleets. They do not call Cargo, whose lock the background holds.
-const FLEETS: &[Step] = &[
-    ("fault scenarios, short", || {
-        lab("weir-chaos", &["chaos", "--short", "--without-times"])
-    }),
-    ("fault scenario with a broken rule", || {
-        lab("weir-chaos", &["chaos", "--broken", "--rule", BROKEN_RULE])
-    }),
-    ("fail2ban and CrowdSec", || {
-        lab("weir-chaos", &["bans", "test"])
-    }),
-    ("applications behind the gateway, short", || {
-        lab("weir-applications", &["test", "--short"])
-    }),
-    ("containers with Compose", compose),
-    ("benchmark of decisions, short", || {
-        short_bench(&programs::DECISIONS)
-    }),
-    ("benchmark of customers, short", || {
-        short_bench(&programs::CUSTOMERS)
-    }),
-    ("benchmark of A/B tests, short", || {
-        short_bench(&programs::EXPERIMENTS)
-    }),
-    ("benchmark of the views, short", || {
-        short_bench(&programs::VIEWS)
-    }),
-    ("benchmark of the data plane, short", || {
-        let short = [
-            "data-plane",
-            "--quick",
-            "--gate-instructions",
-            "--pairs",
-            "1",
-            "--window",
-            BENCH_WINDOW_MS,
-        ];
-        lab("weir-bench", &short)
-    }),
-];
-
-const TESTS: Step = ("tests", tests);
-
-/// Steps that need the machine to themselves. The documents call Cargo, and the demonstration judges no times on a
-/// busy machine.
-const LAST: &[Step] = &[
-    ("commands in documents", || {
-        package::run(&package::Options { development: true })?;
-        lab("weir-chaos", &["documents"])
-    }),
-    ("demonstration, short", || {
-        lab("weir-chaos", &["demo", "--seconds", DEMO_SECONDS])
-    }),
-];
-
-/// Runs all steps. The last line on standard output is `N passed, N failed`, with `, N skipped` if there are any.
-pub(crate) fn run(options: &Options) -> Result<bool> {
-    let further = if options.quick {
-        Vec::new()
-    } else {
-        [Need::COMPOSE_TEST, &[Need::BanSources, Need::Applications]].concat()
-    };
-    setup::run(&[&[Need::Kernel], Need::CHECKS, &further].concat())?;
-    let unless_quick = |steps| if options.quick { &[][..] } else { steps };
-    let schedule = Schedule {
-        first: &[FIRST, unless_quick(&[PACKAGED])].concat(),
-        foreground: &[unless_quick(FLEETS), &[TESTS]].concat(),
-        background: BACKGROUND,
-        last: unless_quick(LAST),
-    };
-    let sum = schedule.run();
-    println!("{sum}");
-    Ok(sum.failed == 0)
-}
-
-/// Returns the number of tests that run at a time: one for each CPU, and at least [`MIN_TEST_THREADS`].
-fn test_threads() -> usize {
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    cpus.max(MIN_TEST_THREADS)
-}
-
-fn command(command: &mut Command) -> Result<Tally> {
-    shell::watch(command).map(|()| Tally::of(true))
-}
-
-/// Runs a command of the background. Its output appears only if it fails.
-fn silent(command: &mut Command) -> Result<Tally> {
-    shell::silent(command).map(|()| Tally::of(true))
-}
-
-/// Tests the parts of the daemon that need the feature for traces. The same daemon later breaks a rule, which
-/// saves a build.
-fn traces() -> Result<Tally> {
-    let tally = counted(&mut shell::cargo(&format!("test {TRACES}")))?;
-    programs::keep_broken_daemon()?;
-    Ok(tally)
-}
-
-/// Runs all tests of all packages, including those that need root, kernel features or ZooKeeper.
-fn tests() -> Result<Tally> {
-    let mut cargo = shell::cargo("test --workspace --no-fail-fast -- --test-threads");
-    counted(cargo.arg(test_threads().to_string()))
-}
-
-/// Tests the fleet in containers, unless the kernel refuses what every container needs.
-fn compose() -> Result<Tally> {
-    const PROBE: &str = "group=/sys/fs/cgroup; [ ! -d $group/devices ] || group=$group/devices
-                         mkdir -p $group/weir-probe; rmdir $group/weir-probe
-                         ip link add probe type bridge; iptables --table nat --list";
-    let mut probe = Command::new("unshare");
-    probe.args("--net --mount --pid --uts --ipc --fork --mount-proc sh -ec".split(' '));
-    let probed = probe.arg(PROBE).output().context("cannot run unshare")?;
-    // Status 127 means that a program is missing, which is a failure of the test.
-    if !matches!(probed.status.code(), Some(0 | 127)) {
-        let reason = String::from_utf8_lossy(&probed.stderr);
-        return Ok(Tally::skipped(&format!(
-            "the kernel refuses containers: {}",
-            reason.trim()
-        )));
+/// Runs the suites that a change can affect, nearest first. Returns false if one failed.
+pub(crate) fn check(options: &CheckOptions) -> Result<bool> {
+    let run = Run::prepare(&setup::of_checks(true), false)?;
+    if !options.suite.is_empty() {
+        let named = named(&run.suites, &options.suite)?;
+        return run.perform(&named, None, options.json);
     }
-    lab("weir-chaos", &["compose", "test"])
+    let affected = run.receipts.affected(&run.suites, &run.inputs);
+    let nearest = affected.iter().position(|suite| suite.role == Role::Test);
+    let deadline = (!options.all).then(|| Deadline {
+        time: run.begun + TIME_LIMIT,
+        exempt_suites: nearest.map_or(affected.len(), |index| index + 1),
+    });
+    run.perform(&affected, deadline, options.json)
 }
 
-fn lab(program: &str, arguments: &[&str]) -> Result<Tally> {
-    let mut lab = Command::new(shell::beside(FLEET_PROGRAMS)?.join(program));
-    lab.env(programs::ALREADY_BUILT, "1");
-    lab.env("PATH", setup::search_path()?);
-    command(lab.current_dir(shell::root()).args(arguments))
+/// Runs all suites, whatever their receipts. Returns false if one failed.
+pub(crate) fn test(options: &TestOptions) -> Result<bool> {
+    let run = Run::prepare(&setup::of_checks(!options.quick), options.cold)?;
+    let is_wanted = |suite: &&Suite| !(options.quick && suite.has_fleet());
+    let suites = Vec::from_iter(run.suites.iter().filter(is_wanted));
+    run.perform(&suites, None, options.json)
 }
 
-fn short_bench(bench: &LoopbackBench) -> Result<Tally> {
-    command(programs::loopback_bench(bench, FLEET_PROGRAMS)?.arg("--short"))
-}
-
-/// Counts the results of all test binaries, and prints the output as it arrives.
-fn counted(cargo: &mut Command) -> Result<Tally> {
-    let mut child = cargo
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .context("cannot run cargo test")?;
-    let stdout = child
-        .stdout
-        .take()
-        .context("standard output is not piped")?;
-    let mut tally = Tally::default();
-    // Output from a binary's first failure to its result.
-    let mut failures: Option<String> = None;
-    for line in BufReader::new(stdout).lines() {
-        let line = line?;
-        if line == "failures:" {
-            failures.get_or_insert_default();
-        }
-        if let Some(said) = &mut failures {
-            said.push_str(&line);
-            said.push('\n');
-        }
-        if let Some(counted) = libtest_result(&line) {
-            tally += counted;
-            tally.said += &failures.take().unwrap_or_default();
-        }
-        if !line.ends_with("... ok") && !line.is_empty() {
-            eprintln!("{line}");
-        }
-    }
-    let passed = child.wait()?.success();
-    // A failure without test results, for example of a build, counts as one.
-    if !passed && tally.failed == 0 {
-        tally += Tally::of(false);
-    }
-    Ok(tally)
-}
-
-/// Parses `test result: ok. 12 passed; 0 failed; …`.
-fn libtest_result(line: &str) -> Option<Tally> {
-    let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
-    let count = |what: &str| {
-        let count = counts
-            .split("; ")
-            .find_map(|part| part.strip_suffix(what))?;
-        count.trim().parse().ok()
-    };
-    Some(Tally {
-        passed: count("passed")?,
-        failed: count("failed")?,
-        ..Tally::default()
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn counts_what_libtest_reports() {
-        let line = "test result: FAILED. 12 passed; 3 failed; 1 ignored; 0 measured; 0 filtered \
-                    out; finished in 0.01s";
-        assert_eq!(
-            libtest_result(line),
-            Some(Tally {
-                passed: 12,
-                failed: 3,
-                ..Tally::default()
-            })
+/// Returns the suites whose names contain one of the texts.
+fn named<'s>(suites: &'s [Suite], texts: &[String]) -> Result<Vec<&'s Suite>> {
+    for text in texts {
+        let names = Vec::from_iter(suites.iter().map(|suite| suite.name.as_str()));
+        ensure!(
+            names.iter().any(|name| name.contains(text)),
+            "no suite has '{text}' in its name; the suites are:\n  {}",
+            names.join("\n  ")
         );
-        assert_eq!(libtest_result("running 3 tests"), None);
-        assert_eq!(libtest_result("test result: ok. nothing"), None);
+    }
+    let is_named = |suite: &&Suite| texts.iter().any(|text| suite.name.contains(text));
+    Ok(suites.iter().filter(is_named).collect())
+}
+
+/// A run whose sources and tools are in place.
+struct Run {
+    begun: Instant,
+    cache: Cache,
+    suites: Vec<Suite>,
+    inputs: Inputs,
+    receipts: Receipts,
+}
+
+impl Run {
+    /// Takes the cache, copies the checkout into it, and installs missing tools. All later commands run in the copy.
+    fn prepare(needs: &[Need], is_cold: bool) -> Result<Self> {
+        setup::check(needs)?;
+        // The cache depends on the versions of all compilers.
+        setup::run(&[Need::BpfCompiler])?;
+        let mut cache = Cache::lock()?;
+        let begun = Instant::now();
+        let snapshot = Snapshot::of_checkout(cache.directory())?;
+        let mut receipts = Receipts::load(cache.receipts(), &cache.environment()?);
+        receipts.note_changes(&snapshot, &snapshot::latest_changes());
+        cache.fill(&snapshot, is_cold)?;
+        shell::move_to(cache.tree());
+        output::note(&format!("working in {}", cache.tree().display()));
+        setup::run(needs)?;
+        setup::promtool()?;
+        cache.seal()?;
+        let workspace = Workspace::of(&metadata::read()?);
+        let suites = suites::all(&workspace, &snapshot);
+        let inputs = Inputs::of(&suites, &workspace, &snapshot, receipts.paths());
+        Ok(Self {
+            begun,
+            cache,
+            suites,
+            inputs,
+            receipts,
+        })
     }
 
-    #[test]
-    fn output_of_failed_tests_is_kept() {
-        let output = "echo 'test a ... ok'; echo failures:; echo why; echo failures:; echo '    b'
-                      echo 'test result: FAILED. 1 passed; 1 failed; 0 ignored'; false";
-        let tally = counted(Command::new("sh").args(["-c", output])).unwrap();
-        assert_eq!((tally.passed, tally.failed), (1, 1));
-        assert!(tally.said.starts_with("failures:\nwhy\n"), "{tally:?}");
+    /// Runs suites, stores their receipts, and prints the result. Returns false if one failed.
+    fn perform(&self, suites: &[&Suite], deadline: Option<Deadline>, json: bool) -> Result<bool> {
+        // A suite may fail in a run that is then killed.
+        let mut receipts = self.receipts.clone();
+        suites.iter().for_each(|suite| receipts.revoke(&suite.name));
+        receipts.save()?;
+        process::catch_interrupts()?;
+        let report = runner::run(suites, deadline)?;
+        let sealed = self.cache.seal();
+        if process::is_interrupted() {
+            eprintln!("interrupted; this run leaves no receipt");
+            exit(INTERRUPTED);
+        }
+        for row in report
+            .suites()
+            .filter(|row| row.tally.failed + row.tally.skipped == 0)
+        {
+            receipts.issue(&row.name, &self.inputs, row.time);
+        }
+        // The results hold without the cache, which only makes the next run quicker.
+        if let Err(error) = sealed.and_then(|()| receipts.save()) {
+            output::note(&format!(
+                "the next run will repeat work of this one: {error:#}"
+            ));
+        }
+        report.print(self.begun.elapsed(), json);
+        Ok(report.sum().failed == 0)
     }
 }

@@ -1,153 +1,215 @@
-//! Runs the steps of the checks. A failed step does not stop the others.
+//! Decides which jobs run at the same time. It performs nothing.
 //!
-//! Tests and fleets often wait for leases and timeouts. Steps that only compute run beside them with a lower
-//! priority, and use that time.
+//! Tests and fleets often wait for leases and timeouts. Compilers and suites that only compute run beside them with a
+//! lower priority, and use that time.
 
-use std::{
-    panic,
-    process::{self, Command},
-    thread,
-    time::Instant,
-};
-
-use anyhow::Result;
-
-use crate::{output, shell, tally::Tally};
-
-/// Niceness of the foreground, which then gets nine tenths of a CPU that it shares with the background. A lower
-/// priority for the background would let any other busy program starve it while it holds Cargo's lock.
-const FOREGROUND_NICENESS: &str = "-10";
-
-/// The name of a step, and its function.
-pub(super) type Step = (&'static str, fn() -> Result<Tally>);
-
-/// The steps of a run. Those of each list run one after the other.
-pub(super) struct Schedule<'a> {
-    /// Steps that end before any other begins.
-    pub first: &'a [Step],
-    /// Steps that often wait.
-    pub foreground: &'a [Step],
-    /// Steps that run beside the foreground. They print nothing but their results.
-    pub background: &'a [Step],
-    /// Steps that begin after all others have ended.
-    pub last: &'a [Step],
+/// A kind of work. Each lane runs one job at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// Builds and lints, which hold Cargo's lock.
+    Cargo,
+    /// Suites that need no clock.
+    Computing,
+    /// Tests with timers, sockets and servers.
+    Waiting,
+    /// Steps with whole fleets.
+    Fleets,
 }
 
-impl Schedule<'_> {
-    /// Runs all steps, and returns the sum of their results.
-    pub(super) fn run(&self) -> Tally {
-        let count = self.first.len() + self.foreground.len() + self.last.len();
-        let mut number = 0;
-        let mut announced = |step: &Step| {
-            number += 1;
-            output::heading(&format!("[{number}/{count}] {}", step.0));
-            perform(step)
-        };
-        let mut results = Vec::from_iter(self.first.iter().map(&mut announced));
-        let names = Vec::from_iter(self.background.iter().map(|(name, _)| *name));
-        output::heading(&format!("in the background: {}", names.join("; ")));
-        thread::scope(|scope| {
-            let background = scope.spawn(|| Vec::from_iter(self.background.iter().map(perform)));
-            prefer_main_thread();
-            results.extend(self.foreground.iter().map(&mut announced));
-            if !background.is_finished() {
-                output::heading("waiting for the background");
-            }
-            let ended = background.join();
-            results.extend(ended.unwrap_or_else(|panic| panic::resume_unwind(panic)));
-        });
-        results.extend(self.last.iter().map(announced));
+impl Lane {
+    /// The lanes of a job that needs the machine to itself.
+    pub(super) const ALL: &[Self] = &[Self::Cargo, Self::Computing, Self::Waiting, Self::Fleets];
 
-        let mut sum = Tally::default();
-        for (name, tally) in results {
-            // Repeat the output of failed steps, which has scrolled away.
-            if tally.failed > 0 {
-                output::heading(&format!("failed: {name}"));
-                eprint!("{}", tally.said);
-            }
-            sum += tally;
+    /// Returns the change of niceness for its jobs. A job with 10 less gets nine tenths of a CPU that it shares. None
+    /// is above 0, since any other busy program would then starve it.
+    pub(super) const fn niceness(self) -> i8 {
+        match self {
+            Self::Computing => 0,
+            // Other lanes wait for builds.
+            Self::Cargo => -2,
+            Self::Waiting | Self::Fleets => -12,
         }
-        sum
     }
 }
 
-/// Runs a step, and prints its result.
-fn perform(&(name, step): &Step) -> (&'static str, Tally) {
-    let begun = Instant::now();
-    let tally = step().unwrap_or_else(|error| Tally::of_error(&error));
-    let line = format!("{name}: {tally} ({:.1} s)", begun.elapsed().as_secs_f64());
-    if tally.failed == 0 {
-        output::success(&line);
-    } else {
-        output::failure(&line);
-    }
-    (name, tally)
+/// The demands of a build or a suite.
+#[derive(Debug)]
+pub(super) struct Job {
+    pub lanes: &'static [Lane],
+    /// The indexes of the jobs that must have passed before it starts. Each is lower than its own.
+    pub needs: Vec<usize>,
 }
 
-/// Raises the priority of the main thread, and of all that it starts from now on. On Linux each thread has its own.
-fn prefer_main_thread() {
-    let mut renice = Command::new("renice");
-    renice.args(["--priority", FOREGROUND_NICENESS, "--pid"]);
-    if let Err(error) = shell::silent(renice.arg(process::id().to_string())) {
-        output::note(&format!("the background slows the tests down: {error:#}"));
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Pending,
+    Running,
+    Passed,
+    /// It has failed, or a job that it needs has.
+    Failed,
+}
+
+/// The state of all jobs of a run.
+///
+/// Invariants: no two running jobs share a lane, and the jobs of a lane start in their order.
+#[derive(Debug)]
+pub(super) struct Schedule {
+    jobs: Vec<Job>,
+    states: Vec<State>,
+    /// True if no job may start before an earlier one, even if its lanes are free.
+    is_strict: bool,
+}
+
+impl Schedule {
+    pub(super) fn new(jobs: Vec<Job>, is_strict: bool) -> Self {
+        Self {
+            states: vec![State::Pending; jobs.len()],
+            jobs,
+            is_strict,
+        }
+    }
+
+    /// Returns the jobs that start now, from among the first `count`.
+    pub(super) fn start(&mut self, count: usize) -> Vec<usize> {
+        let running = self.running().flat_map(|index| self.jobs[index].lanes);
+        let mut taken = Vec::from_iter(running.copied());
+        let mut started = Vec::new();
+        for (index, job) in self.jobs.iter().enumerate().take(count) {
+            if self.states[index] != State::Pending {
+                continue;
+            }
+            let needs = Vec::from_iter(job.needs.iter().map(|need| self.states[*need]));
+            if needs.contains(&State::Failed) {
+                self.states[index] = State::Failed;
+                continue;
+            }
+            let is_ready = needs.iter().all(|state| *state == State::Passed);
+            if is_ready && !job.lanes.iter().any(|lane| taken.contains(lane)) {
+                self.states[index] = State::Running;
+                started.push(index);
+            } else if self.is_strict {
+                break;
+            }
+            // A job that must wait keeps its lanes from later ones.
+            taken.extend(job.lanes);
+        }
+        started
+    }
+
+    pub(super) fn end(&mut self, index: usize, has_passed: bool) {
+        self.states[index] = if has_passed {
+            State::Passed
+        } else {
+            State::Failed
+        };
+    }
+
+    pub(super) fn running(&self) -> impl Iterator<Item = usize> {
+        (0..self.jobs.len()).filter(|index| self.states[*index] == State::Running)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        sync::{Condvar, Mutex},
-        time::Duration,
-    };
-
-    use anyhow::{bail, ensure};
-
     use super::*;
 
-    /// Time after which a step stops waiting for another.
-    const DEADLINE: Duration = Duration::from_secs(60);
+    const CARGO: &[Lane] = &[Lane::Cargo];
+    const COMPUTING: &[Lane] = &[Lane::Computing];
+    const WAITING: &[Lane] = &[Lane::Waiting];
+    const FLEETS: &[Lane] = &[Lane::Fleets];
 
-    static EVENTS: Mutex<Vec<&str>> = Mutex::new(Vec::new());
-    static CHANGED: Condvar = Condvar::new();
-
-    /// Waits for an event, and then records another.
-    fn record_after(awaited: Option<&str>, event: &'static str) -> Result<Tally> {
-        let lacks = |events: &mut Vec<&str>| awaited.is_some_and(|one| !events.contains(&one));
-        let events = EVENTS.lock().unwrap();
-        let (mut events, wait) = CHANGED.wait_timeout_while(events, DEADLINE, lacks).unwrap();
-        ensure!(!wait.timed_out(), "{event} did not run beside {awaited:?}");
-        events.push(event);
-        CHANGED.notify_all();
-        Ok(Tally::of(true))
+    /// Ends all running jobs in each round, and returns the jobs that start in each.
+    fn rounds(
+        jobs: &[(&'static [Lane], &[usize])],
+        is_strict: bool,
+        failing: &[usize],
+    ) -> Vec<Vec<usize>> {
+        let job = |&(lanes, needs): &(_, &[usize])| Job {
+            lanes,
+            needs: needs.to_vec(),
+        };
+        let mut schedule = Schedule::new(jobs.iter().map(job).collect(), is_strict);
+        let round = || {
+            let started = schedule.start(usize::MAX);
+            for &index in &started {
+                schedule.end(index, !failing.contains(&index));
+            }
+            (!started.is_empty()).then_some(started)
+        };
+        std::iter::from_fn(round).collect()
     }
 
     #[test]
     fn the_background_runs_beside_the_foreground_and_between_the_other_steps() {
-        let schedule = Schedule {
-            first: &[("build", || record_after(None, "build"))],
-            foreground: &[("tests", || record_after(Some("lints"), "tests"))],
-            background: &[
-                ("lints", || record_after(None, "lints")),
-                ("manual", || record_after(Some("tests"), "manual")),
-            ],
-            last: &[("demo", || record_after(None, "demo"))],
-        };
-        assert_eq!(schedule.run().to_string(), "5 passed, 0 failed");
-        let events = EVENTS.lock().unwrap();
-        assert_eq!(*events, ["build", "lints", "tests", "manual", "demo"]);
+        let jobs: [(_, &[usize]); 6] = [
+            (CARGO, &[]),
+            (FLEETS, &[0]),
+            (WAITING, &[0]),
+            (COMPUTING, &[0]),
+            (CARGO, &[]),
+            (Lane::ALL, &[]),
+        ];
+        assert_eq!(rounds(&jobs, false, &[]), [&[0][..], &[1, 2, 3, 4], &[5]]);
     }
 
     #[test]
-    fn a_failure_in_any_list_counts_and_stops_nothing() {
-        let steps: &[Step] = &[("bad", || bail!("why")), ("good", || Ok(Tally::of(true)))];
-        let schedule = Schedule {
-            first: steps,
-            foreground: steps,
-            background: steps,
-            last: steps,
-        };
-        let sum = schedule.run();
-        assert_eq!(sum.to_string(), "4 passed, 4 failed");
-        assert_eq!(sum.said, "why\n".repeat(4));
+    fn a_failure_stops_only_the_jobs_that_need_it() {
+        let jobs: [(_, &[usize]); 5] = [
+            (CARGO, &[]),
+            (FLEETS, &[0]),
+            (FLEETS, &[]),
+            (FLEETS, &[]),
+            (Lane::ALL, &[]),
+        ];
+        assert_eq!(rounds(&jobs, false, &[0, 2]), [[0], [2], [3], [4]]);
+    }
+
+    #[test]
+    fn a_strict_schedule_starts_no_far_job_before_a_near_one() {
+        let jobs: [(_, &[usize]); 3] = [(WAITING, &[]), (WAITING, &[]), (FLEETS, &[])];
+        assert_eq!(rounds(&jobs, true, &[]), [&[0][..], &[1, 2]]);
+        assert_eq!(rounds(&jobs, false, &[]), [&[0, 2][..], &[1]]);
+    }
+
+    #[test]
+    fn each_job_runs_once_with_its_lanes_to_itself() {
+        let lanes = [
+            CARGO,
+            COMPUTING,
+            WAITING,
+            FLEETS,
+            &[Lane::Fleets, Lane::Cargo],
+            Lane::ALL,
+        ];
+        for seed in 0..500 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let jobs = Vec::from_iter((0..random.usize(1..30)).map(|index| Job {
+                lanes: lanes[random.usize(..lanes.len())],
+                needs: (0..index).filter(|_| random.u8(..8) == 0).collect(),
+            }));
+            let allowed = random.usize(..=jobs.len());
+            let mut schedule = Schedule::new(jobs, random.bool());
+            let mut ended = Vec::new();
+            loop {
+                for index in schedule.start(allowed) {
+                    let needs = &schedule.jobs[index].needs;
+                    assert!(needs.iter().all(|need| ended.contains(need)), "seed {seed}");
+                }
+                let running = Vec::from_iter(schedule.running());
+                for lane in Lane::ALL {
+                    let users = running
+                        .iter()
+                        .filter(|index| schedule.jobs[**index].lanes.contains(lane));
+                    assert!(users.count() <= 1, "seed {seed}");
+                }
+                let Some(index) = random.choice(running) else {
+                    break;
+                };
+                schedule.end(index, true);
+                ended.push(index);
+            }
+            ended.sort_unstable();
+            assert!(ended.into_iter().eq(0..allowed), "seed {seed}");
+        }
     }
 }

@@ -58,6 +58,17 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
     Ok(())
 }
 
+/// Returns the needs of the checks. Without Helm and without `micromamba` they skip the chart.
+pub(crate) fn of_checks(with_fleets: bool) -> Vec<Need> {
+    let mut needs = [&[Need::Kernel], Need::CHECKS].concat();
+    if with_fleets {
+        needs.extend(Need::COMPOSE_TEST);
+        needs.extend([Need::BanSources, Need::Applications]);
+    }
+    needs.extend(check(&[Need::Helm]).is_ok().then_some(Need::Helm));
+    needs
+}
+
 /// Fails if [`run`] would refuse this machine, and installs nothing.
 pub(crate) fn check(needs: &[Need]) -> Result<()> {
     suitable_machine(needs).map(drop)

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use crate::shell;
 
@@ -14,19 +14,9 @@ impl Files {
     /// Reads all files. Git still lists deleted files before the commit; they are skipped, and so are binary
     /// ones.
     pub(super) fn tracked() -> Result<Self> {
-        let mut git = shell::command("git");
-        git.args([
-            "ls-files",
-            "-z",
-            "--cached",
-            "--others",
-            "--exclude-standard",
-        ]);
-        let listing = shell::output(&mut git).context("tidy needs a git repository")?;
-        let paths = listing.split('\0').filter(|path| !path.is_empty());
-        let texts = paths.filter_map(|path| {
-            let text = fs::read_to_string(shell::root().join(path)).ok()?;
-            Some((path.to_owned(), text))
+        let texts = shell::listed_files()?.into_iter().filter_map(|path| {
+            let text = fs::read_to_string(shell::root().join(&path)).ok()?;
+            Some((path, text))
         });
         Ok(Self(texts.collect()))
     }

@@ -4,14 +4,16 @@
 
 mod architecture;
 mod documents;
+mod features;
 mod files;
 mod test_programs;
 mod text;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use self::files::Files;
-use crate::{output, shell, tally::Tally};
+pub(crate) use self::test_programs::begins_test;
+use crate::{metadata, output, tally::Tally};
 
 /// Number of checked items, and a line for each problem.
 type Finding = (usize, Vec<String>);
@@ -26,8 +28,7 @@ pub(crate) fn run() -> Result<bool> {
 /// Runs all checks and counts the results.
 pub(crate) fn tally() -> Result<Tally> {
     let files = Files::tracked()?;
-    let metadata = shell::output(&mut shell::cargo("metadata --no-deps --format-version 1"))?;
-    let metadata = serde_json::from_str(&metadata).context("cargo metadata")?;
+    let metadata = metadata::read()?;
     let mut checks: Vec<(&str, Finding)> = vec![
         (
             "dependencies follow the architecture",
@@ -36,6 +37,10 @@ pub(crate) fn tally() -> Result<Tally> {
         (
             "pure crates build without std",
             architecture::check_builds_without_std(),
+        ),
+        (
+            "the checks build libraries as the package does",
+            features::check()?,
         ),
         (
             "test files belong to a test program",

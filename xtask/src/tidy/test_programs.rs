@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{Finding, files::Files};
+use crate::metadata::{list, relative};
 
 /// Checks that every Rust file below the folder `tests` of a package is the root of a test program, or a module
 /// that its parent lists. Cargo ignores any other file without a message, so its tests would never run.
@@ -73,7 +74,8 @@ pub(super) fn check_disabled(metadata: &Value, files: &Files) -> Finding {
     (checked, problems)
 }
 
-fn begins_test(line: &str) -> bool {
+/// Returns true for a line that begins a test, or a module of tests.
+pub(crate) fn begins_test(line: &str) -> bool {
     ["#[test]", "#[tokio::test", "#[cfg(test)]"]
         .iter()
         .any(|start| line.starts_with(start))
@@ -99,18 +101,6 @@ fn modules(source: &str) -> impl Iterator<Item = &str> {
         let (visibility, name) = line.strip_suffix(';')?.split_once("mod ")?;
         (visibility.is_empty() || visibility.starts_with("pub")).then_some(name)
     })
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Returns a path of `cargo metadata` relative to the workspace.
-fn relative(metadata: &Value, path: &Value) -> Option<String> {
-    let path = path
-        .as_str()?
-        .strip_prefix(metadata["workspace_root"].as_str()?)?;
-    Some(path.trim_start_matches('/').to_owned())
 }
 
 #[cfg(test)]
