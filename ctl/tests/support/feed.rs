@@ -13,13 +13,14 @@ pub(crate) struct Feed {
 impl Feed {
     /// Returns the reply to a request at a given moment.
     pub(crate) fn overview(self, moment: u64, asked: &v1::OverviewRequest) -> v1::OverviewReply {
+        let asked_limit = (0..self.limits).find(|limit| limit_name(*limit) == asked.limit);
         v1::OverviewReply {
             fleet: Some(self.fleet()),
             limits: (0..self.limits)
                 .map(|number| self.limit(number, moment))
                 .collect(),
             nodes: (0..self.nodes)
-                .map(|number| self.node(number, moment, asked))
+                .map(|number| self.node(number, moment, &asked.node, asked_limit))
                 .collect(),
             sources: (0..asked.top).map(|number| source(number, asked)).collect(),
             alone: false,
@@ -81,11 +82,20 @@ impl Feed {
         }
     }
 
-    fn node(self, number: u32, moment: u64, asked: &v1::OverviewRequest) -> v1::NodeRow {
+    fn node(
+        self,
+        number: u32,
+        moment: u64,
+        asked_node: &str,
+        asked_limit: Option<u32>,
+    ) -> v1::NodeRow {
         let node = name(number);
-        let is_asked = node.as_ref().is_some_and(|node| node.name == asked.node);
-        let limits = (0..self.limits)
-            .filter(|limit| is_asked || limit_name(*limit) == asked.limit)
+        let limits = match node.as_ref().is_some_and(|node| node.name == asked_node) {
+            true => (0..self.limits).collect(),
+            false => Vec::from_iter(asked_limit),
+        };
+        let limits = limits
+            .into_iter()
             .map(|limit| self.share(limit, number, moment));
         v1::NodeRow {
             node,
