@@ -147,17 +147,15 @@ impl World {
         for host in &self.hosts {
             let local = host.clock.at(self.now);
             for key in host.machine.keys.hot.values() {
-                let known = self.policies.of(host.policy()).hot_limit(key);
-                let scale = known.as_ref().map_or(SCALE, |limit| limit.scale);
+                let (scale, floor) = self.oracle.hot_terms(&self.policies, host.policy(), key);
                 let grant = host.machine.kernel.grant(key.id);
                 let effective =
                     grant.map(|grant| grant.effective(local).rescaled_up(scale, FINEST));
                 // Voters do not store floors; leaders add them from the roster.
-                let floor = known.map_or(Amount::ZERO, |limit| limit.floor);
                 let booked = leader
                     .envelope(host.id, key.id)
                     .rescaled_up(leader.scale(key.id).unwrap_or(FINEST), FINEST)
-                    .max(floor.rescaled_up(scale, FINEST));
+                    .max(floor);
                 if let Some(effective) = effective.filter(|effective| !effective.fits(booked)) {
                     let details = format!(
                         "{} on {}: {effective:?}, but the ledger of {term} has {booked:?}",

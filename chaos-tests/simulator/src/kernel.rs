@@ -50,9 +50,12 @@ impl Clock {
     /// Returns the clock's value at a true time.
     #[must_use]
     pub fn at(&self, now: Nanos) -> Nanos {
-        let elapsed = i128::from((now - self.booted).as_nanos() as u64);
-        let drift = elapsed * i128::from(self.drift_ppm) / 1_000_000;
-        Nanos(self.shown.0 + (elapsed + drift) as u64)
+        const MILLION: i64 = 1_000_000;
+        let elapsed = now.0.saturating_sub(self.booted.0).cast_signed();
+        // In two parts the product needs no division of 128 bits, which is slow.
+        let drift =
+            elapsed / MILLION * self.drift_ppm + elapsed % MILLION * self.drift_ppm / MILLION;
+        Nanos(self.shown.0 + (elapsed + drift).cast_unsigned())
     }
 
     /// Returns the true time in which the clock counts `elapsed`, rounded up.

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use weir_model::{Amount, Generation, Nanos, Policy, PolicyVersion, Term};
+use weir_model::{Amount, Generation, HotKey, Nanos, Policy, PolicyVersion, Scale, Term};
 
 use crate::{
     figures::Figures,
-    limit::FINEST,
+    limit::{FINEST, SCALE},
     limits::Policies,
     settings::{STEP, Settings},
 };
@@ -68,6 +68,8 @@ pub struct Oracle {
     pub(super) excess: BTreeMap<usize, (Term, PolicyVersion, Amount)>,
     /// Number of complete cuts.
     pub cuts: u64,
+    /// The results of [`Self::hot_terms`], which every step needs for each key on each host.
+    hot_terms: BTreeMap<(PolicyVersion, HotKey), (Scale, Amount)>,
 }
 
 impl Oracle {
@@ -94,7 +96,23 @@ impl Oracle {
             committed_policy: PolicyVersion(1),
             excess: BTreeMap::new(),
             cuts: 0,
+            hot_terms: BTreeMap::new(),
         }
+    }
+
+    /// Returns the scale of a hot key under a policy, and its floor in the finest units.
+    pub(super) fn hot_terms(
+        &mut self,
+        policies: &Policies,
+        version: PolicyVersion,
+        key: &HotKey,
+    ) -> (Scale, Amount) {
+        *self.hot_terms.entry((version, *key)).or_insert_with(|| {
+            let limit = policies.of(version).hot_limit(key);
+            limit.map_or((SCALE, Amount::ZERO), |limit| {
+                (limit.scale, limit.floor.rescaled_up(limit.scale, FINEST))
+            })
+        })
     }
 
     /// Records that a leader proposes under a policy. Larger budgets of that policy apply again from now on.
