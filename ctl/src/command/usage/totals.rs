@@ -18,7 +18,7 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 const MAX_REASON_BYTES: usize = 120;
 
 /// The values by which usage is summed.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(super) struct Account {
     pub(super) customer: String,
     pub(super) plan: Option<String>,
@@ -41,6 +41,8 @@ pub(super) struct Totals {
     /// The ids of each source, in all months.
     pub(super) sources: BTreeMap<String, Ids>,
     pub(super) lines: Lines,
+    /// The account of the last record. Its buffers serve the next one.
+    account: Account,
 }
 
 impl Totals {
@@ -117,24 +119,24 @@ impl Totals {
         }
         let id = record.id.parse().map_err(|_| "its id is not a number")?;
         let time = Time::parse(&record.time).ok_or("its time is not like 2026-12-26T10:15:20Z")?;
-        if !self
-            .sources
-            .entry(record.source.into())
-            .or_default()
-            .insert(id)
-        {
+        let ids = match self.sources.get_mut(&*record.source) {
+            Some(ids) => ids,
+            None => self.sources.entry(record.source.into()).or_default(),
+        };
+        if !ids.insert(id) {
             return Ok(false);
         }
         if self.month.is_some_and(|month| month != Month(time.month)) {
             self.lines.lines_of_other_months += 1;
             return Ok(true);
         }
-        let account = Account {
-            customer: record.subject.into(),
-            plan: record.data.plan.map(Into::into),
-            route: record.data.route.into(),
-        };
-        *self.accounts.entry(account).or_default() += record.data.sums;
+        (*record.subject).clone_into(&mut self.account.customer);
+        (*record.data.route).clone_into(&mut self.account.route);
+        self.account.plan = record.data.plan.map(Into::into);
+        match self.accounts.get_mut(&self.account) {
+            Some(sums) => *sums += record.data.sums,
+            None => drop(self.accounts.insert(self.account.clone(), record.data.sums)),
+        }
         self.lines.counted_lines += 1;
         Ok(true)
     }
