@@ -9,8 +9,8 @@
 //! | `by CHORE` | run in that chore |
 //! | `not run` | need a program that the tests cannot install, which the document must tell its reader |
 //!
-//! Chores (`cargo xtask …`), `cargo install` and commands within sentences are not run. Instead each is called
-//! with all its options and `--help`, to check that it exists.
+//! Chores (`cargo xtask …`), commands that build and install Weir, and commands within sentences are not run.
+//! Instead each is called with all its options and `--help`, to check that it exists.
 
 mod markdown;
 mod place;
@@ -247,9 +247,15 @@ fn places_of(shown: &ShownCommand) -> Result<&'static [Place]> {
     Ok(&[])
 }
 
-/// Returns true for a command that builds or tests Weir.
+/// Returns true for a command that builds, installs or tests Weir.
 pub(crate) fn is_chore(command: &str) -> bool {
-    command.starts_with("cargo xtask ") || command.starts_with("cargo install ")
+    const STARTS: [&str; 4] = [
+        "cargo xtask ",
+        "cargo build ",
+        "cargo install ",
+        "install -D -t ~/.cargo/bin ",
+    ];
+    STARTS.iter().any(|start| command.starts_with(start))
 }
 
 /// Returns the command line that checks a command without running it.
