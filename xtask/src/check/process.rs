@@ -22,7 +22,7 @@ use crate::shell;
 const MAX_TIME: Duration = Duration::from_secs(45 * 60);
 /// Time that a stopped command has for cleaning up. Then it is killed.
 const CLEAN_UP_TIME: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The unit of times in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
 

@@ -14,20 +14,38 @@ use crate::metadata;
 
 const PROXY: &str = "gate/src/proxy/mod.rs";
 const COMMAND: &str = "ctl/src/command/replay.rs";
+/// A file that the checkout does not have yet.
+const UNCLAIMED: &str = "new";
 
 /// A checkout with the receipts of its machine.
 struct Checkout {
     workspace: Workspace,
     snapshot: Snapshot,
+    suites: Vec<Suite>,
+    inputs: Inputs,
     environment: &'static str,
     cache: tempfile::TempDir,
 }
 
 impl Checkout {
     fn new() -> Self {
+        let workspace = Workspace::of(&metadata::read().unwrap());
+        let mut snapshot = Snapshot::of_checkout(Path::new("/nonexistent")).unwrap();
+        let suites = suites::all(&workspace, &snapshot);
+        let paths = snapshot.0.keys().map(String::as_str).chain([UNCLAIMED]);
+        let inputs = Inputs::of(&suites, &workspace, &snapshot, paths);
+        // From here on only changes count, and empty files are quicker to hash.
+        for content in snapshot.0.values_mut() {
+            *content = Content::File {
+                bytes: Vec::new(),
+                is_executable: false,
+            };
+        }
         Self {
-            workspace: Workspace::of(&metadata::read().unwrap()),
-            snapshot: Snapshot::of_checkout(Path::new("/nonexistent")).unwrap(),
+            workspace,
+            snapshot,
+            suites,
+            inputs,
             environment: "rustc 1",
             cache: tempfile::tempdir().unwrap(),
         }
@@ -55,14 +73,12 @@ impl Checkout {
     fn check(&self, passing: usize) -> Vec<String> {
         let mut receipts = self.receipts();
         receipts.note_changes(&self.snapshot, &[PROXY.to_owned()]);
-        let suites = suites::all(&self.workspace, &self.snapshot);
-        let inputs = Inputs::of(&suites, &self.workspace, &self.snapshot, receipts.paths());
-        let affected = receipts.affected(&suites, &inputs);
+        let affected = receipts.affected(&self.suites, &self.inputs);
         assert_eq!([&affected[0].name, &affected[1].name], ["format", "tidy"]);
         let (tests, lints): (Vec<&Suite>, Vec<&Suite>) =
             affected.iter().partition(|suite| suite.role == Role::Test);
         for suite in tests.iter().take(passing).chain(&lints) {
-            receipts.issue(&suite.name, &inputs, Duration::ZERO);
+            receipts.issue(&suite.name, &self.inputs, Duration::ZERO);
         }
         receipts.save().unwrap();
         tests.iter().map(|suite| suite.name.clone()).collect()
@@ -182,10 +198,10 @@ fn all_suites_run_after_a_change_that_none_claims() {
                 checkout
                     .snapshot
                     .0
-                    .insert("new".to_owned(), Content::Link("a".into())),
+                    .insert(UNCLAIMED.to_owned(), Content::Link("a".into())),
             )
         },
-        |checkout| drop(checkout.snapshot.0.remove("new")),
+        |checkout| drop(checkout.snapshot.0.remove(UNCLAIMED)),
         |checkout| checkout.environment = "rustc 2",
         |checkout| std::fs::write(checkout.cache.path().join("receipts.json"), "[1,{").unwrap(),
     ];
@@ -211,9 +227,9 @@ fn suites_have_distinct_names_and_start_packages_that_exist() {
     let Checkout {
         workspace,
         snapshot,
+        suites,
         ..
     } = Checkout::new();
-    let suites = suites::all(&workspace, &snapshot);
     for suite in &suites {
         let name = &suite.name;
         assert_eq!(
