@@ -150,8 +150,11 @@ fn stray_rows(document: &str) -> Vec<String> {
 /// Returns a problem for each line with one of the words. They are given in halves, so that this file does not
 /// contain them.
 fn lines_with(text: &str, words: &[[&str; 2]]) -> impl Iterator<Item = String> {
-    let words: Vec<String> = words.iter().map(|halves| halves.concat()).collect();
-    let lines = (1..).zip(text.lines());
+    let words = words.iter().map(|halves| halves.concat());
+    let words: Vec<String> = words.filter(|word| text.contains(word)).collect();
+    // Nearly every file has none of them, and a search in each line is slow.
+    let searched = if words.is_empty() { "" } else { text };
+    let lines = (1..).zip(searched.lines());
     lines.flat_map(move |(number, line)| {
         let found = words.iter().filter(|word| line.contains(word.as_str()));
         let found = found.map(|word| format!("line {number} has '{word}'"));

@@ -130,8 +130,7 @@ impl Cache {
             self.directory.display(),
             free >> 20
         );
-        mirror::write(snapshot, &tree)?;
-        self.seal()
+        mirror::write(snapshot, &tree)
     }
 
     /// Records the builds and downloads as they are now. A run that is killed leaves unrecorded files, which the next
