@@ -48,10 +48,15 @@ pub(super) struct Probes {
 impl Probes {
     pub(super) fn start(plan: &Plan, probes: &[Probe]) -> Result<Self> {
         let client = &plan.clients[0];
-        let (mut counters, mut flows) = (Vec::new(), Vec::new());
+        // On a busy machine, attaching all receivers takes longer than the first one keeps its counts.
+        let counters = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::downgrade(&counters);
+        thread::spawn(move || keep_reading(&shared));
+        let mut flows = Vec::new();
         for (host, site) in plan.hosts.iter().enumerate() {
             for probe in probes {
-                counters.push(Counter::attach(plan, *probe, host, site)?);
+                let counter = Counter::attach(plan, *probe, host, site)?;
+                lock(&counters).push(counter);
                 flows.push(Flow {
                     source_mac: client.mac(),
                     gateway_mac: client.router_mac(),
@@ -64,9 +69,6 @@ impl Probes {
         }
         let generator = Generator::start(&client.namespace, INTERFACE, &flows)?;
         generator.set_rates(&vec![RATE; flows.len()]);
-        let counters = Arc::new(Mutex::new(counters));
-        let shared = Arc::downgrade(&counters);
-        thread::spawn(move || keep_reading(&shared));
         Ok(Self {
             counters,
             _generator: generator,
