@@ -1,24 +1,16 @@
 //! Runs commands, and finds programs.
 
 use std::{
-    collections::VecDeque,
     env,
     ffi::{OsStr, OsString},
     fs,
-    io::{BufRead as _, BufReader, Read},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::{OnceLock, mpsc},
-    thread,
-    time::Duration,
+    sync::OnceLock,
 };
 
 use anyhow::{Context as _, Result, bail};
 
-/// Number of output lines in the error of a failed command.
-const LINES_AFTER_FAILURE: usize = 40;
-/// Maximum time to wait for these lines after the command has exited.
-const MAX_OUTPUT_WAIT: Duration = Duration::from_secs(5);
 /// The variable with the options of jemalloc, which is the allocator of rustup's compiler.
 const JEMALLOC_OPTIONS: &str = "MALLOC_CONF";
 /// The options for transparent huge pages, with which the compiler needs an eighth less time. They are not in
@@ -138,42 +130,6 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     bail!("{} failed ({status})", shown(command))
 }
 
-/// Like [`run`]. The error of a failed command includes the last lines of its output.
-pub(crate) fn watch(command: &mut Command) -> Result<()> {
-    let (reader, writer) = std::io::pipe()?;
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(writer.try_clone()?)
-        .stderr(writer)
-        .spawn()
-        .with_context(|| format!("cannot run {}", shown(command)))?;
-    // The command owns copies of the writing ends. Without this the pipe would stay open.
-    command.stdout(Stdio::null()).stderr(Stdio::null());
-    let (said, last_lines) = mpsc::channel();
-    thread::spawn(move || said.send(passed_on(reader)));
-    let status = child.wait()?;
-    // A remaining child process may hold the pipe open.
-    let last = last_lines.recv_timeout(MAX_OUTPUT_WAIT).unwrap_or_default();
-    if status.success() {
-        return Ok(());
-    }
-    bail!("{} failed ({status}):\n{last}", shown(command))
-}
-
-/// Prints all lines and returns the last ones.
-fn passed_on(reader: impl Read) -> String {
-    let mut last = VecDeque::new();
-    for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
-        let line = String::from_utf8_lossy(&line).into_owned();
-        eprintln!("{line}");
-        last.push_back(line);
-        if last.len() > LINES_AFTER_FAILURE {
-            last.pop_front();
-        }
-    }
-    Vec::from(last).join("\n")
-}
-
 /// Runs a command and returns its standard output.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output();
@@ -219,13 +175,6 @@ mod tests {
         let error = error.to_string();
         assert!(error.contains("sh -c") && error.ends_with("why"), "{error}");
         assert!(run(&mut Command::new("false")).is_err());
-        let error = watch(Command::new("sh").args(["-c", "seq 100; echo why >&2; false"]));
-        let error = error.unwrap_err().to_string();
-        assert!(
-            error.contains("100\nwhy") && !error.contains("50"),
-            "{error}"
-        );
-        assert!(watch(&mut Command::new("true")).is_ok());
         assert!(output(&mut Command::new("/nonexistent/program")).is_err());
     }
 

@@ -27,7 +27,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Args;
 
 use self::{
@@ -47,6 +47,7 @@ use crate::{
 
 /// Time after which `check` starts no further suite.
 const TIME_LIMIT: Duration = Duration::from_secs(5 * 60);
+const WRONG_USAGE: i32 = 2;
 /// Exit code that shells report for a program that SIGINT ended.
 const INTERRUPTED: i32 = 130;
 
@@ -82,7 +83,7 @@ pub(crate) struct TestOptions {
 pub(crate) fn check(options: &CheckOptions) -> Result<bool> {
     let run = Run::prepare(&setup::of_checks(true), false)?;
     if !options.suite.is_empty() {
-        let named = named(&run.suites, &options.suite)?;
+        let named = named(&run.suites, &options.suite);
         return run.perform(&named, None, options.json);
     }
     let affected = run.receipts.affected(&run.suites, &run.inputs);
@@ -102,18 +103,20 @@ pub(crate) fn test(options: &TestOptions) -> Result<bool> {
     run.perform(&suites, None, options.json)
 }
 
-/// Returns the suites whose names contain one of the texts.
-fn named<'s>(suites: &'s [Suite], texts: &[String]) -> Result<Vec<&'s Suite>> {
-    for text in texts {
-        let names = Vec::from_iter(suites.iter().map(|suite| suite.name.as_str()));
-        ensure!(
-            names.iter().any(|name| name.contains(text)),
-            "no suite has '{text}' in its name; the suites are:\n  {}",
-            names.join("\n  ")
-        );
+/// Returns the suites whose names contain one of the texts. Exits if a text is in no name.
+fn named<'s>(suites: &'s [Suite], texts: &[String]) -> Vec<&'s Suite> {
+    let mut names = Vec::from_iter(suites.iter().map(|suite| suite.name.as_str()));
+    names.sort_unstable();
+    if let Some(text) = texts
+        .iter()
+        .find(|text| !names.iter().any(|name| name.contains(*text)))
+    {
+        names.iter().for_each(|name| output::note(name));
+        eprintln!("error: none of these suites has '{text}' in its name");
+        exit(WRONG_USAGE);
     }
     let is_named = |suite: &&Suite| texts.iter().any(|text| suite.name.contains(text));
-    Ok(suites.iter().filter(is_named).collect())
+    suites.iter().filter(is_named).collect()
 }
 
 /// A run whose sources and tools are in place.

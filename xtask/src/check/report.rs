@@ -9,7 +9,7 @@ use std::{
 use serde_json::{Value, json};
 
 use super::process;
-use crate::{output, tally::Tally};
+use crate::{output, shell, tally::Tally};
 
 /// Number of rows in the table of the most expensive suites.
 const TABLE_ROWS: usize = 10;
@@ -90,7 +90,10 @@ impl Report {
         for row in self.rows.iter().filter(|row| row.tally.failed > 0) {
             output::heading(&format!("failed: {}", row.name));
             eprint!("{}", row.tally.said);
-            output::note(&format!("The logs are in {}.", self.logs.display()));
+            output::note(&format!(
+                "The logs of commands are in {}.",
+                self.logs.display()
+            ));
         }
         self.print_costs(time);
         if !self.remaining.is_empty() {
@@ -129,7 +132,7 @@ impl Report {
         };
         let machine = process::machine_cpu_time().saturating_sub(self.machine_cpu_time);
         output::note(&format!(
-            "The run took {} s. Suites used {} s of CPU, builds {} s, and the whole machine {} s.",
+            "The run took {} s. Suites used {} s of CPU and builds {} s; all CPUs were busy for {} s meanwhile.",
             time.as_secs(),
             seconds(false),
             seconds(true),
@@ -164,10 +167,42 @@ impl Report {
     }
 }
 
+/// Makes the paths of sources relative, so that they lead to the user's checkout and not to its copy.
+fn with_relative_sources(line: &str, tree: &str) -> String {
+    let mut parts = line.split(tree);
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part
+            .strip_prefix('/')
+            .filter(|path| !path.starts_with("target"))
+        {
+            Some(source) => result += source,
+            None => result.extend([tree, part]),
+        }
+    }
+    result
+}
+
 /// Returns the end of a command's output, with a final newline.
 pub(super) fn last_lines(text: &str) -> String {
     let omitted = text.lines().count().saturating_sub(MAX_SHOWN_LINES);
     let note = (omitted > 0).then(|| format!("({omitted} earlier lines are only in the log)\n"));
-    let lines = text.lines().skip(omitted).map(|line| format!("{line}\n"));
+    let tree = shell::root().to_string_lossy();
+    let lines = text
+        .lines()
+        .skip(omitted)
+        .map(|line| with_relative_sources(line, &tree) + "\n");
     note.into_iter().chain(lines).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sources_are_named_as_in_the_checkout_and_logs_as_in_the_cache() {
+        let line =
+            with_relative_sources("Diff in /tree/a.rs; see /tree/target/log in /tree", "/tree");
+        assert_eq!(line, "Diff in a.rs; see /tree/target/log in /tree");
+    }
 }

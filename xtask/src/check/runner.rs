@@ -54,7 +54,7 @@ pub(super) fn run(suites: &[&Suite], deadline: Option<Deadline>) -> Result<Repor
     let mut schedule = Schedule::new(plan.jobs(), deadline.is_some());
     let mut starts = vec![None; plan.tasks.len()];
     let mut report = Report::begin(suites.len(), &logs);
-    output::heading(&format!("{} suites", suites.len()));
+    output::heading(&format!("suites to run: {}", suites.len()));
     thread::scope(|scope| {
         let (sender, results) = mpsc::channel();
         loop {

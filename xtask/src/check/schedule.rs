@@ -10,15 +10,13 @@ pub(super) enum Lane {
     Cargo,
     /// Suites that need no clock.
     Computing,
-    /// Tests with timers, sockets and servers.
+    /// Steps with fleets, and tests with timers, sockets and servers. Two of them would delay each other's timers.
     Waiting,
-    /// Steps with whole fleets.
-    Fleets,
 }
 
 impl Lane {
     /// The lanes of a job that needs the machine to itself.
-    pub(super) const ALL: &[Self] = &[Self::Cargo, Self::Computing, Self::Waiting, Self::Fleets];
+    pub(super) const ALL: &[Self] = &[Self::Cargo, Self::Computing, Self::Waiting];
 
     /// Returns the change of niceness for its jobs. A job with 10 less gets nine tenths of a CPU that it shares. None
     /// is above 0, since any other busy program would then starve it.
@@ -27,7 +25,7 @@ impl Lane {
             Self::Computing => 0,
             // Other lanes wait for builds.
             Self::Cargo => -2,
-            Self::Waiting | Self::Fleets => -12,
+            Self::Waiting => -12,
         }
     }
 }
@@ -116,7 +114,6 @@ mod tests {
     const CARGO: &[Lane] = &[Lane::Cargo];
     const COMPUTING: &[Lane] = &[Lane::Computing];
     const WAITING: &[Lane] = &[Lane::Waiting];
-    const FLEETS: &[Lane] = &[Lane::Fleets];
 
     /// Ends all running jobs in each round, and returns the jobs that start in each.
     fn rounds(
@@ -143,22 +140,25 @@ mod tests {
     fn the_background_runs_beside_the_foreground_and_between_the_other_steps() {
         let jobs: [(_, &[usize]); 6] = [
             (CARGO, &[]),
-            (FLEETS, &[0]),
+            (WAITING, &[0]),
             (WAITING, &[0]),
             (COMPUTING, &[0]),
             (CARGO, &[]),
             (Lane::ALL, &[]),
         ];
-        assert_eq!(rounds(&jobs, false, &[]), [&[0][..], &[1, 2, 3, 4], &[5]]);
+        assert_eq!(
+            rounds(&jobs, false, &[]),
+            [&[0][..], &[1, 3, 4], &[2], &[5]]
+        );
     }
 
     #[test]
     fn a_failure_stops_only_the_jobs_that_need_it() {
         let jobs: [(_, &[usize]); 5] = [
             (CARGO, &[]),
-            (FLEETS, &[0]),
-            (FLEETS, &[]),
-            (FLEETS, &[]),
+            (WAITING, &[0]),
+            (WAITING, &[]),
+            (WAITING, &[]),
             (Lane::ALL, &[]),
         ];
         assert_eq!(rounds(&jobs, false, &[0, 2]), [[0], [2], [3], [4]]);
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_strict_schedule_starts_no_far_job_before_a_near_one() {
-        let jobs: [(_, &[usize]); 3] = [(WAITING, &[]), (WAITING, &[]), (FLEETS, &[])];
+        let jobs: [(_, &[usize]); 3] = [(WAITING, &[]), (WAITING, &[]), (COMPUTING, &[])];
         assert_eq!(rounds(&jobs, true, &[]), [&[0][..], &[1, 2]]);
         assert_eq!(rounds(&jobs, false, &[]), [&[0, 2][..], &[1]]);
     }
@@ -177,8 +177,7 @@ mod tests {
             CARGO,
             COMPUTING,
             WAITING,
-            FLEETS,
-            &[Lane::Fleets, Lane::Cargo],
+            &[Lane::Waiting, Lane::Cargo],
             Lane::ALL,
         ];
         for seed in 0..500 {

@@ -35,16 +35,20 @@ pub(super) fn before_tests() -> Vec<Suite> {
     vec![
         Suite {
             role: Role::Always,
-            ..function("format", &["rustfmt.toml"], || {
-                shell::watch(&mut shell::cargo("fmt --all --check")).map(|()| Tally::of(true))
-            })
-        },
-        Suite {
-            role: Role::Always,
             ..function("tidy", &[], tidy::tally)
         },
         function("alert rules and dashboard", &alerts::INPUTS, alerts::tally),
         function("chart and manifests", &chart::INPUTS, chart::tally),
+        Suite {
+            role: Role::Always,
+            lanes: &[Lane::Computing],
+            reads: &["rustfmt.toml"],
+            ..lint("format", || {
+                Ok(Launch::Run(shell::cargo(
+                    "fmt --all --check -- --color never",
+                )))
+            })
+        },
         fleet("fault scenarios, short", CHAOS, || {
             lab("weir-chaos", "chaos --short --without-times")
         }),
@@ -144,7 +148,7 @@ pub(super) fn after_tests() -> Vec<Suite> {
         },
         Suite {
             // It calls chores, for which Cargo takes its lock.
-            lanes: &[Lane::Fleets, Lane::Cargo],
+            lanes: &[Lane::Waiting, Lane::Cargo],
             builds: vec![Build::Programs, Build::Simulators, Build::Package],
             reads: &[
                 "*.md",
@@ -196,7 +200,7 @@ fn fleet(name: &str, starts: &'static [&'static str], command: fn() -> Result<La
     Suite {
         name: name.to_owned(),
         role: Role::Test,
-        lanes: &[Lane::Fleets],
+        lanes: &[Lane::Waiting],
         builds: vec![Build::Programs],
         starts,
         reads: &[],

@@ -79,7 +79,7 @@ impl Tests {
 impl Suite {
     /// Returns true for the steps that `test --quick` leaves out.
     pub(super) fn has_fleet(&self) -> bool {
-        matches!(self.action, Action::Command(_)) && self.lanes.contains(&Lane::Fleets)
+        matches!(self.action, Action::Command(_)) && self.builds.contains(&Build::Programs)
     }
 
     /// Returns true for a suite that needs the machine to itself for more than a few seconds. It waits for all

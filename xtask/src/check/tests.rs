@@ -74,7 +74,7 @@ impl Checkout {
         let mut receipts = self.receipts();
         receipts.note_changes(&self.snapshot, &[PROXY.to_owned()]);
         let affected = receipts.affected(&self.suites, &self.inputs);
-        assert_eq!([&affected[0].name, &affected[1].name], ["format", "tidy"]);
+        assert_eq!([&affected[0].name, &affected[1].name], ["tidy", "format"]);
         let (tests, lints): (Vec<&Suite>, Vec<&Suite>) =
             affected.iter().partition(|suite| suite.role == Role::Test);
         for suite in tests.iter().take(passing).chain(&lints) {

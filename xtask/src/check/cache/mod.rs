@@ -65,7 +65,7 @@ impl Cache {
             fs::create_dir_all(directory).and_then(|()| File::create(directory.join("lock")));
         let lock = opened.with_context(|| {
             let directory = directory.display();
-            format!("cannot use the cache {directory}; XDG_CACHE_HOME chooses another place")
+            format!("set XDG_CACHE_HOME to another place, since {directory} cannot be used")
         })?;
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let directory = directory.display();
