@@ -109,6 +109,7 @@ pub(super) fn check_builds_without_std() -> Finding {
         );
         cargo
             .args(["--package", package])
+            .env("CARGO_BUILD_BUILD_DIR", shell::root().join("target/bare"))
             .env("RUSTC", BARE_COMPILER)
             .env_remove("RUSTUP_TOOLCHAIN");
         let error = shell::output(&mut cargo).err()?;
