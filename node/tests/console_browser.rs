@@ -1,6 +1,10 @@
 //! The console in a real browser, with a hundred nodes and a thousand limits.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use serde_json::json;
 use weir_testkit::{Browser, is_own_process, rerun_in_own_process};
@@ -63,9 +67,19 @@ fn spread(milliseconds: &mut [f64]) -> String {
     format!("median {half:.1} ms, 99 % {most:.1} ms")
 }
 
+/// Waits until no other test has a browser. Several browsers on a small machine fall seconds behind their streams,
+/// which the console then cuts off at the maximum age of a connection.
+fn only_browser() -> MutexGuard<'static, ()> {
+    static BROWSER: Mutex<()> = Mutex::new(());
+    BROWSER.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 async fn in_browser(look: impl FnOnce(&mut Browser) + Send + 'static) {
-    let looked = tokio::task::spawn_blocking(move || look(&mut Browser::start())).await;
-    looked.unwrap();
+    let looked = tokio::task::spawn_blocking(move || {
+        let _only = only_browser();
+        look(&mut Browser::start());
+    });
+    looked.await.unwrap();
 }
 
 #[tokio::test]
@@ -417,6 +431,7 @@ async fn a_log_in_lasts() {
 async fn memory_does_not_grow_with_updates() {
     // The daemon's memory is that of this process, to which other tests would add theirs.
     if !is_own_process() {
+        let _only = only_browser();
         return rerun_in_own_process(&[]);
     }
     // Ten times as often as in the daemon, but slow enough for a slow machine to keep up.

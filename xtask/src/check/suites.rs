@@ -24,7 +24,9 @@ const DIVIDED: [&str; 4] = [
 ];
 
 /// Tests that must reach a rate in real time, by the name of their program. Nothing runs beside them.
-const ALONE: [(&str, &str); 4] = [
+const ALONE: [(&str, &str); 5] = [
+    // Chromium chooses the priorities of its threads itself, so compilers would starve it.
+    ("node", "console_browser"),
     ("loader", "kernel_keyed::two_cpus_charge_a_key_exactly"),
     (
         "loader",
