@@ -63,15 +63,6 @@ pub(super) fn before_tests() -> Vec<Suite> {
             &["weir-applications", "weir-node", "weir-gate", "weir"],
             || lab("weir-applications", "test --short"),
         ),
-        Suite {
-            reads: &[
-                "deploy/compose/",
-                "deploy/container/",
-                "deploy/grafana/",
-                "deploy/prometheus/",
-            ],
-            ..fleet("containers with Compose", CHAOS, compose)
-        },
         fleet(
             "benchmark of decisions, short",
             &["weir-decisions-bench", "weir-node", "weir-gate", "weir"],
@@ -116,7 +107,7 @@ pub(super) fn before_tests() -> Vec<Suite> {
     ]
 }
 
-/// Returns the steps that need further builds, the lints, and the demonstration.
+/// Returns the steps that need further builds, the lints, and the steps that run alone.
 pub(super) fn after_tests() -> Vec<Suite> {
     vec![
         Suite {
@@ -161,6 +152,18 @@ pub(super) fn after_tests() -> Vec<Suite> {
             ..fleet("commands in documents", CHAOS, || {
                 lab("weir-chaos", "documents")
             })
+        },
+        Suite {
+            // Niceness counts only within a cgroup (sched(7)). All containers together weigh as much as one ordinary
+            // thread, so compilers and simulations would leave them a fraction of a CPU.
+            lanes: Lane::ALL,
+            reads: &[
+                "deploy/compose/",
+                "deploy/container/",
+                "deploy/grafana/",
+                "deploy/prometheus/",
+            ],
+            ..fleet("containers with Compose", CHAOS, compose)
         },
         Suite {
             // Its times are checked only on an idle machine.
