@@ -1,6 +1,6 @@
 //! Compiles the `.proto` files with a compiler written in Rust, so that no `protoc` is needed.
 
-use std::{error::Error, fs, path::Path};
+use std::{env, error::Error, fs, path::Path};
 
 const ROOT: &str = "proto";
 /// The directory of each package, with the codec for its messages.
@@ -19,6 +19,10 @@ const PACKAGES: [(&str, &str); 7] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
+    // Cargo keeps the files of the last run, so the code of a removed package would still compile.
+    let output = env::var("OUT_DIR")?;
+    fs::remove_dir_all(&output)?;
+    fs::create_dir(&output)?;
     for (package, codec) in PACKAGES {
         let files = fs::read_dir(Path::new(ROOT).join(package))?;
         let files = files.map(|file| Ok(Path::new(package).join(file?.file_name())));

@@ -98,6 +98,17 @@ pub fn build(crate_dir: &Path, out_dir: &Path, features: &[&str]) -> Result<Path
     inputs::watch(&crate_dir.join("src"));
     inputs::watch(&crate_dir.join("Cargo.toml"));
 
+    // Cargo keeps the files of the last run, so an object would stay under a former name of its package.
+    for entry in file(out_dir, |directory| fs::read_dir(directory))?.flatten() {
+        if entry
+            .path()
+            .extension()
+            .is_some_and(|extension| extension == "o")
+        {
+            file(&entry.path(), |object| fs::remove_file(object))?;
+        }
+    }
+
     let package = inputs::package_name(&crate_dir.join("Cargo.toml"))?;
     // A separate directory inside OUT_DIR, since the outer cargo locks its own target directory
     // while this runs.
