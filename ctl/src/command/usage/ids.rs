@@ -29,8 +29,10 @@ impl Ids {
             Some((_, bits)) if *bits & bit != 0 => return false,
             Some((_, bits)) => {
                 *bits |= bit;
-                self.join_at(block + 1);
-                self.join_at(block);
+                if *bits == u64::MAX {
+                    self.join_at(block + 1);
+                    self.join_at(block);
+                }
             }
         }
         true

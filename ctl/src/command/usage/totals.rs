@@ -1,10 +1,11 @@
 //! Reads usage records line by line, and adds them up.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     io::{self, BufRead, Read as _},
 };
 
+use foldhash::HashMap;
 use serde::Serialize;
 use weir_model::usage::{Record, Sums};
 
@@ -43,6 +44,8 @@ pub(super) struct Totals {
     pub(super) lines: Lines,
     /// The account of the last record. Its buffers serve the next one.
     account: Account,
+    /// The last valid time, with its month. All records of an interval have the same.
+    time: Option<(String, Month)>,
 }
 
 impl Totals {
@@ -118,7 +121,9 @@ impl Totals {
             return Err(format!("its type is not {}", Record::TYPE));
         }
         let id = record.id.parse().map_err(|_| "its id is not a number")?;
-        let time = Time::parse(&record.time).ok_or("its time is not like 2026-12-26T10:15:20Z")?;
+        let month = self
+            .month_of(&record.time)
+            .ok_or("its time is not like 2026-12-26T10:15:20Z")?;
         let ids = match self.sources.get_mut(&*record.source) {
             Some(ids) => ids,
             None => self.sources.entry(record.source.into()).or_default(),
@@ -126,7 +131,7 @@ impl Totals {
         if !ids.insert(id) {
             return Ok(false);
         }
-        if self.month.is_some_and(|month| month != Month(time.month)) {
+        if self.month.is_some_and(|wanted| wanted != month) {
             self.lines.lines_of_other_months += 1;
             return Ok(true);
         }
@@ -139,6 +144,18 @@ impl Totals {
         }
         self.lines.counted_lines += 1;
         Ok(true)
+    }
+
+    /// Returns the month of a record's time; `None` if it is no time.
+    fn month_of(&mut self, time: &str) -> Option<Month> {
+        if let Some((last, month)) = &self.time
+            && last == time
+        {
+            return Some(*month);
+        }
+        let month = Month(Time::parse(time)?.month);
+        self.time = Some((time.to_owned(), month));
+        Some(month)
     }
 }
 
