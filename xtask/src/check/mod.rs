@@ -132,19 +132,24 @@ impl Run {
     /// Takes the cache, copies the checkout into it, and installs missing tools. All later commands run in the copy.
     fn prepare(needs: &[Need], is_cold: bool) -> Result<Self> {
         setup::check(needs)?;
+        let directory = Cache::locate()?;
+        // The sources are read before any wait, so that they are those from which this program was built.
+        let snapshot = Snapshot::of_checkout(&directory)?;
+        let latest_changes = snapshot::latest_changes();
         // The cache depends on the versions of all compilers.
         setup::run(&[Need::BpfCompiler])?;
-        let mut cache = Cache::lock()?;
+        let mut cache = Cache::lock(&directory)?;
         let begun = Instant::now();
-        let snapshot = Snapshot::of_checkout(cache.directory())?;
         let mut receipts = Receipts::load(cache.receipts(), &cache.environment()?);
-        receipts.note_changes(&snapshot, &snapshot::latest_changes());
+        receipts.note_changes(&snapshot, &latest_changes);
         cache.fill(&snapshot, is_cold)?;
         shell::move_to(cache.tree());
         output::note(&format!("working in {}", cache.tree().display()));
-        setup::run(needs)?;
-        setup::promtool()?;
-        cache.seal()?;
+        // Only the suite of the alert rules needs `promtool`, and it reports a failed download.
+        let installed = setup::run(needs).map(|()| drop(setup::promtool()));
+        // If one download has failed, the next run keeps the others.
+        let sealed = cache.seal();
+        installed.and(sealed)?;
         let workspace = Workspace::of(&metadata::read()?);
         let suites = suites::all(&workspace, &snapshot);
         let inputs = Inputs::of(&suites, &workspace, &snapshot, receipts.paths());
@@ -164,23 +169,32 @@ impl Run {
         suites.iter().for_each(|suite| receipts.revoke(&suite.name));
         receipts.save()?;
         process::catch_interrupts()?;
+        if !process::can_raise_priority() {
+            output::note(
+                "priorities cannot be raised here, so compilers may delay the timers of tests",
+            );
+        }
         let report = runner::run(suites, deadline)?;
         let sealed = self.cache.seal();
-        if process::is_interrupted() {
-            eprintln!("interrupted; this run leaves no receipt");
-            exit(INTERRUPTED);
+        let is_interrupted = process::is_interrupted();
+        // After a failed build, a suite that has not started may be unable to pass.
+        if !report.has_failed_build() {
+            receipts.restore(&report.remaining, &self.receipts);
         }
-        for row in report
-            .suites()
-            .filter(|row| row.tally.failed + row.tally.skipped == 0)
-        {
-            receipts.issue(&row.name, &self.inputs, row.time);
+        for row in report.suites() {
+            if !is_interrupted && row.tally.failed + row.tally.skipped == 0 {
+                receipts.issue(&row.name, &self.inputs, row.time);
+            }
         }
         // The results hold without the cache, which only makes the next run quicker.
         if let Err(error) = sealed.and_then(|()| receipts.save()) {
             output::note(&format!(
                 "the next run will repeat work of this one: {error:#}"
             ));
+        }
+        if is_interrupted {
+            eprintln!("interrupted; this run leaves no receipt");
+            exit(INTERRUPTED);
         }
         report.print(self.begun.elapsed(), json);
         Ok(report.sum().failed == 0)

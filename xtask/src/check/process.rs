@@ -30,7 +30,10 @@ static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Lets a signal stop all commands, instead of ending this process.
 pub(super) fn catch_interrupts() -> Result<()> {
-    for signal in [SIGINT, SIGTERM, SIGHUP] {
+    // Under `nohup` the signal is ignored, which a child inherits. A handler would undo that.
+    let survives_hang_up = shell::output(Command::new("sh").args(["-c", "kill -HUP $$"])).is_ok();
+    let hang_up = (!survives_hang_up).then_some(SIGHUP);
+    for signal in [SIGINT, SIGTERM].into_iter().chain(hang_up) {
         signal_hook::flag::register(signal, Arc::clone(&IS_INTERRUPTED))?;
     }
     Ok(())
@@ -38,6 +41,12 @@ pub(super) fn catch_interrupts() -> Result<()> {
 
 pub(super) fn is_interrupted() -> bool {
     IS_INTERRUPTED.load(Ordering::Relaxed)
+}
+
+/// Returns false if `nice` is refused a higher priority. It then prints a warning, and runs its command all the same.
+pub(super) fn can_raise_priority() -> bool {
+    let probe = Command::new("nice").args(["-n", "-1", "true"]).output();
+    probe.is_ok_and(|probe| probe.stderr.is_empty())
 }
 
 /// The place and the priority of a job's commands, and the CPU time that they have used.

@@ -125,6 +125,12 @@ impl Receipts {
         }
     }
 
+    /// Gives suites the receipts back that they had before they were revoked.
+    pub(super) fn restore(&mut self, suites: &[String], before: &Self) {
+        let former = |suite: &String| Some((suite.clone(), *before.suites.get(suite)?));
+        self.suites.extend(suites.iter().filter_map(former));
+    }
+
     /// Returns the suites of a `check`: those that always run, the nearest one without a valid receipt, the lints,
     /// and then the others without a valid receipt.
     pub(super) fn affected<'s>(&self, suites: &'s [Suite], inputs: &Inputs) -> Vec<&'s Suite> {

@@ -78,6 +78,12 @@ impl Report {
         self.rows.iter().filter(|row| !row.is_build)
     }
 
+    pub(super) fn has_failed_build(&self) -> bool {
+        self.rows
+            .iter()
+            .any(|row| row.is_build && row.tally.failed > 0)
+    }
+
     pub(super) fn sum(&self) -> Tally {
         let mut sum = Tally::default();
         self.rows.iter().for_each(|row| sum += row.tally.clone());

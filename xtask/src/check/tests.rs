@@ -223,6 +223,17 @@ fn a_suite_that_has_failed_runs_again_with_the_same_inputs() {
 }
 
 #[test]
+fn a_suite_that_has_not_started_keeps_its_receipt() {
+    let checkout = Checkout::checked();
+    let mut receipts = checkout.receipts();
+    receipts.revoke("weir: replay");
+    receipts.revoke("weir: requests");
+    receipts.restore(&["weir: requests".to_owned()], &checkout.receipts());
+    receipts.save().unwrap();
+    assert_eq!(checkout.check(0), ["weir: replay"]);
+}
+
+#[test]
 fn suites_have_distinct_names_and_start_packages_that_exist() {
     let Checkout {
         workspace,

@@ -42,8 +42,8 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    /// Opens the user's cache, and waits until no other run uses it.
-    pub(super) fn lock() -> Result<Self> {
+    /// Returns the directory of the user's cache, which it creates if there is none.
+    pub(super) fn locate() -> Result<PathBuf> {
         let absolute = |name| {
             env::var_os(name)
                 .map(PathBuf::from)
@@ -51,22 +51,24 @@ impl Cache {
         };
         let caches = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")));
         let caches = caches.context("the checks need a cache: set HOME or XDG_CACHE_HOME")?;
-        let cache = Self::lock_at(&caches.join("weir-checks"), compilers())?;
+        let named = caches.join("weir-checks");
+        let directory = fs::create_dir_all(&named).and_then(|()| named.canonicalize());
+        let directory = directory.with_context(|| unusable(&named))?;
         ensure!(
-            !shell::root().starts_with(&cache.directory),
+            !shell::root().starts_with(&directory),
             "{} is the checks' own copy of a checkout; run this command in yours",
             shell::root().display()
         );
-        Ok(cache)
+        Ok(directory)
+    }
+
+    /// Opens a cache, and waits until no other run uses it.
+    pub(super) fn lock(directory: &Path) -> Result<Self> {
+        Self::lock_at(directory, compilers())
     }
 
     fn lock_at(directory: &Path, compilers: String) -> Result<Self> {
-        let opened =
-            fs::create_dir_all(directory).and_then(|()| File::create(directory.join("lock")));
-        let lock = opened.with_context(|| {
-            let directory = directory.display();
-            format!("set XDG_CACHE_HOME to another place, since {directory} cannot be used")
-        })?;
+        let lock = File::create(directory.join("lock")).with_context(|| unusable(directory))?;
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let directory = directory.display();
             output::note(&format!(
@@ -75,15 +77,11 @@ impl Cache {
         }
         lock.lock().context("cannot lock the cache")?;
         Ok(Self {
-            directory: directory.canonicalize()?,
+            directory: directory.to_owned(),
             compilers,
             installers: 0,
             _lock: lock,
         })
-    }
-
-    pub(super) fn directory(&self) -> &Path {
-        &self.directory
     }
 
     /// Returns the path of the checkout's copy.
@@ -169,6 +167,11 @@ impl Cache {
     fn target(&self) -> PathBuf {
         self.tree().join("target")
     }
+}
+
+fn unusable(directory: &Path) -> String {
+    let directory = directory.display();
+    format!("set XDG_CACHE_HOME to another place, since {directory} cannot be used")
 }
 
 /// Returns the versions of the compilers for the host and for the kernel, and of their linkers.
