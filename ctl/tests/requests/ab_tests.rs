@@ -137,9 +137,13 @@ fn a_gate_alone_reaches_a_verdict_across_reloads() {
     browser.open(&format!("http://{}/experiments", gate.admin));
     browser.shows("It raises purchase from 10.0 % to 50.0 %.");
     browser.picture("ab-test");
+    // The details are folded away. Real latencies may differ between the arms, and one line then points to them.
+    let page = browser.value("document.body.innerText");
+    let mut lines = page.as_str().unwrap().lines();
+    let is_pointer = |line: &str| line.starts_with("These metrics stand out in the details: ");
     assert_eq!(
-        browser.value("document.body.innerText.includes('latency')"),
-        false
+        lines.find(|line| line.contains("latency") && !is_pointer(line)),
+        None
     );
     browser.click("summary");
 
