@@ -47,6 +47,7 @@ use crate::{
 
 /// Time after which `check` starts no further suite.
 const TIME_LIMIT: Duration = Duration::from_secs(5 * 60);
+/// Exit code for a wrong argument, as in clap.
 const WRONG_USAGE: i32 = 2;
 /// Exit code that shells report for a program that SIGINT ended.
 const INTERRUPTED: i32 = 130;
@@ -137,7 +138,7 @@ impl Run {
         let snapshot = Snapshot::of_checkout(&directory)?;
         let latest_changes = snapshot::latest_changes();
         // The cache depends on the versions of all compilers.
-        setup::run(&[Need::BpfCompiler])?;
+        setup::install(&[Need::BpfCompiler])?;
         let mut cache = Cache::lock(&directory)?;
         let begun = Instant::now();
         let mut receipts = Receipts::load(cache.receipts(), &cache.environment()?);

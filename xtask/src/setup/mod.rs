@@ -27,6 +27,13 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
         return Ok(());
     }
     let begun = Instant::now();
+    install(needs)?;
+    output::success(&format!("set up ({:.1} s)", begun.elapsed().as_secs_f64()));
+    Ok(())
+}
+
+/// Does the same as [`run`], but prints nothing if no tool is missing.
+pub(crate) fn install(needs: &[Need]) -> Result<()> {
     let machine = suitable_machine(needs)?;
     apt::install(&machine.missing).context("cannot install packages")?;
     for need in needs {
@@ -54,7 +61,6 @@ pub(crate) fn run(needs: &[Need]) -> Result<()> {
             _ => {}
         }
     }
-    output::success(&format!("set up ({:.1} s)", begun.elapsed().as_secs_f64()));
     Ok(())
 }
 
