@@ -43,12 +43,12 @@ pub(crate) fn shift_seen(shift: &Shift, offered: &[Series], end: Bin) -> Option<
 /// Returns the ticks from `shift` until every host's share is within [`TOLERANCE`] of `rate` of its optimum,
 /// and stays there for three more ticks. Returns `None` if that does not happen before `end`.
 ///
-/// A share is the part that a host admits of the possible packets, scaled to the sum
-/// of the optimum. It is measured over the following tick, so smoothing adds no delay. `optimum` and `rate`
-/// are in packets per second, `tick` in bins.
+/// A share's distance is that between the host's admitted and [possible](super::possible_by_host) packets, as a part
+/// of all possible packets, scaled to the sum of the optimum. It is measured over the following tick, so smoothing
+/// adds no delay. `optimum` and `rate` are in packets per second, `tick` in bins.
 pub(crate) fn convergence_ticks(
     admitted: &[Series],
-    possible: &Series,
+    possible: &[Series],
     optimum: &[f64],
     rate: f64,
     tick: u64,
@@ -57,12 +57,12 @@ pub(crate) fn convergence_ticks(
 ) -> Option<f64> {
     let whole: f64 = optimum.iter().sum();
     let settled = |bin: Bin| {
-        let window = bin..bin + tick;
-        let possible = possible.sum(window.clone()) as f64;
-        let share = |host: &Series| whole * host.sum(window.clone()) as f64 / possible;
-        let near =
-            |(host, optimum): (&Series, &f64)| (share(host) - optimum).abs() <= TOLERANCE * rate;
-        possible > 0.0 && admitted.iter().zip(optimum).all(near)
+        let packets = |host: &Series| host.sum(bin..bin + tick) as f64;
+        let all: f64 = possible.iter().map(packets).sum();
+        let near = |(admitted, possible): (&Series, &Series)| {
+            whole * (packets(admitted) - packets(possible)).abs() / all <= TOLERANCE * rate
+        };
+        all > 0.0 && admitted.iter().zip(possible).all(near)
     };
     first_run(shift..end.saturating_sub(tick), HOLD_TICKS * tick, settled)
         .map(|bin| (bin - shift) as f64 / tick as f64)
@@ -118,6 +118,7 @@ fn first_run(bins: Range<Bin>, length: u64, condition: impl Fn(Bin) -> bool) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::oracle::{Budget, possible_by_host};
 
     const RATE: f64 = 30_000.0;
     const TICK: u64 = 100;
@@ -139,7 +140,7 @@ mod tests {
     fn ticks(admitted: &[Series], shift: Bin) -> Option<f64> {
         convergence_ticks(
             admitted,
-            &full(2_000),
+            &[Series::default(), full(2_000)],
             &[0.0, RATE],
             RATE,
             TICK,
@@ -183,13 +184,42 @@ mod tests {
         let nothing = Series::new(0, vec![0; 2_000]);
         let hosts = [nothing, stalled.clone()];
         let optimum = [0.0, RATE];
-        let ticks =
-            |possible| convergence_ticks(&hosts, possible, &optimum, RATE, TICK, 500, 2_000);
+        let ticks = |possible: &Series| {
+            let possible = [Series::default(), possible.clone()];
+            convergence_ticks(&hosts, &possible, &optimum, RATE, TICK, 500, 2_000)
+        };
         assert_eq!(ticks(&stalled), Some(0.0));
         assert!(ticks(&full(2_000)).unwrap() > 1.0);
         let recovery = |possible| recovery_bins(&stalled, possible, 0.97, TICK, 500, 2_000);
         assert_eq!(recovery(&stalled), Some(0));
         assert!(recovery(&full(2_000)).unwrap() > 100);
+    }
+
+    #[test]
+    fn a_sender_that_catches_up_does_not_count() {
+        // The sender is 20 ms late, and sends the packets of that time within 5 ms.
+        let offered = [63, 18, 9].map(|packets| {
+            let mut counts = vec![packets; 2_000];
+            counts[700..720].fill(0);
+            counts[720..725].fill(5 * packets);
+            Series::new(0, counts)
+        });
+        let budget = Budget {
+            rate: RATE,
+            burst: RATE / 10.0,
+            drift: 0.0,
+        };
+        let admitted = |shares: &[f64]| possible_by_host(&offered, 0..2_000, shares, &budget);
+        let optimum = [10_500.0, 10_500.0, 9_000.0];
+        let possible = admitted(&optimum);
+        let ticks = |admitted: &[Series]| {
+            convergence_ticks(admitted, &possible, &optimum, RATE, TICK, 500, 2_000)
+        };
+        // The third host admits all that it is offered.
+        let mut hosts = admitted(&[10_400.0, 10_400.0, 9_200.0]);
+        hosts[2] = offered[2].clone();
+        assert_eq!(ticks(&hosts), Some(0.0));
+        assert_eq!(ticks(&admitted(&[12_600.0, 8_400.0, 9_000.0])), None);
     }
 
     #[test]

@@ -9,6 +9,6 @@ mod utilisation;
 
 pub(crate) use bucket::{Budget, over_admission};
 pub(crate) use convergence::{Shift, convergence_ticks, recovery_bins, shift_seen};
-pub(crate) use possible::{possible, possible_without_burst};
+pub(crate) use possible::{possible_by_host, possible_without_burst};
 pub(crate) use utilisation::{Utilised, utilisation};
 pub(crate) use weir_reference::fairness::{jain_index, max_min};

@@ -8,12 +8,11 @@ use crate::series::{BINS_PER_SECOND, Bin, Series};
 /// Burst in seconds of rate. It covers a sender that sends every millisecond, with some jitter.
 const SMALL_BURST_SECONDS: f64 = 0.005;
 
-/// Returns the packets that one ideal token bucket for the whole fleet, initially empty, would admit of the
-/// offered traffic.
+/// Returns the packets that one ideal token bucket, initially empty, would admit of the offered traffic.
 ///
 /// Shares are compared with this and not with the plain rate. If the sender or the whole machine stalls for
 /// some milliseconds, no host can admit anything, and the saved tokens may be spent right after.
-pub(crate) fn possible(offered: &Series, bins: Range<Bin>, budget: &Budget) -> Series {
+fn possible(offered: &Series, bins: Range<Bin>, budget: &Budget) -> Series {
     let fill = budget.rate / BINS_PER_SECOND;
     let mut tokens = 0.0_f64;
     let counts = bins.clone().map(|bin| {
@@ -23,6 +22,32 @@ pub(crate) fn possible(offered: &Series, bins: Range<Bin>, budget: &Budget) -> S
         admitted as u32
     });
     Series::new(bins.start, counts.collect())
+}
+
+/// Returns the packets that each host would admit if it had its `optimum`, and the same part of the burst.
+///
+/// One bucket for the fleet does not show these: when a sender catches up after a stall, a host with less traffic than
+/// the others admits more than its usual part.
+pub(crate) fn possible_by_host(
+    offered: &[Series],
+    bins: Range<Bin>,
+    optimum: &[f64],
+    budget: &Budget,
+) -> Vec<Series> {
+    let whole: f64 = optimum.iter().sum();
+    let of_host = |(offered, &rate): (&Series, &f64)| {
+        let burst = budget.burst * rate / whole;
+        possible(
+            offered,
+            bins.clone(),
+            &Budget {
+                rate,
+                burst,
+                ..*budget
+            },
+        )
+    };
+    offered.iter().zip(optimum).map(of_host).collect()
 }
 
 /// Returns the packets that a bucket with a minimal burst would admit. A fleet that uses its whole rate

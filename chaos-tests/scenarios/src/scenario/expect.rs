@@ -7,7 +7,8 @@ use crate::{
     finding::{Finding, MORE, figure},
     fleet::Timing,
     oracle::{
-        convergence_ticks, max_min, over_admission, possible, possible_without_burst, recovery_bins,
+        convergence_ticks, max_min, over_admission, possible_by_host, possible_without_burst,
+        recovery_bins,
     },
     series::{Bin, Series},
     stage::{
@@ -433,16 +434,10 @@ impl Evaluation<'_> {
             .filter(|bin| *bin > last)
             .min()
             .unwrap_or(self.recording.end);
-        let budget = crate::oracle::Budget {
-            rate: optimum.iter().sum(),
-            ..self.limit.budget
-        };
-        let possible = possible(
-            &self.offered,
-            from.saturating_sub(MIN_INTERVAL)..end,
-            &budget,
-        );
         let hosts = &self.recording.hosts;
+        let offered: Vec<Series> = hosts.iter().map(|host| host.offered.clone()).collect();
+        let reckoned = from.saturating_sub(MIN_INTERVAL)..end;
+        let possible = possible_by_host(&offered, reckoned, &optimum, &self.limit.budget);
         let admitted: Vec<Series> = hosts.iter().map(|host| host.admitted.clone()).collect();
         let (rate, tick) = (self.limit.budget.rate, bins(self.timing.tick));
         convergence_ticks(&admitted, &possible, &optimum, rate, tick, from, end)

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     fleet::Timing,
     oracle::{
-        Budget, Shift, Utilised, convergence_ticks, jain_index, max_min, over_admission, possible,
+        Shift, Utilised, convergence_ticks, jain_index, max_min, over_admission, possible_by_host,
         possible_without_burst, recovery_bins, shift_seen, utilisation,
     },
     series::{BINS_PER_SECOND, Bin, Series},
@@ -133,7 +133,7 @@ impl Judge<'_> {
             calm_ms: calm,
             offered: offered.rate(whole.clone()),
             admitted: admitted.rate(whole),
-            shifts: self.shifts(&phases, &judged, &offered),
+            shifts: self.shifts(&phases, &judged),
             phases: judged,
             settle,
             recovery_ms,
@@ -216,22 +216,7 @@ impl Judge<'_> {
         (utilised, judgement)
     }
 
-    /// Returns the packets that the whole fleet could have admitted in a phase.
-    fn possible(&self, offered: &Series, phase: &PhaseJudgement) -> Series {
-        let rate = phase.optimum.iter().sum();
-        let budget = Budget {
-            rate,
-            ..self.limit.budget
-        };
-        possible(offered, phase.bins.clone(), &budget)
-    }
-
-    fn shifts(
-        &self,
-        phases: &[Phase<'_>],
-        judged: &[PhaseJudgement],
-        total: &Series,
-    ) -> Vec<ShiftJudgement> {
+    fn shifts(&self, phases: &[Phase<'_>], judged: &[PhaseJudgement]) -> Vec<ShiftJudgement> {
         let hosts = &self.recording.hosts;
         let offered: Vec<Series> = hosts.iter().map(|host| host.offered.clone()).collect();
         let admitted: Vec<Series> = hosts.iter().map(|host| host.admitted.clone()).collect();
@@ -251,9 +236,9 @@ impl Judge<'_> {
                     .unwrap_or(judged.bins.end);
                 let seen = shift_seen(&shift, &offered, end);
                 let ticks = seen.and_then(|seen| {
-                    let possible = self.possible(total, judged);
-                    let rate = self.limit.budget.rate;
-                    let optimum = &judged.optimum;
+                    let (budget, optimum) = (&self.limit.budget, &judged.optimum);
+                    let possible = possible_by_host(&offered, judged.bins.clone(), optimum, budget);
+                    let rate = budget.rate;
                     convergence_ticks(&admitted, &possible, optimum, rate, self.tick, seen, end)
                 });
                 let seen = seen.unwrap_or(shift.asked);
