@@ -53,8 +53,8 @@ pub struct BanHost<'h> {
 pub struct Inherited {
     /// The bans that the kernel holds, with their ends in milliseconds since 1970; `None` without interfaces.
     pub(crate) held: Option<Vec<(Prefix, u64)>>,
-    /// The `except` of the saved policy.
-    pub(crate) except: Vec<Prefix>,
+    /// The `except` of the saved policy; `None` if the host has saved none.
+    pub(crate) except: Option<Vec<Prefix>>,
 }
 
 /// The bans of this host. All clones share them.
@@ -62,6 +62,9 @@ pub struct Inherited {
 pub struct Bans {
     store: Store,
     protection: watch::Sender<Arc<Protection>>,
+    /// False until a host without a saved policy has read the fleet's `except`. It neither enforces nor saves
+    /// further bans until then, since any of them may be protected.
+    has_except: watch::Sender<bool>,
     in_force: watch::Receiver<InForce>,
     /// The generation of the copy that the kernel has.
     enforced: watch::Sender<u64>,
@@ -79,18 +82,17 @@ impl Bans {
     ) -> Self {
         let has_interfaces = inherited.held.is_some();
         let file = SavedFile::new(host.state_dir, host.fleet);
-        let store = Store::open(file, zookeeper, inherited.held.unwrap_or_default()).await;
-        let protection = Protection::new(&inherited.except, host.management);
+        let has_except = watch::Sender::new(inherited.except.is_some() || zookeeper.is_none());
+        let held = inherited.held.unwrap_or_default();
+        let store = Store::open(file, zookeeper, held, has_except.subscribe()).await;
+        let protection = Protection::new(&inherited.except.unwrap_or_default(), host.management);
         let protection = watch::Sender::new(Arc::new(protection));
         let first = store.copy().borrow().clone();
         let first_protection = protection.borrow().clone();
         let first = in_background(|| InForce::new(first, first_protection)).await;
         let (sender, in_force) = watch::channel(first);
-        tokio::spawn(in_force::follow(
-            store.copy(),
-            protection.subscribe(),
-            sender,
-        ));
+        let follow = in_force::follow(store.copy(), protection.subscribe(), sender);
+        spawn_once_set(has_except.subscribe(), follow);
         let is_open = |entry: &&ManagementEntry| {
             let from_anywhere = entry.from.iter().any(|from| from.length() == 0);
             has_interfaces && (entry.from.is_empty() || from_anywhere)
@@ -99,6 +101,7 @@ impl Bans {
         Self {
             store,
             protection,
+            has_except,
             in_force,
             enforced: watch::Sender::new(0),
             default_origin: host.name.into(),
@@ -125,6 +128,7 @@ impl Bans {
         if *self.protection() != protection {
             self.protection.send_replace(Arc::new(protection));
         }
+        self.has_except.send_replace(true);
     }
 
     /// Records that the kernel has the bans of this generation of the copy.
@@ -147,4 +151,15 @@ impl Bans {
         let loaded = timeout(FIRST_LOAD_TIMEOUT, loaded).await;
         loaded.is_ok_and(|loaded| loaded.is_ok())
     }
+}
+
+/// Runs a task from the moment at which a flag is true.
+fn spawn_once_set(
+    mut flag: watch::Receiver<bool>,
+    task: impl Future<Output = Option<()>> + Send + 'static,
+) {
+    tokio::spawn(async move {
+        flag.wait_for(|is_set| *is_set).await.ok()?;
+        task.await
+    });
 }

@@ -224,7 +224,7 @@ mod tests {
         };
         let inherited = Inherited {
             held: None,
-            except: Vec::new(),
+            except: None,
         };
         let service = BansService {
             bans: Bans::start(host, None, inherited).await,

@@ -36,10 +36,12 @@ pub(crate) struct LocalStore {
 
 impl Store {
     /// Opens the store. `held` has the bans of the kernel: they stay in force until the store is known.
+    /// The bans of a fleet are saved once `may_save` is true.
     pub(super) async fn open(
         file: SavedFile,
         zookeeper: Option<RequestsStore>,
         held: Vec<(Prefix, u64)>,
+        may_save: watch::Receiver<bool>,
     ) -> Self {
         let is_alone = zookeeper.is_none();
         let saved_file = file.clone();
@@ -57,7 +59,7 @@ impl Store {
             }));
         };
         let table = Table::start(zookeeper, copy);
-        tokio::spawn(file.save_each(table.copy()));
+        super::spawn_once_set(may_save, file.save_each(table.copy()));
         Self::Fleet(table)
     }
 

@@ -48,7 +48,7 @@ use weir_coord::{
 };
 use weir_coord_core::{member::HostUpdate, trial::Countdown};
 use weir_model::{
-    Incarnation,
+    Incarnation, PolicyDocument, PolicyVersion,
     ban::BANS_LEVEL,
     message::{FromNode, ToNode},
 };
@@ -262,6 +262,10 @@ impl Daemon {
                 }
             }
             DaemonEvent::ZooKeeper(event) => {
+                if matches!(&event, Event::PolicyRecord(record) if record.version == PolicyVersion(0))
+                {
+                    self.protect_from_bans(None);
+                }
                 if let Coordination::Fleet(fleet) = &mut self.coordination
                     && let Some(notice) = fleet.handle_event(event, now)
                 {
@@ -370,6 +374,7 @@ impl Daemon {
                 info!(%version, "the fleet has activated another policy");
                 if let Some(active) = self.enforcement.parse(version, &document) {
                     self.enforcement.follow_policy(active.clone());
+                    self.protect_from_bans(Some(active.clone()));
                     self.coordination.set_policy(&active, self.clock.steady());
                 } else {
                     // An earlier version that failed must not become active now.
@@ -387,6 +392,12 @@ impl Daemon {
                 }
             }
         }
+    }
+
+    /// Applies the `except` of the fleet's policy; `None` if the fleet has no policy.
+    fn protect_from_bans(&mut self, reported: Option<PolicyDocument>) {
+        self.bans
+            .follow_reported(reported, &mut self.enforcement, &self.node_info.management);
     }
 
     /// Passes the enforced policy to the embedded leader. In a fleet, ZooKeeper decides which one is active.

@@ -104,6 +104,26 @@ fn gates_receive_only_bans_that_are_not_protected() {
 }
 
 #[test]
+fn a_new_host_enforces_bans_only_once_it_has_read_the_limits_file() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let servers = zookeeper.connect_string();
+    let [first] = Node::fleet(&servers);
+    Operator::at(&first).ban("203.0.113.7");
+    Operator::at(&first).ban("198.51.100.7");
+    apply(&first.path(""), EXCEPT);
+    // Only the first host has read this version.
+    kazoo(&servers).ask("put /weir/test/policy/v_0000000001 unreadable");
+
+    let new = Node::start(&servers, "node-2", "");
+    new.wait_until_ready();
+    let mut feed = Feed::open(&new, true);
+    assert_eq!(feed.next(), (256, Vec::new()));
+    assert!(has_metric(&new, "weir_bans_current 0") && !new.path("state/bans.json").exists());
+    apply(&first.path(""), &EXCEPT.replace("/24", "/25"));
+    assert_eq!(feed.next(), (1, vec!["198.51.100.7/32".to_owned()]));
+}
+
+#[test]
 fn bans_outlast_zookeeper_and_return_from_a_backup() {
     let mut zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [mut node] = Node::fleet(&zookeeper.connect_string());

@@ -44,8 +44,10 @@ pub(super) struct BanWriter {
     changes: Changes,
     offenders: Offenders,
     by_limits: LimitBans,
-    /// The policy whose `except` applies.
+    /// The active policy.
     policy: Option<PolicyDocument>,
+    /// The latest policy that ZooKeeper has reported. Its `except` applies even before the policy is active.
+    reported: Option<PolicyDocument>,
     /// The time of the next step, while there is more to do.
     next_step: Option<Instant>,
     has_failed: bool,
@@ -61,7 +63,9 @@ impl Enforcement {
         };
         Inherited {
             held: self.dataplane().map(held),
-            except: never_banned(self.policy()).to_vec(),
+            except: self
+                .policy()
+                .map(|saved| saved.policy.fleet.never_banned.clone()),
         }
     }
 }
@@ -101,6 +105,7 @@ impl BanWriter {
             offenders,
             by_limits,
             policy: None,
+            reported: None,
             next_step: Some(Instant::now()),
             has_failed: false,
         }
@@ -166,16 +171,36 @@ impl BanWriter {
             return;
         }
         self.policy = active.cloned();
-        let protection = Protection::new(never_banned(active), management);
+        self.protect(enforcement, management);
+        if let Some((active, dataplane)) = self.policy.as_ref().zip(enforcement.dataplane_mut()) {
+            let set = |prefix, end| dataplane.set_excess(prefix, end);
+            self.by_limits
+                .set_policy(&active.policy, weir_loader::now(), set);
+        }
+    }
+
+    /// Follows the `except` of the policy that ZooKeeper has reported. `None` stands for a fleet without a policy.
+    pub(super) fn follow_reported(
+        &mut self,
+        reported: Option<PolicyDocument>,
+        enforcement: &mut Enforcement,
+        management: &[ManagementEntry],
+    ) {
+        self.reported = reported;
+        self.protect(enforcement, management);
+    }
+
+    /// Protects the sources of `management`, and the `except` of the newest policy.
+    fn protect(&mut self, enforcement: &mut Enforcement, management: &[ManagementEntry]) {
+        let known = self.reported.iter().chain(enforcement.policy());
+        let newest = known.max_by_key(|document| document.version);
+        let protection = Protection::new(never_banned(newest), management);
         if let Some(dataplane) = enforcement.dataplane_mut() {
             let is_protected = |prefix| protection.of(prefix).is_some();
             self.offenders.release(is_protected, dataplane);
-            let mut set = |prefix, end| dataplane.set_excess(prefix, end);
-            self.by_limits.lift(is_protected, &mut set);
-            if let Some(active) = &self.policy {
-                self.by_limits
-                    .set_policy(&active.policy, weir_loader::now(), set);
-            }
+            self.by_limits.lift(is_protected, |prefix, end| {
+                dataplane.set_excess(prefix, end)
+            });
         }
         self.bans.set_protection(protection);
     }
