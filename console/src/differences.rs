@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use weir_model::{
     Policy,
-    change::{self, Change, FieldChange},
+    change::{self, Change, FieldChange, heading_and_key},
     requests::{self, Requests},
 };
 use weir_traffic::number::grouped;
@@ -41,10 +41,14 @@ impl Differences {
                     Change::Added => span.good { "+ " (text(name)) "\n" },
                     Change::Removed => span.bad { "- " (text(name)) "\n" },
                     Change::Changed(fields) => {
-                        span.warn { "~ " (text(name)) "\n" }
-                        @for FieldChange { field, before, after } in fields {
-                            "    " (field) ": " bdi.bad { (value(field, before)) }
-                            " → " bdi.good { (value(field, after)) } "\n"
+                        @let heading = |one: &FieldChange| heading_and_key(name, one.field).0;
+                        @if fields.is_empty() { span.warn { "~ " (text(name)) "\n" } }
+                        @for table in fields.chunk_by(|one, next| heading(one) == heading(next)) {
+                            span.warn { "~ " (text(heading(&table[0]))) "\n" }
+                            @for FieldChange { field, before, after } in table {
+                                "    " (heading_and_key(name, field).1) ": " bdi.bad { (value(field, before)) }
+                                " → " bdi.good { (value(field, after)) } "\n"
+                            }
                         }
                     },
                 }
@@ -71,5 +75,20 @@ fn value(field: &str, value: &str) -> String {
         "" => "(unset)".to_owned(),
         _ if may_be_credential => "(hidden)".to_owned(),
         _ => text(value),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_of_bans_have_their_own_heading() {
+        let before = Policy::default();
+        let mut after = before.clone();
+        after.fleet.never_banned = vec!["192.0.2.0/24".parse().unwrap()];
+        let shown = Differences::of_packets(&before, &after).0.into_string();
+        assert!(shown.contains("~ [bans]\n</span>    except: "), "{shown}");
+        assert!(!shown.contains("[fleet]"), "{shown}");
     }
 }

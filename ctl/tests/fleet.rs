@@ -4,6 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
 use serde_json::{Value, json};
 use tonic::{Code, Status};
+use weir_proto::admin::v1::ChangeKind;
 
 use crate::support::{self, Daemon, text, weir};
 
@@ -395,4 +396,28 @@ fn a_request_to_a_hanging_daemon_times_out() {
         "{output:?}"
     );
     assert!(begun.elapsed() < Duration::from_secs(60));
+}
+
+#[test]
+fn settings_of_bans_have_their_own_heading_in_the_text() {
+    let daemon = Daemon::start();
+    let file = daemon.file("limits.toml", "version = 1\n");
+    let bans = "~ [bans]\n    except: 1 → 2\n";
+    let both = format!("~ [fleet]\n    max_members: 1 → 2\n{bans}");
+    for (keys, expected) in [
+        (&["max_members", "bans.except"][..], &*both),
+        (&["bans.except"], bans),
+    ] {
+        let fields = Vec::from_iter(keys.iter().map(|key| (*key, "1", "2")));
+        let change = support::change("[fleet]", ChangeKind::Changed, &fields);
+        daemon.reply(|replies| replies.apply.changes = vec![change]);
+        let shown = table_of(&daemon, &["apply", &file], 0);
+        assert!(
+            shown.starts_with(&format!("{expected}only settings")),
+            "{shown}"
+        );
+    }
+    let change = &json_of(&daemon, &["apply", &file], 0)["changes"][0];
+    assert_eq!(change["limit"], "[fleet]");
+    assert_eq!(change["fields"][0]["field"], "bans.except");
 }

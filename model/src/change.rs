@@ -9,6 +9,16 @@ use crate::policy::{Cost, FleetSettings, Limit, Policy, PortRange, TcpFlags};
 /// valid name of a limit.
 pub const FLEET: &str = "[fleet]";
 
+/// Returns the heading and the key under which a text shows a changed setting of the entry `name`. The settings of
+/// `[bans]` are listed in [`FLEET`], with keys such as `bans.except`.
+#[must_use]
+pub fn heading_and_key<'a>(name: &'a str, field: &'a str) -> (&'a str, &'a str) {
+    match field.strip_prefix("bans.") {
+        Some(key) if name == FLEET => ("[bans]", key),
+        _ => (name, field),
+    }
+}
+
 /// A change to one limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, process::ExitCode};
 
 use tonic::Code;
 use weir_model::{
-    change::FLEET,
+    change::{FLEET, heading_and_key},
     file::{
         Draft, Scope, Severity,
         experiment::is_experiment_file,
@@ -229,21 +229,28 @@ pub(super) fn described(
         (Document::Packets, (_, name)) => name.to_owned(),
         (Document::Requests, (table, name)) => format!("{table} {name}"),
     };
-    let line = |mark: &str, tone| paint(format!("{mark} {name}"), tone) + "\n";
+    let line = |mark: &str, heading: &str, tone| paint(format!("{mark} {heading}"), tone) + "\n";
     let entry = match change.change {
-        "added" => line("+", Tone::Good),
-        "removed" => line("-", Tone::Bad),
+        "added" => line("+", &name, Tone::Good),
+        "removed" => line("-", &name, Tone::Bad),
+        _ if change.fields.is_empty() => line("~", &name, Tone::Changed),
         _ => {
             let unset = |text: &str| match text {
                 "" => String::from("(unset)"),
                 text => text.to_owned(),
             };
-            let fields = change.fields.iter().map(|field| {
+            let mut text = String::new();
+            let mut last_heading = None;
+            for field in &change.fields {
+                let (heading, key) = heading_and_key(&name, &field.field);
+                if last_heading.replace(heading) != Some(heading) {
+                    text += &line("~", heading, Tone::Changed);
+                }
                 let before = paint(unset(&field.before), Tone::Bad);
                 let after = paint(unset(&field.after), Tone::Good);
-                format!("    {}: {before} → {after}\n", field.field)
-            });
-            line("~", Tone::Changed) + &fields.collect::<String>()
+                text += &format!("    {key}: {before} → {after}\n");
+            }
+            text
         }
     };
     match &change.loss {

@@ -520,7 +520,11 @@ fn nodes(
     }
 }
 
-fn change(name: &str, kind: v1::ChangeKind, fields: &[(&str, &str, &str)]) -> v1::LimitChange {
+pub(crate) fn change(
+    name: &str,
+    kind: v1::ChangeKind,
+    fields: &[(&str, &str, &str)],
+) -> v1::LimitChange {
     let field = |(field, before, after): &(&str, &str, &str)| v1::FieldChange {
         field: (*field).to_owned(),
         before: (*before).to_owned(),

@@ -175,7 +175,7 @@ impl Comparison {
         for (arm, policy) in (1..).zip(arms) {
             if policy.fleet != base.fleet {
                 return Err(
-                    "[fleet] applies to all sources, so arms cannot differ in it; \
+                    "[fleet] and [bans] apply to all sources, so arms cannot differ in them; \
                             apply that change first"
                         .to_owned(),
                 );

@@ -91,6 +91,12 @@ fn changes_for_all_users_are_refused() {
             "[fleet] applies to all sources",
         ),
         (
+            LIMITS,
+            "[fleet]",
+            "[bans]\nexcept = [\"192.0.2.0/24\"]\n[fleet]",
+            "[bans] applies to all sources",
+        ),
+        (
             REQUESTS,
             "1000 req",
             "2000 req",

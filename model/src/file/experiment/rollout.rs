@@ -94,9 +94,10 @@ fn packet_edits(text: &str, in_force: &Documents<'_>) -> Result<Vec<Edit>, Strin
     let changes = change::changes(&before, &after);
     check_count(changes.len())?;
     let outline = Outline::of(&draft.document);
-    let edits = changes.into_iter().map(|(name, _)| {
-        if name == FLEET {
-            return Err(format!("{FLEET} applies to all sources, so apply it first"));
+    let edits = changes.into_iter().map(|(name, changed)| {
+        if let (FLEET, change::Change::Changed(fields)) = (name.as_str(), changed) {
+            let (table, _) = change::heading_and_key(FLEET, fields[0].field);
+            return Err(format!("{table} applies to all sources, so apply it first"));
         }
         splittable::check_packet_limit(&name, [&before, &after])?;
         edit(Section::PacketLimit, name, in_force, &outline)
