@@ -63,6 +63,25 @@ fn changes_are_applied_and_a_broken_file_keeps_the_limits() {
 }
 
 #[test]
+fn a_refused_file_is_applied_once_its_list_is_usable() {
+    let host = Host::new();
+    write(&host, 2, "100");
+    let daemon = start(&host);
+    let list = host.path("list.txt");
+    let limit = "[[limit]]\nname = \"a\"\nrate = \"200 packets/s\"";
+    let text = format!("version = 2\n{limit}\nfrom_file = {list:?}\n");
+    fs::write(host.path("limits.toml"), text).unwrap();
+    daemon.wait_for_log("list.txt cannot be read here");
+    fs::write(&list, "nonsense\n").unwrap();
+    daemon.wait_for_log("the file is not a list of prefixes");
+    assert_eq!(rate(&host), 100.0);
+
+    fs::write(&list, "198.51.100.0/24\n").unwrap();
+    daemon.wait_for_log("version 2 is in force");
+    assert_eq!(rate(&host), 200.0);
+}
+
+#[test]
 fn a_file_of_version_1_is_read_once() {
     let host = Host::new();
     write(&host, 1, "100");

@@ -1,7 +1,8 @@
 //! The limits file of `weir-node run`, which is followed from version 2 on.
 //!
 //! The file may be readable only by root. So the parent process reads it, and passes each new text to the daemon,
-//! which checks and applies it. Polling works on every file system, and with editors that replace the file.
+//! which checks and applies it. The daemon tries a refused text again when one of its lists changes. Polling works on
+//! every file system, and with editors that replace the file.
 
 use std::{
     fs,
@@ -123,21 +124,54 @@ impl LimitsFile {
         Ok(())
     }
 
-    /// Starts the daemon's thread, which applies each text from the parent.
+    /// Starts the daemon's threads, which receive and apply each text from the parent.
     pub(super) fn apply_changes(&self, parent: UnixStream, request_sender: RequestSender) {
         let path = self.path.clone();
+        let (sender, texts) = mpsc::sync_channel(0);
         thread::spawn(move || {
-            let texts = serde_json::Deserializer::from_reader(BufReader::new(parent));
-            for text in texts.into_iter().map_while(Result::ok) {
-                match apply(&path, text, &request_sender) {
-                    Ok(version) => info!(
-                        "read {} again; version {version} is in force",
-                        path.display()
-                    ),
-                    Err(error) => report_failure(&path, &error),
-                }
-            }
+            let stream = serde_json::Deserializer::from_reader(BufReader::new(parent));
+            let mut received = stream.into_iter().map_while(Result::ok);
+            received.try_for_each(|text| sender.send(text))
         });
+        thread::spawn(move || apply_each(&path, &texts, &request_sender));
+    }
+}
+
+/// Applies each text until the parent has ended. A refused one is tried again whenever one of its lists changes.
+fn apply_each(
+    path: &Path,
+    texts: &mpsc::Receiver<String>,
+    request_sender: &RequestSender,
+) -> Option<()> {
+    let mut text = texts.recv().ok()?;
+    loop {
+        let lists = Scope::OneHost.draft(&text).outcome.lists;
+        let stamps = || Vec::from_iter(lists.iter().map(|list| file_stamp(&list.path)));
+        let read = stamps();
+        match apply(path, text.clone(), request_sender) {
+            Ok(version) => {
+                info!(
+                    "read {} again; version {version} is in force",
+                    path.display()
+                );
+                text = texts.recv().ok()?;
+                continue;
+            }
+            Err(error) => report_failure(path, &error),
+        }
+        let mut seen = read.clone();
+        text = loop {
+            match texts.recv_timeout(POLL_INTERVAL) {
+                Ok(next) => break next,
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return None,
+            }
+            let now = stamps();
+            if now == seen && now != read {
+                break text;
+            }
+            seen = now;
+        };
     }
 }
 
