@@ -15,7 +15,7 @@ use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
 };
-use tonic::{Status, Streaming};
+use tonic::{Status, Streaming, transport::Channel};
 use tracing::warn;
 use weir_durable::stream_each;
 use weir_proto::gate::v1::{FeedRequest, FeedUpdate, feed_client::FeedClient};
@@ -32,6 +32,8 @@ const FILE: &str = "requests";
 const MAX_UPDATE_BYTES: usize = 36 << 20;
 /// Time limit for the first update on a connection.
 const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for the node's response to a confirmation of bans. The gate then goes on with the next update.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keeps the gateway's document, keys, overrides and bans equal to those of the node at `socket`.
 pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> Infallible {
@@ -53,15 +55,15 @@ pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> In
     loop {
         let opened = timeout(FIRST_UPDATE_TIMEOUT, open(&socket)).await;
         match opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer"))) {
-            Ok((first, mut updates)) => {
+            Ok((mut client, first, mut updates)) => {
                 is_reported = false;
                 // A node that is too old for bans would never lift those that this gate still has.
                 if first.ban_shards.is_empty() {
                     feed.bans.clear();
                 }
-                feed.apply(first).await;
+                feed.apply_and_confirm(first, &mut client).await;
                 while let Ok(Some(update)) = updates.message().await {
-                    feed.apply(update).await;
+                    feed.apply_and_confirm(update, &mut client).await;
                 }
             }
             Err(status) if !is_reported => {
@@ -84,16 +86,20 @@ pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> In
     }
 }
 
-async fn open(socket: &Path) -> Result<(FeedUpdate, Streaming<FeedUpdate>), Status> {
+async fn open(
+    socket: &Path,
+) -> Result<(FeedClient<Channel>, FeedUpdate, Streaming<FeedUpdate>), Status> {
     let mut client =
         FeedClient::new(connect(socket).await?).max_decoding_message_size(MAX_UPDATE_BYTES);
     let request = FeedRequest {
         wants_bans: true,
+        confirms_bans: true,
         reads: weir_model::file::LANGUAGE_LEVEL,
     };
     let mut updates = client.follow(request).await?.into_inner();
     let first = updates.message().await?;
     Ok((
+        client,
         first.ok_or_else(|| Status::unavailable("it is stopping"))?,
         updates,
     ))
@@ -108,6 +114,16 @@ struct Feed {
 }
 
 impl Feed {
+    /// Applies an update, and returns its receipt to the node, where `weir ban` waits for it.
+    async fn apply_and_confirm(&self, mut update: FeedUpdate, node: &mut FeedClient<Channel>) {
+        let receipt = update.ban_receipt.take();
+        self.apply(update).await;
+        if let Some(receipt) = receipt {
+            // The node reports a missing receipt to the operator.
+            let _ = timeout(CONFIRMATION_TIMEOUT, node.confirm_bans(receipt)).await;
+        }
+    }
+
     /// Applies an update in another thread, since a large document would delay the counters.
     async fn apply(&self, mut update: FeedUpdate) {
         let feed = self.clone();

@@ -21,7 +21,7 @@ use weir_coord::zookeeper::{
 };
 use weir_model::prefix::Prefix;
 
-pub(crate) use feed::BanFeed;
+pub(crate) use feed::{BanFeed, Confirmations};
 pub(crate) use in_force::{BannedPrefixes, InForce};
 pub(crate) use protection::Protection;
 pub use service::BansService;
@@ -34,6 +34,10 @@ use saved::SavedFile;
 pub(crate) const LIMIT_ORIGIN: &str = "(ban_for)";
 /// Time that a reader waits for the first load of the store.
 const FIRST_LOAD_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time that a reply waits until the kernel has a change. It then reports a failure.
+const KERNEL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Further time that a reply waits until the gates have the change. It then reports a failure.
+const GATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The properties of a host that concern bans.
 #[derive(Debug)]
@@ -68,6 +72,7 @@ pub struct Bans {
     in_force: watch::Receiver<InForce>,
     /// The generation of the copy that the kernel has.
     enforced: watch::Sender<u64>,
+    confirmations: Confirmations,
     default_origin: Arc<str>,
     /// The entries of `management` that banned sources pass.
     open_management: Arc<[String]>,
@@ -104,6 +109,7 @@ impl Bans {
             has_except,
             in_force,
             enforced: watch::Sender::new(0),
+            confirmations: Confirmations::default(),
             default_origin: host.name.into(),
             open_management: open.map(ToString::to_string).collect(),
         }
@@ -136,12 +142,21 @@ impl Bans {
         self.enforced.send_replace(generation);
     }
 
-    /// Waits until this host enforces the present copy. Returns false after `patience`.
-    async fn wait_until_enforced(&self, patience: Duration) -> bool {
+    /// Returns the bans that the gates of this host have confirmed.
+    pub(crate) const fn confirmations(&self) -> &Confirmations {
+        &self.confirmations
+    }
+
+    /// Waits until the kernel and the gates enforce the present copy. After a timeout, it names the one that does not.
+    async fn wait_until_enforced(&self) -> Result<(), &'static str> {
         let generation = self.store.copy().borrow().generation();
         let mut enforced = self.enforced.subscribe();
-        let reached = enforced.wait_for(|enforced| *enforced >= generation);
-        timeout(patience, reached).await.is_ok()
+        let in_kernel = enforced.wait_for(|enforced| *enforced >= generation);
+        if timeout(KERNEL_TIMEOUT, in_kernel).await.is_err() {
+            return Err("this host");
+        }
+        let at_gates = timeout(GATE_TIMEOUT, self.confirmations.reached(generation));
+        at_gates.await.map_err(|_| "the gate of this host")
     }
 
     /// Waits briefly until the store has been read in full. Returns false if it has not.

@@ -1,6 +1,6 @@
 //! The operators' gRPC service for bans.
 
-use std::{collections::BTreeMap, time::Duration, vec};
+use std::{collections::BTreeMap, vec};
 
 use tonic::{Request, Response, Status};
 use tracing::info;
@@ -28,8 +28,6 @@ use crate::serve::{
     worker::OnWorker,
 };
 
-/// Time that a reply waits until the kernel has a change.
-const ENFORCEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of bans in one part of a list.
 const BANS_PER_PART: usize = 1_024;
 
@@ -73,11 +71,14 @@ impl BansService {
     /// Makes changes, and waits until this host enforces those that have succeeded.
     async fn change(&self, changes: Vec<Change<Ban>>) -> (Vec<Changed>, Option<v1::BanFailure>) {
         let results = self.bans.store.change(changes).await;
-        let is_enforced = !results.iter().any(Result::is_ok)
-            || self.bans.wait_until_enforced(ENFORCEMENT_TIMEOUT).await;
-        let unenforced = (!is_enforced).then(|| v1::BanFailure {
-            message: "the change is stored, but this host does not enforce it yet; see its log"
-                .to_owned(),
+        let late = match results.iter().any(Result::is_ok) {
+            true => self.bans.wait_until_enforced().await.err(),
+            false => None,
+        };
+        let unenforced = late.map(|late| v1::BanFailure {
+            message: format!(
+                "the change is stored, but {late} does not enforce it yet; see its log"
+            ),
             ..v1::BanFailure::default()
         });
         let failure = messages::failure(&results).or(unenforced);

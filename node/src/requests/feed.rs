@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot, in_background};
 use weir_model::{file::json_lines, requests::Override};
 use weir_proto::gate::v1::{
-    FeedDocument, FeedRequest, FeedShard, FeedUpdate,
+    BanReceipt, ConfirmBansReply, FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},
 };
 
@@ -50,8 +50,13 @@ impl Feed for FeedService {
         // While an update waits for a slow gate, later changes merge into one.
         let (sender, updates) = mpsc::channel(1);
         let copy = self.copy.clone();
-        let FeedRequest { wants_bans, reads } = request.into_inner();
+        let FeedRequest {
+            wants_bans,
+            reads,
+            confirms_bans,
+        } = request.into_inner();
         let bans = wants_bans.then(|| self.bans.clone());
+        let bans = BanFeed::open(bans, confirms_bans);
         let feed = async move {
             tokio::select! {
                 _ = send_changes(copy, bans, reads >= Override::LEVEL, &sender) => {}
@@ -62,16 +67,24 @@ impl Feed for FeedService {
         tokio::spawn(async move { old_gates.count_during(reads, feed).await });
         Ok(Response::new(ReceiverStream::new(updates)))
     }
+
+    async fn confirm_bans(
+        &self,
+        request: Request<BanReceipt>,
+    ) -> Result<Response<ConfirmBansReply>, Status> {
+        self.bans.confirmations().record(request.into_inner());
+        Ok(Response::new(ConfirmBansReply {}))
+    }
 }
 
 async fn send_changes(
     mut copy: LocalCopy,
-    bans: Option<Bans>,
+    bans: impl Future<Output = BanFeed>,
     wants_shards: bool,
     sender: &mpsc::Sender<Result<FeedUpdate, Status>>,
 ) -> Option<()> {
     copy.loaded().await?;
-    let mut bans = BanFeed::open(bans).await;
+    let mut bans = bans.await;
     let (mut keys, mut overrides) = (ShardFeed::new(), ShardFeed::new());
     let mut sent_document = None;
     loop {
@@ -79,8 +92,10 @@ async fn send_changes(
         let document = unsent(&copy.document.borrow_and_update(), &mut sent_document);
         let latest_keys = copy.keys.borrow_and_update().clone()?;
         keys.note(&latest_keys.keys);
+        let (ban_shards, ban_receipt) = bans.take_unsent().await;
         let mut update = FeedUpdate {
-            ban_shards: bans.take_unsent().await,
+            ban_shards,
+            ban_receipt,
             ..FeedUpdate::default()
         };
         if wants_shards {

@@ -2,7 +2,7 @@
 
 use std::{fs, net::Ipv4Addr, thread};
 
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, gate::v1::FeedRequest};
 use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
 
 use super::support::{Feed, Operator, names, request};
@@ -121,6 +121,33 @@ fn a_new_host_enforces_bans_only_once_it_has_read_the_limits_file() {
     assert!(has_metric(&new, "weir_bans_current 0") && !new.path("state/bans.json").exists());
     apply(&first.path(""), &EXCEPT.replace("/24", "/25"));
     assert_eq!(feed.next(), (1, vec!["198.51.100.7/32".to_owned()]));
+}
+
+#[test]
+fn a_ban_waits_only_for_connected_gates_that_confirm_bans() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [node] = Node::fleet(&zookeeper.connect_string());
+    let operator = Operator::at(&node);
+    let mut older = Feed::open(&node, true);
+    older.next();
+    operator.ban("198.51.100.7");
+
+    let confirming = FeedRequest {
+        wants_bans: true,
+        confirms_bans: true,
+        reads: 0,
+    };
+    let mut hanging = Feed::open_with(&node, confirming);
+    hanging.next();
+    let reply = operator.send(request(["198.51.100.8"]));
+    let message = reply.failure.unwrap().message;
+    assert_eq!(reply.stored, 1);
+    assert!(
+        message.contains("the gate of this host does not enforce it yet"),
+        "{message}"
+    );
+    drop(hanging);
+    operator.ban("198.51.100.9");
 }
 
 #[test]

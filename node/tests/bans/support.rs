@@ -114,15 +114,18 @@ pub(crate) struct Feed {
 
 impl Feed {
     pub(crate) fn open(node: &Node, wants_bans: bool) -> Self {
+        let request = FeedRequest {
+            wants_bans,
+            ..FeedRequest::default()
+        };
+        Self::open_with(node, request)
+    }
+
+    pub(crate) fn open_with(node: &Node, request: FeedRequest) -> Self {
         let runtime = runtime();
         let updates = runtime.block_on(async {
             let mut client = FeedClient::new(connect(&node.path("gate.sock")).await.unwrap());
-            client
-                .follow(FeedRequest {
-                    reads: 0,
-                    wants_bans,
-                })
-                .await
+            client.follow(request).await
         });
         Self {
             updates: updates.unwrap().into_inner(),

@@ -46,11 +46,11 @@ async fn banned_clients_get_403_until_the_end_also_without_the_node() {
         &["ban", BANNED, "2001:db8::1", "192.0.2.0/24", "--for", "1h"],
     );
     for client in [BANNED, "::ffff:198.51.100.7", "2001:db8::2", "192.0.2.9"] {
-        gets(gate, client, 403).await;
+        assert_eq!(statuses(gate, client).await, [403; 2], "{client}");
     }
     assert_eq!(statuses(gate, "198.51.100.8").await, [200; 2]);
     fleet.weir(0, &["unban", "192.0.2.0/24"]);
-    gets(gate, "192.0.2.9", 200).await;
+    assert_eq!(statuses(gate, "192.0.2.9").await, [200; 2]);
 
     // A refusal is counted, logged and explained, and costs no limit a token.
     fleet.apply(&fleet.backend.requests(LIMIT)).await;
