@@ -1,6 +1,6 @@
 //! The command line of `weir ban` and `weir unban`.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use clap::Args;
 use weir_model::{
@@ -77,8 +77,21 @@ fn prefix(text: &str) -> Result<Prefix, String> {
     if text == "-" {
         return Err(String::from("write `--file -` to read standard input"));
     }
-    let written = file::host::prefix(text).map_err(|diagnostic| diagnostic.to_string())?;
+    let written = file::host::prefix_with_advice(text, advice);
+    let written = written.map_err(|diagnostic| diagnostic.to_string())?;
     banned_prefix(written).map_err(|error| error.to_string())
+}
+
+/// Returns a suggestion for an argument that is not a prefix.
+fn advice(text: &str) -> Option<String> {
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Some(format!(
+            "write \"{}\", since a ban covers all ports",
+            address.ip()
+        ));
+    }
+    text.contains([',', ' '])
+        .then(|| String::from("write each prefix as an argument of its own"))
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

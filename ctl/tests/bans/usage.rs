@@ -19,6 +19,9 @@ fn wrong_usage_names_its_cause() {
         ("ban 192.0.2.7/24 --for 1h", "did you mean \"192.0.2.0/24\""),
         ("ban 10.0.0.0/15 --for 1h", "expected /16 or longer"),
         ("unban 2001:db8::/31", "expected /32 or longer"),
+        ("ban 192.0.2.7:80 --for 1h", "a ban covers all ports"),
+        ("ban 192.0.2.7,192.0.2.8 --for 1h", "an argument of its own"),
+        ("unban all", "write it like \"192.0.2.0/24\""),
         ("ban - --for 1h", "`--file -`"),
         ("ban 192.0.2.7 --for 1h --origin=", "expected a name"),
         ("unban 192.0.2.7 --origin a\tb", "control character"),
@@ -38,6 +41,7 @@ fn unusable_lists_are_refused_before_the_daemon_is_asked() {
     for (list, expected) in [
         (&*too_long, "131073 different prefixes"),
         ("<!DOCTYPE html>\n<html>404</html>\n", "list:1"),
+        ("192.0.2.1..192.0.2.254\n", "write a range as FIRST-LAST"),
         ("\n", "list: the list is empty"),
         ("192.0.2.7\nnonsense\n", "list:2: error: \"nonsense\""),
     ] {

@@ -8,7 +8,7 @@ use std::{
     string::{String, ToString as _},
 };
 
-pub use super::network::prefix;
+pub use super::network::{prefix, prefix_with_advice};
 use super::{document::Value, problem::Diagnostic};
 
 /// The protocols that pass all limits if a node file has no `management`: IGMP, ESP, AH, EIGRP, OSPF, PIM and

@@ -22,7 +22,7 @@ pub(super) fn correction(text: &str) -> Option<String> {
 }
 
 /// Corrects `192.0.2.0-192.0.2.127` and `192.0.2.0-127`.
-fn range(text: &str) -> Option<String> {
+pub(super) fn range(text: &str) -> Option<String> {
     let mut dashes = ["-", "–", "..", " to "].into_iter();
     let (first, last) = dashes.find_map(|dash| text.split_once(dash))?;
     let first = padded_address(first.trim())?;

@@ -67,12 +67,25 @@ impl<'d> Value<'d> {
     }
 }
 
-/// Parses `192.0.2.0/24`, the same with a netmask, or an address alone.
+/// Parses `192.0.2.0/24`, the same with a netmask, or an address alone. Its advice is for a value in a TOML file.
 ///
 /// # Errors
 ///
 /// If the text has another form.
 pub fn prefix(text: &str) -> Result<Prefix, Diagnostic> {
+    prefix_with_advice(text, advice_for_value)
+}
+
+/// Parses a prefix as [`prefix`] does. `advice` returns the caller's suggestion for a text that is no prefix in any
+/// notation, or `None` for an example.
+///
+/// # Errors
+///
+/// If the text has another form.
+pub fn prefix_with_advice(
+    text: &str,
+    advice: fn(&str) -> Option<String>,
+) -> Result<Prefix, Diagnostic> {
     let text = text.trim();
     let (address, length) = match text.split_once('/') {
         Some((address, length)) => (address, Some(length)),
@@ -102,7 +115,10 @@ pub fn prefix(text: &str) -> Result<Prefix, Diagnostic> {
         ))
         .suggest(format!("did you mean \"{masked}\"?")),
         PrefixError::Address | PrefixError::Length { .. } => {
-            Diagnostic::new(format!("\"{found}\" is not a prefix: {error}")).suggest(meant(text))
+            let example = || String::from("write it like \"192.0.2.0/24\" or \"2001:db8::/32\"");
+            let advice = correction(text).or_else(|| advice(text));
+            Diagnostic::new(format!("\"{found}\" is not a prefix: {error}"))
+                .suggest(advice.unwrap_or_else(example))
         }
     })
 }
@@ -113,29 +129,27 @@ fn mask_length(mask: Ipv4Addr) -> Option<u32> {
     (mask.to_bits().count_ones() == ones).then_some(ones)
 }
 
-/// Returns a suggestion for a text that is not a prefix.
-fn meant(text: &str) -> String {
-    if let Some(correction) = correction(text) {
-        return correction;
-    }
+/// Returns a suggestion for a value in a TOML file that is not a prefix.
+fn advice_for_value(text: &str) -> Option<String> {
     let parts: Vec<&str> = text
         .split([',', ' '])
         .filter(|part| !part.is_empty())
         .collect();
     let is_prefix = |part: &&str| part.parse::<Prefix>().is_ok();
     if parts.len() > 1 && parts.iter().all(is_prefix) {
-        return format!("write a list: [\"{}\"]", parts.join("\", \""));
+        return Some(format!("write a list: [\"{}\"]", parts.join("\", \"")));
     }
     if let Ok(address) = text.parse::<SocketAddr>() {
-        return format!("write \"{}\", and the port in `ports`", address.ip());
+        return Some(format!(
+            "write \"{}\", and the port in `ports`",
+            address.ip()
+        ));
     }
-    if matches!(
+    let is_any = matches!(
         text.to_lowercase().as_str(),
         "any" | "all" | "anywhere" | "*"
-    ) {
-        return String::from("remove the key to match any address");
-    }
-    String::from("write it like \"192.0.2.0/24\" or \"2001:db8::/32\"")
+    );
+    is_any.then(|| String::from("remove the key to match any address"))
 }
 
 fn port_range(value: &Value<'_>) -> Option<PortRange> {

@@ -5,7 +5,7 @@ use std::{format, vec::Vec};
 
 use crate::{
     file::{
-        misspelt_prefix::correction,
+        misspelt_prefix::{self, correction},
         network,
         problem::Diagnostic,
         range::{AddressRange, padded_address},
@@ -33,7 +33,11 @@ pub(super) fn read(line: &str, prefixes: &mut Vec<Prefix>) -> Result<(), Diagnos
             }
         }
         _ => {
-            let prefix = prefix(first)?;
+            let prefix =
+                prefix(first).map_err(|diagnostic| match misspelt_prefix::range(first) {
+                    Some(_) => diagnostic.suggest("write a range as FIRST-LAST"),
+                    None => diagnostic,
+                })?;
             check_second_column(rest)?;
             check_not_hosts_file(prefix, rest)?;
             prefixes.push(prefix);
@@ -49,7 +53,7 @@ pub(super) fn prefix(word: &str) -> Result<Prefix, Diagnostic> {
         return Err(Diagnostic::new("the line does not begin with a prefix").suggest(advice));
     }
     check_length(word)?;
-    network::prefix(word).map_err(|diagnostic| match correction(word) {
+    network::prefix_with_advice(word, |_| None).map_err(|diagnostic| match correction(word) {
         Some(_) => diagnostic,
         None if word.contains('/') && begins_like_address(word) => diagnostic,
         None => diagnostic.suggest(advice),
