@@ -38,8 +38,8 @@ const number = (title, of, isBad) => ({
   fill: (cell, row) => write(cell, quietly(of(row)), `cell number ${title.toLowerCase()} ${isBad && of(row) > 0 ? "bad" : ""}`),
 });
 
-// Draws a bar with the demand as a part of the budget. `of` is null for a keyed limit.
-function bar(cell, of, isOver) {
+// Draws a bar with the demand as a part of the budget. `of` is null for a keyed limit. A block has no budget.
+function bar(cell, of, isOver, isBlock) {
   let mark = cell.firstChild;
   if (!mark) {
     cell.append(element("span", "bar"), element("span", "percent"));
@@ -47,8 +47,8 @@ function bar(cell, of, isOver) {
     mark.append(element("i"));
   }
   mark.firstChild.style.width = `${Math.min(100, of * 100).toFixed(1)}%`;
-  mark.hidden = of === null;
-  const percent = of === null ? "per key" : of > 9.995 ? "> 999 %" : `${Math.round(of * 100)} %`;
+  mark.hidden = isBlock || of === null;
+  const percent = isBlock ? "–" : of === null ? "per key" : of > 9.995 ? "> 999 %" : `${Math.round(of * 100)} %`;
   write(cell.lastChild, percent);
   cell.classList.toggle("over", isOver);
 }
@@ -90,9 +90,9 @@ const limitColumns = [
   number("Dropped", ({ moving }) => moving[2], true),
   number("By others", ({ moving }) => moving[7]),
   { title: "Budget", className: "number budget", order: ({ fixed }) => fixed[4],
-    fill: (cell, { fixed }) => write(cell, fixed[6] ? `${short(fixed[4])}/key` : short(fixed[4])) },
+    fill: (cell, { fixed }) => write(cell, fixed[7] ? "block" : fixed[6] ? `${short(fixed[4])}/key` : short(fixed[4])) },
   { title: "Pressure", className: "use", order: pressure,
-    fill: (cell, row) => bar(cell, row.fixed[6] ? null : part(row.moving[0], row.fixed[4]), row.moving[2] > 0) },
+    fill: (cell, row) => bar(cell, row.fixed[6] ? null : part(row.moving[0], row.fixed[4]), row.moving[2] > 0, row.fixed[7]) },
   { title: "State", className: "state",
     fill: (cell, row) => { const [text, look] = limitState(row); write(cell, text, `cell state ${look}`); } },
 ];
@@ -183,14 +183,15 @@ function lease({ moving: [, , , , left, onFloor, isLive] }) {
 
 const shareColumns = (first) => explained([
   first,
-  number("Share", ({ moving }) => moving[0]),
+  { title: "Share", className: "number share", order: ({ moving }) => moving[0],
+    fill: (cell, { fixed, moving }) => write(cell, fixed[6] ? "block" : quietly(moving[0])) },
   number("Floor", ({ fixed }) => fixed[4]),
   number("Offered", ({ moving }) => moving[1]),
   number("Admitted", ({ moving }) => moving[2]),
   number("Dropped", ({ moving }) => moving[3], true),
   number("By others", ({ moving }) => moving[8]),
   { title: "Pressure", className: "use", order: ({ moving }) => part(moving[1], moving[0]),
-    fill: (cell, row) => bar(cell, row.fixed[5] ? null : part(row.moving[1], row.moving[0]), row.moving[3] > 0) },
+    fill: (cell, row) => bar(cell, row.fixed[5] ? null : part(row.moving[1], row.moving[0]), row.moving[3] > 0, row.fixed[6]) },
   { title: "Lease left", className: "state number", order: ({ moving }) => moving[4] ?? Infinity,
     fill: (cell, row) => { const [text, look] = lease(row); write(cell, text, `cell state number ${look}`); } },
 ]);
@@ -215,7 +216,7 @@ function continued(times, lines, marks, state) {
     // The stream's rates have four digits.
     dropped_elsewhere: line("dropped_elsewhere", ([, offered, admitted, dropped]) =>
       (admitted + dropped < 0.998 * offered ? offered - admitted - dropped : 0)),
-    budget: all.map((time) => (fixed && !fixed[6] && time >= changed ? fixed[4] : null)),
+    budget: all.map((time) => (fixed && !fixed[6] && !fixed[7] && time >= changed ? fixed[4] : null)),
   }];
 }
 
@@ -251,7 +252,7 @@ function limit(name, state) {
       write(at("fleet-unit"), unit);
       write(at("host-unit"), `${unit} offered`);
       numbers([
-        [row.fixed[6] ? "budget of each key" : "budget", amount(row.fixed[4], row.fixed[1]), ""],
+        [row.fixed[6] ? "budget of each key" : "budget", row.fixed[7] ? ["block", ""] : amount(row.fixed[4], row.fixed[1]), ""],
         ["offered", amount(offered, row.fixed[1]), ""],
         ["admitted", amount(admitted, row.fixed[1]), ""],
         ["dropped", dropped > 0 ? amount(dropped, row.fixed[1]) : ["–", ""], dropped > 0 ? "bad" : ""],

@@ -11,6 +11,14 @@ pub(crate) fn for_each(number: f64, key: bool) -> String {
     if key { format!("{number}/key") } else { number }
 }
 
+/// Formats the budget or the share of a limit as [`for_each`] does, or as `block`.
+pub(crate) fn allowed(rate: f64, key: bool, is_block: bool) -> String {
+    match is_block {
+        true => String::from("block"),
+        false => for_each(rate, key),
+    }
+}
+
 /// Formats an estimate with its bounds: `~30.0k`, or `~10.0k..30.0k` if they differ.
 pub(crate) fn about(least: f64, most: f64) -> String {
     let [from, to] = [short(least), short(most)];

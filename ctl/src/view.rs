@@ -15,7 +15,7 @@ mod routes;
 mod status;
 
 pub(crate) use ban::Ban;
-pub(crate) use basic::{Key, Node, UNKNOWN, is_block};
+pub(crate) use basic::{Key, Node, UNKNOWN};
 pub(crate) use changes::{Applied, Change, Entry};
 pub(crate) use explained::{
     Dropped, Explained, ExplainedExperiment, ExplainedLimit, KnownSource, PastMinute,

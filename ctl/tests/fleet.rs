@@ -421,3 +421,24 @@ fn settings_of_bans_have_their_own_heading_in_the_text() {
     assert_eq!(change["limit"], "[fleet]");
     assert_eq!(change["fields"][0]["field"], "bans.except");
 }
+
+#[test]
+fn blocks_are_named_also_if_the_daemon_is_older() {
+    let daemon = Daemon::start();
+    for (block, is_block) in [(Some(true), true), (None, true), (Some(false), false)] {
+        daemon.reply(|replies| {
+            replies.status.limits[0].block = block;
+            replies.status.limits[0].budget = 0.0;
+            replies.limits.limits[0].block = block;
+            replies.limits.limits[0].rate = 0.0;
+            replies.nodes.nodes[0].limits[0].block = block;
+            replies.nodes.nodes[0].limits[0].rate = 0.0;
+        });
+        for command in ["status", "limits", "nodes"] {
+            let table = table_of(&daemon, &[command], 0);
+            assert_eq!(table.contains(" block "), is_block, "{table}");
+            let json = json_of(&daemon, &[command], 0).to_string();
+            assert_eq!(json.contains("\"block\":true"), is_block, "{json}");
+        }
+    }
+}

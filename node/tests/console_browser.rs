@@ -319,6 +319,31 @@ async fn the_console_works_on_a_phone() {
 }
 
 #[tokio::test]
+async fn a_block_has_no_rate() {
+    let served = serve(
+        Feed {
+            nodes: 3,
+            limits: 3,
+        },
+        None,
+        OFTEN,
+    )
+    .await;
+    served.is(Mood::Blocking);
+    in_browser(move |browser| {
+        browser.looks(1440, 1100, "light");
+        browser.open(&format!("http://{}/", served.address));
+        browser.until("document.querySelector('.rows .cell.budget')?.textContent === 'block'");
+        browser.click(".rows .row");
+        browser.until("document.querySelector('.rows .share')?.textContent === 'block'");
+        browser.until("document.querySelector('#numbers b')?.textContent === 'block'");
+        browser.picture("console-block");
+        assert_well(browser, &served);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn problems_are_shown() {
     let served = serve(FLEET, None, OFTEN).await;
     in_browser(move |browser| {

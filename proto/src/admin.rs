@@ -19,6 +19,26 @@ pub mod v1 {
 /// node.
 pub const MAX_REPLY_BYTES: usize = 64 << 20;
 
+/// Adds `is_block` to messages about a limit, each with the field of its budget.
+macro_rules! is_block {
+    ($($message:ty => $budget:ident),*) => {
+        $(impl $message {
+            /// Returns true if the limit has `block = true`. Older daemons show that only by a budget of 0, which no
+            /// `rate` can express.
+            #[must_use]
+            pub fn is_block(&self) -> bool {
+                self.block.unwrap_or(self.$budget == 0.0)
+            }
+        })*
+    };
+}
+is_block!(
+    v1::LimitStatus => budget,
+    v1::LimitRow => rate,
+    v1::NodeLimit => rate,
+    v1::ExplainedLimit => budget
+);
+
 impl From<ApiKey> for v1::ApiKey {
     fn from(key: ApiKey) -> Self {
         Self {

@@ -8,9 +8,9 @@ use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use super::{ask, gates::Gates, heavy_keys, print_json};
 use crate::{
     cli::{self, Cli},
-    number::{about, for_each, short},
+    number::{about, allowed, for_each, short},
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{Breakdown, HeavySource, Key, Limit, Limits, Top, is_block},
+    view::{Breakdown, HeavySource, Key, Limit, Limits, Top},
 };
 
 /// Prints every limit, summed over the fleet, with the heaviest sources if requested.
@@ -111,10 +111,7 @@ fn row(limit: &Limit, has_keys: bool) -> Vec<Cell> {
     let per = limit.per.map(|key| key.to_string()).unwrap_or_default();
     let names = [limit.name.clone(), limit.promise.into(), limit.mode.into()];
     let numbers = [
-        match is_block(limit.promise, limit.rate) {
-            true => String::from("block"),
-            false => for_each(limit.rate, limit.per.is_some()),
-        },
+        allowed(limit.rate, limit.per.is_some(), limit.block),
         short(limit.offered),
         short(limit.admitted),
         short(limit.dropped),

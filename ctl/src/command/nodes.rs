@@ -7,7 +7,7 @@ use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use super::{ask, gates::Gates, print_json};
 use crate::{
     cli::Cli,
-    number::{for_each, short, span},
+    number::{allowed, for_each, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::{NodeLimit, NodeLimits, Nodes},
 };
@@ -62,7 +62,7 @@ fn table(nodes: &Nodes, has_colour: bool) -> Table {
             table.row([
                 name(node),
                 limit.limit.clone().into(),
-                for_each(limit.share, limit.per.is_some()).into(),
+                allowed(limit.share, limit.per.is_some(), limit.block).into(),
                 part(limit.share, limit.rate).into(),
                 for_each(limit.floor, limit.per.is_some()).into(),
                 short(limit.offered).into(),

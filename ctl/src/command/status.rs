@@ -8,7 +8,7 @@ use super::{ask, ask_requests_version, gates::Gates, print_json, requests_versio
 use crate::{
     FAILED,
     cli::Cli,
-    number::{for_each, short, span},
+    number::{allowed, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::{HotSource, LimitStatus, ListProblems, Member, Status, problems},
 };
@@ -311,7 +311,7 @@ fn limits(limits: &[LimitStatus], has_colour: bool) -> Table {
                 true => Cell::new("kept", Tone::Good),
                 false => Cell::new("BROKEN", Tone::Bad),
             },
-            for_each(limit.budget, limit.per.is_some()).into(),
+            allowed(limit.budget, limit.per.is_some(), limit.block).into(),
             short(limit.offered_rate).into(),
             short(limit.admitted_rate).into(),
             format!("{}/s", limit.unit).into(),

@@ -39,6 +39,7 @@ impl Requests {
             let mut state = LimitState::from(v1::OverviewLimit {
                 row: Some(v1::LimitRow {
                     name: format!("{name}{}", if is_taken { SUFFIX } else { "" }),
+                    block: Some(false),
                     offered: own.offered().rate,
                     admitted: own.admitted.rate + own.would_refuse.rate,
                     dropped: own.refused.rate + own.undecided.rate,

@@ -44,11 +44,6 @@ pub(crate) enum Key {
     },
 }
 
-/// Returns true for the promise and the budget of a limit with `block = true`, which no rate can express.
-pub(crate) fn is_block(promise: &str, budget: f64) -> bool {
-    promise == "local" && budget == 0.0
-}
-
 impl Key {
     pub(crate) const fn is_destination(self) -> bool {
         matches!(self, Self::Destination { .. })

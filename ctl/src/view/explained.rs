@@ -101,6 +101,9 @@ pub(crate) struct ExplainedLimit {
     pub(crate) hot: bool,
     /// The budget of the fleet.
     pub(crate) budget: f64,
+    /// True if the limit drops all that it matches; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) block: bool,
     /// The demand of all sources on this host.
     pub(crate) offered_by_all: f64,
     /// The last minutes on this host, latest first.
@@ -235,6 +238,7 @@ impl From<v1::ExplainedLimit> for ExplainedLimit {
     fn from(limit: v1::ExplainedLimit) -> Self {
         let traffic = limit.traffic.as_ref();
         Self {
+            block: limit.is_block(),
             promise: limit.promise().name().unwrap_or(UNKNOWN),
             mode: limit.mode().name().unwrap_or(UNKNOWN),
             unit: limit.unit().name().unwrap_or(UNKNOWN),

@@ -25,6 +25,9 @@ pub(crate) struct Limit {
     pub(crate) per: Option<Key>,
     pub(crate) rate: f64,
     pub(crate) burst: f64,
+    /// True if the limit drops all that it matches; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) block: bool,
     pub(crate) offered: f64,
     pub(crate) admitted: f64,
     pub(crate) dropped: f64,
@@ -111,6 +114,7 @@ impl Limits {
 
     pub(super) fn row(row: v1::LimitRow, has_top: bool) -> Limit {
         Limit {
+            block: row.is_block(),
             promise: row.promise().name().unwrap_or(UNKNOWN),
             mode: row.mode().name().unwrap_or(UNKNOWN),
             unit: row.unit().name().unwrap_or(UNKNOWN),

@@ -36,6 +36,9 @@ pub(crate) struct NodeLimit {
     pub(crate) per: Option<Key>,
     /// The fleet's budget.
     pub(crate) rate: f64,
+    /// True if the limit drops all that it matches; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) block: bool,
     /// The rate that this node may admit now.
     pub(crate) share: f64,
     pub(crate) floor: f64,
@@ -74,6 +77,7 @@ impl From<v1::NodesReply> for Nodes {
 impl From<v1::NodeLimit> for NodeLimit {
     fn from(row: v1::NodeLimit) -> Self {
         Self {
+            block: row.is_block(),
             unit: row.unit().name().unwrap_or(UNKNOWN),
             per: row.per.map(Into::into),
             limit: row.limit,

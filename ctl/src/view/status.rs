@@ -76,6 +76,9 @@ pub(crate) struct LimitStatus {
     /// Set for a keyed limit; `budget` is then for each key.
     pub(crate) per: Option<Key>,
     pub(crate) budget: f64,
+    /// True if the limit drops all that it matches; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) block: bool,
     pub(crate) promise_kept: bool,
     /// The names of members that have not acknowledged the limit.
     pub(crate) pending: Vec<String>,
@@ -148,6 +151,7 @@ impl From<v1::Member> for Member {
 impl From<v1::LimitStatus> for LimitStatus {
     fn from(limit: v1::LimitStatus) -> Self {
         Self {
+            block: limit.is_block(),
             promise: limit.promise().name().unwrap_or(UNKNOWN),
             unit: limit.unit().name().unwrap_or(UNKNOWN),
             per: limit.per.map(Into::into),

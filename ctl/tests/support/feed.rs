@@ -123,6 +123,7 @@ impl Feed {
             lease_left_ms: Some(1_900),
             on_floor: node == 17,
             per: None,
+            block: Some(false),
         }
     }
 }

@@ -452,6 +452,7 @@ fn status(
             offered_rate: 90_000.0,
             admitted_rate: 29_700.0,
             per: None,
+            block: Some(false),
             nodes_failing_open: 0,
             hot_keys: 0,
             heaviest_hot: None,
@@ -494,6 +495,7 @@ fn nodes(
         lease_left_ms: Some(1_900),
         on_floor: false,
         per: None,
+        block: Some(false),
     };
     let idle = v1::NodeLimit {
         share: 4.6875,

@@ -142,6 +142,7 @@ impl View<'_> {
             traffic: traffic.map(Into::into),
             traffic_seconds: seen.span(limit.id, now).as_secs_f64(),
             hot: hot.is_some(),
+            block: Some(limit.is_block()),
             budget: limit.scale.tokens_per_second(limit.budget.rate),
             offered_by_all: limit
                 .scale

@@ -62,6 +62,7 @@ pub(super) fn limit_row(limit: &Limit, sums: &Sums) -> v1::LimitRow {
         dropped: sums.dropped,
         nodes: sums.nodes,
         per: limit.per.map(Into::into),
+        block: Some(limit.is_block()),
         ..v1::LimitRow::default()
     }
 }
@@ -78,6 +79,7 @@ pub(super) fn limit_status(limit: &Limit, sums: &Sums, is_over_budget: bool) -> 
         offered_rate: sums.offered,
         admitted_rate: sums.admitted,
         per: limit.per.map(Into::into),
+        block: Some(limit.is_block()),
         nodes_failing_open: sums.failing_open,
         ..v1::LimitStatus::default()
     }

@@ -598,6 +598,7 @@ impl View<'_> {
             lease_left_ms: (is_leased && !is_endless(share.held.lease_left)).then(|| millis(left)),
             on_floor,
             per: limit.per.map(Into::into),
+            block: Some(limit.is_block()),
         }
     }
 }

@@ -42,6 +42,8 @@ pub(crate) enum Mood {
     Idle,
     /// A limit's guarantee is broken, ZooKeeper is lost, and a policy is on trial.
     Troubled,
+    /// All limits have `block = true`.
+    Blocking,
 }
 
 /// A running HTTP server, with the number of requests for an overview.
@@ -150,6 +152,18 @@ fn in_mood(mood: Mood, mut reply: v1::OverviewReply) -> v1::OverviewReply {
             reply.limits.clear();
             for node in &mut reply.nodes {
                 node.limits.clear();
+            }
+        }
+        Mood::Blocking => {
+            for row in reply
+                .limits
+                .iter_mut()
+                .filter_map(|limit| limit.row.as_mut())
+            {
+                row.block = Some(true);
+            }
+            for share in reply.nodes.iter_mut().flat_map(|node| &mut node.limits) {
+                share.block = Some(true);
             }
         }
         Mood::Troubled => {

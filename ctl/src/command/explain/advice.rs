@@ -3,7 +3,7 @@
 use super::known;
 use crate::{
     number::{about, short},
-    view::{Explained, ExplainedLimit, is_block},
+    view::{Explained, ExplainedLimit},
 };
 
 /// The advice for traffic that was dropped although its average is within the rate.
@@ -41,7 +41,7 @@ fn line(limit: &ExplainedLimit) -> String {
     let [offered, error] = [limit.offered, limit.error].map(Option::unwrap_or_default);
     let sends = about(offered - error, offered);
     match (limit.expired, limit.per) {
-        _ if is_block(limit.promise, limit.budget) => format!(
+        _ if limit.block => format!(
             "{name} blocks all that it matches: add the source to its `except`, or take it out of its `from` or its list"
         ),
         (Some("closed"), _) => format!(

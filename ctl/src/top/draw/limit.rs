@@ -62,15 +62,20 @@ fn described(state: &LimitState, theme: Theme) -> Line<'static> {
         .per
         .map(|key| format!(" per {key}"))
         .unwrap_or_default();
+    let budget = match limit.block {
+        true => String::from("block"),
+        false => format!(
+            "{} {}, burst {}",
+            for_each(limit.rate, is_keyed),
+            per_second(limit.unit),
+            for_each(limit.burst, is_keyed)
+        ),
+    };
     let mut spans = vec![
         Span::styled(limit.name.clone(), theme.strong()),
         Span::raw(format!(
-            "  {} {}{per}  {} {}, burst {}  ",
-            limit.promise,
-            limit.mode,
-            for_each(limit.rate, is_keyed),
-            per_second(limit.unit),
-            for_each(limit.burst, is_keyed),
+            "  {} {}{per}  {budget}  ",
+            limit.promise, limit.mode
         )),
     ];
     spans.push(match (state.promise_kept, state.nodes_failing_open) {

@@ -14,7 +14,7 @@ use super::{
     trend::spark,
 };
 use crate::{
-    number::{for_each, short},
+    number::{allowed, for_each, short},
     top::{
         screen::{Screen, part},
         theme::Theme,
@@ -123,7 +123,7 @@ fn cell(
             return Line::styled(limit.name.clone(), theme.bad());
         }
         "LIMIT" => limit.name.clone(),
-        "BUDGET" => for_each(limit.rate, is_keyed),
+        "BUDGET" => allowed(limit.rate, is_keyed, limit.block),
         "OFFERED" => short(limit.offered),
         "ADMITTED" => short(limit.admitted),
         "DROPPED" => return dropped(limit.dropped, theme),
@@ -133,6 +133,7 @@ fn cell(
             let ticks = screen.history.of(&limit.name, usize::from(width));
             return spark(&ticks, width, theme);
         }
+        "USED" | "BURST" if limit.block => String::from("-"),
         "USED" if is_keyed => String::from("-"),
         "USED" => percent(part(limit.admitted, limit.rate)),
         "PROMISE" => limit.promise.to_owned(),

@@ -10,7 +10,7 @@ use super::{
     per_second,
 };
 use crate::{
-    number::{for_each, short, span},
+    number::{allowed, short, span},
     top::{
         screen::{Screen, part},
         theme::Theme,
@@ -187,7 +187,8 @@ fn share_cell(node: &NodeLimits, share: &NodeLimit, title: &str, theme: Theme) -
 fn held_cell(share: &NodeLimit, title: &str, theme: Theme) -> Line<'static> {
     let text = match title {
         "LIMIT" => share.limit.clone(),
-        "SHARE" => for_each(share.share, share.per.is_some()),
+        "SHARE" => allowed(share.share, share.per.is_some(), share.block),
+        "PART" | "FLOOR" if share.block => String::from("-"),
         "PART" => percent(part(share.share, share.rate)),
         "OFFERED" => short(share.offered),
         "ADMITTED" => short(share.admitted),

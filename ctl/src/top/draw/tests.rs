@@ -71,6 +71,23 @@ fn larger_terminals_show_more_columns() {
 }
 
 #[test]
+fn a_block_has_no_rate() {
+    let mut screen = plain();
+    let overview = screen.overview.as_mut().expect("shown");
+    overview.limits[0].limit.block = true;
+    overview.nodes[0].limits[0].block = true;
+    let page = rows(&screen, 80, 24);
+    assert_eq!(
+        page.matches(" block ").count(),
+        2,
+        "the budget and the share in\n{page}"
+    );
+    press(&mut screen, &[KeyCode::Enter]);
+    let page = rows(&screen, 80, 24);
+    assert!(page.contains("enforce  block  kept"), "{page}");
+}
+
+#[test]
 fn every_terminal_size_works() {
     let mut screen = plain();
     let pages: [&[KeyCode]; 5] = [
