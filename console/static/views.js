@@ -25,7 +25,7 @@ const HELP = {
   Share: "The rate that the node may admit.",
   Floor: "The share that needs no lease.",
   "Lease left": "The time for which the share lasts unless the leader renews it.",
-  Source: "The address or network. Its rates are estimates from sampled packets.",
+  Source: "The address or network. A network includes the listed sources in it. The rates are estimates from sampled packets.",
   Minute: "The number of minutes before the present one.",
   "Dropped packets": "The packets of the whole minute, by reason.",
 };
@@ -220,6 +220,13 @@ function continued(times, lines, marks, state) {
   }];
 }
 
+// Returns the rows of networks and sources, ordered by the lower bound of their rates.
+function heaviest({ networks, sources }) {
+  const row = (mark) => ([, prefix, offered, dropped, , least]) => ({ least, cells: [prefix + mark, short(offered), quietly(dropped)] });
+  const rows = [...networks.map(row(" (network)")), ...sources.map(row(""))];
+  return rows.sort((one, other) => other.least - one.least).map(({ cells }) => cells);
+}
+
 function limit(name, state) {
   const fleet = new History(document.querySelector(".history"), (times, lines, marks) => continued(times, lines, marks, state));
   const host = new Chart(at("host-chart"), [{ label: "offered", colour: "offered", fill: "offered-fill", stepped: true }],
@@ -263,8 +270,7 @@ function limit(name, state) {
       this.list.update(rows);
       write(at("count"), many(rows.length, "node", "nodes"));
       write(at("seen-by"), `as ${state.head.node} sees them`);
-      table(at("sources"), ["Source", `Offered`, `Dropped`], state.head.sources.map(([, source, offered, dropped]) =>
-        [source, short(offered), quietly(dropped)]), "No sources in the last seconds.");
+      table(at("sources"), ["Source", `Offered`, `Dropped`], heaviest(state.head), "No sources in the last seconds.");
     },
   };
 }

@@ -24,9 +24,9 @@ pub(crate) use fleet::{Author, Confirmed, Drained, History, Removed, Version, Vo
 pub(crate) use limits::{Breakdown, HeavySource, Limit, Limits, Top};
 pub(crate) use lists::ListProblems;
 pub(crate) use nodes::{NodeLimit, NodeLimits, Nodes};
-pub(crate) use overview::{LimitState, Overview, Source};
+pub(crate) use overview::{LimitState, Overview};
 pub(crate) use requests::Summary;
 pub(crate) use routes::RouteRow;
 pub(crate) use status::{HotSource, LimitStatus, Member, Status};
 #[cfg(test)]
-pub(crate) use {changes::Field, status::ZooKeeper};
+pub(crate) use {changes::Field, overview::Source, status::ZooKeeper};

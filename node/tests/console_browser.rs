@@ -150,7 +150,8 @@ async fn limits_can_be_used_with_the_keyboard() {
         browser.until(&format!("location.pathname === '{path}'"));
         browser.until("document.querySelectorAll('.rows .row').length > 5");
         browser.until("document.querySelectorAll('canvas').length === 2");
-        browser.until("document.querySelectorAll('#sources tr').length === 11");
+        browser.until("document.querySelectorAll('#sources tr').length === 12");
+        browser.until("document.querySelectorAll('#sources tr')[2].innerText.startsWith('203.0.113.0/24 (network)')");
         browser.until("document.querySelectorAll('#minutes tr').length === 11");
         browser.until(&updates(60));
         browser.picture("console-limit-light");

@@ -346,6 +346,19 @@ fn many_small_sources_are_named_by_their_network() {
     assert_eq!(network.source, format!("{}/24", stage.source(0)));
     assert_eq!(network.offered, row.top_offered);
     assert_eq!(row.top_unlisted.unwrap().offered, 0.0);
+
+    let overview = stage.ask(async |mut client| {
+        let request = OverviewRequest {
+            top: 5,
+            ..OverviewRequest::default()
+        };
+        client.overview(request).await.unwrap().into_inner()
+    });
+    let named = overview.networks.into_iter().filter_map(|one| one.source);
+    assert_eq!(
+        Vec::from_iter(named.map(|one| one.source)),
+        [&*network.source]
+    );
 }
 
 #[test]

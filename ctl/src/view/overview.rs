@@ -26,6 +26,8 @@ pub(crate) struct Overview {
     /// Every member, with its share of the requested limit, or of all.
     pub(crate) nodes: Vec<NodeLimits>,
     pub(crate) sources: Vec<Source>,
+    /// Networks whose traffic no longer prefix explains. Their numbers include the sources that lie in them.
+    pub(crate) networks: Vec<Source>,
 }
 
 /// A limit's numbers and the state of its guarantee.
@@ -67,6 +69,7 @@ impl From<v1::OverviewReply> for Overview {
             limits: reply.limits.into_iter().map(Into::into).collect(),
             nodes: nodes.nodes,
             sources: reply.sources.into_iter().map(Into::into).collect(),
+            networks: reply.networks.into_iter().map(Into::into).collect(),
         }
     }
 }

@@ -23,6 +23,7 @@ impl Feed {
                 .map(|number| self.node(number, moment, &asked.node, asked_limit))
                 .collect(),
             sources: (0..asked.top).map(|number| source(number, asked)).collect(),
+            networks: Vec::from_iter((asked.top > 0).then(|| network(asked))),
             alone: false,
         }
     }
@@ -167,5 +168,18 @@ fn source(number: u32, asked: &v1::OverviewRequest) -> v1::OverviewSource {
             error: 0.0,
             leased: None,
         }),
+    }
+}
+
+/// Returns a network that sends less than the heaviest source, and more than the second.
+fn network(asked: &v1::OverviewRequest) -> v1::OverviewSource {
+    v1::OverviewSource {
+        source: Some(v1::HeavySource {
+            source: "203.0.113.0/24".to_owned(),
+            offered: 45_000.0,
+            dropped: 15_000.0,
+            ..v1::HeavySource::default()
+        }),
+        ..source(0, asked)
     }
 }

@@ -400,6 +400,7 @@ impl Replies {
             limits: limits.collect(),
             nodes,
             sources: Vec::new(),
+            networks: Vec::new(),
             alone: false,
         }
     }

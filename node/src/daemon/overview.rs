@@ -3,11 +3,12 @@
 use std::cmp::Reverse;
 
 use weir_coord_core::leader::MemberView;
-use weir_model::Limit;
+use weir_model::{Limit, Nanos};
 use weir_proto::admin::v1;
 
 use super::{
     coordination::LeaderView,
+    observation::rates,
     sums::{Sums, limit_row},
     view::{MAX_TOP_SOURCES, View},
 };
@@ -29,11 +30,13 @@ impl View<'_> {
         let pending = u32::try_from(pending).unwrap_or(u32::MAX);
         let is_leader = leads.is_some();
         let known = leads.unwrap_or_else(|| self.local_view());
+        let now = weir_loader::now();
         v1::OverviewReply {
             fleet: Some(fleet),
             limits: self.overview_limits(&known, pending),
             nodes: self.node_rows(&known, is_leader, |member| self.asked_for(member, request)),
-            sources: self.sources(request),
+            sources: self.ranked(request, |limit, most| self.heaviest(limit, most, now)),
+            networks: self.ranked(request, |limit, most| self.heavy_networks(limit, most, now)),
             alone: false,
         }
     }
@@ -61,18 +64,29 @@ impl View<'_> {
             .collect()
     }
 
-    fn sources(&self, request: &v1::OverviewRequest) -> Vec<v1::OverviewSource> {
+    /// Returns up to `most` networks of each length that send much of a limit's traffic to this node.
+    fn heavy_networks(&self, limit: &Limit, most: usize, now: Nanos) -> Vec<v1::HeavySource> {
+        let seen = self.enforcement.observation();
+        let span = seen.span(limit.id, now);
+        let networks = seen.breakdown(limit.id, most).networks.into_iter();
+        networks.map(|one| rates(one, span).into()).collect()
+    }
+
+    /// Returns the heaviest of the prefixes that `heaviest` finds for the requested limits.
+    fn ranked(
+        &self,
+        request: &v1::OverviewRequest,
+        heaviest: impl Fn(&Limit, usize) -> Vec<v1::HeavySource>,
+    ) -> Vec<v1::OverviewSource> {
         let most = MAX_TOP_SOURCES.min(request.top.try_into().unwrap_or(MAX_TOP_SOURCES));
         if most == 0 {
             return Vec::new();
         }
-        let now = weir_loader::now();
         let is_asked_for = |limit: &&Limit| request.limit.is_empty() || limit.name == request.limit;
         let limits = self.policy().limits.iter().filter(is_asked_for);
         let mut sources: Vec<(u64, v1::OverviewSource)> = limits
             .flat_map(|limit| {
-                let heaviest = self.heaviest(limit, most, now).into_iter();
-                heaviest.map(|source| {
+                heaviest(limit, most).into_iter().map(|source| {
                     let part = part_of(limit, source.offered);
                     let source = v1::OverviewSource {
                         limit: limit.name.clone(),

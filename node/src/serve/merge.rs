@@ -84,6 +84,7 @@ impl MergeLocal for v1::OverviewReply {
                 (leaders, own) => leaders.or(own),
             },
             sources: own.sources,
+            networks: own.networks,
             ..self
         }
     }
@@ -179,12 +180,17 @@ mod tests {
                 limit: source.to_owned(),
                 ..v1::OverviewSource::default()
             }],
+            networks: vec![v1::OverviewSource {
+                limit: source.to_owned(),
+                ..v1::OverviewSource::default()
+            }],
             alone: false,
         };
         let seen = reply("leader", 0, "theirs").merge_local(reply("asked", 1, "ours"));
         assert_eq!(seen.fleet.unwrap().node.unwrap().name, "asked");
         assert_eq!(seen.nodes.len(), 3, "only the leader has all members");
         assert_eq!(seen.sources[0].limit, "ours");
+        assert_eq!(seen.networks[0].limit, "ours");
         assert!(!seen.alone && reply("asked", 0, "ours").mark_local_only().alone);
         let limit = &seen.limits[0];
         assert_eq!((limit.promise_kept, limit.nodes_failing_open), (false, 1));

@@ -140,6 +140,7 @@ pub(in crate::top) fn fleet() -> Overview {
             source("198.51.100.7/32", 60_000.0, 41_000.0),
             source("2001:db8:0:17::/64", 900.0, 0.0),
         ],
+        networks: vec![source("203.0.113.0/24", 25_000.0, 17_000.0)],
         limits,
     }
 }

@@ -135,7 +135,7 @@ fn head(reply: &v1::OverviewReply) -> Value {
             "servers": zookeeper.servers,
         })
     });
-    let sources = reply.sources.iter().filter_map(|source| {
+    let describe = |source: &v1::OverviewSource| {
         let who = source.source.as_ref()?;
         Some(json!([
             source.limit,
@@ -143,8 +143,9 @@ fn head(reply: &v1::OverviewReply) -> Value {
             rounded(who.offered),
             rounded(who.dropped),
             unit(source.unit()),
+            rounded(who.offered - who.error),
         ]))
-    });
+    };
     json!({
         "node": name_of(fleet.node.as_ref()),
         "leader": name_of(fleet.leader.as_ref()),
@@ -161,7 +162,8 @@ fn head(reply: &v1::OverviewReply) -> Value {
         "broken": broken.count(),
         "partial": is_partial,
         "version": fleet.daemon_version,
-        "sources": sources.collect::<Vec<Value>>(),
+        "sources": Vec::from_iter(reply.sources.iter().filter_map(describe)),
+        "networks": Vec::from_iter(reply.networks.iter().filter_map(describe)),
     })
 }
 
