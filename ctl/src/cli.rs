@@ -243,7 +243,11 @@ pub(crate) enum Command {
                       answering node are used. Numbers in brackets are from limits in shadow mode.")]
     Replay(Replay),
     /// Enforce a limits file on this host alone, without ZooKeeper, until interrupted.
-    #[command(after_help = "Example: sudo weir run --iface eth0 limits.toml\n\n\
+    #[command(after_help = "Examples:\n  sudo weir run limits.toml\n  \
+                      sudo weir run --iface eth0 --iface eth1 limits.toml\n  \
+                      weir run --dry-run limits.toml\n\n\
+                      Many network cards interrupt their link for some seconds when native XDP starts or ends; \
+                      `--xdp-mode tc` avoids that.\n\n\
                       With `version = 2`, a changed file is in force within a second. If it has errors, the \
                       old one stays.")]
     Run(Run),
@@ -505,14 +509,18 @@ pub(crate) struct Replay {
 
 #[derive(Args, Debug)]
 pub(crate) struct Run {
-    /// The network interface on which limits are enforced.
+    /// A network interface on which limits are enforced; repeat the flag for several [default: those of the default
+    /// routes].
     #[arg(long, value_name = "IF")]
-    pub(crate) iface: String,
+    pub(crate) iface: Vec<String>,
+    /// Print the hook that each interface would get, and what native XDP would need; attach nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// The limits file.
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Attachment of the XDP program: native or generic.
-    #[arg(long, value_name = "MODE", value_parser = ["native", "generic"])]
+    /// The hook of the limiter; auto is native XDP where that works, and tc otherwise [default: auto].
+    #[arg(long, value_name = "MODE", value_parser = ["auto", "native", "tc", "generic"])]
     pub(crate) xdp_mode: Option<String>,
     /// Mount point of bpffs. It is mounted if necessary.
     #[arg(long, value_name = "DIR")]

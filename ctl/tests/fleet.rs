@@ -49,6 +49,43 @@ flood  strict   kept   30.0k    90.0k     29.7k  packets/s         1  host3
 }
 
 #[test]
+fn status_shows_hooks_and_names_the_hosts_with_open_interfaces() {
+    let interface = |name: &str, is_enforced, reason: &str| weir_proto::admin::v1::Interface {
+        name: name.to_owned(),
+        mode: "tc".to_owned(),
+        is_enforced,
+        reason: reason.to_owned(),
+    };
+    let daemon = Daemon::start();
+    daemon.reply(|replies| {
+        replies.status.interfaces = vec![interface("br0", true, "it is a bridge")]
+    });
+    let page = table_of(&daemon, &["status"], 0);
+    assert!(
+        page.contains("br0 (tc)") && page.contains("br0: it is a bridge"),
+        "{page}"
+    );
+
+    daemon.reply(|replies| {
+        replies
+            .status
+            .interfaces
+            .push(interface("eth1", false, "it is missing"));
+        replies.status.members[1].has_open_interface = true;
+    });
+    let status = json_of(&daemon, &["status"], 1);
+    let hooks = [0, 1].map(|index| &status["interfaces"][index]["hook"]);
+    assert_eq!(hooks, ["tc", "none"]);
+    assert_eq!(
+        status["problems"],
+        json!([
+            "on host1, eth1 has no limits: it is missing",
+            "an interface has no limits on host2; `weir status` on that host says why"
+        ])
+    );
+}
+
+#[test]
 fn status_shows_the_number_of_hot_keys_and_the_heaviest() {
     let daemon = Daemon::start();
     assert_eq!(json_of(&daemon, &["status"], 0)["limits"][0]["hot_keys"], 0);

@@ -89,13 +89,14 @@ pub(crate) fn differences<const N: usize>(
         .collect()
 }
 
-fn fleet_settings(fleet: &FleetSettings) -> [(&'static str, String); 4] {
+fn fleet_settings(fleet: &FleetSettings) -> [(&'static str, String); 5] {
     let forget_after = fleet.forget_after.map(|time| format!("{time:?}"));
     [
         ("max_members", fleet.max_members.to_string()),
         ("unparsed", fleet.unparsed.name().to_string()),
         ("forget_after", forget_after.unwrap_or_default()),
         ("bans.except", list(&fleet.never_banned)),
+        ("bans.replies", fleet.ban_replies.name().to_string()),
     ]
 }
 

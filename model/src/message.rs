@@ -70,6 +70,8 @@ pub struct Report {
     pub heavy: Vec<HeavyKey>,
     /// The state of the prefix lists that the policy names, on this host.
     pub lists: Vec<ListReport>,
+    /// True if packets reach this host through an interface that should have limits, and has none.
+    pub has_open_interface: bool,
     /// News from the gates of this host.
     pub gates: HostGates,
 }

@@ -255,3 +255,11 @@ fn a_file_may_have_only_exceptions_from_bans() {
     let found = messages("version = 1\n[bans]\nexcpet = [\"203.0.113.0/24\"]\n");
     assert!(found[0].contains("did you mean `except`?"), "{found:?}");
 }
+
+#[test]
+fn bans_that_let_replies_pass_need_a_new_level() {
+    let file = "version = 2\n[bans]\nreplies = \"pass\"\n";
+    assert!(file::parse(file).unwrap().fleet.ban_replies == weir_model::policy::Replies::Pass);
+    assert_eq!(file::check(file).need.unwrap().level, 12);
+    assert!(messages("version = 2\n[bans]\nreplies = true\n")[0].contains("replies"));
+}

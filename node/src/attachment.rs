@@ -1,18 +1,20 @@
-//! The interfaces of the node file, with a check against the kernel whether limits are enforced on them.
+//! The interfaces of this host, with a check against the kernel whether limits are enforced on them.
 
 use std::collections::BTreeSet;
 
-use nix::net::if_::if_nametoindex;
 use thiserror::Error;
-use tracing::{error, warn};
-use weir_loader::Interface;
+use tracing::{error, info, warn};
+use weir_loader::{Condition, Coverage, Dataplane, InterfaceState};
 
 /// The interfaces of this daemon.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Attachments {
-    interfaces: Vec<Interface>,
-    /// Interfaces that were already reported as missing.
-    missing: BTreeSet<String>,
+    /// `None` without packet limits.
+    coverage: Option<Coverage>,
+    /// True if the daemon runs on when no interface is left.
+    waits_for_interfaces: bool,
+    /// The problems that the latest check has found, which are in the log.
+    reported: BTreeSet<String>,
     /// True if the latest check found an interface without the program.
     is_detached: bool,
 }
@@ -29,9 +31,9 @@ pub enum AttachmentError {
         /// The first missing interface.
         name: String,
     },
-    /// An interface appeared, or was created again.
+    /// An interface appeared, was created again, or needs a hook for another reason.
     #[error(
-        "interface {name} is back, but has no limits; start weir-node again to attach to it \
+        "interface {name} is back or new, but has no limits; start weir-node again to attach to it \
          (the systemd unit does so by itself)"
     )]
     Returned {
@@ -49,26 +51,43 @@ pub enum AttachmentError {
     },
 }
 
-/// The state of an interface.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Enforced,
-    /// The interface does not exist, or it refused the program when the daemon started.
-    Missing,
-    /// An interface that no start has tried yet.
-    Returned,
-    /// The interface exists, but the program is gone.
-    Detached,
-}
-
 impl Attachments {
-    /// Creates the list from the interfaces that loading returned.
+    /// Takes the interfaces from a data plane, and logs their hooks.
     #[must_use]
-    pub const fn new(interfaces: Vec<Interface>) -> Self {
-        Self {
-            interfaces,
-            missing: BTreeSet::new(),
+    pub fn new(dataplane: Option<&mut Dataplane>) -> Self {
+        let coverage = dataplane.and_then(Dataplane::take_coverage);
+        let mut attachments = Self {
+            waits_for_interfaces: coverage.as_ref().is_some_and(Coverage::follows_routes),
+            coverage,
+            reported: BTreeSet::new(),
             is_detached: false,
+        };
+        let states = attachments.states();
+        for state in states
+            .iter()
+            .filter(|state| state.condition == Condition::Protected)
+        {
+            let separator = if state.reason.is_empty() { "" } else { ": " };
+            info!(
+                "{} has the {} hook{separator}{}",
+                state.name,
+                state.hook.name(),
+                state.reason
+            );
+        }
+        attachments.report(&states);
+        attachments
+    }
+
+    /// Keeps the daemon running when no interface is left, for a parent that starts it again once one is back.
+    pub const fn wait_for_interfaces(&mut self) {
+        self.waits_for_interfaces = true;
+    }
+
+    /// Reads the changes of interfaces and routes. Call it with each tick.
+    pub fn follow_changes(&mut self) {
+        if let Some(coverage) = &mut self.coverage {
+            coverage.follow_changes();
         }
     }
 
@@ -79,119 +98,152 @@ impl Attachments {
     /// [`AttachmentError`] if only a new start can attach the program everywhere. A removed program is an error
     /// at the second check only, so that metrics and health can show it first.
     pub fn check(&mut self) -> Result<(), AttachmentError> {
-        let mut detached = None;
-        for interface in &self.interfaces {
-            let name = &interface.name;
-            match state(interface) {
-                State::Enforced => {
-                    self.missing.remove(name);
-                }
-                State::Missing if self.missing.insert(name.clone()) => {
-                    error!(
-                        interface = name,
-                        "interface is missing; no limit applies there"
-                    );
-                }
-                State::Missing => {}
-                State::Returned => return Err(AttachmentError::Returned { name: name.clone() }),
-                State::Detached => detached = detached.or(Some(name)),
-            }
-        }
-        if let Some(first) = self.interfaces.first()
-            && self.missing.len() == self.interfaces.len()
+        let states = self.states();
+        self.report(&states);
+        let was_detached = self.is_detached;
+        self.is_detached = states
+            .iter()
+            .any(|state| state.condition == Condition::Detached);
+        reason_to_exit(&states, was_detached, self.waits_for_interfaces).map_or(Ok(()), Err)
+    }
+
+    /// Logs each problem when it begins.
+    fn report(&mut self, states: &[InterfaceState]) {
+        let mut found = BTreeSet::new();
+        for InterfaceState {
+            name,
+            condition,
+            reason,
+            ..
+        } in states
         {
-            let name = first.name.clone();
-            return Err(AttachmentError::Gone { name });
-        }
-        match detached {
-            Some(name) if self.is_detached => Err(AttachmentError::Detached { name: name.clone() }),
-            detached => {
-                self.is_detached = detached.is_some();
-                Ok(())
+            let key = format!("{name} {condition:?}");
+            match condition {
+                Condition::Protected => continue,
+                _ if self.reported.contains(&key) => {}
+                Condition::Missing => error!(
+                    interface = name,
+                    "interface is missing; no limit applies there"
+                ),
+                Condition::Refused => error!("no limit applies on {name}: {reason}"),
+                Condition::New | Condition::Detached => {}
             }
+            found.insert(key);
         }
+        for problem in self.problems() {
+            if !self.reported.contains(&problem) {
+                warn!("{problem}");
+            }
+            found.insert(problem);
+        }
+        self.reported = found;
     }
 
-    /// Returns each interface, and true if limits are enforced there now.
-    pub fn states(&self) -> impl Iterator<Item = (&Interface, bool)> {
-        let interfaces = self.interfaces.iter();
-        interfaces.map(|interface| (interface, state(interface) == State::Enforced))
-    }
-
-    /// Returns an interface whose program is gone.
+    /// Returns the present state of each interface.
     #[must_use]
-    pub fn detached(&self) -> Option<&str> {
-        let mut interfaces = self.interfaces.iter();
-        let detached = interfaces.find(|interface| state(interface) == State::Detached);
-        detached.map(|interface| interface.name.as_str())
+    pub fn states(&self) -> Vec<InterfaceState> {
+        self.coverage
+            .as_ref()
+            .map(Coverage::states)
+            .unwrap_or_default()
+    }
+
+    /// Returns the ways in which packets reach the host without limits, beside interfaces without a hook.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        self.coverage
+            .as_ref()
+            .map(Coverage::problems)
+            .unwrap_or_default()
+    }
+
+    /// Returns true if the latest check has found an interface without limits, or another problem.
+    #[must_use]
+    pub fn has_open_interface(&self) -> bool {
+        !self.reported.is_empty()
+    }
+
+    /// Returns true if the program of an interface is gone.
+    #[must_use]
+    pub fn has_lost_program(&self) -> bool {
+        self.states()
+            .iter()
+            .any(|state| state.condition == Condition::Detached)
     }
 }
 
-fn state(interface: &Interface) -> State {
-    if interface.program.is_some() {
-        match interface.has_program() {
-            Ok(true) => return State::Enforced,
-            Ok(false) => return State::Detached,
-            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => {}
-            Err(error) => {
-                warn!(%error, interface = interface.name, "cannot read which program is attached to this interface");
-                return State::Enforced;
-            }
-        }
+fn reason_to_exit(
+    states: &[InterfaceState],
+    was_detached: bool,
+    waits: bool,
+) -> Option<AttachmentError> {
+    let first = |condition| {
+        let found = states.iter().find(|state| state.condition == condition);
+        found.map(|state| state.name.clone())
+    };
+    if let Some(name) = first(Condition::New) {
+        return Some(AttachmentError::Returned { name });
     }
-    match if_nametoindex(interface.name.as_str()) {
-        Ok(found) if Some(found) != interface.index => State::Returned,
-        _ => State::Missing,
+    if !waits
+        && states
+            .iter()
+            .all(|state| state.condition == Condition::Missing)
+    {
+        return first(Condition::Missing).map(|name| AttachmentError::Gone { name });
     }
+    let detached = first(Condition::Detached).filter(|_| was_detached);
+    detached.map(|name| AttachmentError::Detached { name })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use weir_loader::AttachMode;
+    use weir_loader::Hook;
 
-    fn interface(name: &str, index: Option<u32>, program: Option<u32>) -> Interface {
-        Interface {
-            name: name.to_owned(),
-            index,
-            program,
-            mode: AttachMode::Native,
-        }
+    use super::*;
+
+    fn states(conditions: &[Condition]) -> Vec<InterfaceState> {
+        let state = |(number, condition): (usize, &Condition)| InterfaceState {
+            name: format!("eth{number}"),
+            condition: *condition,
+            hook: Hook::Native,
+            reason: String::new(),
+        };
+        conditions.iter().enumerate().map(state).collect()
     }
 
     #[test]
     fn the_daemon_exits_when_no_interface_is_left() {
-        let mut attachments = Attachments::new(vec![interface("weir-none", None, None)]);
-        let lost = attachments.check().unwrap_err();
-        let name = "weir-none".to_owned();
-        assert_eq!(lost, AttachmentError::Gone { name });
-        assert!(Attachments::new(Vec::new()).check().is_ok());
+        let name = "eth0".to_owned();
+        let missing = states(&[Condition::Missing; 2]);
+        assert_eq!(
+            reason_to_exit(&missing, false, false),
+            Some(AttachmentError::Gone { name })
+        );
+        assert_eq!(reason_to_exit(&missing, false, true), None);
+        assert_eq!(reason_to_exit(&[], false, false), None);
     }
 
     #[test]
     fn the_daemon_exits_when_an_interface_appears() {
-        let index = if_nametoindex("lo").unwrap();
-        for (known, program) in [(None, None), (Some(0x7fff_fff0), Some(1))] {
-            let mut attachments = Attachments::new(vec![interface("lo", known, program)]);
-            assert!(matches!(
-                attachments.check(),
-                Err(AttachmentError::Returned { .. })
-            ));
-            assert!(attachments.states().all(|(_, is_enforced)| !is_enforced));
-        }
+        let name = "eth1".to_owned();
+        let new = states(&[Condition::Protected, Condition::New]);
+        assert_eq!(
+            reason_to_exit(&new, false, true),
+            Some(AttachmentError::Returned { name })
+        );
         // An interface that refused the program must not cause endless restarts.
-        assert_eq!(state(&interface("lo", Some(index), None)), State::Missing);
+        let refused = states(&[Condition::Missing, Condition::Refused]);
+        assert_eq!(reason_to_exit(&refused, true, false), None);
     }
 
     #[test]
     fn a_removed_program_is_an_error_at_the_second_check() {
-        let index = if_nametoindex("lo").unwrap();
-        let mut attachments = Attachments::new(vec![interface("lo", Some(index), Some(u32::MAX))]);
-        assert_eq!(attachments.detached(), Some("lo"));
-        assert!(attachments.check().is_ok());
-        assert!(matches!(
-            attachments.check(),
-            Err(AttachmentError::Detached { .. })
-        ));
+        let name = "eth0".to_owned();
+        let detached = states(&[Condition::Detached]);
+        assert_eq!(reason_to_exit(&detached, false, false), None);
+        assert_eq!(
+            reason_to_exit(&detached, true, false),
+            Some(AttachmentError::Detached { name })
+        );
     }
 }

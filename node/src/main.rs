@@ -27,7 +27,7 @@ const EXIT_USAGE: u8 = 2;
 /// The commit that this program is built from; see `build.rs`.
 const COMMIT: Commit = Commit::last_in(include!(concat!(env!("OUT_DIR"), "/commit.rs")));
 
-/// The daemon of a Weir host. Enforces limits in XDP, and shares their budgets with the fleet.
+/// The daemon of a Weir host. Enforces limits in XDP or at tc, and shares their budgets with the fleet.
 #[derive(Parser, Debug)]
 #[command(name = "weir-node", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 struct Cli {
@@ -42,7 +42,7 @@ const EXAMPLES: &str = "Examples:
   weir-node --config /etc/weir/node.toml --check    check the node file, and exit
   weir-node --config /etc/weir/node.toml --identity print the node's identity, for its certificate
   weir-node --config /etc/weir/node.toml --detach   remove the program from the interfaces, and exit
-  weir-node run --iface eth0 --limits limits.toml   enforce limits on one host, without ZooKeeper
+  weir-node run --limits limits.toml                enforce limits on one host, without ZooKeeper
 
 Exit codes: 0 stopped, the kernel still enforces the limits; 1 failed; 2 wrong usage or configuration.";
 
@@ -64,7 +64,7 @@ struct DaemonArgs {
     /// The node file.
     #[arg(long, value_name = "FILE", default_value = config::DEFAULT_PATH)]
     config: PathBuf,
-    /// Check the node file and print every problem, then exit.
+    /// Check the node file and print every problem, and the hook that each interface would get; then exit.
     #[arg(long)]
     check: bool,
     /// Print the identity of this node, a UUID, then exit. `weir cert node` needs it.
@@ -84,14 +84,17 @@ struct DaemonArgs {
 
 #[derive(Args, Debug)]
 struct RunArgs {
-    /// The interface to enforce limits on.
-    #[arg(long, value_name = "IF")]
-    iface: String,
+    /// An interface to enforce limits on; repeat the flag for several [default: those of the default routes].
+    #[arg(long, value_name = "IF", value_delimiter = ',')]
+    iface: Vec<String>,
+    /// Print the hook that each interface would get, and what native XDP would need; attach nothing.
+    #[arg(long)]
+    dry_run: bool,
     /// The limits file. With `version = 2` it is read again when it changes, and on SIGHUP.
     #[arg(long, value_name = "FILE")]
     limits: PathBuf,
-    /// The point in the packet's path at which the XDP program runs.
-    #[arg(long, value_name = "MODE", default_value = "native")]
+    /// The point in the packet's path at which the limiter runs.
+    #[arg(long, value_name = "MODE", default_value = "auto")]
     xdp_mode: config::XdpMode,
     /// The mount point of bpffs, which is mounted if it is not yet.
     #[arg(long, value_name = "DIR", default_value = config::DEFAULT_BPFFS)]
@@ -158,6 +161,7 @@ fn daemon(args: DaemonArgs) -> anyhow::Result<ExitCode> {
     };
     if args.check {
         println!("{}: no errors", args.config.display());
+        start::print_plan(&config);
     } else if args.identity {
         println!("{}", config.node.id);
     } else if args.detach {
@@ -219,14 +223,25 @@ fn table_slots(text: &str) -> Result<u32, String> {
 }
 
 fn run_alone(args: RunArgs) -> anyhow::Result<ExitCode> {
-    let text = read_text(&args.limits, "select another file with --limits")?;
+    let interfaces = match config::interfaces_of_flags(&args.iface) {
+        Ok(interfaces) => interfaces,
+        Err(problem) => {
+            eprintln!("error: --iface: {problem}");
+            return Ok(ExitCode::from(EXIT_USAGE));
+        }
+    };
+    let text = read_text(&args.limits, "name an existing limits file")?;
     // The unprivileged daemon must be able to read the lists, also when they change.
-    let user = Unprivileged::choose(None)?;
-    let Some(limits) = user.run_as_user(|| LimitsFile::check(&args.limits, text))? else {
+    let check = || LimitsFile::check(&args.limits, text);
+    let limits = match args.dry_run && !nix::unistd::geteuid().is_root() {
+        true => check(),
+        false => Unprivileged::choose(None)?.run_as_user(check)?,
+    };
+    let Some(limits) = limits else {
         return Ok(ExitCode::from(EXIT_USAGE));
     };
-    start::alone(&start::Alone {
-        interface: args.iface,
+    let alone = start::Alone {
+        interfaces,
         limits,
         mode: args.xdp_mode,
         bpffs: args.bpffs,
@@ -237,5 +252,10 @@ fn run_alone(args: RunArgs) -> anyhow::Result<ExitCode> {
         admin_socket: args.admin_socket,
         state_dir: args.state_dir,
         json: args.json,
-    })
+    };
+    if args.dry_run {
+        sigpipe::reset();
+        return alone.dry_run();
+    }
+    start::alone(&alone)
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use weir_proto::admin::v1::{ApplyRequest, Interface, StatusRequest};
-use weir_testkit::{http, wait_until};
+use weir_testkit::{Ran, http, wait_until};
 
 use crate::daemon_support::{Daemon, Host, ask};
 
@@ -253,4 +253,118 @@ fn limits_of_a_host_alone_outlive_its_daemon() {
         }
         alone.start();
     }
+}
+
+#[test]
+fn a_refusing_interface_is_reported_and_the_daemon_goes_on() {
+    let mut alone = Alone::on("\"eth0\", \"lo\"", |_| {});
+    let metrics = alone.get("/metrics");
+    for line in [
+        "weir_interface_hook{hook=\"native\",iface=\"eth0\"} 1",
+        "weir_interface_hook{hook=\"tc\",iface=\"lo\"} 1",
+        "weir_unprotected_interfaces 0",
+    ] {
+        assert!(metrics.contains(line), "{line} is not in {metrics}");
+    }
+    let config = alone.config.to_str().unwrap().to_owned();
+    drop(alone.daemon.take());
+    alone
+        .host
+        .run(&["--config", &config, "--detach"])
+        .expect(0, &["eth0", "lo"]);
+
+    alone.rewrite("[xdp]", "[xdp]\nmode = \"native\"");
+    let nothing = ["--bounding-set=-all", "--inh-caps=-all"];
+    let mut check = alone
+        .host
+        .command_as(&nothing, &["--config", &config, "--check"]);
+    Ran::of(&mut check).expect(0, &["eth0: native", "lo: none"]);
+    alone.start();
+    alone.daemon().wait_for_log("no limit applies on lo");
+    assert_eq!(
+        alone.interfaces(),
+        [("eth0".to_owned(), true), ("lo".to_owned(), false)]
+    );
+    assert!(
+        alone
+            .get("/metrics")
+            .contains("weir_unprotected_interfaces 1")
+    );
+    wait_until("the leader knows it", || {
+        let status = ask(&alone.host, async |mut client| {
+            client.status(StatusRequest {}).await
+        });
+        status
+            .unwrap()
+            .into_inner()
+            .members
+            .iter()
+            .any(|member| member.has_open_interface)
+    });
+    alone.assert_limited();
+
+    // A start that no interface accepts would fail again, so the unit must not repeat it.
+    drop(alone.daemon.take());
+    alone
+        .host
+        .run(&["--config", &config, "--detach"])
+        .expect(0, &["eth0"]);
+    alone.rewrite("\"eth0\", ", "");
+    let mut unit = alone.host.command(&["--config", &config]);
+    unit.env("NOTIFY_SOCKET", alone.host.path("notify"));
+    alone
+        .host
+        .start_command(unit)
+        .ended()
+        .expect(2, &["lo refuses"]);
+}
+
+#[test]
+fn a_run_without_flags_protects_an_interface_when_it_gets_a_default_route() {
+    let host = Host::new();
+    fs::write(host.path("limits.toml"), LIMITS).unwrap();
+    let paths =
+        ["limits.toml", "bpf", "node.sock"].map(|name| host.path(name).display().to_string());
+    let run = [
+        "run",
+        "--limits",
+        &paths[0],
+        "--bpffs",
+        &paths[1],
+        "--admin-socket",
+        &paths[2],
+    ];
+    let dry_run = || host.run(&[&run[..], &["--dry-run"]].concat());
+    dry_run().expect(1, &["no interface has a default route"]);
+    let daemon = host.start_with(&run);
+    daemon.wait_for_log("no interface has a default route");
+    assert_eq!(host.flood(MANY), MANY);
+
+    host.in_namespace(&["route", "add", "default", "dev", "eth0"]);
+    dry_run().expect(0, &["eth0: native"]);
+    daemon.wait_for_log("eth0 has the native hook");
+    wait_until("some pass", || (1..MANY).contains(&host.flood(500)));
+    daemon.signal(libc::SIGTERM);
+    daemon.ended().expect(0, &[]);
+    assert!(!host.is_attached());
+}
+
+#[test]
+fn a_run_names_the_interfaces_that_a_killed_one_has_left_with_limits() {
+    let host = Host::new();
+    host.add_spare_interface("eth1");
+    fs::write(host.path("limits.toml"), LIMITS).unwrap();
+    let start = |interface| {
+        let run = "run --limits limits.toml --bpffs bpf --admin-socket node.sock --iface";
+        let mut command = host.command(&Vec::from_iter(run.split(' ').chain([interface])));
+        command.current_dir(host.path("."));
+        let daemon = host.start_command(command);
+        daemon.wait_for_log(&format!("{interface} has the native hook"));
+        daemon
+    };
+    let killed = start("eth0");
+    killed.signal(libc::SIGKILL);
+    killed.ended();
+    wait_until("its child has ended", || host.processes().is_empty());
+    start("eth1").wait_for_log("eth0 still has the limits of a run that was killed");
 }

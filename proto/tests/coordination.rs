@@ -118,6 +118,7 @@ fn report() -> impl Strategy<Value = Report> {
                 limits: numbered(rows, |row| &mut row.limit),
                 heavy,
                 lists: (0..policy % 4).map(list).collect(),
+                has_open_interface: policy % 3 == 0,
                 gates: Default::default(),
             },
         )
@@ -583,6 +584,7 @@ fn the_largest_messages_fit_the_size_limit() {
         limits: vec![counted; MAX_ROWS],
         heavy: (0..MAX_HEAVY_KEYS as u64).map(widest_heavy).collect(),
         lists: (0..MAX_LISTS as u64).map(list).collect(),
+        has_open_interface: true,
         gates: Default::default(),
     };
     let propose = Propose {

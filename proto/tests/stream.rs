@@ -280,6 +280,7 @@ fn report_of(limits: u64) -> Report {
         period: None,
         heavy: Vec::new(),
         lists: Vec::new(),
+        has_open_interface: false,
         limits: (0..limits)
             .map(|limit| LimitReport {
                 limit: LimitId(limit),

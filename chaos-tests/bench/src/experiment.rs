@@ -6,7 +6,7 @@ use std::{fmt, path::Path};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::Serialize;
 use weir_chaos::{environment::Environment, interrupt, resources};
-use weir_loader::{AttachMode, Clock, Dataplane, LoadOptions, Sizes};
+use weir_loader::{Dataplane, Interfaces, LoadOptions};
 use weir_model::{
     Policy,
     experiment::{Assignment, Seeds},
@@ -109,15 +109,8 @@ impl Costs {
 
 fn rows(bpffs: &Path, rounds: usize) -> Result<Vec<Row>> {
     let mut dataplane = weir_loader::load(&LoadOptions {
-        interfaces: Vec::new(),
         group: "experiment".to_owned(),
-        bpffs: bpffs.to_owned(),
-        mode: AttachMode::Native,
-        management: Vec::new(),
-        clock: Clock::Boot,
-        sizes: Sizes::default(),
-        policy: None,
-        membership_end: weir_model::Nanos::NEVER,
+        ..LoadOptions::new(Interfaces::Named(Vec::new()), bpffs.to_owned())
     })?;
     let mut rows = Vec::new();
     for verdict in [Verdict::Pass, Verdict::Drop] {

@@ -231,6 +231,7 @@ mod tests {
                 limits: vec![self.row],
                 heavy: Vec::new(),
                 lists: Vec::new(),
+                has_open_interface: false,
                 gates: Default::default(),
             };
             let rows = self.filter.drop_predicted_rows(report).limits;

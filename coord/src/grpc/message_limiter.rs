@@ -73,6 +73,7 @@ mod tests {
             prepared: PolicyVersion(1),
             heavy: Vec::new(),
             lists: Vec::new(),
+            has_open_interface: false,
             abstains: false,
             is_stopping: false,
             period: None,

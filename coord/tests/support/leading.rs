@@ -82,6 +82,7 @@ pub fn report(number: u128, now: Nanos) -> FromNode {
         limits: Vec::new(),
         heavy: Vec::new(),
         lists: Vec::new(),
+        has_open_interface: false,
         gates: Default::default(),
     })
 }

@@ -209,10 +209,11 @@ fn verdict(explained: &Explained) -> Vec<String> {
     if explained.limits.is_empty() {
         return vec![format!("{address}: {node} enforces no limits")];
     }
-    let culprits: Vec<String> = explained
-        .limits
-        .iter()
-        .filter(|limit| limit.dropped.is_some_and(|dropped| dropped > 0.0))
+    let dropping = explained.limits.iter();
+    let dropping = dropping.filter(|limit| limit.dropped.is_some_and(|dropped| dropped > 0.0));
+    let (shadows, enforced): (Vec<_>, Vec<_>) = dropping.partition(|limit| limit.mode == "shadow");
+    let culprits: Vec<String> = enforced
+        .into_iter()
         .map(culprit)
         .chain(explained.drops_by_destination().map(|(limit, dropped)| {
             format!("{} drops packets to {}", limit.name, dropped.destination)
@@ -223,9 +224,9 @@ fn verdict(explained: &Explained) -> Vec<String> {
             "{address} is being dropped at {node}: {}",
             culprits.join(", ")
         )
-    } else if !explained.drops.is_empty() {
+    } else if !explained.drops.iter().all(Dropped::is_shadow) {
         format!("{address} was dropped at {node} before; not in the last seconds")
-    } else if explained.limits.iter().any(has_offered) {
+    } else if explained.limits.iter().any(has_offered) || !explained.drops.is_empty() {
         format!("{address} passes at {node}: no drop of it was sampled")
     } else {
         format!("{address}: {node} sampled nothing of it that a limit applies to")
@@ -248,8 +249,13 @@ fn verdict(explained: &Explained) -> Vec<String> {
         )
     });
     let arms = explained.experiments.iter().map(arm);
-    [first, second]
+    let shadows = shadows
         .into_iter()
+        .map(|limit| format!("in shadow mode, {}", culprit(limit)));
+    [first]
+        .into_iter()
+        .chain(shadows)
+        .chain([second])
         .chain(known::of(&explained.limits))
         .chain(managed)
         .chain(arms)
@@ -275,8 +281,13 @@ fn culprit(limit: &ExplainedLimit) -> String {
     let [offered, dropped, error] =
         [limit.offered, limit.dropped, limit.error].map(Option::unwrap_or_default);
     format!(
-        "{} drops {} of {} {}/s",
+        "{} {} {} of {} {}/s",
         limit.name,
+        if limit.mode == "shadow" {
+            "would drop"
+        } else {
+            "drops"
+        },
         about(dropped, (dropped + error).min(offered)),
         about(offered - error, offered),
         limit.unit
@@ -317,8 +328,8 @@ fn limits(limits: &[ExplainedLimit], has_colour: bool) -> Table {
                 .unspent
                 .map_or_else(Cell::missing, |unspent| short(unspent).into()),
             lease(limit),
-            traffic(limit, |offered, _, error| (offered - error, offered)),
-            traffic(limit, |offered, dropped, error| {
+            traffic(limit, false, |offered, _, error| (offered - error, offered)),
+            traffic(limit, limit.mode == "shadow", |offered, dropped, error| {
                 (dropped, (dropped + error).min(offered))
             }),
             format!("{}/s", limit.unit).into(),
@@ -336,11 +347,19 @@ fn lease(limit: &ExplainedLimit) -> Cell {
     }
 }
 
-fn traffic(limit: &ExplainedLimit, of: impl Fn(f64, f64, f64) -> (f64, f64)) -> Cell {
+/// Returns a rate of the source. One that only a limit in shadow mode would cause is in brackets.
+fn traffic(
+    limit: &ExplainedLimit,
+    is_shadow: bool,
+    of: impl Fn(f64, f64, f64) -> (f64, f64),
+) -> Cell {
     match (limit.offered, limit.dropped, limit.error) {
         (Some(offered), Some(dropped), Some(error)) => {
             let (least, most) = of(offered, dropped, error);
-            about(least, most).into()
+            match about(least, most) {
+                rate if is_shadow => format!("[{rate}]").into(),
+                rate => rate.into(),
+            }
         }
         _ => Cell::new("not followed", Tone::Quiet),
     }

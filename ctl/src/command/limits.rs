@@ -33,9 +33,13 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
                 true => " or destinations",
                 false => "",
             };
+            let brackets = match limits.limits.iter().any(|limit| limit.mode == "shadow") {
+                true => "; [ ] marks what a limit in shadow mode would drop",
+                false => "",
+            };
             println!(
                 "limits over the fleet; below each its heaviest sources{or_destinations} at {}\n\
-                 (~ marks estimates from sampled packets of the last seconds)\n",
+                 (~ marks estimates from sampled packets of the last seconds{brackets})\n",
                 node.name
             );
         }
@@ -100,7 +104,11 @@ fn table(limits: &Limits, has_colour: bool) -> Table {
     let mut table = Table::new(&columns, has_colour);
     for limit in &limits.limits {
         table.row(row(limit, has_keys));
-        for cells in limit.top.iter().flat_map(|top| sources(top, has_keys)) {
+        for cells in limit
+            .top
+            .iter()
+            .flat_map(|top| sources(top, has_keys, limit.mode == "shadow"))
+        {
             table.row(cells);
         }
     }
@@ -124,8 +132,8 @@ fn row(limit: &Limit, has_keys: bool) -> Vec<Cell> {
     cells.chain(numbers).map(Cell::from).collect()
 }
 
-/// Returns the rows below a limit.
-fn sources(top: &Top, has_keys: bool) -> Vec<Vec<Cell>> {
+/// Returns the rows below a limit. The drops that a limit in shadow mode would make are in brackets.
+fn sources(top: &Top, has_keys: bool, is_shadow: bool) -> Vec<Vec<Cell>> {
     let note = |text: &str| vec![vec![Cell::new(format!("  {text}"), Tone::Quiet)]];
     if top.top_left_out {
         return note("(not tracked)");
@@ -142,11 +150,16 @@ fn sources(top: &Top, has_keys: bool) -> Vec<Vec<Cell>> {
             leased,
             ..
         } = source;
+        let drops = about(dropped, (dropped + error).min(offered));
         let numbers = [
             leased.map(short).unwrap_or_default(),
             about(offered - error, offered),
             String::new(),
-            about(dropped, (dropped + error).min(offered)),
+            if is_shadow {
+                format!("[{drops}]")
+            } else {
+                drops
+            },
         ];
         let part = total.map(|total| percent(weight(&source) / total));
         let part = part.map(|part| format!("{part:>5} ")).unwrap_or_default();

@@ -12,9 +12,13 @@ use crate::{
 /// Replaces this process by `weir-node`. Returns only if that fails.
 pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
     let mut command = daemon("weir-node");
-    command
-        .args(["run", "--iface", &arguments.iface, "--limits"])
-        .arg(&arguments.file);
+    command.args(["run", "--limits"]).arg(&arguments.file);
+    for interface in &arguments.iface {
+        command.args(["--iface", interface]);
+    }
+    if arguments.dry_run {
+        command.arg("--dry-run");
+    }
     if let Some(mode) = &arguments.xdp_mode {
         command.args(["--xdp-mode", mode]);
     }

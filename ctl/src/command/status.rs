@@ -243,11 +243,25 @@ fn interfaces(status: &Status) -> String {
         let state = if interface.enforced {
             &interface.mode
         } else {
-            "NOT ENFORCED: missing, or without the program"
+            "NOT ENFORCED"
         };
-        format!("{} ({state})", interface.name)
+        format!("{} ({state})", printable(&interface.name))
     });
-    interfaces.collect::<Vec<_>>().join(", ")
+    let mut text = interfaces.collect::<Vec<_>>().join(", ");
+    // The reason for an interface without limits is among the problems.
+    for interface in status
+        .interfaces
+        .iter()
+        .filter(|one| one.enforced && !one.reason.is_empty())
+    {
+        text += &format!(
+            "\n{:<12} {}: {}",
+            "",
+            printable(&interface.name),
+            printable(&interface.reason)
+        );
+    }
+    text
 }
 
 fn members(members: &[Member], has_colour: bool) -> Table {

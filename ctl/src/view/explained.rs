@@ -152,6 +152,13 @@ impl ExplainedLimit {
     }
 }
 
+impl Dropped {
+    /// Returns true if the packet passed, because its limit is in shadow mode.
+    pub(crate) fn is_shadow(&self) -> bool {
+        self.reason == "would_drop"
+    }
+}
+
 impl Explained {
     /// Returns the limits by destination that have dropped the source in the last seconds, each with the latest
     /// of these drops. They have no rates for a source.
@@ -159,7 +166,7 @@ impl Explained {
         let limits = self
             .limits
             .iter()
-            .filter(|limit| limit.is_per_destination());
+            .filter(|limit| limit.is_per_destination() && limit.mode != "shadow");
         limits.filter_map(|limit| {
             let latest = self.drops.iter().find(|drop| drop.limit == limit.name)?;
             (latest.ago_ms < RECENT_MS).then_some((limit, latest))

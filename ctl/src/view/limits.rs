@@ -82,7 +82,7 @@ pub(crate) struct HeavySource {
     pub(crate) source: String,
     /// The rate of arrival; never too small.
     pub(crate) offered: f64,
-    /// The rate of drops; never too large.
+    /// The rate of drops, or of those that a limit in shadow mode would make; never too large.
     pub(crate) dropped: f64,
     /// Maximum error of both rates.
     pub(crate) error: f64,

@@ -16,7 +16,42 @@ pub(super) fn of_fleet(status: &v1::StatusReply) -> Vec<String> {
         broken.map(broken_promise).next(),
         (!status.waiting.is_empty()).then(|| full_roster(status)),
     ];
-    problems.into_iter().flatten().collect()
+    let problems = problems.into_iter().flatten();
+    problems.chain(open_interfaces(status)).collect()
+}
+
+/// Returns a problem for each way in which packets reach the answering host without limits, and one for all other hosts.
+fn open_interfaces(status: &v1::StatusReply) -> Vec<String> {
+    let own = status.node.clone().unwrap_or_default();
+    let open = status.interfaces.iter().filter(|one| !one.is_enforced);
+    let open = open.map(|one| match one.reason.as_str() {
+        // Older daemons give no reason.
+        "" => format!(
+            "{} has no limits: it is missing, or without the program",
+            one.name
+        ),
+        reason => format!("{} has no limits: {reason}", one.name),
+    });
+    let here = open.chain(status.interface_problems.iter().cloned());
+    let host = if status.zookeeper.is_some() {
+        format!("on {}, ", own.name)
+    } else {
+        String::new()
+    };
+    let mut problems = Vec::from_iter(here.map(|problem| format!("{host}{problem}")));
+    let others = status
+        .members
+        .iter()
+        .filter(|member| member.live && member.has_open_interface);
+    let others = others.filter_map(|member| member.node.as_ref().filter(|node| node.id != own.id));
+    let others = Vec::from_iter(others.map(|node| node.name.as_str()));
+    problems.extend((!others.is_empty()).then(|| {
+        format!(
+            "an interface has no limits on {}; `weir status` on that host says why",
+            others.join(", ")
+        )
+    }));
+    problems
 }
 
 /// Returns the reason why request limits refuse requests that are within their numbers.

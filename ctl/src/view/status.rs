@@ -30,12 +30,15 @@ pub(crate) struct Status {
     pub(crate) problems: Vec<String>,
 }
 
-/// An interface of a node file.
+/// An interface that Weir is to protect.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Interface {
     pub(crate) name: String,
     pub(crate) mode: String,
     pub(crate) enforced: bool,
+    /// `native`, `tc`, `generic` or `none`.
+    pub(crate) hook: String,
+    pub(crate) reason: String,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -126,6 +129,11 @@ impl From<v1::Interface> for Interface {
     fn from(interface: v1::Interface) -> Self {
         Self {
             name: interface.name,
+            hook: match interface.is_enforced {
+                true => interface.mode.clone(),
+                false => "none".to_owned(),
+            },
+            reason: interface.reason,
             mode: interface.mode,
             enforced: interface.is_enforced,
         }

@@ -35,6 +35,7 @@ impl Feed {
             is_leader: number == 2,
             on_floor: number == 17,
             has_no_interfaces: false,
+            has_open_interface: false,
             gate: None,
             forgotten_in_ms: None,
             never_forgotten: String::new(),

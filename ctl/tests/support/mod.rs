@@ -417,6 +417,7 @@ fn status(
         is_leader: node == host2,
         on_floor: last_report_ms.is_none(),
         has_no_interfaces: false,
+        has_open_interface: false,
         gate: None,
         forgotten_in_ms: None,
         never_forgotten: String::new(),
@@ -426,6 +427,7 @@ fn status(
     };
     v1::StatusReply {
         lacks_leader: false,
+        interface_problems: Vec::new(),
         waiting: Vec::new(),
         node: host1.clone(),
         leader: host2.clone(),

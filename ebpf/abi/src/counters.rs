@@ -2,6 +2,19 @@
 
 use crate::Plain;
 
+/// The key of [`crate::maps::MORE_COUNTERS`] and [`crate::maps::MORE_GROUP_COUNTERS`].
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CounterKey {
+    /// The index that the counters would have in their array.
+    pub index: u32,
+    /// The CPU that writes them.
+    pub cpu: u32,
+}
+
+// SAFETY: u32 throughout.
+unsafe impl Plain for CounterKey {}
+
 /// Packets and bytes.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,19 +9,24 @@ pub struct Event {
     /// `CLOCK_BOOTTIME`, in nanoseconds.
     pub at_ns: u64,
     /// Excess over the limit in `slot`: units for a leased bucket, nanoseconds for that of a key. 0
-    /// if the packet passed.
+    /// if the packet is within all limits.
     pub over: u64,
     /// The source address. IPv4 uses the first four bytes; the others are zero.
     pub source: [u32; 4],
     /// The destination address, in the same form.
     pub destination: [u32; 4],
-    /// Number of packets that this event represents, itself included: all to which limits applied
+    /// Number of frames that this event represents, itself included: all to which limits applied
     /// on this CPU since the previous event.
     pub weight: u32,
-    /// The slot of the deciding limit; if the packet passed, that of the first limit that applied.
+    /// The slot of the deciding limit. If the packet passed, that of a limit in `would_drop`, or else of the first
+    /// limit that applied.
     pub slot: u32,
-    /// Length of the frame in bytes.
+    /// Length of the frame in bytes; for a merged one, of all its packets.
     pub bytes: u32,
+    /// Number of packets that were merged into the frame; 1 for any other.
+    pub packets: u32,
+    /// A bit for each entry of `slots` whose limit let the packet pass only because it is in shadow mode.
+    pub would_drop: u32,
     /// A [`crate::Reason`].
     pub reason: u8,
     /// 4 or 6.
@@ -60,4 +65,4 @@ pub struct Candidate {
 unsafe impl Plain for Candidate {}
 
 const _: () = assert!(size_of::<Candidate>() == 16);
-const _: () = assert!(size_of::<Event>() == 72 + 4 * maps::RULES_PER_SERVICE);
+const _: () = assert!(size_of::<Event>() == 80 + 4 * maps::RULES_PER_SERVICE);

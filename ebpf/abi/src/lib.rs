@@ -11,11 +11,12 @@
 //! - the meaning of [`maps::SIDE`];
 //! - the seed and the lines of [`maps::KEYS`] (a table with other lines gets another name);
 //! - the entries of [`maps::HOT`] (likewise);
-//! - the maps in [`maps::OF_BANS`], which both layouts share (likewise);
+//! - the maps in [`maps::SHARED`], which both layouts share (likewise);
 //! - counters, to which words may only be added at the end.
 #![no_std]
 
 mod bans;
+mod connections;
 mod counters;
 mod events;
 mod install;
@@ -27,7 +28,8 @@ mod split;
 mod switches;
 
 pub use bans::{Ban, BanMap, BannedBits, BannedClient};
-pub use counters::{LimitCounters, Reason, Tally, TokenTally, Totals};
+pub use connections::{Connection, ConnectionKey};
+pub use counters::{CounterKey, LimitCounters, Reason, Tally, TokenTally, Totals};
 pub use events::{Candidate, Event};
 pub use install::{InstallHeader, SweepRequest};
 pub use keys::HotKey;
@@ -45,7 +47,7 @@ pub use weir_bucket::{
 pub const LAYOUT_VERSION: u32 = if cfg!(feature = "other-layout") {
     1_000_000
 } else {
-    7
+    8
 };
 
 /// The version of the requests to kernel programs. A daemon asks the program of another layout for

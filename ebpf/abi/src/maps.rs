@@ -8,7 +8,13 @@ pub const LIMITS: &str = "LIMITS";
 /// `[LimitCounters; slots + HOT_SLOTS]`, per CPU. The counters of a hot key count all of its
 /// packets by the result at the leased bucket. A packet that this bucket refused counts as over the
 /// limit, even if the key's other bucket let it pass.
+///
+/// The kernel allocates a copy for every CPU that the host could ever have. So the array is shorter on a host on
+/// which most of these are offline, and [`MORE_COUNTERS`] has the remaining slots.
 pub const COUNTERS: &str = "COUNTERS";
+/// [`crate::CounterKey`] → [`crate::LimitCounters`], for slots beyond the end of [`COUNTERS`]. A CPU adds its entry
+/// with its first packet.
+pub const MORE_COUNTERS: &str = "MORE_COUNTERS";
 /// `[KeyLine; lines]`: the buckets of all keyed limits. The number of lines is a power of two.
 pub const KEYS: &str = "KEYS";
 /// `[u64; 1]`: the seed for hashes of keys. Random, frozen, and kept as long as [`KEYS`].
@@ -49,6 +55,8 @@ pub const SPLITS: &str = "SPLITS";
 /// `[GroupCounters; ARM_INDEXES · GROUPS]`, per CPU, by [`arm_index`] and then by group. Another
 /// layout does not take them over.
 pub const GROUP_COUNTERS: &str = "GROUP_COUNTERS";
+/// The same as [`MORE_COUNTERS`], for [`GROUP_COUNTERS`].
+pub const MORE_GROUP_COUNTERS: &str = "MORE_GROUP_COUNTERS";
 /// `[[u64; UNITS_PER_LINE]; UNIT_LINES]`: [`crate::SampledUnit`]s. Packets add them, and user space
 /// removes them.
 pub const UNITS: &str = "UNITS";
@@ -69,8 +77,26 @@ pub const BANNED_PREFIXES6: &str = "BANNED_PREFIXES6";
 /// `[u64; BAN_FILTER_WORDS]`: the [bit](crate::BannedClient::filter_bit) of each entry in [`BANNED_CLIENTS`]. It
 /// stays in the CPU's cache, so most packets avoid the misses of that map. Each load derives it anew.
 pub const BAN_FILTER: &str = "BAN_FILTER";
-/// The maps of bans.
-pub const OF_BANS: [&str; 3] = [BANNED_CLIENTS, BANNED_PREFIXES4, BANNED_PREFIXES6];
+/// [`crate::ConnectionKey`] → [`crate::Connection`]: connections of local sockets that a lookup of sockets would miss.
+pub const OWN_CONNECTIONS: &str = "OWN_CONNECTIONS";
+/// The same for connections that began behind an interface in [`INSIDE`].
+pub const INSIDE_CONNECTIONS: &str = "INSIDE_CONNECTIONS";
+/// Index of an interface → 1 (u32), for the interfaces behind which the host's containers are.
+pub const INSIDE: &str = "INSIDE";
+/// Index of an interface → 1 (u32), for the interfaces on which XDP receives merged packets.
+pub const MERGING: &str = "MERGING";
+/// The maps that a layout shares with the one that it replaces, so that their entries have no gap.
+pub const SHARED: [&str; 7] = [
+    BANNED_CLIENTS,
+    BANNED_PREFIXES4,
+    BANNED_PREFIXES6,
+    OWN_CONNECTIONS,
+    INSIDE_CONNECTIONS,
+    INSIDE,
+    MERGING,
+];
+/// The array of the XDP programs that come after Weir. It belongs to the operator, and is pinned elsewhere.
+pub const CHAIN: &str = "CHAIN";
 /// `[u32; MANAGEMENT_INDEXES]`: the allow-list's entries that contain a port, or a protocol without
 /// ports, one bit each. First UDP ports, then TCP ports, then protocols.
 pub const MANAGEMENT_PORTS: &str = "MANAGEMENT_PORTS";
@@ -86,7 +112,7 @@ pub const TEST_CLOCK_SWITCH: &str = "TEST_CLOCK_SWITCH";
 
 /// Pinned maps. Their state survives a restart of the daemon. The allow-list is not among them,
 /// since it is frozen and created anew with each load.
-pub const PINNED: [&str; 27] = [
+pub const PINNED: [&str; 33] = [
     LIMITS,
     COUNTERS,
     KEYS,
@@ -114,6 +140,12 @@ pub const PINNED: [&str; 27] = [
     BANNED_PREFIXES4,
     BANNED_PREFIXES6,
     BAN_FILTER,
+    MORE_COUNTERS,
+    MORE_GROUP_COUNTERS,
+    OWN_CONNECTIONS,
+    INSIDE_CONNECTIONS,
+    INSIDE,
+    MERGING,
 ];
 
 /// The read-only global (u32): number of lines in [`KEYS`], minus one.
@@ -122,6 +154,10 @@ pub const KEY_LINE_MASK: &str = "KEY_LINE_MASK";
 pub const KNOWN_LINE_MASK: &str = "KNOWN_LINE_MASK";
 /// The read-only global (u32): no higher port has entries in [`MANAGEMENT_PORTS`].
 pub const HIGHEST_MANAGEMENT_PORT: &str = "HIGHEST_MANAGEMENT_PORT";
+/// The read-only global (`[u32; 2]`): the first and the last port that the kernel gives to sockets without one.
+pub const EPHEMERAL_PORTS: &str = "EPHEMERAL_PORTS";
+/// The read-only global (u32): number of entries of [`CHAIN`] that packets try.
+pub const CHAIN_LENGTH: &str = "CHAIN_LENGTH";
 
 /// The read-only global (u32): offset of the flags in the kernel's record of a packet; 0 if unknown.
 pub const PACKET_FLAGS_OFFSET: &str = "PACKET_FLAGS_OFFSET";
@@ -129,8 +165,16 @@ pub const PACKET_FLAGS_OFFSET: &str = "PACKET_FLAGS_OFFSET";
 /// kernel function, whose number differs between kernels. Without that function, no packet gets there.
 pub const CAST_TO_RECORD: i32 = 0x5745_4952;
 
-/// The program that is attached to interfaces.
+/// The program for XDP. It is pinned under this name also if it is one of the next two.
 pub const XDP_PROGRAM: &str = "weir_xdp";
+/// The same with [`CHAIN`], for programs that do not support frames in several buffers.
+pub const CHAIN_PROGRAM: &str = "weir_chain";
+/// The same for programs that do.
+pub const CHAIN_FRAGS_PROGRAM: &str = "weir_chain_frag";
+/// The program for tc ingress.
+pub const TC_PROGRAM: &str = "weir_tc";
+/// The program for tc egress, which records connections and drops nothing.
+pub const EGRESS_PROGRAM: &str = "weir_egress";
 /// The program that installs grants. It runs on request and is never attached.
 pub const INSTALL_PROGRAM: &str = "install";
 /// The program that frees idle slots of [`KEYS`]. It runs on request and is never attached.
@@ -188,6 +232,14 @@ pub const PORTS: usize = 65_536;
 pub const MANAGEMENT_INDEXES: usize = 2 * PORTS + 256;
 /// Number of fragmented datagrams to keep. In a flood of fragments the oldest are dropped.
 pub const DATAGRAMS: usize = 8_192;
+/// Number of entries in [`OWN_CONNECTIONS`]. The one that was unused for longest makes room.
+pub const MAX_OWN_CONNECTIONS: usize = 16_384;
+/// The same for [`INSIDE_CONNECTIONS`].
+pub const MAX_INSIDE_CONNECTIONS: usize = 65_536;
+/// Maximum number of interfaces in [`INSIDE`], and in [`MERGING`]. Further ones are left out, with an error.
+pub const MAX_MARKED_INTERFACES: usize = 4_096;
+/// Maximum of [`CHAIN_LENGTH`]. A packet may make 33 tail calls, and older kernels count those to empty entries.
+pub const MAX_CHAIN_LENGTH: usize = 32;
 /// Maximum number of experiments in one policy.
 pub const SPLITS_PER_SIDE: usize = 4;
 /// Maximum number of arms of an experiment.

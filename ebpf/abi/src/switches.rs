@@ -9,7 +9,13 @@ pub struct Switches {
     /// The sampling interval, in packets to which limits apply; 0 for no events.
     pub sampling: u32,
     /// A bit for each [`BanMap`](crate::BanMap) that may have entries. Packets skip the others.
+    /// [`Self::BANS_PASS_REPLIES`] is here too.
     pub ban_maps: u32,
+}
+
+impl Switches {
+    /// The bit of `ban_maps` with which bans leave out the replies to this host's own connections.
+    pub const BANS_PASS_REPLIES: u32 = 1 << 31;
 }
 
 // SAFETY: u32 throughout.

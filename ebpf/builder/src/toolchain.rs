@@ -115,8 +115,11 @@ impl Toolchain {
     }
 
     fn flags(&self) -> Vec<String> {
+        // Cargo tells a build script the architecture of the daemon, which may differ from this machine's.
+        let architecture = env::var("CARGO_CFG_TARGET_ARCH");
+        let architecture = architecture.as_deref().unwrap_or(env::consts::ARCH);
         vec![
-            format!("--cfg=bpf_target_arch=\"{}\"", env::consts::ARCH),
+            format!("--cfg=bpf_target_arch=\"{architecture}\""),
             // Atomic compare-and-swap, 32-bit jumps: kernels from 5.12 on.
             "-Ctarget-cpu=v3".to_owned(),
             // Without this flag, a structure is zeroed byte by byte, in a function.

@@ -1,9 +1,10 @@
 //! Bans: sources whose packets are dropped until a time, before any limit is charged.
 
-use weir_abi::{BanMap, BannedClient, Reason};
+use weir_abi::{BanMap, BannedClient, Reason, Switches};
 
 use crate::{
     clock::{ClockReading, MAX_AGE_NS},
+    connections::reply_to,
     counting::send_sample,
     environment::Environment,
     essential::is_answer,
@@ -26,6 +27,9 @@ pub(crate) fn judge_by_bans<E: Environment>(
     let cause = cause(environment, maps, state)?;
     if is_answer(environment, state) {
         return Some(Reason::Answer);
+    }
+    if maps & Switches::BANS_PASS_REPLIES != 0 && reply_to(environment, &state.packet).is_some() {
+        return None;
     }
     match cause {
         Cause::Ban => Some(Reason::Banned),

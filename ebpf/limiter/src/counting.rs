@@ -2,10 +2,11 @@
 
 use core::hint::cold_path;
 
-use weir_abi::{Event, LimitCounters, Reason, TokenTally};
+use weir_abi::{Event, LimitCounters, Reason, Tally, TokenTally};
 
 use crate::{
     environment::{Environment, Turn},
+    packet::Packet,
     packet_state::{Match, PacketState, Verdict},
 };
 
@@ -34,29 +35,41 @@ struct CountNext<const FIRST: u32 = 0>;
 impl<E: Environment, const FIRST: u32> Turn<E> for CountNext<FIRST> {
     #[inline(always)]
     fn take(environment: &E, state: &mut PacketState, number: u32) -> bool {
-        let (bytes, passes) = (state.packet.bytes, state.passes);
+        let size = size_of_frame(&state.packet);
+        let passes = state.passes;
         let Some(one) = state.get(number.wrapping_add(FIRST) as usize) else {
             return false;
         };
-        count_match(environment, one, bytes, passes);
+        count_match(environment, one, size, passes);
         true
+    }
+}
+
+/// Returns the packets and the bytes of a frame.
+#[inline(always)]
+pub(crate) fn size_of_frame(packet: &Packet) -> Tally {
+    Tally {
+        packets: packet.packets.into(),
+        bytes: packet.bytes.into(),
     }
 }
 
 /// Counts a packet for one limit, and for its key if that is hot.
 #[inline(always)]
-pub(crate) fn count_match<E: Environment>(environment: &E, one: &Match, bytes: u32, passes: bool) {
-    environment.count_limit(one.slot, |counters| {
-        count_one(counters, one, bytes, passes);
-    });
+pub(crate) fn count_match<E: Environment>(environment: &E, one: &Match, size: Tally, passes: bool) {
+    environment.count_limit(
+        one.slot,
+        #[inline(always)]
+        |counters| count_one(counters, one, size, passes),
+    );
     if one.is_hot {
         environment.count_limit(one.lease_slot, |counters| {
             if one.by_lease {
-                count_one(counters, one, bytes, passes);
+                count_one(counters, one, size, passes);
             } else {
                 // The leased bucket was checked first, whatever the result of the key's other
                 // bucket.
-                add(&mut counters.over_limit, bytes, one.tokens);
+                add(&mut counters.over_limit, size, one.tokens);
             }
         });
     }
@@ -64,28 +77,28 @@ pub(crate) fn count_match<E: Environment>(environment: &E, one: &Match, bytes: u
 
 /// Counts a frame in the totals, by the number of its [`Reason`].
 #[inline(always)]
-pub(crate) fn count_frame<E: Environment>(environment: &E, reason: usize, length: u32) {
-    let bytes = u64::from(length);
+pub(crate) fn count_frame<E: Environment>(environment: &E, reason: usize, packet: &Packet) {
     environment.count_total(|totals| {
-        totals.received.packets += 1;
+        let Tally { packets, bytes } = size_of_frame(packet);
+        totals.received.packets += packets;
         totals.received.bytes += bytes;
         if let Some(tally) = totals.by_reason.get_mut(reason) {
-            tally.packets += 1;
+            tally.packets += packets;
             tally.bytes += bytes;
         }
     });
 }
 
 #[inline(always)]
-fn count_one(counters: &mut LimitCounters, one: &Match, bytes: u32, passes: bool) {
+fn count_one(counters: &mut LimitCounters, one: &Match, size: Tally, passes: bool) {
     if one.pressure {
         counters.table_pressure += 1;
     }
     let tally = if passes {
         match one.verdict {
             Verdict::Admits => {}
-            Verdict::FailsOpen => add(&mut counters.failed_open, bytes, one.tokens),
-            _ => add(&mut counters.would_drop, bytes, one.tokens),
+            Verdict::FailsOpen => add(&mut counters.failed_open, size, one.tokens),
+            _ => add(&mut counters.would_drop, size, one.tokens),
         }
         &mut counters.passed
     } else {
@@ -101,13 +114,13 @@ fn count_one(counters: &mut LimitCounters, one: &Match, bytes: u32, passes: bool
             }
         }
     };
-    add(tally, bytes, one.tokens);
+    add(tally, size, one.tokens);
 }
 
 #[inline(always)]
-fn add(tally: &mut TokenTally, bytes: u32, tokens: u32) {
-    tally.packets += 1;
-    tally.bytes += u64::from(bytes);
+fn add(tally: &mut TokenTally, size: Tally, tokens: u32) {
+    tally.packets += size.packets;
+    tally.bytes += size.bytes;
     tally.tokens += u64::from(tokens);
 }
 
@@ -146,6 +159,7 @@ fn describe<E: Environment>(environment: &E, reason: Reason, state: &mut PacketS
         destination: packet.destination.words,
         weight: state.sampler.begin_event(state.clock.now),
         bytes: packet.bytes,
+        packets: packet.packets,
         reason: reason as u8,
         family: packet.source.family as u8,
         protocol: packet.protocol,
@@ -169,10 +183,12 @@ impl<E: Environment> Turn<E> for DescribeNext {
         };
         let (slot, over) = (one.slot, one.over);
         let is_hot = one.is_hot && one.by_lease;
-        let decided = !passes && one.blocking() != Verdict::Admits;
+        let would_drop = passes && !matches!(one.verdict, Verdict::Admits | Verdict::FailsOpen);
+        let decided = would_drop || (!passes && one.blocking() != Verdict::Admits);
         let event = &mut state.event;
         event.slots[index] = slot;
         event.count += 1;
+        event.would_drop |= u32::from(would_drop) << index;
         if index == 0 || decided {
             event.slot = slot;
         }

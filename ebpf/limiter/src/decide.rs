@@ -10,7 +10,7 @@ use crate::{
     arms::limit_of_arm,
     bans::{judge_by_bans, sample_banned},
     charging::charge_all,
-    connections::is_reply,
+    connections::reply_to,
     counting::{count, count_frame, sample},
     environment::{Environment, Turn},
     essential::{is_answer, is_essential},
@@ -28,30 +28,33 @@ use crate::{
     tunnel::is_tunnel,
 };
 
-/// Decides about a frame of this length, charges its cost, and counts it. `headers` parses it.
+/// Decides about a frame, charges its cost, and counts it. `headers` parses it.
 #[inline(always)]
 pub fn decide<E: Environment>(
     environment: &E,
-    length: u32,
     headers: impl FnOnce(&mut Packet) -> Parsed,
 ) -> Reason {
     let reason = environment.with_state(
         #[inline(always)]
-        |state| match headers(&mut state.packet) {
-            Parsed::Ip => judge(environment, state),
-            Parsed::NotIp => Reason::NotIp,
-            Parsed::Tunnel => Reason::Tunnel,
-            Parsed::Malformed if passes_unparsed(environment) => Reason::UnparsedPassed,
-            Parsed::Malformed => Reason::Unparsed,
-            Parsed::TooManyHeaders if passes_unparsed(environment) => Reason::TooManyHeadersPassed,
-            Parsed::TooManyHeaders => Reason::TooManyHeaders,
+        |state| {
+            let reason = match headers(&mut state.packet) {
+                Parsed::Ip => judge(environment, state),
+                Parsed::NotIp => Reason::NotIp,
+                Parsed::Tunnel => Reason::Tunnel,
+                Parsed::Malformed if passes_unparsed(environment) => Reason::UnparsedPassed,
+                Parsed::Malformed => Reason::Unparsed,
+                Parsed::TooManyHeaders if passes_unparsed(environment) => {
+                    Reason::TooManyHeadersPassed
+                }
+                Parsed::TooManyHeaders => Reason::TooManyHeaders,
+            };
+            // The verifier of Linux 6.1 does not know that a reason is below their number.
+            let number = through_memory(&mut 0, reason as usize);
+            count_frame(environment, number, &state.packet);
+            reason
         },
     );
-    let reason = reason.unwrap_or(Reason::Internal);
-    // The verifier of Linux 6.1 does not know that a reason is below their number.
-    let number = through_memory(&mut 0, reason as usize);
-    count_frame(environment, number, length);
-    reason
+    reason.unwrap_or(Reason::Internal)
 }
 
 /// Returns true if the policy lets unparsable IP packets pass.
@@ -312,7 +315,7 @@ fn match_limit<E: Environment, const EXTENDED: bool>(
     if is_spared || !applies::<EXTENDED>(rule, &state.packet, state.sets) {
         return true;
     }
-    if EXTENDED && rule.passes_replies != 0 && is_reply(environment, &state.packet) {
+    if EXTENDED && rule.passes_replies != 0 && reply_to(environment, &state.packet).is_some() {
         return true;
     }
     let limit = match rule.split {

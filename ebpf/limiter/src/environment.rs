@@ -1,15 +1,15 @@
 //! Access to the host, which the kernel program and tests implement.
 
 use weir_abi::{
-    Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, LimitCounters, ManagementSource,
-    PolicyRecord, Rule, Service, Split, Switches, Totals,
+    Ban, BannedClient, Candidate, Connection, ConnectionKey, Event, GroupCounters, HotKey,
+    LimitCounters, ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals,
     maps::{UNITS_PER_LINE, sided},
 };
 use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 
 use crate::{
     clock::Clock,
-    connections::Socket,
+    connections::{Origin, Socket, find_origin},
     decide::{FindNext, find_first_limits},
     fragments::{Datagram, DatagramKey},
     key_check::KeyRequest,
@@ -61,6 +61,9 @@ pub trait Environment: Clock {
 
     /// Returns the socket that would receive this TCP or UDP packet if it came from `source_port`.
     fn socket(&self, packet: &Packet, source_port: u16) -> Socket;
+
+    /// Returns the record of a connection that has left the host.
+    fn connection(&self, origin: Origin, key: &ConnectionKey) -> Option<Connection>;
 
     /// Returns the record of a datagram's earlier fragments, if it is still kept.
     fn datagram(&self, key: &DatagramKey) -> Option<Datagram>;
@@ -132,6 +135,14 @@ pub trait Environment: Clock {
         Self: Sized,
     {
         look_up_source(self, state)
+    }
+
+    /// Calls [`find_origin`]. `packet` must be that of [`Self::with_state`].
+    fn find_origin(&self, packet: &Packet) -> Option<Origin>
+    where
+        Self: Sized,
+    {
+        find_origin(self, packet)
     }
 
     /// Calls [`KeyRequest::check_both_lines`].

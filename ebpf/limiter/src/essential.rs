@@ -11,7 +11,7 @@ use core::hint::cold_path;
 use weir_bucket::{Entitlement, KeyTable, Memory, charge};
 
 use crate::{
-    connections::is_reply,
+    connections::{Origin, reply_to},
     environment::Environment,
     packet::{Address, Family, Packet, Transport, protocol},
     packet_state::PacketState,
@@ -136,7 +136,8 @@ pub(crate) fn is_answer<E: Environment>(environment: &E, state: &mut PacketState
         return false;
     }
     cold_path();
-    is_reply(environment, packet) && has_room(environment, state, Kind::ANSWERS)
+    reply_to(environment, packet) == Some(Origin::Host)
+        && has_room(environment, state, Kind::ANSWERS)
 }
 
 /// Returns the source port from which on no packet of this one's protocol, TCP or UDP, is essential or an answer.

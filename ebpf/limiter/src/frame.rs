@@ -1,15 +1,31 @@
 //! Access to the bytes of a frame.
 
+use crate::parse::is_quic_initial;
+
 /// The bytes of a frame, starting with the Ethernet header.
 pub trait Frame {
     /// Returns the length of the whole frame in bytes, without check sequence.
     fn length(&self) -> u32;
 
-    /// Returns the number of packets on the wire that the kernel, or a sender on a virtual link,
-    /// has merged into this frame.
+    /// Returns the number of VLAN tags that the kernel has removed. They are part of the length, and cannot be read.
     #[inline(always)]
-    fn packets(&self) -> u32 {
-        1
+    fn removed_tags(&self) -> usize {
+        0
+    }
+
+    /// Returns true if the frame may have bytes before `end` that cannot be read.
+    #[inline(always)]
+    fn hides_bytes_before(&self, _end: usize) -> bool {
+        false
+    }
+
+    /// Returns true if the payload at this offset begins like a QUIC Initial packet.
+    #[inline(always)]
+    fn is_quic_initial_at(&self, offset: usize) -> bool
+    where
+        Self: Sized,
+    {
+        is_quic_initial(self, offset)
     }
 
     /// Returns two bytes in network order; `None` beyond the end.

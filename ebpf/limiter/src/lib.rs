@@ -1,7 +1,7 @@
 //! The packet limiter as pure functions.
 //!
-//! The crate is compiled twice: for the host, where tests call it, and for BPF, where the XDP
-//! program is a shell around it. It depends only on layouts and buckets, performs no I/O and reads
+//! The crate is compiled twice: for the host, where tests call it, and for BPF, where the kernel
+//! programs are shells around it. It depends only on layouts and buckets, performs no I/O and reads
 //! no clock. Maps and time come in through [`Environment`], and a packet through [`Frame`].
 //!
 //! Rare paths call `cold_path`. No function may be `#[cold]`: that moves it to another section,
@@ -27,6 +27,7 @@ mod known;
 mod link;
 mod management;
 mod matching;
+mod merged;
 mod packet;
 mod packet_state;
 mod parse;
@@ -40,7 +41,7 @@ mod source_key;
 mod tunnel;
 
 pub use clock::Clock;
-pub use connections::Socket;
+pub use connections::{Origin, Socket, find_origin, opens_record, record_after};
 pub use decide::{FindNext, decide, find_first_limits};
 pub use environment::{Environment, Turn};
 pub use essential::SPARED_KINDS;
@@ -49,6 +50,7 @@ pub use fragments::{Datagram, DatagramKey};
 pub use frame::Frame;
 pub use key_check::KeyRequest;
 pub use known::look_up_source;
+pub use merged::{Merging, unmerge};
 pub use packet::{Address, Family, Packet, Transport};
 pub use packet_state::PacketState;
 pub use parse::{Parsed, parse};

@@ -7,7 +7,7 @@ use crate::frame::{Frame, through_memory};
 /// Maximum number of VLAN tags. Linux removes eight priority tags and delivers the packet behind
 /// them.
 const MAX_VLAN_TAGS: usize = 8;
-const VLAN_BYTES: usize = 4;
+pub(crate) const VLAN_BYTES: usize = 4;
 pub(crate) const ETHERNET_BYTES: usize = 14;
 /// The header of PPPoE. One or two bytes of PPP follow it.
 const PPPOE_BYTES: usize = 6;
@@ -46,6 +46,9 @@ pub(crate) fn link(frame: &impl Frame, ethertype: u16, place: &mut u16) -> Optio
         }
         ethertype = frame.half(ETHERNET_BYTES + behind + 2)?;
         behind = through_memory(place, behind + VLAN_BYTES);
+    }
+    if frame.removed_tags() != 0 && behind == MAX_VLAN_TAGS * VLAN_BYTES {
+        return None;
     }
     if ethertype == PPPOE_SESSION {
         let field = frame.half(ETHERNET_BYTES + behind + PPPOE_BYTES)?;

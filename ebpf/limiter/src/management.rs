@@ -10,7 +10,7 @@ use core::hint::cold_path;
 use weir_abi::maps;
 
 use crate::{
-    connections::is_reply,
+    connections::{Origin, reply_to},
     environment::Environment,
     packet::{Packet, Transport, protocol},
 };
@@ -58,7 +58,7 @@ fn by_source<E: Environment>(
     if requested & source.entries != 0 {
         Management::Request
     } else if replying & source.named != 0
-        || (replying & source.entries != 0 && is_reply(environment, packet))
+        || (replying & source.entries != 0 && reply_to(environment, packet) == Some(Origin::Host))
     {
         Management::Reply
     } else {

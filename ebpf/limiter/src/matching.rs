@@ -57,8 +57,7 @@ fn has_length(rule: &Rule, packet: &Packet) -> bool {
         return true;
     }
     let bytes = if packet.packets > 1 {
-        let payload = packet.bytes.saturating_sub(MERGED_HEADER_BYTES);
-        payload / packet.packets + MERGED_HEADER_BYTES - ETHERNET_BYTES as u32
+        (packet.bytes / packet.packets).saturating_sub(ETHERNET_BYTES as u32)
     } else {
         // The longest packets of IPv6 have 40 bytes more than a rule can say.
         packet.ip_bytes.min(u32::from(u16::MAX))
@@ -156,10 +155,6 @@ fn is_within<const EXTENDED: bool>(
     false
 }
 
-/// Headers of Ethernet, IPv4 and TCP with timestamps. Merging removes them from all packets but the
-/// first.
-const MERGED_HEADER_BYTES: u32 = 66;
-
 /// Returns the cost of a packet in tokens, including the fragments before it. A merged packet costs
 /// as much as the original ones.
 #[inline(always)]
@@ -169,13 +164,12 @@ pub(crate) fn tokens(rule: &Rule, packet: &Packet) -> u32 {
         .packets
         .wrapping_add(u32::from(packet.earlier_packets));
     if rule.cost == Cost::Bits as u8 {
-        let merged = (packet.packets - 1).saturating_mul(MERGED_HEADER_BYTES);
         let overhead = u32::from(rule.overhead_bytes).saturating_mul(packets);
         let bytes = packet.bytes.saturating_add(packet.earlier_bytes);
-        let bytes = bytes.saturating_add(merged).saturating_add(overhead);
+        let bytes = bytes.saturating_add(overhead);
         bytes.saturating_mul(8)
     } else if rule.cost == Cost::Connections as u8 {
-        1
+        packet.openings
     } else {
         packets
     }

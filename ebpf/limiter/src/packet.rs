@@ -64,10 +64,12 @@ pub enum Transport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(C)]
 pub struct Packet {
-    /// Length of the whole frame in bytes, without check sequence.
+    /// Length of the whole frame in bytes, without check sequence; for a merged one, of all its packets.
     pub bytes: u32,
     /// Number of packets on the wire, which the kernel has merged to this one.
     pub packets: u32,
+    /// Number of connections that it opens, if it opens any. Only merged datagrams of QUIC open several.
+    pub(crate) openings: u32,
     /// The source address, which may be spoofed.
     pub source: Address,
     /// The destination address.
@@ -84,7 +86,7 @@ pub struct Packet {
     pub icmp_type: u8,
     /// TCP's flags, from FIN in the lowest bit to CWR; 0 for anything else.
     pub tcp_flags: u8,
-    /// Position of the parser. Meaningless after parsing.
+    /// Position of the parser. It ends at the header above IP.
     pub(crate) header_offset: u16,
     /// True for a fragment, first or later.
     pub is_fragment: bool,
@@ -110,6 +112,7 @@ impl Packet {
     pub const NONE: Self = Self {
         bytes: 0,
         packets: 1,
+        openings: 1,
         source: Address::v4(0),
         destination: Address::v4(0),
         source_port: 0,
@@ -132,7 +135,9 @@ impl Packet {
 
 /// Bits of [`Packet::tcp_flags`] that matter here (RFC 9293).
 pub(crate) mod flag {
+    pub(crate) const FIN: u8 = 1;
     pub(crate) const SYN: u8 = 1 << 1;
+    pub(crate) const RST: u8 = 1 << 2;
     pub(crate) const ACK: u8 = 1 << 4;
 }
 

@@ -22,7 +22,7 @@ use crate::{
 pub struct PacketState {
     /// The packet. It is here instead of on the stack, so that the verifier forgets the path
     /// through the parser, and checks the rest once instead of hundreds of times.
-    pub(crate) packet: Packet,
+    pub packet: Packet,
     /// The side of the active policy when the packet arrived.
     pub(crate) side: u32,
     /// Number of the next service entry of its destination, if limits are checked in a loop.

@@ -37,7 +37,9 @@ const ETHERTYPE: usize = 12;
 const IPV4_BYTES: usize = 20;
 const IPV6_BYTES: usize = 40;
 const PORTS_BYTES: usize = 4;
-const UDP_BYTES: usize = 8;
+pub(crate) const UDP_BYTES: usize = 8;
+/// The bytes of a payload that tell a QUIC Initial packet from others.
+const QUIC_BYTES: usize = 6;
 
 /// Parses the headers of a frame into `packet`, which is valid only if the result is
 /// [`Parsed::Ip`].
@@ -45,7 +47,6 @@ const UDP_BYTES: usize = 8;
 pub fn parse(frame: &impl Frame, packet: &mut Packet) -> Parsed {
     *packet = Packet {
         bytes: frame.length(),
-        packets: frame.packets(),
         // Every IP header replaces these, so clearing them would only take time.
         source: packet.source,
         destination: packet.destination,
@@ -117,14 +118,15 @@ fn with_ports(frame: &impl Frame, offset: usize, mut packet: Packet) -> Option<P
     Some(packet)
 }
 
-/// Returns true if a plain UDP packet looks like the first one of a QUIC connection.
+/// Returns true if a plain UDP packet looks like the first one of a QUIC connection, or if that cannot be read.
 #[inline(always)]
 pub(crate) fn is_plain_quic_initial(frame: &impl Frame, family: Family) -> bool {
     let header_bytes = match family {
         Family::V4 => IPV4_BYTES,
         Family::V6 => IPV6_BYTES,
     };
-    is_quic_initial(frame, ETHERNET_BYTES + header_bytes + UDP_BYTES)
+    let payload = ETHERNET_BYTES + header_bytes + UDP_BYTES;
+    frame.hides_bytes_before(payload + QUIC_BYTES) || is_quic_initial(frame, payload)
 }
 
 /// Parses a frame with tags. A separate function in the kernel, so that the verifier checks regular
@@ -132,7 +134,11 @@ pub(crate) fn is_plain_quic_initial(frame: &impl Frame, family: Family) -> bool 
 #[inline(never)]
 fn behind_tags(frame: &impl Frame, ethertype: u16, packet: &mut Packet) -> Parsed {
     match link(frame, ethertype, &mut packet.header_offset) {
-        Some(Link::Ip { ethertype, behind }) => network(&frame.without(behind), ethertype, packet),
+        Some(Link::Ip { ethertype, behind }) => {
+            let parsed = network(&frame.without(behind), ethertype, packet);
+            packet.header_offset = packet.header_offset.wrapping_add(behind as u16);
+            parsed
+        }
         Some(Link::Tunnel) => Parsed::Tunnel,
         Some(Link::NotIp) => Parsed::NotIp,
         None => Parsed::Malformed,
@@ -148,7 +154,10 @@ fn network(frame: &impl Frame, ethertype: u16, packet: &mut Packet) -> Parsed {
         ipv6(frame, ETHERNET_BYTES, packet)
     };
     let read = match above {
-        Some(Above::Header { protocol, offset }) => upper(frame, offset, protocol, packet),
+        Some(Above::Header { protocol, offset }) => {
+            packet.header_offset = offset as u16;
+            upper(frame, offset, protocol, packet)
+        }
         Some(Above::Nothing) => Some(()),
         Some(Above::TooManyHeaders) => return Parsed::TooManyHeaders,
         None => None,
@@ -304,7 +313,7 @@ fn tcp_flags(frame: &impl Frame, offset: usize) -> Option<u8> {
 /// Returns true if a payload begins like a QUIC Initial packet, version 1 or 2: the two highest
 /// bits of the long header, the type, then the version.
 #[inline(always)]
-fn is_quic_initial(frame: &impl Frame, offset: usize) -> bool {
+pub(crate) fn is_quic_initial(frame: &impl Frame, offset: usize) -> bool {
     const INITIAL_V1: u16 = 0xc000;
     const INITIAL_V2: u16 = 0xd06b;
     // The lower bits of the first byte are protected. The last byte of the version is the first one

@@ -1,7 +1,7 @@
 //! Decisions about packets to which several limits, or none, apply.
 
 use weir_abi::{Cost, Protocol, Reason, Rule, maps};
-use weir_limiter::{Frame, decide, parse};
+use weir_limiter::{Merging, decide, parse, unmerge};
 
 use crate::support::{Host, any, frames::tcp_header, ipv4, ipv6, named, on_port, tcp, udp};
 
@@ -127,50 +127,35 @@ fn limits_apply_to_management_ports_if_the_policy_says_so() {
     assert_eq!(verdicts(&[any(), on_ssh], 1), limited);
 }
 
-/// A frame that was merged from several packets.
-struct Merged<'a>(&'a [u8], u32);
-
-impl Frame for Merged<'_> {
-    fn length(&self) -> u32 {
-        self.0.length()
-    }
-
-    fn packets(&self) -> u32 {
-        self.1
-    }
-
-    fn half(&self, offset: usize) -> Option<u16> {
-        self.0.half(offset)
-    }
-
-    fn word(&self, offset: usize) -> Option<u32> {
-        self.0.word(offset)
-    }
-
-    fn with_at_least(&self, bytes: usize) -> Option<Self> {
-        Some(Self(self.0.with_at_least(bytes)?, self.1))
-    }
-
-    fn without(&self, bytes: usize) -> Self {
-        Self(self.0.without(bytes), self.1)
-    }
-}
-
 #[test]
 fn a_merged_frame_costs_as_much_as_its_packets() {
-    let frame = tcp(80, 0);
-    let merged = Merged(&frame, 5);
+    let mut header = tcp_header(80, 0);
+    header.extend([0; 450]);
+    let frame = ipv4(6, 0, 5, &header);
     let bits = Rule {
         cost: Cost::Bits as u8,
         overhead_bytes: 24,
         ..any()
     };
     // The cost includes the headers of four more packets, and the overhead of all.
-    let wire_bits = 8 * (frame.len() as u64 + 4 * 66 + 5 * 24);
-    for (rule, cost) in [(any(), 5), (bits, wire_bits)] {
+    let wire_bits = 8 * (frame.len() as u64 + 4 * 54 + 5 * 24);
+    // A hypervisor does not say how many packets it has merged.
+    for (rule, cost, packets) in [
+        (any(), 5, 5),
+        (any(), 5, 0),
+        (bits, wire_bits, 5),
+        (bits, wire_bits, 0),
+    ] {
+        let merging = Merging {
+            packets,
+            payload_bytes: 100,
+        };
         let verdict = |tokens| {
-            let host = Host::new([(rule, tokens)]);
-            decide(&host, merged.length(), |packet| parse(&merged, packet))
+            decide(&Host::new([(rule, tokens)]), |packet| {
+                let parsed = parse(&frame.as_slice(), packet);
+                unmerge(&frame.as_slice(), merging, packet);
+                parsed
+            })
         };
         assert_eq!(verdict(cost), Reason::Admitted);
         assert_eq!(verdict(cost - 1), Reason::OverLimit);

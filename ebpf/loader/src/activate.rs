@@ -4,13 +4,15 @@
 //! one word changes, which every packet reads once. When no packet can be using the old side any more, its
 //! entries are removed. If a step fails before the switch, the old policy stays active.
 
+use std::sync::atomic::{Ordering, fence};
+
 use tracing::warn;
 use weir_abi::{
-    InstallRequest, InstallStatus, LimitCounters, Operation, PolicyRecord, Rule, Service, maps,
+    InstallRequest, InstallStatus, Operation, PolicyRecord, Rule, Service, Switches, maps,
 };
 use weir_model::{
     Amount, LimitId, Nanos, Policy, PolicyVersion, Revision,
-    policy::{Promise, Unparsed},
+    policy::{Promise, Replies, Unparsed},
 };
 
 use crate::{
@@ -32,6 +34,7 @@ pub struct PreparedTables {
     generation: u64,
     version: PolicyVersion,
     limits: Vec<LimitId>,
+    bans_pass_replies: bool,
     /// The bucket of each limit.
     pub(crate) buckets: Vec<Bucket>,
 }
@@ -96,6 +99,7 @@ impl Dataplane {
             generation,
             version,
             limits: limits.collect(),
+            bans_pass_replies: policy.fleet.ban_replies == Replies::Pass,
             buckets,
         })
     }
@@ -106,8 +110,19 @@ impl Dataplane {
             generation,
             version,
             limits,
+            bans_pass_replies,
             buckets,
         } = prepared;
+        self.maps.switch(|switches| {
+            switches.ban_maps &= !Switches::BANS_PASS_REPLIES;
+            switches.ban_maps |= if bans_pass_replies {
+                Switches::BANS_PASS_REPLIES
+            } else {
+                0
+            };
+        })?;
+        // On arm64 the tables could otherwise become visible after the word that selects them.
+        fence(Ordering::SeqCst);
         self.maps
             .side
             .set(0, generation, 0)
@@ -148,9 +163,7 @@ impl Dataplane {
                 target.request(Operation::Create)
             })
             .collect();
-        for request in &new {
-            self.reset_counters(request.slot)?;
-        }
+        self.reset_counters(&Vec::from_iter(new.iter().map(|request| request.slot)))?;
         expect(&self.run_install(&new)?, &[InstallStatus::Installed])?;
         for (owner, (slot, _)) in owners.iter().zip(&assigned) {
             self.slots.created(*owner, *slot);
@@ -197,17 +210,18 @@ impl Dataplane {
         )
     }
 
-    /// Clears the counters of a slot that no active policy uses, so that no packet counts there.
-    pub(crate) fn reset_counters(&mut self, slot: u32) -> Result<(), DataplaneError> {
-        let error = map_error(maps::COUNTERS);
-        let cpus = self.maps.counters.get(&slot, 0).map_err(&error)?.len();
-        let zero = vec![Raw(LimitCounters::default()); cpus];
-        let zero = zero.try_into().map_err(|source| DataplaneError::System {
-            what: "one counter for each CPU",
-            source,
-        })?;
-        self.inherited.forget(&mut self.maps, slot)?;
-        self.maps.counters.set(slot, zero, 0).map_err(&error)
+    /// Clears the counters of slots that no active policy uses, so that no packet counts there.
+    pub(crate) fn reset_counters(&mut self, slots: &[u32]) -> Result<(), DataplaneError> {
+        for slot in slots {
+            self.inherited.forget(&mut self.maps, *slot)?;
+        }
+        self.maps
+            .counts
+            .reset(slots)
+            .map_err(|source| DataplaneError::System {
+                what: "clearing counters",
+                source,
+            })
     }
 
     fn grant_local(&self, policy: &Policy, buckets: &[Bucket]) -> Result<(), DataplaneError> {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use weir_abi::{Ban, BanMap};
+use weir_abi::{Ban, BanMap, Switches};
 use weir_model::{Nanos, ban::covering, prefix::Prefix};
 
 use crate::{ban_maps::map_of, dataplane::Dataplane, error::DataplaneError};
@@ -59,7 +59,7 @@ pub(crate) struct Bans {
     /// The oldest change comes first.
     waiting: VecDeque<Prefix>,
     is_waiting: HashSet<Prefix>,
-    /// The kernel's value of [`weir_abi::Switches::ban_maps`].
+    /// The bits of the maps in the kernel's [`Switches::ban_maps`].
     switched_on: u32,
     next_sweep: Nanos,
 }
@@ -208,7 +208,10 @@ impl Dataplane {
     fn switch_ban_maps(&mut self) -> Result<(), DataplaneError> {
         let used = self.bans.used_maps();
         if used != self.bans.switched_on {
-            self.maps.switch(|switches| switches.ban_maps = used)?;
+            let set = |switches: &mut Switches| {
+                switches.ban_maps = switches.ban_maps & Switches::BANS_PASS_REPLIES | used
+            };
+            self.maps.switch(set)?;
             self.bans.switched_on = used;
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! The maps and programs of a host, through open descriptors.
 
-use std::os::fd::AsFd as _;
+use std::{io, os::fd::BorrowedFd};
 
 use aya::maps::{Array, MapData};
 use weir_abi::{KeyLine, Totals};
@@ -10,8 +10,8 @@ use crate::{
     bans::Bans,
     counters::{self, Counters, Inherited, LimitCount},
     error::{DataplaneError, map_error},
+    hooks::{Coverage, Place},
     hot_keys::HotKeys,
-    interfaces::Interface,
     maintenance::Maintenance,
     maps::{self, Maps},
     pins::PinGroup,
@@ -23,6 +23,8 @@ use crate::{
 
 /// The program's result for a packet that passes (`enum xdp_action`).
 const XDP_PASS: u32 = 2;
+/// The same at tc (`TC_ACT_UNSPEC`).
+const TC_PASS: u32 = u32::MAX;
 
 /// The kernel's maps, through open descriptors. Holds the lock of its group of interfaces, so there is only one
 /// for each group.
@@ -48,7 +50,7 @@ pub struct Dataplane {
     /// The slots with rules on each side, if they are known.
     pub(crate) used: [Option<Vec<u32>>; 2],
     pub(crate) inherited: Inherited,
-    pub(crate) interfaces: Vec<Interface>,
+    pub(crate) coverage: Option<Coverage>,
     /// The lock, which is released when this is dropped.
     pub(crate) lock: Option<PinGroup>,
 }
@@ -89,7 +91,7 @@ impl Dataplane {
             membership_end,
             limits_management: false,
             inherited: Inherited::default(),
-            interfaces: Vec::new(),
+            coverage: None,
             lock: None,
         };
         dataplane.reload()?;
@@ -114,10 +116,9 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Returns the requested interfaces with their programs.
-    #[must_use]
-    pub fn interfaces(&self) -> &[Interface] {
-        &self.interfaces
+    /// Returns the interfaces with their hooks at the first call, and `None` afterwards.
+    pub const fn take_coverage(&mut self) -> Option<Coverage> {
+        self.coverage.take()
     }
 
     /// Returns the version of the active policy, also after a restart; 0 if there is none.
@@ -273,12 +274,15 @@ impl Dataplane {
     #[doc(hidden)]
     pub fn run_frame(&self, frame: &[u8]) -> Result<bool, DataplaneError> {
         let mut data = frame.to_vec();
-        let returned = sys::test_run(self.programs.decide.as_fd(), &mut data);
+        let returned = self
+            .limiter()
+            .and_then(|program| sys::test_run(program, &mut data));
         let returned = returned.map_err(|source| DataplaneError::System {
             what: "test-run of a frame",
             source,
         })?;
-        Ok(returned == XDP_PASS)
+        // The verdict that passes a packet at XDP drops it at tc.
+        Ok(returned == self.programs.at(Place::Xdp).map_or(TC_PASS, |_| XDP_PASS))
     }
 
     /// As [`Self::run_frame`], for a frame of which only the first `linear` bytes are directly readable.
@@ -288,7 +292,7 @@ impl Dataplane {
     /// If the kernel does not run the program. Before Linux 6.18 it always refuses.
     #[doc(hidden)]
     pub fn run_scattered_frame(&self, frame: &[u8], linear: u32) -> std::io::Result<bool> {
-        let returned = sys::test_run_scattered(self.programs.decide.as_fd(), frame, linear)?;
+        let returned = sys::test_run_scattered(self.limiter()?, frame, linear)?;
         Ok(returned == XDP_PASS)
     }
 
@@ -300,11 +304,19 @@ impl Dataplane {
     /// If the kernel does not run the program.
     #[doc(hidden)]
     pub fn frame_cost_ns(&self, frame: &[u8], runs: u32) -> Result<u32, DataplaneError> {
-        let cost = sys::test_run_cost(self.programs.decide.as_fd(), frame, runs);
+        let cost = self
+            .limiter()
+            .and_then(|program| sys::test_run_cost(program, frame, runs));
         cost.map_err(|source| DataplaneError::System {
             what: "test-run of a frame",
             source,
         })
+    }
+
+    /// Returns the program for XDP, or the one for tc if only that is loaded.
+    fn limiter(&self) -> io::Result<BorrowedFd<'_>> {
+        let program = self.programs.at(Place::Xdp).or(self.programs.at(Place::Tc));
+        program.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// Makes every change of source prefixes fail from now on, for tests.

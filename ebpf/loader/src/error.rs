@@ -37,7 +37,7 @@ pub enum LoadError {
     TooLittleMemory {
         /// Memory for the maps alone.
         needed_mib: u64,
-        /// The maximum number of CPUs of this host.
+        /// The number of CPUs that are online.
         cpus: usize,
         /// The control group's limit.
         allowed_mib: u64,
@@ -83,8 +83,7 @@ pub enum LoadError {
     },
     /// Another daemon holds the lock.
     #[error(
-        "another process holds {}{}: only one daemon may run for an interface; stop it, or give \
-         this one other interfaces",
+        "another process holds {}{}: only one daemon may run for an interface, so stop it first",
         path.display(),
         holder.as_ref().map(|holder| format!(" ({holder})")).unwrap_or_default()
     )]
@@ -96,27 +95,31 @@ pub enum LoadError {
     },
     /// The interface has a foreign XDP program.
     #[error(
-        "interface {interface} already has the XDP program {name} (id {id}), which is not pinned \
-         here{}; remove it first: `ip link set dev {interface} xdp off`, or, if a BPF link holds it, \
-         `bpftool link detach id N` with its number from `bpftool link`",
-        if name == weir_abi::maps::XDP_PROGRAM {
-            " but has the name of Weir's program: its pins are on another bpffs, or hidden by a mount namespace"
-        } else {
-            ""
-        }
+        "interface {interface} already has the XDP program {program}, which Weir leaves alone; `--xdp-mode auto` \
+         limits what that program passes, and `chain` in [xdp] of the node file lets it run after Weir"
     )]
     OtherProgram {
         /// The interface.
         interface: String,
-        /// The program's name, as in `bpftool prog show`.
-        name: String,
+        /// The program's name and id, as in `bpftool prog show`.
+        program: String,
+    },
+    /// The interface has Weir's program, which is not pinned here.
+    #[error(
+        "interface {interface} already has Weir's XDP program (id {id}), but its pins are on another bpffs, or hidden \
+         by a mount namespace; remove it first: `ip link set dev {interface} xdp off`, or, if a BPF link holds it, \
+         `bpftool link detach id N` with its number from `bpftool link`"
+    )]
+    HiddenPins {
+        /// The interface.
+        interface: String,
         /// The program's id.
         id: u32,
     },
     /// The interface has Weir's program, but it is pinned for another group of interfaces.
     #[error(
-        "interface {interface} is enforced by Weir already, in the group {group}: detach that \
-         first (`weir-node --detach` with the interfaces that it had)"
+        "the packets of interface {interface} are limited by Weir already, in the group {group}: detach that \
+         first (`weir-node --detach` with the interfaces that it had, or `weir-node --detach-all`)"
     )]
     OtherGroup {
         /// The interface.
@@ -124,34 +127,43 @@ pub enum LoadError {
         /// The name of the other group.
         group: String,
     },
-    /// Packets of the interface have no Ethernet header.
+    /// Two interfaces would each see some of the other's packets.
     #[error(
-        "interface {interface} ({kind}) has no Ethernet header before its packets, so no limit would hold \
-         there; attach to {instead} instead, where the outer addresses of a tunnel's packets count"
+        "some packets pass both {one} and {other}, and would be charged twice, but neither receives all packets of the \
+         other; name only the upper interface, or only those below it"
+    )]
+    Overlap {
+        /// One interface.
+        one: String,
+        /// The other one.
+        other: String,
+    },
+    /// XDP was requested for packets without an Ethernet header.
+    #[error(
+        "interface {interface} ({kind}) has no Ethernet header before its packets, which XDP needs; \
+         `--xdp-mode auto` limits them at tc"
     )]
     NoEthernetHeader {
         /// The interface.
         interface: String,
         /// The kind of interface.
         kind: String,
-        /// The interfaces to use instead.
-        instead: Names,
     },
     /// In generic mode, the program would receive merged packets.
     #[error(
         "on interface {interface} ({kind}) generic mode would count many TCP packets as one, because the \
-         kernel merges them on the interfaces below; attach to {instead} instead"
+         kernel merges them on the interfaces below; `--xdp-mode auto` counts each"
     )]
     MergedBelow {
         /// The interface.
         interface: String,
         /// The kind of interface.
         kind: String,
-        /// The interfaces to use instead.
-        instead: Names,
     },
     /// The driver does not accept an XDP program.
-    #[error("interface {interface} refuses a native XDP program ({source}): {advice}")]
+    #[error(
+        "interface {interface} refuses a native XDP program ({source}): {advice}; {WITHOUT_NATIVE}"
+    )]
     NativeRefused {
         /// The interface.
         interface: String,
@@ -160,30 +172,57 @@ pub enum LoadError {
         /// The setting to change.
         advice: String,
     },
-    /// The kernel refused generic mode, or returned an unexpected error.
+    /// The driver would not accept an XDP program, by its known demands.
     #[error(
-        "interface {interface} refuses the XDP program: {source}; see `dmesg` for details, or \
-         the tracepoint xdp:bpf_xdp_link_attach_failed"
+        "interface {interface} would refuse a native XDP program: {obstacles}; {WITHOUT_NATIVE}"
     )]
+    NativeUnsupported {
+        /// The interface.
+        interface: String,
+        /// The settings to change.
+        obstacles: String,
+    },
+    /// The kernel has neither of the tc hooks.
+    #[error(
+        "interface {interface} cannot get a tc hook: this kernel has no tcx, and lacks the clsact qdisc or its BPF \
+         filter; load the modules sch_ingress and cls_bpf (CONFIG_NET_SCH_INGRESS, CONFIG_NET_CLS_BPF)"
+    )]
+    NoTc {
+        /// The interface.
+        interface: String,
+    },
+    /// The kernel refused generic mode or tc, or returned an unexpected error.
+    #[error("interface {interface} refuses the program: {source}")]
     AttachRefused {
         /// The interface.
         interface: String,
         /// The kernel's error.
         source: io::Error,
     },
-    /// The pinned program runs in the other mode.
+    /// The driver would go on with the program after its removal.
     #[error(
-        "Weir's program on {interface} runs in {found} mode, but {expected} mode was requested. Changing it \
-         interrupts enforcement: run `weir-node --detach` first, or request {found} mode"
+        "this kernel cannot remove an XDP program from interface {interface} while its MTU of {mtu} is above {most}, so \
+         the limits stay in force; run `ip link set dev {interface} mtu {most}`, and then `weir-node --detach-all`"
     )]
-    OtherMode {
+    CannotDetach {
         /// The interface.
         interface: String,
-        /// The present mode.
-        found: String,
-        /// The requested mode.
-        expected: String,
+        /// Its MTU.
+        mtu: u32,
+        /// The largest MTU at which the removal works.
+        most: u32,
     },
+    /// The path of `chain` holds no array for XDP programs like Weir's.
+    #[error("`chain` cannot use {}: {reason}", path.display())]
+    UnusableChain {
+        /// The path.
+        path: PathBuf,
+        /// The cause, and the remedy.
+        reason: String,
+    },
+    /// The pinned programs lack one that is needed now. [`load`](crate::load) loads all again, and does not return this.
+    #[error("a program is not loaded")]
+    NotLoaded,
     /// A pinned map has a shape that no version creates.
     #[error(
         "the pinned map {} has another shape ({found}; expected {expected}): no version of Weir creates such maps. Restore \
@@ -277,6 +316,43 @@ pub enum LoadError {
     },
 }
 
+const WITHOUT_NATIVE: &str = "`--xdp-mode auto` without `chain` uses the tc hook instead";
+
+impl LoadError {
+    /// Returns true if another start would fail in the same way, unless an operator changes something.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        match self {
+            Self::NoInterface { .. }
+            | Self::AlreadyRunning { .. }
+            | Self::HalfTakenOver { .. }
+            | Self::File { .. } => false,
+            Self::NativeRefused { source, .. } | Self::AttachRefused { source, .. } => !matches!(
+                source.raw_os_error(),
+                Some(libc::ENODEV | libc::EAGAIN | libc::EINTR)
+            ),
+            _ => true,
+        }
+    }
+
+    /// Returns true if the other interfaces can still get their hooks.
+    pub(crate) const fn concerns_one_interface(&self) -> bool {
+        matches!(
+            self,
+            Self::OtherProgram { .. }
+                | Self::HiddenPins { .. }
+                | Self::OtherGroup { .. }
+                | Self::Overlap { .. }
+                | Self::NoEthernetHeader { .. }
+                | Self::MergedBelow { .. }
+                | Self::NativeRefused { .. }
+                | Self::NoTc { .. }
+                | Self::AttachRefused { .. }
+                | Self::CannotDetach { .. }
+        )
+    }
+}
+
 /// A failed change of a policy or grant. The previous one stays active.
 #[derive(Debug, Error)]
 pub enum DataplaneError {
@@ -349,12 +425,12 @@ pub enum DataplaneError {
 
 /// Names in a sentence: `eth0, eth1 and eth2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Names(pub Vec<String>);
+pub(crate) struct Names(pub(crate) Vec<String>);
 
 impl fmt::Display for Names {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.as_slice() {
-            [] => f.write_str("an Ethernet interface"),
+            [] => Ok(()),
             [one] => f.write_str(one),
             [first @ .., last] => write!(f, "{} and {last}", first.join(", ")),
         }

@@ -22,19 +22,23 @@ pub struct Sample {
     pub port: u16,
     /// The length of the frame in bytes, without the check sequence.
     pub bytes: u32,
-    /// Number of packets that this sample represents, including itself.
+    /// Number of packets that were merged into the frame, which `bytes` includes; 1 for any other frame.
+    pub packets: u32,
+    /// Number of frames that this sample represents, including itself.
     pub weight: u32,
     /// The reason why it passed or was dropped.
     pub reason: Reason,
-    /// The limit that dropped it; the first one that applied, if it passed or was banned.
+    /// The limit that dropped it, or would have; the first one that applied, if none did or it was banned.
     pub limit: LimitId,
     /// The excess over the limit: nanoseconds if a key's unleased bucket refused the packet, otherwise units. 0
-    /// if it passed.
+    /// if it is within all limits.
     pub over: u64,
     /// True if the leased bucket of a hot key refused the packet.
     pub is_hot: bool,
     /// All limits that applied.
     pub limits: Vec<LimitId>,
+    /// Those among them that let it pass only because they are in shadow mode.
+    pub would_drop: Vec<LimitId>,
 }
 
 impl Dataplane {
@@ -73,12 +77,18 @@ impl Dataplane {
             protocol: event.protocol,
             port: event.port,
             bytes: event.bytes,
+            packets: event.packets,
             weight: event.weight,
             reason: *Reason::ALL.get(usize::from(event.reason))?,
             limit: owner(&event.slot)?,
             over: event.over,
             is_hot: event.hot != 0,
             limits,
+            would_drop: (0..)
+                .zip(&event.slots)
+                .filter(|(bit, _)| event.would_drop >> bit & 1 != 0)
+                .filter_map(|(_, slot)| owner(slot))
+                .collect(),
         })
     }
 

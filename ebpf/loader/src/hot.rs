@@ -115,7 +115,7 @@ impl Dataplane {
                 found: self.hot.known().count() + new.len(),
                 most: maps::HOT_SLOTS,
             })?;
-            self.reset_counters(slot)?;
+            self.reset_counters(&[slot])?;
             made.push(InstalledHotKey {
                 key: *key,
                 revision: *revision,

@@ -5,6 +5,8 @@
 
 use std::{fs, ops::Range};
 
+use crate::sys::{self, Instruction};
+
 /// The description of the kernel's types.
 const PATH: &str = "/sys/kernel/btf/vmlinux";
 const MAGIC: u16 = 0xeb9f;
@@ -29,9 +31,25 @@ pub(crate) struct PacketRecord {
 }
 
 impl PacketRecord {
-    /// Returns the positions in the running kernel; `None` if it has no such function, as before Linux 6.2.
+    /// Returns the positions in the running kernel; `None` if it has no such function, as before Linux 6.2, or
+    /// if its verifier does not allow the read.
     pub(crate) fn of_this_kernel() -> Option<Self> {
-        Types::read(&fs::read(PATH).ok()?)?.packet_record()
+        let record = Types::read(&fs::read(PATH).ok()?)?.packet_record()?;
+        const CALL: u8 = 0x85;
+        const LOAD_WORD: u8 = 0x61;
+        let cast = Instruction {
+            code: CALL,
+            registers: 0x20,
+            offset: 0,
+            constant: record.cast.cast_signed(),
+        };
+        let read = Instruction {
+            code: LOAD_WORD,
+            registers: 0,
+            offset: i16::try_from(record.flags).ok()?,
+            constant: 0,
+        };
+        sys::accepts_xdp(&[cast, read], true).then_some(record)
     }
 }
 

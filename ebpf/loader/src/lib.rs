@@ -6,21 +6,22 @@
 //! removes them.
 
 mod activate;
-mod attach;
 mod ban_maps;
 mod bans;
 mod batch;
+mod chain;
 mod compile;
 mod counters;
 mod dataplane;
 mod error;
 mod ethtool;
 mod events;
+mod groups;
 mod handover;
+mod hooks;
 mod hot;
 mod hot_keys;
 mod install;
-mod interfaces;
 mod kernel_types;
 mod known;
 mod loader;
@@ -52,11 +53,12 @@ pub use crate::{
     dataplane::Dataplane,
     error::{DataplaneError, LoadError},
     events::Sample,
+    groups::{abandoned_interfaces, group_of_owner, present_group},
+    hooks::{Condition, Coverage, InterfaceState, Plan, PlannedInterface, plan},
     install::{GrantRequest, InstallOutcome, KernelGrant},
-    interfaces::Interface,
-    loader::{detach, detach_all, load, present_group},
+    loader::{detach, detach_all, load},
     management::ManagementEntry,
-    options::{AttachMode, Clock, LoadOptions, Sizes},
+    options::{AttachMode, Chain, Clock, Cpus, Hook, Interfaces, LoadOptions, Sizes},
     preflight::preflight,
     splits::SplitCounts,
     sys::now,

@@ -32,8 +32,6 @@ unsafe impl<T: Plain> Pod for Raw<T> {}
 pub(crate) struct Maps {
     /// Opened read-only: only the kernel's programs change grants and buckets.
     pub(crate) limits: Array<MapData, Raw<LimitSlot>>,
-    pub(crate) counters: PerCpuArray<MapData, Raw<LimitCounters>>,
-    /// The same map, for batch reads.
     pub(crate) counts: Batch<LimitCounters>,
     pub(crate) totals: PerCpuArray<MapData, Raw<Totals>>,
     pub(crate) inherited_counters: HashMap<MapData, u32, Raw<LimitCounters>>,
@@ -90,8 +88,7 @@ impl Maps {
         };
         Ok(Self {
             limits: typed(maps::LIMITS, self::open(&path(maps::LIMITS), true)?)?,
-            counters: typed(maps::COUNTERS, open(maps::COUNTERS)?)?,
-            counts: Batch::open(&path(maps::COUNTERS))?,
+            counts: Batch::open(&path(maps::COUNTERS), &path(maps::MORE_COUNTERS))?,
             totals: typed(maps::TOTALS, open(maps::TOTALS)?)?,
             inherited_counters: typed(maps::INHERITED_COUNTERS, open(maps::INHERITED_COUNTERS)?)?,
             inherited_totals: typed(maps::INHERITED_TOTALS, open(maps::INHERITED_TOTALS)?)?,
@@ -108,7 +105,10 @@ impl Maps {
             rules: typed(maps::RULES, open(maps::RULES)?)?,
             services: typed(maps::SERVICES, open(maps::SERVICES)?)?,
             splits: typed(maps::SPLITS, open(maps::SPLITS)?)?,
-            group_counters: Batch::open(&path(maps::GROUP_COUNTERS))?,
+            group_counters: Batch::open(
+                &path(maps::GROUP_COUNTERS),
+                &path(maps::MORE_GROUP_COUNTERS),
+            )?,
             units: mapped(maps::UNITS)?,
             destinations: Tries::new([maps::DESTINATIONS4, maps::DESTINATIONS6], open)?,
             sources: Self::open_sources(open)?,

@@ -9,28 +9,38 @@ use std::{
 use aya::{
     Ebpf, EbpfLoader,
     maps::{Array, Map, MapData, lpm_trie::Key},
-    programs::{ProgramError, Xdp},
+    programs::{Program, ProgramError},
 };
-use tracing::debug;
 use weir_abi::{KeyLine, KnownLine, SweepRequest, bytes_of, maps};
 
 use crate::{
     error::{LoadError, file_error, refused},
+    hooks::Place,
     kernel_types::PacketRecord,
     management::{self, ManagementEntry},
     maps::typed,
-    options::{Clock, LoadOptions, Sizes},
+    memory,
+    options::{Chain, Clock, LoadOptions, Sizes},
     pins::PinDirectory,
-    programs::Programs,
+    programs::{Programs, ephemeral_ports},
     sys,
     tries::Tries,
     undo::Undo,
 };
 
-/// The loaded programs, with the map that is only needed for tests.
+/// The loaded programs, and those that can still be loaded with the same maps.
 pub(crate) struct Object {
     programs: Programs,
+    /// `None` for the programs of an earlier daemon.
+    unloaded: Option<Unloaded>,
     test_clock: Option<Array<MapData, u64>>,
+}
+
+/// The rest of the object.
+struct Unloaded {
+    object: Ebpf,
+    /// The program for XDP.
+    xdp: &'static str,
 }
 
 impl Object {
@@ -40,39 +50,46 @@ impl Object {
         options: &LoadOptions,
         undo: &mut Undo,
     ) -> Result<Self, LoadError> {
-        if let Some(record) = PacketRecord::of_this_kernel() {
-            match Self::load_with(Some(record), pins, options, undo) {
-                Ok(object) => return Ok(object),
-                Err(error) => {
-                    debug!(%error, "loading the programs without access to the kernel's packets");
-                }
-            }
-        }
-        Self::load_with(None, pins, options, undo)
-    }
-
-    fn load_with(
-        record: Option<PacketRecord>,
-        pins: &PinDirectory,
-        options: &LoadOptions,
-        undo: &mut Undo,
-    ) -> Result<Self, LoadError> {
-        let mut object = load_object(record, pins, options, undo)?;
-        // The programs first: until they are loaded, they refer to the maps by descriptors of `object`.
+        let mut object = load_object(PacketRecord::of_this_kernel(), pins, options, undo)?;
         let programs = Programs {
-            decide: load_program(&mut object, maps::XDP_PROGRAM)?,
             install: load_program(&mut object, maps::INSTALL_PROGRAM)?,
             sweep: load_program(&mut object, maps::SWEEP_PROGRAM)?,
+            attachable: Default::default(),
         };
-        write_management(&mut object, &options.management)?;
+        write_management(&object, &options.management)?;
         let test_clock = match options.clock {
             Clock::Boot => None,
-            Clock::Test => Some(take::<Array<MapData, u64>>(&mut object, maps::TEST_CLOCK)?),
+            Clock::Test => Some(open_array(&object, maps::TEST_CLOCK)?),
+        };
+        let xdp = match &options.chain {
+            None => maps::XDP_PROGRAM,
+            Some(chain) if chain.has_frags => maps::CHAIN_FRAGS_PROGRAM,
+            Some(_) => maps::CHAIN_PROGRAM,
         };
         Ok(Self {
             programs,
+            unloaded: Some(Unloaded { object, xdp }),
             test_clock,
         })
+    }
+
+    /// Returns the program for a place, which the kernel verifies at the first call.
+    ///
+    /// # Errors
+    ///
+    /// [`LoadError::NotLoaded`] if the earlier daemon did not need it. All programs must come from one load, since they
+    /// share maps that are not pinned.
+    pub(crate) fn program(&mut self, place: Place) -> Result<BorrowedFd<'_>, LoadError> {
+        let program = &mut self.programs.attachable[place as usize];
+        if let (None, Some(unloaded)) = (&program, &mut self.unloaded) {
+            let name = if place == Place::Xdp {
+                unloaded.xdp
+            } else {
+                place.program()
+            };
+            *program = Some(load_program(&mut unloaded.object, name)?);
+        }
+        self.programs.at(place).ok_or(LoadError::NotLoaded)
     }
 
     /// Returns the programs that an earlier daemon loaded, if this one would load the same.
@@ -81,6 +98,7 @@ impl Object {
         let fits = |name: &str| check_shape(name, options.sizes, &pins.pin(name)).is_ok();
         maps::PINNED.iter().all(|name| fits(name)).then_some(Self {
             programs,
+            unloaded: None,
             test_clock: None,
         })
     }
@@ -89,8 +107,9 @@ impl Object {
         &self.programs
     }
 
-    pub(crate) fn into_parts(self) -> (Programs, Option<Array<MapData, u64>>) {
-        (self.programs, self.test_clock)
+    /// Returns the map of the clock for tests.
+    pub(crate) const fn take_test_clock(&mut self) -> Option<Array<MapData, u64>> {
+        self.test_clock.take()
     }
 
     /// Initialises a new key table, which has no seed yet: draws a seed, and marks every slot as expired for
@@ -139,16 +158,25 @@ fn load_object(
     loader.override_global(maps::HIGHEST_MANAGEMENT_PORT, &highest_port, true);
     let flags_offset = record.map_or(0, |record| record.flags);
     loader.override_global(maps::PACKET_FLAGS_OFFSET, &flags_offset, true);
+    let ports = ephemeral_ports();
+    loader.override_global(maps::EPHEMERAL_PORTS, &ports, true);
+    let chain_length = options.chain.as_ref().map_or(Ok(0), Chain::prepare)?;
+    loader.override_global(maps::CHAIN_LENGTH, &chain_length, true);
+    if let Some(chain) = &options.chain {
+        loader.map_pin_path(maps::CHAIN, &chain.path);
+    }
     for name in [
         maps::LIMITS,
         maps::COUNTERS,
+        maps::MORE_COUNTERS,
+        maps::GROUP_COUNTERS,
+        maps::MORE_GROUP_COUNTERS,
         maps::INHERITED_COUNTERS,
         maps::RULES,
         maps::KEYS,
         maps::KNOWN,
     ] {
-        let (_, _, entries) = shape(name, options.sizes);
-        loader.map_max_entries(name, entries);
+        loader.map_max_entries(name, memory::entries(name, options.sizes, options.cpus));
     }
     for name in maps::PINNED {
         let path = pins.pin(name);
@@ -197,7 +225,9 @@ pub(crate) fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), L
     let found: sys::MapInfo =
         sys::info(pinned.as_fd()).map_err(|source| file_error(path, source))?;
     let (key, value, entries) = shape(name, sizes);
-    if (found.key_size, found.value_size, found.max_entries) == (key, value, entries) {
+    // The programs work with any part of the counters in their arrays.
+    let has_entries = found.max_entries == entries || memory::DEPEND_ON_CPUS.contains(&name);
+    if (found.key_size, found.value_size) == (key, value) && has_entries {
         return Ok(());
     }
     Err(LoadError::OtherLayout {
@@ -210,18 +240,32 @@ pub(crate) fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), L
     })
 }
 
-/// Returns the sizes of key and value in bytes, and the number of entries.
+/// Returns the sizes of key and value in bytes, and the number of entries on a host whose CPUs are all online.
 pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
     use weir_abi::{
-        Ban, BannedBits, BannedClient, GroupCounters, HotKey, LimitCounters, LimitSlot,
-        PolicyRecord, Rule, Service, Split, Switches, Totals,
+        Ban, BannedBits, BannedClient, Connection, ConnectionKey, CounterKey, GroupCounters,
+        HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Switches, Totals,
     };
     let index = size_of::<u32>();
+    let connection_key = size_of::<ConnectionKey>();
     let slots = sizes.limit_slots as usize;
     let all_slots = slots + maps::HOT_SLOTS;
     let (key, value, entries) = match name {
         maps::LIMITS => (index, size_of::<LimitSlot>(), all_slots),
         maps::COUNTERS | maps::INHERITED_COUNTERS => (index, size_of::<LimitCounters>(), all_slots),
+        maps::MORE_COUNTERS => (size_of::<CounterKey>(), size_of::<LimitCounters>(), 1),
+        maps::MORE_GROUP_COUNTERS => (size_of::<CounterKey>(), size_of::<GroupCounters>(), 1),
+        maps::OWN_CONNECTIONS => (
+            connection_key,
+            size_of::<Connection>(),
+            maps::MAX_OWN_CONNECTIONS,
+        ),
+        maps::INSIDE_CONNECTIONS => (
+            connection_key,
+            size_of::<Connection>(),
+            maps::MAX_INSIDE_CONNECTIONS,
+        ),
+        maps::INSIDE | maps::MERGING => (index, size_of::<u32>(), maps::MAX_MARKED_INTERFACES),
         maps::HOT => (size_of::<HotKey>(), size_of::<u64>(), maps::HOT_SLOTS),
         maps::KEYS => (index, size_of::<KeyLine>(), sizes.key_lines() as usize),
         maps::KNOWN => (index, size_of::<KnownLine>(), sizes.known_lines as usize),
@@ -268,41 +312,35 @@ fn sweep_all(program: BorrowedFd<'_>, sizes: Sizes) -> io::Result<()> {
     Ok(())
 }
 
-fn write_management(object: &mut Ebpf, entries: &[ManagementEntry]) -> Result<(), LoadError> {
+/// Writes and freezes the allow-list.
+fn write_management(object: &Ebpf, entries: &[ManagementEntry]) -> Result<(), LoadError> {
     const SOURCES: [&str; 2] = [maps::MANAGEMENT_SOURCES4, maps::MANAGEMENT_SOURCES6];
-    let freeze = |name: &str, object: &Ebpf| -> Result<OwnedFd, LoadError> {
-        let map = object.map(name).ok_or_else(|| absent(name))?;
-        let (Map::Array(data) | Map::LpmTrie(data)) = map else {
-            return Err(absent(name));
-        };
-        let fd = data.fd().as_fd().try_clone_to_owned();
-        fd.map_err(|source| refused(name, source))
-    };
-    // The descriptors for freezing, before the maps are moved into their types.
-    let descriptors = [maps::MANAGEMENT_PORTS, SOURCES[0], SOURCES[1]]
-        .map(|name| freeze(name, object).map(|fd| (name, fd)));
-
-    let mut ports = take(object, maps::MANAGEMENT_PORTS)?;
-    let take_trie = |name| object.take_map(name).ok_or_else(|| absent(name));
-    let mut sources = Tries::new(SOURCES, take_trie)?;
+    let mut ports = open_array(object, maps::MANAGEMENT_PORTS)?;
+    let mut sources = Tries::new(SOURCES, |name| open(object, name).map(Map::LpmTrie))?;
     management::write(entries, &mut ports, &mut sources)?;
-    for descriptor in descriptors {
-        let (name, fd) = descriptor?;
-        sys::freeze(fd.as_fd()).map_err(|source| refused(name, source))?;
+    for name in [maps::MANAGEMENT_PORTS, SOURCES[0], SOURCES[1]] {
+        sys::freeze(open(object, name)?.fd().as_fd()).map_err(|source| refused(name, source))?;
     }
     Ok(())
 }
 
-fn take<T>(object: &mut Ebpf, name: &str) -> Result<T, LoadError>
-where
-    T: TryFrom<Map, Error = aya::maps::MapError>,
-{
-    typed(name, object.take_map(name).ok_or_else(|| absent(name))?)
+/// Opens an array or a trie of the object again. The object must keep its own descriptor, since the programs that are
+/// not loaded yet contain that number.
+fn open(object: &Ebpf, name: &str) -> Result<MapData, LoadError> {
+    let Some(Map::Array(data) | Map::LpmTrie(data)) = object.map(name) else {
+        return Err(absent(name));
+    };
+    let fd = data.fd().as_fd().try_clone_to_owned();
+    MapData::from_fd(fd.map_err(|source| refused(name, source))?)
+        .map_err(|source| refused(name, source))
+}
+
+fn open_array<V: aya::Pod>(object: &Ebpf, name: &str) -> Result<Array<MapData, V>, LoadError> {
+    typed(name, Map::Array(open(object, name)?))
 }
 
 fn load_program(object: &mut Ebpf, name: &str) -> Result<OwnedFd, LoadError> {
     let program = object.program_mut(name).ok_or_else(|| absent(name))?;
-    let program: &mut Xdp = program.try_into().map_err(|source| refused(name, source))?;
     load_with_retries(program).map_err(|source| refused(name, source))?;
     let fd = program.fd().map_err(|source| refused(name, source))?;
     fd.as_fd()
@@ -314,15 +352,20 @@ fn load_program(object: &mut Ebpf, name: &str) -> Result<OwnedFd, LoadError> {
 /// thread (`bpf_check`, `signal_pending`); libbpf makes as many attempts.
 const LOAD_ATTEMPTS: usize = 5;
 
-fn load_with_retries(program: &mut Xdp) -> Result<(), ProgramError> {
+fn load_with_retries(program: &mut Program) -> Result<(), ProgramError> {
+    let mut load = || match program {
+        Program::Xdp(program) => program.load(),
+        Program::SchedClassifier(program) => program.load(),
+        _ => Err(ProgramError::UnexpectedProgramType),
+    };
     for _ in 1..LOAD_ATTEMPTS {
-        match program.load() {
+        match load() {
             Err(ProgramError::LoadError { io_error, .. })
                 if io_error.kind() == io::ErrorKind::WouldBlock => {}
             result => return result,
         }
     }
-    program.load()
+    load()
 }
 
 /// Returns the error for an embedded object without an expected part, which is a defect.

@@ -19,7 +19,7 @@ use weir_abi::LAYOUT_VERSION;
 
 use crate::{
     error::{LoadError, file_error},
-    netlink,
+    hooks::{Attachment, Place},
     options::Sizes,
     sys,
     undo::Undo,
@@ -28,7 +28,6 @@ use crate::{
 /// `BPF_FS_MAGIC` of linux/magic.h.
 const BPF_FS_MAGIC: libc::__fsword_t = 0xcafe_4a11;
 
-const LINK_PREFIX: &str = "link-";
 /// Prefix of the directories of layouts.
 const LAYOUT_PREFIX: &str = "v";
 /// Directory in which a layout is prepared. It is ignored until it gets its final name.
@@ -37,6 +36,8 @@ const NEXT: &str = "next";
 const FORMER: &str = "former";
 /// Symbolic link to the former layout, in a layout that is still taking over from it.
 const PREDECESSOR: &str = "predecessor";
+/// Symbolic link with the name of the daemon that uses a layout.
+const OWNER: &str = "owner";
 
 /// The directory of a group of interfaces. It is locked until this is dropped.
 #[derive(Debug)]
@@ -64,7 +65,7 @@ impl PinGroup {
             undo.push(move || drop(fs::rename(renamed, former)));
             return Ok(Self { path, lock });
         }
-        for directory in [&bpffs.join(WEIR), &path] {
+        for directory in [&root(bpffs), &path] {
             make(directory, undo)?;
         }
         let lock = lock(&path)?;
@@ -193,81 +194,86 @@ impl PinDirectory {
         self.path.join(name)
     }
 
-    pub(crate) fn link(&self, interface: &str) -> PathBuf {
+    /// Returns the path of the attachment at a place of an interface.
+    pub(crate) fn attachment(&self, place: Place, interface: &str) -> PathBuf {
         self.path
-            .join(format!("{LINK_PREFIX}{}", pin_name(interface)))
+            .join(format!("{}{}", place.prefix(), pin_name(interface)))
     }
 
-    /// Returns all links that are pinned here.
-    pub(crate) fn links(&self) -> Result<Vec<PathBuf>, LoadError> {
-        let mut links = entries(&self.path)?;
-        links.retain(|path| is_link(path));
-        links.sort_unstable();
-        Ok(links)
+    /// Opens all attachments that are pinned here.
+    pub(crate) fn open_attachments(&self) -> Result<Vec<Attachment>, LoadError> {
+        let mut paths = entries(&self.path)?;
+        paths.retain(|path| Place::of_pin(path).is_some());
+        // Limiters come before the programs on the way out.
+        paths.sort_unstable_by_key(|path| {
+            (
+                Place::of_pin(path).map(|(place, _)| place as u8),
+                path.clone(),
+            )
+        });
+        let open =
+            |path: &PathBuf| Attachment::open(path).map_err(|source| file_error(path, source));
+        paths.iter().map(open).collect()
     }
 
-    /// Returns true if one of the links still has an interface.
-    pub(crate) fn has_live_link(&self) -> Result<bool, LoadError> {
-        let links = self.links()?;
-        Ok(links
-            .iter()
-            .any(|link| interface_of(link).is_some_and(|interface| interface != 0)))
-    }
-
-    /// Renames the pins of links whose interfaces were renamed.
-    pub(crate) fn follow_names(&self, interfaces: &[(&str, u32)]) -> Result<(), LoadError> {
+    /// Renames the pins of attachments whose interfaces were renamed.
+    pub(crate) fn follow_names<'n>(
+        &self,
+        interfaces: impl Iterator<Item = (&'n str, u32)>,
+    ) -> Result<(), LoadError> {
         let rename = |from: &Path, to: &Path| {
             fs::rename(from, to).map_err(|source| file_error(from, source))
         };
         for (name, index) in interfaces {
-            let path = self.link(name);
-            let mut links = self.links()?.into_iter();
-            let Some(found) = links.find(|link| interface_of(link) == Some(*index)) else {
-                continue;
+            for found in self
+                .open_attachments()?
+                .iter()
+                .filter(|one| one.interface == index)
+            {
+                let path = self.attachment(found.place, name);
+                if found.path() == path {
+                    continue;
+                }
+                if let Ok(other) = Attachment::open(&path) {
+                    // This name belongs to another interface, whose pin is renamed later, or to none. No interface
+                    // has a name that begins with a dot.
+                    rename(
+                        &path,
+                        &self.attachment(found.place, &format!(".{}", other.interface)),
+                    )?;
+                }
+                rename(found.path(), &path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Pins the attachments of another layout in this one too.
+    pub(crate) fn share_attachments(&self, other: &Self) -> Result<(), LoadError> {
+        for attachment in other.open_attachments()? {
+            let path = attachment.path();
+            let new = self.path.join(name(path));
+            let pinned = match fs::read_link(path) {
+                Ok(record) => symlink(record, &new),
+                Err(_) => sys::open_pinned(path).and_then(|link| sys::pin(link.as_fd(), &new)),
             };
-            if found == path {
-                continue;
-            }
-            if let Some(other) = interface_of(&path) {
-                // This name belongs to another interface, whose pin is renamed later, or to none. No interface
-                // has a name that begins with a dot.
-                rename(&path, &self.link(&format!(".{other}")))?;
-            }
-            rename(&found, &path)?;
-        }
-        Ok(())
-    }
-
-    /// Removes the links of all other interfaces, which detaches the program there.
-    pub(crate) fn keep_links_of(&self, interfaces: &[String]) -> Result<(), LoadError> {
-        let kept: Vec<PathBuf> = interfaces.iter().map(|name| self.link(name)).collect();
-        for path in self.links()? {
-            if !kept.contains(&path) {
-                fs::remove_file(&path).map_err(|source| file_error(&path, source))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the directories of all other groups in this file system.
-    pub(crate) fn other_groups(&self) -> Vec<PathBuf> {
-        let own = self.path.parent();
-        let all = own.and_then(Path::parent).map(fs::read_dir);
-        let Some(Ok(groups)) = all else {
-            return Vec::new();
-        };
-        let paths = groups.filter_map(|group| Some(group.ok()?.path()));
-        paths.filter(|path| Some(path.as_path()) != own).collect()
-    }
-
-    /// Pins the links of another layout in this one too.
-    pub(crate) fn share_links(&self, other: &Self) -> Result<(), LoadError> {
-        for path in other.links()? {
-            let new = self.path.join(name(&path));
-            let pinned = sys::open_pinned(&path).and_then(|link| sys::pin(link.as_fd(), &new));
             pinned.map_err(|source| file_error(&new, source))?;
         }
         Ok(())
+    }
+
+    /// Writes a text as the target of a symbolic link, since bpffs has no regular files.
+    pub(crate) fn write_note(&self, name: &str, text: &str) -> Result<(), LoadError> {
+        let (path, new) = (self.pin(name), self.pin(&format!("{name}-new")));
+        // Remains of a run that was killed at this point.
+        let _ = fs::remove_file(&new);
+        let written = symlink(text, &new).and_then(|()| fs::rename(&new, &path));
+        written.map_err(|source| file_error(&path, source))
+    }
+
+    /// Records the daemon that uses this layout.
+    pub(crate) fn set_owner(&self, owner: &str) -> Result<(), LoadError> {
+        self.write_note(OWNER, owner)
     }
 
     /// Swaps the names of two layouts atomically.
@@ -317,13 +323,13 @@ impl PinDirectory {
     }
 
     /// Removes the directory, if it exists, with everything that is pinned here. Links come first: without
-    /// pins, a program would otherwise continue to run.
+    /// pins, a program would otherwise continue to run. A filter of `clsact` stays.
     pub(crate) fn remove_all(&self) -> Result<(), LoadError> {
         if !self.exists() {
             return Ok(());
         }
         let mut found = entries(&self.path)?;
-        found.sort_by_key(|path| !is_link(path));
+        found.sort_by_key(|path| Place::of_pin(path).is_none());
         for path in found {
             fs::remove_file(&path).map_err(|source| file_error(&path, source))?;
         }
@@ -331,72 +337,34 @@ impl PinDirectory {
     }
 }
 
-fn link_info(link: &Path) -> Option<sys::LinkInfo> {
-    sys::info(sys::open_pinned(link).ok()?.as_fd()).ok()
+/// Returns the attachments of a group that can be read, in any of its layouts.
+pub(crate) fn attachments_of(bpffs: &Path, group: &str) -> Vec<Attachment> {
+    let layouts = entries(&path(bpffs, group)).unwrap_or_default();
+    let pins = layouts
+        .iter()
+        .flat_map(|layout| entries(layout).unwrap_or_default());
+    pins.filter_map(|pin| Attachment::open(&pin).ok()).collect()
 }
 
-/// Returns the index of a pinned link's interface; 0 if it is gone.
-pub(crate) fn interface_of(link: &Path) -> Option<u32> {
-    Some(link_info(link)?.interface)
-}
-
-/// Returns true if the interface with a link's index does not have the link's program. Each network namespace
-/// numbers its interfaces anew, and daemons in several of them may share a BPF file system.
-fn is_in_other_namespace(link: &sys::LinkInfo) -> bool {
-    netlink::attached(link.interface)
-        .is_ok_and(|found| found.iter().all(|one| one.program_id != link.program_id))
-}
-
-/// Returns the index of the interface that had this name when a daemon of the group attached to it, if it still
-/// exists.
-pub(crate) fn renamed(bpffs: &Path, group: &str, name: &str) -> Option<u32> {
-    let link = format!("{LINK_PREFIX}{}", pin_name(name));
+/// Returns the daemon that has used a group; `None` for `weir run`, and for versions that do not record it.
+pub(crate) fn owner_of(bpffs: &Path, group: &str) -> Option<String> {
     let layouts = entries(&path(bpffs, group)).ok()?;
-    let mut indexes = layouts
+    let owner = layouts
         .iter()
-        .filter_map(|layout| interface_of(&layout.join(&link)));
-    indexes.find(|index| *index != 0)
+        .find_map(|layout| fs::read_link(layout.join(OWNER)).ok())?;
+    Some(owner.to_string_lossy().into_owned())
 }
 
-/// Returns the group that a daemon with these interfaces had before they were renamed: it has links on some of
-/// them, and on no other interface. `None` if the group exists under its present name, or not at all.
-pub(crate) fn former_group(bpffs: &Path, group: &str, interfaces: &[u32]) -> Option<String> {
-    if path(bpffs, group).exists() {
-        return None;
-    }
-    let is_former = |candidate: &PathBuf| {
-        let links: Vec<PathBuf> = entries(candidate)
-            .into_iter()
-            .flatten()
-            .filter_map(|layout| entries(&layout).ok())
-            .flatten()
-            .filter(|path| is_link(path))
-            .collect();
-        // Daemons always name groups after their interfaces.
-        let group = name(candidate);
-        let names: Vec<&str> = group.split('+').collect();
-        let is_named = |link: &PathBuf| {
-            let link = name(link);
-            link.strip_prefix(LINK_PREFIX)
-                .is_some_and(|link| names.contains(&link))
-        };
-        let mut live = Vec::from_iter(links.iter().filter_map(|link| link_info(link)));
-        live.retain(|link| link.interface != 0);
-        !live.is_empty()
-            && live.iter().all(|link| interfaces.contains(&link.interface))
-            && links.iter().all(is_named)
-            && !live.iter().any(is_in_other_namespace)
-    };
-    let groups = entries(&bpffs.join(WEIR)).ok()?;
-    groups
-        .iter()
-        .find(|group| is_former(group))
-        .map(|group| name(group))
+/// Returns the name that the interface of an attachment had when its pin was made.
+pub(crate) fn interface_of_pin(path: &Path) -> String {
+    Place::of_pin(path)
+        .map(|(_, name)| name.replace('~', "."))
+        .unwrap_or_default()
 }
 
 /// Returns the names of all groups.
 pub(crate) fn groups(bpffs: &Path) -> Result<Vec<String>, LoadError> {
-    let directory = bpffs.join(WEIR);
+    let directory = root(bpffs);
     if matches!(directory.try_exists(), Ok(false)) {
         return Ok(Vec::new());
     }
@@ -404,11 +372,6 @@ pub(crate) fn groups(bpffs: &Path) -> Result<Vec<String>, LoadError> {
         .iter()
         .map(|group| name(group))
         .collect())
-}
-
-/// Returns true if the pin is a link.
-pub(crate) fn is_link(path: &Path) -> bool {
-    name(path).starts_with(LINK_PREFIX)
 }
 
 fn name(path: &Path) -> String {
@@ -425,16 +388,19 @@ fn entries(path: &Path) -> Result<Vec<PathBuf>, LoadError> {
     entries.map_err(|source| file_error(path, source))
 }
 
-const WEIR: &str = "weir";
+/// Returns the directory of all groups.
+pub(crate) fn root(bpffs: &Path) -> PathBuf {
+    bpffs.join("weir")
+}
 
 /// Returns the directory of a group.
-fn path(bpffs: &Path, group: &str) -> PathBuf {
-    bpffs.join(WEIR).join(pin_name(group))
+pub(crate) fn path(bpffs: &Path, group: &str) -> PathBuf {
+    root(bpffs).join(pin_name(group))
 }
 
 /// bpffs does not allow dots in names, but names of VLAN interfaces have them. A tilde is very unusual in an
 /// interface's name; if it occurs, two interfaces share a pin's name.
-fn pin_name(interface: &str) -> String {
+pub(crate) fn pin_name(interface: &str) -> String {
     interface.replace('.', "~")
 }
 
@@ -479,6 +445,14 @@ fn mount(bpffs: &Path, undo: &mut Undo) -> Result<(), LoadError> {
         let _ = unsafe { libc::umount2(target.as_ptr(), libc::MNT_DETACH) };
     });
     Ok(())
+}
+
+/// Returns true if a directory, which may not exist yet, is in a BPF file system.
+pub(crate) fn is_below_bpffs(directory: &Path) -> bool {
+    directory
+        .ancestors()
+        .find(|path| path.exists())
+        .is_some_and(is_bpffs)
 }
 
 fn is_bpffs(path: &Path) -> bool {

@@ -21,6 +21,7 @@ const HELPERS: [(BpfHelper, &str); 4] = [
     (BpfHelper::BPF_FUNC_xdp_get_buff_len, "bpf_xdp_get_buff_len"),
 ];
 const BTF: &str = "/sys/kernel/btf/vmlinux";
+const RELEASE: &str = "/proc/sys/kernel/osrelease";
 const STATUS: &str = "/proc/thread-self/status";
 const TIME_OFFSETS: &str = "/proc/self/timens_offsets";
 
@@ -41,10 +42,23 @@ pub fn preflight() -> Result<(), LoadError> {
     privileges(&read(STATUS))?;
     // If the test fails, loading the programs shows the problem.
     let has = |helper| is_helper_supported(ProgramType::Xdp, helper).unwrap_or(true);
-    kernel(&read("/proc/sys/kernel/osrelease"), has)?;
+    kernel(&read(RELEASE), has)?;
     type_information(Path::new(BTF))?;
     // Kernels without time namespaces do not have this file, and no offsets either.
     time_offsets(&read(TIME_OFFSETS))
+}
+
+/// Returns the major and the minor version of the running kernel.
+pub(crate) fn kernel_version() -> (u32, u32) {
+    let release = read(RELEASE);
+    let mut numbers = release.split(|letter: char| !letter.is_ascii_digit());
+    let mut next = || {
+        numbers
+            .next()
+            .and_then(|number| number.parse().ok())
+            .unwrap_or(0)
+    };
+    (next(), next())
 }
 
 fn read(path: &str) -> String {

@@ -12,17 +12,14 @@ use std::{
     fs,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io,
-    os::{
-        fd::{AsFd as _, OwnedFd},
-        unix::fs::symlink,
-    },
-    path::PathBuf,
+    os::fd::{AsFd as _, BorrowedFd, OwnedFd},
 };
 
 use weir_abi::maps;
 
 use crate::{
     error::{LoadError, file_error},
+    hooks::Place,
     options::{Clock, LoadOptions},
     pins::PinDirectory,
     sys,
@@ -30,36 +27,67 @@ use crate::{
 
 /// The programs, through open descriptors.
 pub(crate) struct Programs {
-    pub(crate) decide: OwnedFd,
     pub(crate) install: OwnedFd,
     pub(crate) sweep: OwnedFd,
+    /// By [`Place`]. Each is loaded only if an interface needs it.
+    pub(crate) attachable: [Option<OwnedFd>; Place::ALL.len()],
 }
 
 /// The name of the symbolic link.
 const LOADED: &str = "loaded";
 
 impl Programs {
+    /// Returns the program for a place, if it is loaded.
+    pub(crate) fn at(&self, place: Place) -> Option<BorrowedFd<'_>> {
+        self.attachable[place as usize].as_ref().map(OwnedFd::as_fd)
+    }
+
+    /// Returns new descriptors of the same programs.
+    pub(crate) fn duplicate(&self) -> io::Result<Self> {
+        let [xdp, tc, egress] = Place::ALL.map(|place| {
+            self.at(place)
+                .map(|one| one.try_clone_to_owned())
+                .transpose()
+        });
+        Ok(Self {
+            install: self.install.try_clone()?,
+            sweep: self.sweep.try_clone()?,
+            attachable: [xdp?, tc?, egress?],
+        })
+    }
+
+    /// Returns all programs by the names of their pins.
+    fn all(&self) -> impl Iterator<Item = (&'static str, Option<BorrowedFd<'_>>)> {
+        let requests = [
+            (maps::INSTALL_PROGRAM, &self.install),
+            (maps::SWEEP_PROGRAM, &self.sweep),
+        ];
+        let requests = requests.map(|(name, program)| (name, Some(program.as_fd())));
+        Place::ALL
+            .map(|place| (place.program(), self.at(place)))
+            .into_iter()
+            .chain(requests)
+    }
+
     /// Pins the programs and their description, for the next start of this version, and for other versions, which
     /// need the programs to take over, or to go back.
     pub(crate) fn pin(&self, pins: &PinDirectory, options: &LoadOptions) -> Result<(), LoadError> {
-        for (name, program) in [
-            (maps::XDP_PROGRAM, &self.decide),
-            (maps::INSTALL_PROGRAM, &self.install),
-            (maps::SWEEP_PROGRAM, &self.sweep),
-        ] {
+        for (name, program) in self.all() {
             let (path, new) = (pins.pin(name), pins.pin(&format!("{name}-new")));
             // Remains of a run that was killed at this point.
             let _ = fs::remove_file(&new);
-            let pinned = sys::pin(program.as_fd(), &new).and_then(|()| fs::rename(&new, &path));
+            let Some(program) = program else {
+                let _ = fs::remove_file(&path);
+                continue;
+            };
+            let pinned = sys::pin(program, &new).and_then(|()| fs::rename(&new, &path));
             pinned.map_err(|source| file_error(&path, source))?;
         }
-        let path = pins.pin(LOADED);
-        let written = self.description(pins, options).and_then(|text| {
-            let new = pins.pin(&format!("{LOADED}-new"));
-            let _ = fs::remove_file(&new);
-            symlink(text, &new).and_then(|()| fs::rename(&new, &path))
-        });
-        written.map_err(|source| file_error(&path, source))
+        let text = self.description(pins, options);
+        pins.write_note(
+            LOADED,
+            &text.map_err(|source| file_error(&pins.pin(LOADED), source))?,
+        )
     }
 
     /// Returns the pinned programs if their description matches the present options.
@@ -71,48 +99,66 @@ impl Programs {
         let written = fs::read_link(pins.pin(LOADED)).ok()?;
         let open = |name| sys::open_pinned(&pins.pin(name)).ok();
         let programs = Self {
-            decide: open(maps::XDP_PROGRAM)?,
             install: open(maps::INSTALL_PROGRAM)?,
             sweep: open(maps::SWEEP_PROGRAM)?,
+            attachable: Place::ALL.map(|place| open(place.program())),
         };
         let expected = programs.description(pins, options).ok()?;
-        (written == expected).then_some(programs)
+        (written.as_os_str() == expected.as_str()).then_some(programs)
     }
 
     /// Describes the source, the ids and the maps of the programs.
-    fn description(&self, pins: &PinDirectory, options: &LoadOptions) -> io::Result<PathBuf> {
+    fn description(&self, pins: &PinDirectory, options: &LoadOptions) -> io::Result<String> {
         let LoadOptions {
             management,
             clock,
             sizes,
+            chain,
             // These options do not change the programs.
             interfaces: _,
             group: _,
+            owner: _,
             bpffs: _,
             mode: _,
+            inside: _,
+            may_use_tcx: _,
+            cpus: _,
             policy: _,
             membership_end: _,
         } = options;
         // This hash only tells versions apart; nobody but root can write here.
         let mut hasher = DefaultHasher::new();
         weir_object::OBJECT.hash(&mut hasher);
-        format!("{management:?} {clock:?} {sizes:?}").hash(&mut hasher);
+        format!(
+            "{management:?} {clock:?} {sizes:?} {chain:?} {:?}",
+            ephemeral_ports()
+        )
+        .hash(&mut hasher);
         let mut used = Vec::new();
-        for program in [&self.decide, &self.install, &self.sweep] {
-            used.push(sys::maps_of(program.as_fd())?);
+        let mut ids = String::new();
+        for program in self.all().filter_map(|(_, program)| program) {
+            used.push(sys::maps_of(program)?);
+            ids += &format!("-{}", sys::info::<sys::ProgramInfo>(program)?.id);
         }
-        for name in maps::PINNED {
-            let pinned = sys::open_pinned_read_only(&pins.pin(name))?;
-            let id = sys::info::<sys::MapInfo>(pinned.as_fd())?.id;
+        let paths = maps::PINNED.map(|name| pins.pin(name));
+        for path in paths.iter().chain(chain.as_ref().map(|chain| &chain.path)) {
+            let id = sys::info::<sys::MapInfo>(sys::open_pinned_read_only(path)?.as_fd())?.id;
             for by_program in &used {
-                (name, by_program.contains(&id)).hash(&mut hasher);
+                by_program.contains(&id).hash(&mut hasher);
             }
         }
-        let made_from = hasher.finish();
-        let id = |program| sys::info::<sys::ProgramInfo>(program).map(|info| info.id);
-        let decide = id(self.decide.as_fd())?;
-        let install = id(self.install.as_fd())?;
-        let sweep = id(self.sweep.as_fd())?;
-        Ok(format!("{made_from:016x}-{decide}-{install}-{sweep}").into())
+        Ok(format!("{:016x}{ids}", hasher.finish()))
     }
+}
+
+/// Returns the first and the last port that the kernel gives to sockets without one, for IPv4 and IPv6 alike.
+pub(crate) fn ephemeral_ports() -> [u32; 2] {
+    const DEFAULT: [u32; 2] = [32_768, 60_999];
+    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+    let ports = Vec::from_iter(
+        range
+            .split_whitespace()
+            .filter_map(|port| port.parse().ok()),
+    );
+    ports.try_into().unwrap_or(DEFAULT)
 }

@@ -2,11 +2,13 @@
 
 use std::{
     io,
-    os::fd::{AsFd as _, AsRawFd as _, OwnedFd},
+    os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd},
     path::Path,
     ptr::NonNull,
     sync::atomic::AtomicU64,
 };
+
+use weir_abi::{CounterKey, from_bytes};
 
 use crate::sys;
 
@@ -112,6 +114,43 @@ impl WordMap {
         }
         let address = NonNull::new(address.cast()).ok_or(io::ErrorKind::InvalidData)?;
         Ok(MappedWords { address, words })
+    }
+}
+
+/// Returns all entries of a hash map of counters, whose values may have any size.
+pub(crate) fn counters_of_cpus(map: BorrowedFd<'_>) -> io::Result<Vec<(CounterKey, Vec<u8>)>> {
+    const ENTRIES_PER_CALL: usize = 256;
+    const KEY_BYTES: usize = size_of::<CounterKey>();
+    let info: sys::MapInfo = sys::info(map)?;
+    if info.key_size as usize != KEY_BYTES || info.kind != sys::HASH {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let value_bytes = info.value_size as usize;
+    let mut keys = vec![0; ENTRIES_PER_CALL * KEY_BYTES];
+    let mut values = vec![0; ENTRIES_PER_CALL * value_bytes];
+    let mut entries = Vec::new();
+    let mut at = [0; KEY_BYTES];
+    let mut is_first = true;
+    loop {
+        // SAFETY: the buffers have room for this number of entries of the map's sizes.
+        let (count, is_end) = unsafe {
+            sys::read_batch(
+                map,
+                (&mut at, is_first),
+                &mut keys,
+                &mut values,
+                ENTRIES_PER_CALL,
+            )?
+        };
+        is_first = false;
+        let pairs = keys
+            .chunks(KEY_BYTES)
+            .zip(values.chunks(value_bytes))
+            .take(count);
+        entries.extend(pairs.filter_map(|(key, value)| Some((from_bytes(key)?, value.to_vec()))));
+        if is_end {
+            return Ok(entries);
+        }
     }
 }
 

@@ -16,13 +16,16 @@ use weir_abi::Plain;
 use weir_model::Nanos;
 
 // Commands: `enum bpf_cmd` of linux/bpf.h.
+const BPF_MAP_CREATE: c_long = 0;
 const BPF_MAP_LOOKUP_ELEM: c_long = 1;
 const BPF_MAP_UPDATE_ELEM: c_long = 2;
+const BPF_PROG_LOAD: c_long = 5;
 const BPF_OBJ_PIN: c_long = 6;
 const BPF_OBJ_GET: c_long = 7;
 const BPF_PROG_TEST_RUN: c_long = 10;
 const BPF_PROG_GET_FD_BY_ID: c_long = 13;
 const BPF_OBJ_GET_INFO_BY_FD: c_long = 15;
+const BPF_PROG_QUERY: c_long = 16;
 const BPF_MAP_FREEZE: c_long = 22;
 const BPF_MAP_LOOKUP_BATCH: c_long = 24;
 const BPF_MAP_UPDATE_BATCH: c_long = 26;
@@ -33,8 +36,16 @@ const BPF_LINK_DETACH: c_long = 34;
 
 /// `BPF_MAP_TYPE_PERCPU_ARRAY` of `enum bpf_map_type`.
 pub(crate) const PER_CPU_ARRAY: u32 = 6;
+/// `BPF_MAP_TYPE_HASH` of the same.
+pub(crate) const HASH: u32 = 1;
+/// `BPF_MAP_TYPE_PROG_ARRAY` of the same.
+pub(crate) const PROGRAM_ARRAY: u32 = 3;
 /// `BPF_XDP` of `enum bpf_attach_type`.
-const ATTACH_XDP: u32 = 37;
+pub(crate) const ATTACH_XDP: u32 = 37;
+/// `BPF_TCX_INGRESS` of the same.
+pub(crate) const ATTACH_TCX_INGRESS: u32 = 46;
+/// `BPF_TCX_EGRESS`.
+pub(crate) const ATTACH_TCX_EGRESS: u32 = 47;
 /// `BPF_F_RDONLY`: the descriptor cannot write.
 const READ_ONLY: u32 = 1 << 3;
 
@@ -275,7 +286,12 @@ pub(crate) fn program_by_id(id: u32) -> io::Result<OwnedFd> {
 }
 
 /// Attaches a program to an interface through a new link, and returns the link.
-pub(crate) fn link_xdp(program: BorrowedFd<'_>, interface: u32, flags: u32) -> io::Result<OwnedFd> {
+pub(crate) fn link(
+    program: BorrowedFd<'_>,
+    interface: u32,
+    attach_type: u32,
+    flags: u32,
+) -> io::Result<OwnedFd> {
     #[repr(C)]
     struct Attributes {
         program: u32,
@@ -286,10 +302,92 @@ pub(crate) fn link_xdp(program: BorrowedFd<'_>, interface: u32, flags: u32) -> i
     let attributes = Attributes {
         program: raw(program),
         interface,
-        attach_type: ATTACH_XDP,
+        attach_type,
         flags,
     };
     bpf_fd(BPF_LINK_CREATE, &attributes)
+}
+
+/// Returns the ids of the programs at a tcx hook, in the order in which they run. Kernels without tcx refuse.
+pub(crate) fn tcx_programs(interface: u32, attach_type: u32) -> io::Result<Vec<u32>> {
+    /// `BPF_MPROG_MAX`.
+    const MAX_PROGRAMS: usize = 64;
+    #[repr(C)]
+    #[derive(Default)]
+    struct Attributes {
+        interface: u32,
+        attach_type: u32,
+        flags: [u32; 2],
+        ids: u64,
+        count: u32,
+        /// The kernel writes the revision into the last two words.
+        rest: [u32; 9],
+    }
+    let mut ids = vec![0; MAX_PROGRAMS];
+    let mut attributes = Attributes {
+        interface,
+        attach_type,
+        ids: ids.as_mut_ptr() as u64,
+        count: MAX_PROGRAMS as u32,
+        ..Attributes::default()
+    };
+    bpf_mut(BPF_PROG_QUERY, &mut attributes)?;
+    ids.truncate(attributes.count as usize);
+    Ok(ids)
+}
+
+/// Creates an array of programs.
+pub(crate) fn create_program_array(entries: u32) -> io::Result<OwnedFd> {
+    let word = size_of::<u32>() as u32;
+    bpf_fd(BPF_MAP_CREATE, &[PROGRAM_ARRAY, word, word, entries])
+}
+
+/// An instruction of BPF (RFC 9669).
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(crate) struct Instruction {
+    pub(crate) code: u8,
+    /// The source in the upper four bits, and the destination in the lower ones.
+    pub(crate) registers: u8,
+    pub(crate) offset: i16,
+    pub(crate) constant: i32,
+}
+
+/// Returns true if the kernel accepts an XDP program that runs these instructions and then returns.
+pub(crate) fn accepts_xdp(instructions: &[Instruction], has_frags: bool) -> bool {
+    const XDP: u32 = 6;
+    const HAS_FRAGS: u32 = 1 << 5;
+    const CLEAR_RESULT: u8 = 0xb7;
+    const EXIT: u8 = 0x95;
+    #[repr(C)]
+    #[derive(Default)]
+    struct Attributes {
+        kind: u32,
+        count: u32,
+        instructions: u64,
+        licence: u64,
+        log_and_version: [u32; 5],
+        flags: u32,
+        name_and_interface: [u32; 5],
+        attach_type: u32,
+    }
+    let end = [CLEAR_RESULT, EXIT].map(|code| Instruction {
+        code,
+        registers: 0,
+        offset: 0,
+        constant: 0,
+    });
+    let program = [instructions, &end].concat();
+    let attributes = Attributes {
+        kind: XDP,
+        count: program.len() as u32,
+        instructions: program.as_ptr() as u64,
+        licence: c"Dual MIT/GPL".as_ptr() as u64,
+        flags: if has_frags { HAS_FRAGS } else { 0 },
+        attach_type: ATTACH_XDP,
+        ..Attributes::default()
+    };
+    bpf_fd(BPF_PROG_LOAD, &attributes).is_ok()
 }
 
 /// Replaces the program of a link atomically.
@@ -388,7 +486,7 @@ struct TestRunAttributes {
     reserved: u32,
 }
 
-/// The beginning of `struct bpf_link_info`, for XDP.
+/// The beginning of `struct bpf_link_info`, for XDP and tcx.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LinkInfo {
@@ -516,7 +614,7 @@ const MAX_DECISION_TIME: Duration = Duration::from_millis(50);
 
 /// Waits until all packets that are being processed are finished.
 ///
-/// XDP programs run in an RCU read-side critical section, and this command of `membarrier(2)` waits until all
+/// The programs run in an RCU read-side critical section, and this command of `membarrier(2)` waits until all
 /// of them have ended. It needs no privileges. Kernels with isolated CPUs (`nohz_full`) do not support it; then
 /// a pause is enough, since a packet takes less than a microsecond.
 pub(crate) fn wait_for_packets() {

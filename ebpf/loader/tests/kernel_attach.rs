@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use weir_abi::maps;
 use weir_loader::{
-    AttachMode, GrantRequest, InstallOutcome, LoadError, LoadOptions, ManagementEntry,
+    AttachMode, Condition, GrantRequest, InstallOutcome, LoadError, LoadOptions, ManagementEntry,
 };
 use weir_model::{LimitId, Nanos, PolicyVersion, policy::PortRange};
 
@@ -127,7 +127,7 @@ fn programs_of_another_group_are_left_alone() {
 }
 
 #[test]
-fn foreign_programs_are_left_alone() {
+fn a_program_with_hidden_pins_is_left_alone() {
     TestHost::run(|host| {
         host.wire("near", "far");
         let others = LoadOptions {
@@ -136,14 +136,14 @@ fn foreign_programs_are_left_alone() {
         };
         let other = host.load(&others).unwrap();
         // The far end's program is attached to the near end without a link. Nothing of Weir is pinned for the
-        // near end any more, so the program is a foreign one.
+        // near end any more.
         let id = program_id("far");
         ip_attach(&id);
         drop(other);
         weir_loader::detach(&others.bpffs, &others.group).unwrap();
         let error = host.load(&host.options(&["near"])).unwrap_err();
-        assert!(matches!(error, LoadError::OtherProgram { .. }), "{error}");
-        let named = format!("near already has the XDP program weir_xdp (id {id})");
+        assert!(matches!(error, LoadError::HiddenPins { .. }), "{error}");
+        let named = format!("near already has Weir's XDP program (id {id})");
         assert!(error.to_string().contains(&named), "{error}");
         assert_eq!(program_id("near"), id);
         // The remedy in the message works.
@@ -153,26 +153,24 @@ fn foreign_programs_are_left_alone() {
 }
 
 #[test]
-fn a_failed_restart_leaves_the_old_program() {
+fn a_refusing_interface_never_changes_another() {
     TestHost::run(|host| {
         host.wire("near", "far");
-        let mut first = host.load(&host.options(&["near"])).unwrap();
-        first
-            .activate(&policy([stingy(7)]), PolicyVersion(3))
-            .unwrap();
-        drop(first);
-        let id = program_id("near");
-        for management in [Vec::new(), ssh()] {
-            let options = LoadOptions {
-                management,
-                ..host.options(&["near", "lo"])
-            };
-            let error = host.load(&options).unwrap_err();
-            assert!(matches!(error, LoadError::NativeRefused { .. }), "{error}");
-            assert_eq!(program_id("near"), id);
-        }
-        let second = host.load(&host.options(&["near"])).unwrap();
-        assert_eq!(second.active_policy(), PolicyVersion(3));
+        let options = host.options(&["near", "lo"]);
+        let start = || {
+            let states = host
+                .load(&options)
+                .unwrap()
+                .take_coverage()
+                .unwrap()
+                .states();
+            let conditions = Vec::from_iter(states.iter().map(|state| state.condition));
+            assert_eq!(conditions, [Condition::Protected, Condition::Refused]);
+            assert!(states[1].reason.contains("--xdp-mode auto"), "{states:?}");
+            (link_id(&options.bpffs), program_id("near"))
+        };
+        let first = start();
+        assert_eq!([start(), start()], [first.clone(), first]);
     });
 }
 
@@ -318,16 +316,15 @@ fn an_unusable_mount_point_is_an_error() {
 #[test]
 fn a_refused_interface_leaves_nothing() {
     TestHost::run(|host| {
-        host.wire("near", "far");
-        // The first interface supports native mode, the second one does not. Both must be free afterwards.
-        let options = host.options(&["near", "lo"]);
-        let error = host.load(&options).unwrap_err();
+        let error = host.load(&host.options(&["lo"])).unwrap_err();
         let LoadError::NativeRefused { interface, .. } = &error else {
             panic!("{error}")
         };
         assert_eq!(interface, "lo");
-        assert!(error.to_string().contains("--xdp-mode generic"), "{error}");
-        assert!(!has_program("near"));
+        assert!(
+            error.to_string().contains("--xdp-mode auto") && error.needs_operator(),
+            "{error}"
+        );
         assert_eq!(tree(&host.bpffs()), [""; 0]);
 
         let generic = LoadOptions {
@@ -336,10 +333,22 @@ fn a_refused_interface_leaves_nothing() {
         };
         drop(host.load(&generic).unwrap());
         assert!(has_program("lo"));
-        let native = host.load(&host.options(&["lo"])).unwrap_err();
-        assert!(matches!(native, LoadError::OtherMode { .. }), "{native}");
-        assert!(has_program("lo"));
-        weir_loader::detach(&generic.bpffs, &generic.group).unwrap();
+        // A mode that the interface refuses leaves it with limits.
+        let state = host
+            .load(&host.options(&["lo"]))
+            .unwrap()
+            .take_coverage()
+            .unwrap()
+            .states()
+            .remove(0);
+        assert!(
+            state.condition == Condition::Protected && state.reason.contains("refuses"),
+            "{state:?}"
+        );
+        assert_eq!(
+            weir_loader::detach(&generic.bpffs, &generic.group).unwrap(),
+            ["lo"]
+        );
         assert!(!has_program("lo"));
     });
 }

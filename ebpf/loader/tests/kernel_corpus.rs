@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use weir_abi::{Reason, Totals};
-use weir_loader::Dataplane;
+use weir_loader::{AttachMode, Dataplane};
 use weir_model::{
     Cost, Limit, Nanos, PolicyVersion,
     policy::{Fragments, PortRange, Protocol, TcpFlags},
@@ -11,7 +11,7 @@ use weir_model::{
 
 use crate::{
     corpus::{Fixture, LIMITS, read_all},
-    kernel_support::{TestHost, limit, policy, udp_limit},
+    kernel_support::{TestHost, can_run_at_tc, limit, policy, udp_limit},
 };
 
 /// Minimum length of a frame in a test run: an Ethernet header.
@@ -86,13 +86,23 @@ fn reason(
 
 #[test]
 fn the_kernel_handles_the_corpus_correctly() {
+    check_corpus(AttachMode::Native, &frames());
+}
+
+#[test]
+fn the_tc_hook_handles_the_corpus_correctly() {
+    let mut frames = frames();
+    frames.retain(|frame| can_run_at_tc(&frame.bytes));
+    check_corpus(AttachMode::Tc, &frames);
+}
+
+fn check_corpus(mode: AttachMode, frames: &[Fixture]) {
     TestHost::run(|host| {
-        let frames = frames();
-        let mut dataplane = host.load_detached();
+        let mut dataplane = host.load_detached_in(mode);
         for (version, name) in (1..).zip(["all"].iter().chain(&LIMITS)) {
             let policy = policy([limit_for(name)]);
             dataplane.activate(&policy, PolicyVersion(version)).unwrap();
-            for frame in &frames {
+            for frame in frames {
                 let run = |dataplane: &Dataplane| dataplane.run_frame(&frame.bytes).unwrap();
                 let reason = reason(&mut dataplane, frame, run);
                 let applies = *name == "all" || frame.limits.iter().any(|limit| limit == name);

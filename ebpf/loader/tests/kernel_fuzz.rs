@@ -8,7 +8,7 @@
 use std::{env, net::IpAddr, path::Path};
 
 use weir_abi::{Event, Reason, Totals};
-use weir_loader::{Clock, Dataplane, GrantRequest, LoadOptions, Sample, Sizes};
+use weir_loader::{AttachMode, Clock, Cpus, Dataplane, GrantRequest, LoadOptions, Sample, Sizes};
 use weir_model::{
     Amount, Cost, HotKey, Limit, LimitId, Nanos, Policy, PolicyVersion, Scale, Units,
     policy::{
@@ -20,7 +20,7 @@ use weir_model::{
 
 use crate::{
     corpus,
-    kernel_support::{TestHost, amount, host::HostKernel, limit, policy},
+    kernel_support::{TestHost, amount, can_run_at_tc, host::HostKernel, limit, policy},
     random::Random,
 };
 
@@ -432,7 +432,13 @@ impl Comparison {
 }
 
 /// Tests one policy. Returns the reasons that occurred.
-fn compare(dataplane: &mut Dataplane, corpus: &[Vec<u8>], seed: u64, version: u64) -> Vec<Reason> {
+fn compare(
+    dataplane: &mut Dataplane,
+    mode: AttachMode,
+    corpus: &[Vec<u8>],
+    seed: u64,
+    version: u64,
+) -> Vec<Reason> {
     let mut random = Random(seed);
     // Later than for all earlier policies. The table is swept in between, as it must be.
     let mut now = (1 << 40) + seed % (1 << 20) * HOUR + random.below(HOUR / 2);
@@ -488,6 +494,9 @@ fn compare(dataplane: &mut Dataplane, corpus: &[Vec<u8>], seed: u64, version: u6
             }
             _ => {
                 let frame = a_frame(&mut random, corpus);
+                if mode == AttachMode::Tc && !can_run_at_tc(&frame) {
+                    continue;
+                }
                 at = format!("{at}: {frame:02x?}");
                 let passes = dataplane.run_frame(&frame).unwrap();
                 let reason = comparison.on_host.reason(&frame);
@@ -502,6 +511,22 @@ fn compare(dataplane: &mut Dataplane, corpus: &[Vec<u8>], seed: u64, version: u6
 
 #[test]
 fn kernel_and_host_agree_on_random_frames() {
+    fuzz(AttachMode::Native, Cpus::of_this_host());
+}
+
+#[test]
+fn the_tc_hook_and_the_host_agree_on_random_frames() {
+    fuzz(AttachMode::Tc, Cpus::of_this_host());
+}
+
+/// With so many CPUs offline, nearly all counters are in the hash map.
+#[test]
+fn counters_beyond_the_array_agree_on_random_frames() {
+    let (online, possible) = (Cpus::of_this_host().online, u32::from(u16::MAX));
+    fuzz(AttachMode::Native, Cpus { online, possible });
+}
+
+fn fuzz(mode: AttachMode, cpus: Cpus) {
     let steps = setting("WEIR_FUZZ_STEPS", STEPS);
     let first = setting("WEIR_FUZZ_SEED", 1);
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../limiter/tests/corpus");
@@ -511,6 +536,8 @@ fn kernel_and_host_agree_on_random_frames() {
         .collect();
     TestHost::run(|host| {
         let options = LoadOptions {
+            mode,
+            cpus,
             clock: Clock::Test,
             sizes: Sizes {
                 key_slots: KEY_SLOTS,
@@ -522,7 +549,7 @@ fn kernel_and_host_agree_on_random_frames() {
         let mut reasons = Vec::new();
         let policies = steps.div_ceil(STEPS_OF_A_POLICY);
         for (version, seed) in (1..).zip(first..first + policies) {
-            reasons.extend(compare(&mut dataplane, &corpus, seed, version));
+            reasons.extend(compare(&mut dataplane, mode, &corpus, seed, version));
         }
         if policies < 20 {
             return;

@@ -394,19 +394,31 @@ fn an_incomplete_layout_is_left_alone() {
 }
 
 #[test]
-fn a_refusing_interface_undoes_the_handover() {
+fn a_refusing_interface_does_not_undo_the_handover() {
     TestHost::run(|host| {
         host.wire("near", "far");
         let mut spent = begin(host, SMALL);
         let mut options = LATER.options(host, Some(the_policy()));
-        options.interfaces.push("lo".to_owned());
-        let error = LATER.load(&options).unwrap_err();
-        assert!(error.contains("--xdp-mode generic"), "{error}");
-        assert_eq!(layouts(host), [SMALL.layout()]);
+        options.interfaces = crate::kernel_support::named(&["near", "lo"]);
+        let loaded = LATER.load(&options).unwrap();
+        assert_eq!(layouts(host), [LATER.layout()]);
         let (far, near) = (Wire::open("far"), Wire::open("near"));
         assert!(spent.spend_on_wire(&far, &near));
-        let loaded = SMALL.load(&SMALL.options(host, None)).unwrap();
-        spent.check(&loaded, "back again");
+        spent.check(&loaded, "beside a refusal");
+    });
+}
+
+#[test]
+fn an_upgrade_can_change_the_mode_too() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let spent = begin(host, SMALL);
+        let mut options = LARGE.options(host, Some(the_policy()));
+        options.mode = weir_loader::AttachMode::Generic;
+        let mut dataplane = host.load(&options).unwrap();
+        let state = dataplane.take_coverage().unwrap().states().remove(0);
+        assert_eq!(state.hook, weir_loader::Hook::Generic, "{}", state.reason);
+        spent.check(&Loaded::Own(dataplane), "in another mode");
     });
 }
 

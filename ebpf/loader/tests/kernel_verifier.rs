@@ -1,13 +1,13 @@
-//! The work of the running kernel's verifier. `cargo xtask old-kernel` measures it on the oldest one.
+//! The work of the running kernel's verifier. `cargo xtask hosts test` measures it on others.
 
 use aya::programs::ProgramInfo;
 use weir_abi::maps;
 
-use crate::kernel_support::{TestHost, upgrade::Build};
+use crate::kernel_support::{TestHost, ip, upgrade::Build};
 
 /// The verifier must follow fewer instructions of the packet program. It gives up at a million.
 const PACKET_BOUND: u32 = include!("../../xdp/verifier-bound");
-/// The same for the programs that the daemon calls. They exceed it if the verifier walks through the body of their
+/// The same for the other programs. They exceed it if the verifier walks through the body of their
 /// loops in each round, which slows down every start.
 const REQUEST_BOUND: u32 = 20_000;
 
@@ -15,12 +15,15 @@ const REQUEST_BOUND: u32 = 20_000;
 fn the_verifier_follows_a_bounded_number_of_instructions() {
     TestHost::run(|host| {
         host.wire("near", "far");
-        let options = host.options(&["near"]);
+        ip(&["link", "add", "br0", "type", "bridge"]);
+        let options = host.options_in(weir_loader::AttachMode::Auto, &["near", "br0"]);
         let _loaded = host.load(&options).unwrap();
         let build = Build::current(options.sizes.limit_slots, options.sizes.key_slots);
         let layout = host.bpffs().join("weir/test").join(build.layout());
         for (name, bound) in [
             (maps::XDP_PROGRAM, PACKET_BOUND),
+            (maps::TC_PROGRAM, PACKET_BOUND),
+            (maps::EGRESS_PROGRAM, REQUEST_BOUND),
             (maps::INSTALL_PROGRAM, REQUEST_BOUND),
             (maps::SWEEP_PROGRAM, REQUEST_BOUND),
         ] {

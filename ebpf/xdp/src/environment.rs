@@ -2,26 +2,31 @@
 
 use core::{
     ffi::c_void,
+    hint::black_box,
     ptr::{self, NonNull},
 };
 
 use aya_ebpf::{
-    bindings::xdp_md,
     btf_maps::{Array, PerCpuArray, lpm_trie::Key},
     helpers::generated::{bpf_jiffies64, bpf_ktime_get_boot_ns, bpf_loop, bpf_map_lookup_elem},
 };
 use weir_abi::{
-    Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, KeyLine, LimitCounters,
-    ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals,
+    Ban, BannedClient, Candidate, Connection, ConnectionKey, Event, GroupCounters, HotKey, KeyLine,
+    LimitCounters, ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals,
     maps::{SIDE_BITS, UNITS_PER_LINE, sided},
 };
-use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
+use weir_bucket::{KeyTable, KnownLineRef, LimitRef, Memory as _};
 use weir_limiter::{
-    Address, Clock, Datagram, DatagramKey, Environment, Family, KeyRequest, Packet, PacketState,
-    PrepaidTokens, Socket, Turn,
+    Address, Clock, Datagram, DatagramKey, Environment, Family, KeyRequest, Origin, Packet,
+    PacketState, PrepaidTokens, Socket, Turn,
 };
 
-use crate::{global, kernel_memory::KernelMemory, maps, sockets};
+use crate::{
+    counters, global,
+    hook::{Context, FROM_HOST, FROM_INSIDE},
+    kernel_memory::KernelMemory,
+    maps, sockets,
+};
 
 /// In tests the cheap clock changes every 8.4 ms.
 const TEST_COARSE_CLOCK_BITS: u32 = 23;
@@ -33,9 +38,9 @@ const NO_WAKEUP: u64 = aya_ebpf::bindings::BPF_RB_NO_WAKEUP as u64;
 pub(crate) struct Maps;
 
 /// The packet's context and the maps that its decision uses.
-pub(crate) struct Surroundings {
+pub(crate) struct Surroundings<C> {
     /// The context of the packet.
-    pub(crate) context: *mut xdp_md,
+    pub(crate) context: C,
 }
 
 impl KeyTable for Maps {
@@ -52,7 +57,7 @@ impl KeyTable for Maps {
     }
 }
 
-impl Clock for Surroundings {
+impl<C> Clock for Surroundings<C> {
     #[inline(always)]
     fn now(&self) -> u64 {
         now()
@@ -68,14 +73,14 @@ impl Clock for Surroundings {
     }
 }
 
-impl Environment for Surroundings {
+impl<C: Context> Environment for Surroundings<C> {
     type Keys = Maps;
 
     #[inline(always)]
     fn generation(&self) -> u64 {
         match look_up(&maps::SIDE, &FIRST) {
-            // SAFETY: the map's one value; volatile, for user space writes it at any time.
-            Some(word) => unsafe { word.read_volatile() },
+            // SAFETY: the map's one value; user space writes it at any time, after the tables of the policy.
+            Some(word) => unsafe { KernelMemory::load(word) },
             None => 0,
         }
     }
@@ -141,7 +146,28 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn socket(&self, packet: &Packet, source_port: u16) -> Socket {
-        sockets::find(self.context, packet, source_port)
+        sockets::find(self.context.pointer(), packet, source_port)
+    }
+
+    #[inline(always)]
+    fn connection(&self, origin: Origin, key: &ConnectionKey) -> Option<Connection> {
+        // SAFETY: it is copied at once. The kernel reuses the memory of an evicted entry only for another entry.
+        unsafe {
+            match origin {
+                Origin::Host => maps::OWN_CONNECTIONS.get(key).copied(),
+                Origin::Inside => maps::INSIDE_CONNECTIONS.get(key).copied(),
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn find_origin(&self, packet: &Packet) -> Option<Origin> {
+        black_box(ptr::from_ref(packet));
+        match self.context.find_origin() {
+            FROM_HOST => Some(Origin::Host),
+            FROM_INSIDE => Some(Origin::Inside),
+            _ => None,
+        }
     }
 
     #[inline(always)]
@@ -249,18 +275,20 @@ impl Environment for Surroundings {
     #[inline(always)]
     fn with_state<R>(&self, act: impl FnOnce(&mut PacketState) -> R) -> Option<R> {
         let state = look_up(&maps::WORK, &FIRST)?;
-        // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
+        // SAFETY: this CPU's own copy, and nothing interrupts one of Weir's ingress programs with another.
         Some(act(unsafe { &mut *state }))
     }
 
     #[inline(always)]
     fn find_first_limits(&self, state: &mut PacketState) -> bool {
-        global::find_first_limits(self, state)
+        black_box(ptr::from_mut(state));
+        global::weir_find_first_limits() != 0
     }
 
     #[inline(always)]
     fn find_limits(&self, count: u32, state: &mut PacketState) {
-        global::find_limits(self, count, state);
+        black_box(ptr::from_mut(state));
+        self.context.find_limits(count);
     }
 
     #[inline(always)]
@@ -276,30 +304,33 @@ impl Environment for Surroundings {
 
     #[inline(always)]
     fn charge_ahead(&self, rule: u32, now: u64, tokens: &mut PrepaidTokens) {
-        global::charge_ahead(self, rule, now, tokens);
+        black_box(ptr::from_mut(tokens));
+        global::weir_charge_ahead(rule, now);
     }
 
     #[inline(always)]
     fn make_plan(&self, generation: u64, state: &mut PacketState) {
-        global::make_plan(self, generation, state);
+        black_box(ptr::from_mut(state));
+        global::weir_make_plan(generation);
     }
 
     #[inline(always)]
     fn look_up_source(&self, state: &mut PacketState) -> bool {
-        global::look_up_source(self, state)
+        black_box(ptr::from_mut(state));
+        global::weir_look_up_source() != 0
     }
 
     #[inline(always)]
     fn repeat<T: Turn<Self>>(&self, count: u32, state: &mut PacketState) {
         /// The arguments of each turn. The kernel requires them on the stack.
-        struct Arguments {
-            context: *mut xdp_md,
+        struct Arguments<C> {
+            context: C,
             state: *mut PacketState,
         }
         /// Called by the kernel for each turn. A result of 0 continues.
-        unsafe extern "C" fn turn<T: Turn<Surroundings>>(
+        unsafe extern "C" fn turn<C: Copy, T: Turn<Surroundings<C>>>(
             number: u32,
-            arguments: *mut Arguments,
+            arguments: *mut Arguments<C>,
         ) -> i64 {
             // SAFETY: what `repeat` hands over, which nobody else uses meanwhile.
             let (context, state) = unsafe { ((*arguments).context, &mut *(*arguments).state) };
@@ -311,31 +342,30 @@ impl Environment for Surroundings {
         };
         // SAFETY: the kernel hands the arguments on to the function, and returns when that has had its last turn.
         unsafe {
-            let turn = turn::<T> as unsafe extern "C" fn(u32, *mut Arguments) -> i64;
+            let turn = turn::<C, T> as unsafe extern "C" fn(u32, *mut Arguments<C>) -> i64;
             bpf_loop(count, turn as *mut c_void, (&raw mut arguments).cast(), 0);
         }
     }
 
     #[inline(always)]
     fn count_limit(&self, slot: u32, count: impl FnOnce(&mut LimitCounters)) {
-        if let Some(counters) = maps::COUNTERS.get_ptr_mut(slot) {
-            // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
-            count(unsafe { &mut *counters });
-        }
+        counters::update(&maps::COUNTERS, &maps::MORE_COUNTERS, slot, count);
     }
 
     #[inline(always)]
     fn count_group(&self, index: u32, count: impl FnOnce(&mut GroupCounters)) {
-        if let Some(counters) = maps::GROUP_COUNTERS.get_ptr_mut(index) {
-            // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
-            count(unsafe { &mut *counters });
-        }
+        counters::update(
+            &maps::GROUP_COUNTERS,
+            &maps::MORE_GROUP_COUNTERS,
+            index,
+            count,
+        );
     }
 
     #[inline(always)]
     fn count_total(&self, count: impl FnOnce(&mut Totals)) {
         if let Some(totals) = look_up(&maps::TOTALS, &FIRST) {
-            // SAFETY: this CPU's own copy, and nothing interrupts an XDP program with another.
+            // SAFETY: this CPU's own copy, and nothing interrupts one of Weir's ingress programs with another.
             count(unsafe { &mut *totals });
         }
     }

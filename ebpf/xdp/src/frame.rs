@@ -1,121 +1,58 @@
 //! Access to a packet's bytes, including those in fragments.
 
-use core::{hint::cold_path, intrinsics::is_val_statically_known};
-
-use aya_ebpf::{
-    bindings::xdp_md,
-    helpers::generated::{bpf_check_mtu, bpf_xdp_get_buff_len, bpf_xdp_load_bytes},
-    programs::XdpContext,
+use core::{
+    hint::{black_box, cold_path},
+    intrinsics::is_val_statically_known,
+    ptr,
 };
-use weir_limiter::{Frame, Packet, Parsed, parse};
 
-use crate::maps::{self, BEGINNING_BYTES, COPIED};
+use weir_limiter::{Frame, Merging, Packet, Parsed, parse};
+
+pub(crate) use crate::maps::COPIED;
+use crate::{
+    hook::Context,
+    maps::{self, BEGINNING_BYTES},
+};
+
+pub(crate) const ETHERNET_BYTES: usize = 14;
+/// The offset of the EtherType.
+pub(crate) const ETHERTYPE: usize = 12;
+const VLAN_BYTES: u32 = 4;
 
 /// The linear part of a packet, which usually contains the headers, and the total length.
-pub(crate) struct XdpFrame {
-    context: *mut xdp_md,
+#[derive(Clone, Copy)]
+pub(crate) struct LinearFrame {
     data: usize,
     data_end: usize,
     /// Number of bytes that are known to exist. The compiler keeps track of it.
     checked: usize,
+    /// The length without removed tags.
     length: u32,
-    packets: u32,
+    removed_tags: u32,
+    is_whole: bool,
 }
 
-/// An Ethernet header, and two VLAN tags.
-const LINK_BYTES: u32 = 14 + 8;
-/// Maximum length of a regular frame on most links. Only longer frames are checked for merging.
-const USUAL_BYTES: u32 = 1_500 + LINK_BYTES;
-/// Headers of Ethernet, IPv4 and TCP with time stamps.
-const HEADER_BYTES: u32 = 66;
-/// The smallest MTU that a host must support (RFC 791).
-const LEAST_MTU: u32 = 576;
-
-/// Returns the number of packets that were merged to a long frame, from the interface's MTU.
-#[inline(always)]
-fn merged(context: &XdpContext, length: u32) -> u32 {
-    let mut mtu = 0_u32;
-    // SAFETY: the context is the one that the kernel handed to the program, and the number is ours.
-    let known = unsafe { bpf_check_mtu(context.ctx.cast(), 0, &raw mut mtu, 0, 0) };
-    if known < 0 || mtu < LEAST_MTU || length <= mtu + LINK_BYTES {
-        return 1;
-    }
-    // The merged frame has one set of headers; each original packet had its own.
-    let carried = mtu + 14 - HEADER_BYTES;
-    1 + (length - HEADER_BYTES - 1) / carried
-}
-
-/// Returns true if a part of the packet may be in fragments. The kernel's record of the packet says
-/// so without a call, if the loader has found it.
-#[inline(always)]
-fn may_have_fragments(context: &XdpContext) -> bool {
-    /// `XDP_FLAGS_HAS_FRAGS`.
-    const HAS_FRAGMENTS: u32 = 1;
-    let offset = maps::PACKET_FLAGS_OFFSET.load() as usize;
-    if offset == 0 {
-        return true;
-    }
-    // SAFETY: the loader replaces the call by one of `bpf_cast_to_kern_ctx`, and knows the offset.
-    unsafe {
-        let cast: unsafe extern "C" fn(*mut xdp_md) -> *const u8 =
-            core::mem::transmute(weir_abi::maps::CAST_TO_RECORD as usize);
-        *cast(context.ctx).add(offset).cast::<u32>() & HAS_FRAGMENTS != 0
-    }
-}
-
-impl XdpFrame {
+impl LinearFrame {
+    /// Creates a frame that is in one piece.
     #[inline(always)]
-    pub(crate) fn new(context: &XdpContext) -> Self {
-        let length = if may_have_fragments(context) {
-            // SAFETY: the context is the one that the kernel handed to the program.
-            (unsafe { bpf_xdp_get_buff_len(context.ctx) }) as u32
-        } else {
-            (context.data_end() - context.data()) as u32
-        };
+    pub(crate) const fn whole(data: usize, data_end: usize) -> Self {
         Self {
-            context: context.ctx,
-            data: context.data(),
-            data_end: context.data_end(),
-            checked: 0,
-            length,
-            packets: if length > USUAL_BYTES {
-                cold_path();
-                merged(context, length)
-            } else {
-                1
-            },
+            is_whole: true,
+            ..Self::part(data, data_end, (data_end - data) as u32, 0)
         }
     }
 
-    /// Returns the frame if it is in one piece, and too short to be a merged one.
+    /// Creates a frame whose other bytes may be elsewhere.
     #[inline(always)]
-    pub(crate) fn regular(context: &XdpContext) -> Option<Self> {
-        if may_have_fragments(context) {
-            cold_path();
-            // SAFETY: the context is the one that the kernel handed to the program.
-            let whole = unsafe { bpf_xdp_get_buff_len(context.ctx) };
-            if whole as usize != context.data_end() - context.data() {
-                return None;
-            }
-        }
-        // SAFETY: the same context. The verifier needs one read of each pointer, which the compiler must not repeat.
-        let [data, data_end] = unsafe {
-            [
-                &raw const (*context.ctx).data,
-                &raw const (*context.ctx).data_end,
-            ]
-            .map(|field| field.read_volatile() as usize)
-        };
-        let length = data_end - data;
-        let is_regular = length <= USUAL_BYTES as usize;
-        is_regular.then_some(Self {
-            context: context.ctx,
+    pub(crate) const fn part(data: usize, data_end: usize, length: u32, removed_tags: u32) -> Self {
+        Self {
             data,
             data_end,
             checked: 0,
-            length: length as u32,
-            packets: 1,
-        })
+            length,
+            removed_tags,
+            is_whole: false,
+        }
     }
 
     /// Returns the value at `offset`, if it ends before the end of the data. The verifier requires
@@ -131,28 +68,22 @@ impl XdpFrame {
         // cares; a read by bytes, as `read_unaligned` compiles to, would be four times the work.
         Some(unsafe { *(start as *const T) })
     }
-
-    /// Parses the headers. Some drivers put all bytes of a large frame, or of all frames, into
-    /// fragments. Then the headers are copied.
-    #[inline(always)]
-    pub(crate) fn headers(&self, packet: &mut Packet) -> Parsed {
-        if self.data_end - self.data >= self.length as usize {
-            return parse(self, packet);
-        }
-        cold_path();
-        read_scattered(self.context, [self.length, self.packets], packet)
-    }
 }
 
-impl Frame for XdpFrame {
+impl Frame for LinearFrame {
     #[inline(always)]
     fn length(&self) -> u32 {
-        self.length
+        self.length + self.removed_tags * VLAN_BYTES
     }
 
     #[inline(always)]
-    fn packets(&self) -> u32 {
-        self.packets
+    fn removed_tags(&self) -> usize {
+        self.removed_tags as usize
+    }
+
+    #[inline(always)]
+    fn hides_bytes_before(&self, end: usize) -> bool {
+        !self.is_whole && self.data + end > self.data_end
     }
 
     #[inline(always)]
@@ -178,53 +109,81 @@ impl Frame for XdpFrame {
         let data = self.data + bytes;
         Self {
             // SAFETY: a reference is valid. The verifier needs one pointer that all reads start from.
-            data: unsafe { core::ptr::read_volatile(&raw const data) },
+            data: unsafe { ptr::read_volatile(&raw const data) },
             checked: 0,
             ..*self
         }
     }
 }
 
-/// Parses a fragmented frame. A separate function in the kernel, since such frames are rare.
-#[inline(never)]
-fn read_scattered(
-    context: *mut xdp_md,
-    [length, packets]: [u32; 2],
-    packet: &mut Packet,
-) -> Parsed {
-    let Some(beginning) = maps::BEGINNING.get_ptr_mut(0) else {
-        return Parsed::Malformed;
-    };
-    // At least one byte, as the verifier demands. The kernel refuses to copy it from an empty
-    // frame.
-    let copied = length.wrapping_sub(1).min(COPIED as u32 - 1) + 1;
-    // SAFETY: this CPU's own copy, which has room for as many bytes.
-    let result = unsafe { bpf_xdp_load_bytes(context, 0, beginning.cast(), copied) };
-    if result != 0 {
-        return Parsed::Malformed;
-    }
-    let frame = ScatteredFrame {
-        context,
-        length,
-        packets,
-        without: 0,
-        // SAFETY: nothing interrupts an XDP program with another.
-        beginning: unsafe { &*beginning },
-    };
-    parse(&frame, packet)
-}
-
-/// A frame whose bytes are in several memory areas.
-struct ScatteredFrame<'a> {
-    context: *mut xdp_md,
+/// A frame whose beginning is read from a copy, and whose other bytes are read through the kernel.
+#[derive(Clone, Copy)]
+pub(crate) struct ScatteredFrame<C> {
+    context: C,
+    /// The length without removed tags.
     length: u32,
-    packets: u32,
+    /// The kernel's offset of a byte minus its offset in the frame, in wrapping arithmetic.
+    shift: u32,
+    removed_tags: u32,
     /// Number of bytes to skip before each offset.
     without: usize,
-    beginning: &'a [u8; BEGINNING_BYTES],
+    /// This CPU's own buffer. Nothing interrupts one of Weir's ingress programs with another.
+    beginning: *mut [u8; BEGINNING_BYTES],
 }
 
-impl ScatteredFrame<'_> {
+impl<C: Context> ScatteredFrame<C> {
+    #[inline(always)]
+    pub(crate) fn new(context: C, length: u32, shift: u32, removed_tags: u32) -> Option<Self> {
+        Some(Self {
+            context,
+            length,
+            shift,
+            removed_tags,
+            without: 0,
+            beginning: maps::BEGINNING.get_ptr_mut(0)?,
+        })
+    }
+
+    /// Copies up to `MOST` bytes from the offset `FIRST` on, which together fill the buffer.
+    #[inline(always)]
+    pub(crate) fn copy_beginning<const FIRST: usize, const MOST: usize>(&self) {
+        const { assert!(FIRST + MOST == COPIED) };
+        // At least one byte, as the verifier demands. The kernel refuses to copy it from a frame that ends before it,
+        // and no read gets there.
+        let bytes = self.length.wrapping_sub(FIRST as u32 + 1);
+        let bytes = black_box(u64::from(bytes)).min(MOST as u64 - 1) as u32 + 1;
+        let offset = self.shift.wrapping_add(FIRST as u32);
+        // SAFETY: the buffer has room for as many bytes.
+        unsafe {
+            let to = self.beginning.cast::<u8>().add(FIRST);
+            self.context.load_bytes(offset, to, bytes);
+        }
+    }
+
+    /// Writes the EtherType into the copy, in network order.
+    #[inline(always)]
+    pub(crate) fn set_ethertype(&self, ethertype: u16) {
+        // SAFETY: the buffer is longer than an Ethernet header, and aligned.
+        unsafe {
+            self.beginning
+                .byte_add(ETHERTYPE)
+                .cast::<u16>()
+                .write(ethertype)
+        };
+    }
+
+    /// Parses the frame after its beginning was copied. `payload_bytes` of `merging` is 0 unless it is merged.
+    #[inline(always)]
+    pub(crate) fn parse(&self, merging: Merging, packet: &mut Packet) -> Parsed {
+        let parsed = parse(self, packet);
+        if merging.payload_bytes != 0 {
+            cold_path();
+            black_box(ptr::from_mut(packet));
+            self.context.unmerge(merging.packets, merging.payload_bytes);
+        }
+        parsed
+    }
+
     #[inline(always)]
     fn value<const N: usize>(&self, offset: usize) -> Option<[u8; N]> {
         let offset = self.without + offset;
@@ -233,33 +192,37 @@ impl ScatteredFrame<'_> {
         }
         if offset + N <= COPIED {
             // SAFETY: a reference is valid. The verifier needs to see the bound at each read.
-            let index = unsafe { core::ptr::read_volatile(&raw const offset) } % COPIED;
+            let index = unsafe { ptr::read_volatile(&raw const offset) } % COPIED;
             // SAFETY: there is room for a value behind each index.
-            return Some(unsafe { *self.beginning.as_ptr().add(index).cast::<[u8; N]>() });
+            return Some(unsafe { *self.beginning.byte_add(index).cast::<[u8; N]>() });
         }
         let mut bytes = [0; N];
+        let offset = self.shift.wrapping_add(offset as u32);
         // SAFETY: `bytes` has room for as many.
-        let result = unsafe {
-            bpf_xdp_load_bytes(
-                self.context,
-                offset as u32,
-                bytes.as_mut_ptr().cast(),
-                N as u32,
-            )
-        };
-        (result == 0).then_some(bytes)
+        unsafe {
+            self.context
+                .load_bytes(offset, bytes.as_mut_ptr(), N as u32)
+        }
+        .then_some(bytes)
     }
 }
 
-impl Frame for ScatteredFrame<'_> {
+impl<C: Context> Frame for ScatteredFrame<C> {
     #[inline(always)]
     fn length(&self) -> u32 {
-        self.length
+        self.length + self.removed_tags * VLAN_BYTES
     }
 
     #[inline(always)]
-    fn packets(&self) -> u32 {
-        self.packets
+    fn removed_tags(&self) -> usize {
+        self.removed_tags as usize
+    }
+
+    /// Calls a global function, since the verifier follows each turn of the loop over merged datagrams.
+    #[inline(always)]
+    fn is_quic_initial_at(&self, offset: usize) -> bool {
+        let offset = self.shift.wrapping_add((self.without + offset) as u32);
+        self.context.has_quic_initial(offset) != 0
     }
 
     #[inline(always)]
@@ -274,7 +237,7 @@ impl Frame for ScatteredFrame<'_> {
 
     #[inline(always)]
     fn with_at_least(&self, bytes: usize) -> Option<Self> {
-        (self.without + bytes <= self.length as usize).then_some(Self { ..*self })
+        (self.without + bytes <= self.length as usize).then_some(*self)
     }
 
     #[inline(always)]

@@ -1,100 +1,55 @@
-//! Parts of a decision, as global functions.
+//! Parts of a decision, as global functions. Those that need the packet's context are in [`crate::hook`].
 //!
 //! The verifier checks a global function once, and any other function for each state of its callers. Without these,
 //! Linux 6.18 gives up. A global function cannot take a pointer into a map, so it looks up the state again. Its caller
 //! passes its own pointer to `black_box` first, so that the compiler expects the call to read and change the state.
 
-use core::hint::black_box;
+use core::ptr;
 
 use aya_ebpf::bindings::xdp_md;
-use weir_limiter::{Environment as _, FindNext, KeyRequest, PacketState, PrepaidTokens};
+use weir_limiter::{Environment as _, KeyRequest, PacketState};
 
 use crate::environment::{Maps, Surroundings};
 
-#[inline(always)]
-pub(crate) fn find_first_limits(surroundings: &Surroundings, state: *mut PacketState) -> bool {
-    black_box(state);
-    weir_find_first_limits(surroundings.context) != 0
-}
-
-#[inline(always)]
-pub(crate) fn find_limits(surroundings: &Surroundings, count: u32, state: *mut PacketState) {
-    black_box(state);
-    weir_find_limits(surroundings.context, count);
-}
-
-#[inline(always)]
-pub(crate) fn look_up_source(surroundings: &Surroundings, state: *mut PacketState) -> bool {
-    black_box(state);
-    weir_look_up_source(surroundings.context) != 0
-}
-
-#[inline(always)]
-pub(crate) fn make_plan(surroundings: &Surroundings, generation: u64, state: *mut PacketState) {
-    black_box(state);
-    weir_make_plan(surroundings.context, generation);
-}
-
-#[inline(always)]
-pub(crate) fn charge_ahead(
-    surroundings: &Surroundings,
-    rule: u32,
-    now: u64,
-    tokens: *mut PrepaidTokens,
-) {
-    black_box(tokens);
-    weir_charge_ahead(surroundings.context, rule, now);
-}
+/// The surroundings of code that never looks at the packet's context, and so serves both hooks. The verifier would refuse
+/// any use of this one.
+const WITHOUT_CONTEXT: Surroundings<*mut xdp_md> = Surroundings {
+    context: ptr::null_mut(),
+};
 
 /// Runs the body of a global function. The verifier demands a result.
 #[inline(always)]
-fn with_state(
-    context: *mut xdp_md,
-    act: impl FnOnce(&Surroundings, &mut PacketState) -> bool,
-) -> u32 {
-    // The compiler would not pass an unused argument, and the verifier checks each one.
-    let surroundings = Surroundings {
-        context: black_box(context),
-    };
-    (surroundings.with_state(|state| act(&surroundings, state)) == Some(true)).into()
+pub(crate) fn with_state(act: impl FnOnce(&mut PacketState) -> u32) -> u32 {
+    WITHOUT_CONTEXT.with_state(act).unwrap_or(0)
 }
 
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn weir_find_first_limits(context: *mut xdp_md) -> u32 {
-    with_state(context, weir_limiter::find_first_limits)
+pub(crate) extern "C" fn weir_find_first_limits() -> u32 {
+    with_state(|state| weir_limiter::find_first_limits(&WITHOUT_CONTEXT, state).into())
 }
 
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn weir_find_limits(context: *mut xdp_md, count: u32) -> u32 {
-    with_state(context, |surroundings, state| {
-        surroundings.repeat::<FindNext>(count, state);
-        true
+pub(crate) extern "C" fn weir_look_up_source() -> u32 {
+    with_state(|state| weir_limiter::look_up_source(&WITHOUT_CONTEXT, state).into())
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub(crate) extern "C" fn weir_make_plan(generation: u64) -> u32 {
+    with_state(|state| {
+        weir_limiter::make_plan(&WITHOUT_CONTEXT, generation, state);
+        1
     })
 }
 
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn weir_look_up_source(context: *mut xdp_md) -> u32 {
-    with_state(context, weir_limiter::look_up_source)
-}
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn weir_make_plan(context: *mut xdp_md, generation: u64) -> u32 {
-    with_state(context, |surroundings, state| {
-        weir_limiter::make_plan(surroundings, generation, state);
-        true
-    })
-}
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn weir_charge_ahead(context: *mut xdp_md, rule: u32, now: u64) -> u32 {
-    with_state(context, |surroundings, state| {
-        weir_limiter::charge_ahead(surroundings, rule, now, &mut state.prepaid);
-        true
+pub(crate) extern "C" fn weir_charge_ahead(rule: u32, now: u64) -> u32 {
+    with_state(|state| {
+        weir_limiter::charge_ahead(&WITHOUT_CONTEXT, rule, now, &mut state.prepaid);
+        1
     })
 }
 

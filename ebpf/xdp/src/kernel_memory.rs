@@ -1,29 +1,47 @@
 //! Access to words that CPUs share.
 
 use core::{
+    arch::asm,
     intrinsics::{AtomicOrdering, atomic_cxchg},
     ptr,
 };
 
 use weir_bucket::Memory;
 
+/// True unless the processor keeps the order of plain loads. The layout for tests has the barriers on any machine.
+const NEEDS_BARRIERS: bool = !cfg!(bpf_target_arch = "x86_64") || cfg!(feature = "other-layout");
+
 /// Volatile loads and stores, and the instruction set's compare-exchange.
 ///
-/// The target has no atomic types, but the intrinsic compiles to `cmpxchg`, which the kernel makes
-/// a full barrier on every architecture. Plain loads keep their order on x86. On other
-/// architectures an ordered load is a compare-exchange without a change.
+/// The target has no atomic types, but the intrinsic compiles to `cmpxchg`. Plain loads keep their order on x86. On
+/// other architectures a [`barrier`] follows each load. `docs/adr/0048-ordered-loads-on-arm64.md` has the argument.
 pub(crate) struct KernelMemory;
+
+/// Orders all earlier accesses before all later ones, and writes only this CPU's stack. BPF has no instruction for
+/// that, but an exchange is a full barrier whatever word it changes.
+#[inline(always)]
+fn barrier() {
+    if NEEDS_BARRIERS {
+        let mut word = 0_u64;
+        // SAFETY: the word is valid. The compiler would remove an atomic operation on a local variable.
+        unsafe {
+            asm!(
+                "{value} = xchg_64({word} + 0, {value})",
+                word = in(reg) &raw mut word,
+                value = inout(reg) 0_u64 => _,
+                options(nostack),
+            );
+        }
+    }
+}
 
 impl Memory for KernelMemory {
     #[inline(always)]
     unsafe fn load(word: *const u64) -> u64 {
-        if cfg!(bpf_target_arch = "x86_64") {
-            // SAFETY: the caller promises a valid word.
-            unsafe { ptr::read_volatile(word) }
-        } else {
-            // SAFETY: the caller promises a valid word; map values are writable.
-            unsafe { Self::compare_exchange(word.cast_mut(), 0, 0) }
-        }
+        // SAFETY: the caller promises a valid word.
+        let value = unsafe { ptr::read_volatile(word) };
+        barrier();
+        value
     }
 
     #[inline(always)]
@@ -40,6 +58,8 @@ impl Memory for KernelMemory {
                 word, current, new,
             )
         };
+        // A compare-exchange that fails is only a load.
+        barrier();
         was
     }
 }

@@ -1,66 +1,82 @@
 //! Weir's kernel programs: a shell around `weir-limiter`.
 //!
-//! `weir_xdp` decides about every packet of an interface. `install` is never attached: the daemon
+//! `weir_xdp` and `weir_tc` decide about every packet of an interface, each at its hook. `weir_egress` records the
+//! connections that leave the host. `install` is never attached: the daemon
 //! runs it through `BPF_PROG_TEST_RUN` with grants as its data. So there is no pause between
 //! reading clock and bucket and publishing the grant, and user space needs no capability for it.
 //! `sweep` cleans the table of keys in the same way.
 #![no_std]
 #![no_main]
-#![feature(core_intrinsics)]
+#![feature(core_intrinsics, asm_experimental_arch)]
 #![allow(internal_features)]
 
+mod counters;
+mod egress;
 mod environment;
+mod estimate;
 mod frame;
 mod global;
+mod hook;
 mod kernel_memory;
 mod maps;
 mod requests;
 mod sockets;
+mod tc;
+mod xdp;
 
 use aya_ebpf::{
-    bindings::{xdp_action, xdp_md},
-    macros::xdp,
-    programs::XdpContext,
+    bindings::{TC_ACT_UNSPEC, xdp_action::XDP_PASS},
+    macros::{classifier, xdp},
+    programs::{TcContext, XdpContext},
 };
-use weir_abi::Reason;
-use weir_limiter::{Frame as _, Packet};
-
-use crate::{environment::Surroundings, frame::XdpFrame};
+use weir_abi::maps::MAX_CHAIN_LENGTH;
 
 /// Decides about a packet. The macro wraps it in another function, which would otherwise call it.
 #[xdp(frags)]
 #[inline(always)]
 fn weir_xdp(context: XdpContext) -> u32 {
-    let decided = weir_fast_path(context.ctx);
-    if decided != UNDECIDED {
-        return decided;
-    }
-    let frame = XdpFrame::new(&context);
-    let surroundings = Surroundings {
-        context: context.ctx,
-    };
-    let headers = |packet: &mut Packet| frame.headers(packet);
-    action(weir_limiter::decide(&surroundings, frame.length(), headers))
+    hook::decide(context.ctx)
 }
 
-const UNDECIDED: u32 = xdp_action::XDP_ABORTED;
+/// Decides about a packet, and hands it to the next program if it passes.
+#[xdp]
+#[inline(always)]
+fn weir_chain(context: XdpContext) -> u32 {
+    decide_and_chain(&context)
+}
 
-/// Returns an action, or [`UNDECIDED`]. It is a [global function](global). The general path cannot be one, since it
-/// needs all of the stack that Linux 6.1 allows.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn weir_fast_path(context: *mut xdp_md) -> u32 {
-    let frame = || XdpFrame::regular(&XdpContext::new(context));
-    weir_limiter::decide_fast(&Surroundings { context }, frame).map_or(UNDECIDED, action)
+/// The same. The kernel chains only programs that agree about frames in several buffers.
+#[xdp(frags)]
+#[inline(always)]
+fn weir_chain_frag(context: XdpContext) -> u32 {
+    decide_and_chain(&context)
 }
 
 #[inline(always)]
-const fn action(reason: Reason) -> u32 {
-    if reason.passes() {
-        xdp_action::XDP_PASS
-    } else {
-        xdp_action::XDP_DROP
+fn decide_and_chain(context: &XdpContext) -> u32 {
+    let action = hook::decide(context.ctx);
+    if action == XDP_PASS {
+        for index in 0..maps::CHAIN_LENGTH.load().min(MAX_CHAIN_LENGTH as u32) {
+            // SAFETY: this is the entry function, and it holds nothing. The call returns only for an empty entry.
+            unsafe { maps::CHAIN.tail_call(context, index) };
+        }
     }
+    action
+}
+
+/// Decides about a packet at tc ingress.
+#[classifier]
+#[inline(always)]
+fn weir_tc(context: TcContext) -> i32 {
+    hook::decide(context.skb.skb).cast_signed()
+}
+
+/// Records a packet's connection at tc egress, and leaves the packet to the next program.
+#[classifier]
+#[inline(always)]
+fn weir_egress(context: TcContext) -> i32 {
+    let _ = egress::record(context.skb.skb);
+    TC_ACT_UNSPEC
 }
 
 /// Installs grants. The data is a header with requests, into which their status is written.

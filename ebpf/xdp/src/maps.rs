@@ -4,19 +4,20 @@
 use aya_ebpf::{
     Global,
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
-    btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, RingBuf},
+    btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf},
     macros::btf_map,
 };
 use weir_abi::{
-    Ban, BannedBits, BannedClient, GroupCounters, HotKey, KeyLine, KnownLine, LimitCounters,
-    LimitSlot, ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals, maps::*,
+    Ban, BannedBits, BannedClient, Connection, ConnectionKey, CounterKey, GroupCounters, HotKey,
+    KeyLine, KnownLine, LimitCounters, LimitSlot, ManagementSource, PolicyRecord, Rule, Service,
+    Split, Switches, Totals, maps::*,
 };
 use weir_limiter::{Datagram, DatagramKey, PacketState, SPARED_KINDS};
 
 /// Makes the kernel align the values to a page, so that slots and lines of tables match cache
 /// lines.
 const PAGE_ALIGNED: usize = BPF_F_MMAPABLE as usize;
-const SPARSE: usize = BPF_F_NO_PREALLOC as usize;
+pub(crate) const SPARSE: usize = BPF_F_NO_PREALLOC as usize;
 
 const KNOWN_LINES: u32 = KnownLine::lines_for(DEFAULT_KNOWN_SOURCES);
 
@@ -37,6 +38,8 @@ pub(crate) static LIMITS: Array<LimitSlot, { DEFAULT_SLOTS + HOT_SLOTS }, PAGE_A
 #[btf_map]
 pub(crate) static COUNTERS: PerCpuArray<LimitCounters, { DEFAULT_SLOTS + HOT_SLOTS }> =
     PerCpuArray::new();
+#[btf_map]
+pub(crate) static MORE_COUNTERS: HashMap<CounterKey, LimitCounters, 1, SPARSE> = HashMap::new();
 #[btf_map]
 pub(crate) static KEYS: Array<KeyLine, { DEFAULT_KEY_SLOTS / KeyLine::SLOTS }, PAGE_ALIGNED> =
     Array::new();
@@ -81,6 +84,9 @@ pub(crate) static SPLITS: Array<Split, { 2 * SPLITS_PER_SIDE }, PAGE_ALIGNED> = 
 pub(crate) static GROUP_COUNTERS: PerCpuArray<GroupCounters, { ARM_INDEXES * GROUPS }> =
     PerCpuArray::new();
 #[btf_map]
+pub(crate) static MORE_GROUP_COUNTERS: HashMap<CounterKey, GroupCounters, 1, SPARSE> =
+    HashMap::new();
+#[btf_map]
 pub(crate) static UNITS: Array<[u64; UNITS_PER_LINE], UNIT_LINES, PAGE_ALIGNED> = Array::new();
 /// The latest SYNs of sources under experiment. Another program does not take them over.
 #[btf_map]
@@ -102,6 +108,21 @@ pub(crate) static BANNED_PREFIXES4: LpmTrie<BannedBits, Ban, { BANS }, SPARSE> =
 pub(crate) static BANNED_PREFIXES6: LpmTrie<BannedBits, Ban, { BANS }, SPARSE> = LpmTrie::new();
 #[btf_map]
 pub(crate) static BAN_FILTER: Array<u64, BAN_FILTER_WORDS, PAGE_ALIGNED> = Array::new();
+#[btf_map]
+pub(crate) static OWN_CONNECTIONS: LruHashMap<ConnectionKey, Connection, MAX_OWN_CONNECTIONS> =
+    LruHashMap::new();
+#[btf_map]
+pub(crate) static INSIDE_CONNECTIONS: LruHashMap<
+    ConnectionKey,
+    Connection,
+    MAX_INSIDE_CONNECTIONS,
+> = LruHashMap::new();
+#[btf_map]
+pub(crate) static INSIDE: HashMap<u32, u32, MAX_MARKED_INTERFACES, SPARSE> = HashMap::new();
+#[btf_map]
+pub(crate) static MERGING: HashMap<u32, u32, MAX_MARKED_INTERFACES, SPARSE> = HashMap::new();
+#[btf_map]
+pub(crate) static CHAIN: ProgramArray<MAX_CHAIN_LENGTH> = ProgramArray::new();
 #[btf_map]
 pub(crate) static MANAGEMENT_PORTS: Array<u32, { MANAGEMENT_INDEXES }> = Array::new();
 #[btf_map]
@@ -147,3 +168,9 @@ pub(crate) static KNOWN_LINE_MASK: Global<u32> = Global::new(KNOWN_LINES - 1);
 /// See `weir_abi::maps::HIGHEST_MANAGEMENT_PORT`.
 #[unsafe(no_mangle)]
 pub(crate) static HIGHEST_MANAGEMENT_PORT: Global<u32> = Global::new(u16::MAX as u32);
+/// See `weir_abi::maps::EPHEMERAL_PORTS`.
+#[unsafe(no_mangle)]
+pub(crate) static EPHEMERAL_PORTS: Global<[u32; 2]> = Global::new([0; 2]);
+/// See `weir_abi::maps::CHAIN_LENGTH`.
+#[unsafe(no_mangle)]
+pub(crate) static CHAIN_LENGTH: Global<u32> = Global::new(0);

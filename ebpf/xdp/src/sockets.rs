@@ -1,7 +1,9 @@
 //! Lookup of the host's sockets.
 
+use core::ffi::c_void;
+
 use aya_ebpf::{
-    bindings::{BPF_F_CURRENT_NETNS, xdp_md},
+    bindings::BPF_F_CURRENT_NETNS,
     helpers::generated::{bpf_sk_lookup_tcp, bpf_sk_lookup_udp, bpf_sk_release},
 };
 use weir_limiter::{Family, Packet, Socket};
@@ -15,7 +17,7 @@ const LISTENING: u32 = 10;
 /// Returns the socket in the interface's network namespace that would receive a TCP or UDP packet if it
 /// came from `source_port`. A separate function in the kernel, since few packets need it.
 #[inline(never)]
-pub(crate) fn find(context: *mut xdp_md, packet: &Packet, source_port: u16) -> Socket {
+pub(crate) fn find(context: *mut c_void, packet: &Packet, source_port: u16) -> Socket {
     const TUPLE_WORDS: usize = 9;
     // `struct bpf_sock_tuple`: addresses, then ports, in network order.
     let (source, destination) = (&packet.source.words, &packet.destination.words);
@@ -40,9 +42,9 @@ pub(crate) fn find(context: *mut xdp_md, packet: &Packet, source_port: u16) -> S
     // SAFETY: the context is the packet's, and the tuple has as many bytes.
     let socket = unsafe {
         if packet.protocol == TCP {
-            bpf_sk_lookup_tcp(context.cast(), tuple, bytes, namespace, 0)
+            bpf_sk_lookup_tcp(context, tuple, bytes, namespace, 0)
         } else {
-            bpf_sk_lookup_udp(context.cast(), tuple, bytes, namespace, 0)
+            bpf_sk_lookup_udp(context, tuple, bytes, namespace, 0)
         }
     };
     if socket.is_null() {

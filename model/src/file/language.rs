@@ -6,13 +6,16 @@ pub const LIMITS_VERSION: u64 = 2;
 /// The newest [`Need`](super::Need) that this version supports. A daemon registers with it, so that
 /// no host gets a document that it cannot read. Version 0.1.0 registers without a level, which means
 /// 0.
-pub const LANGUAGE_LEVEL: u32 = 11;
+pub const LANGUAGE_LEVEL: u32 = 12;
 
 /// The lowest level with `version = 2`, `block`, keys by destination, and the matches that came with them.
 pub(super) const MATCHES_LEVEL: u32 = 5;
 
 /// The lowest level with `prefer` and `ban_for`.
 pub(super) const FLOODS_LEVEL: u32 = 6;
+
+/// The lowest level with `replies` in `[bans]`.
+pub(super) const BAN_REPLIES_LEVEL: u32 = 12;
 
 /// Maximum number of `to` prefixes, and of `from` prefixes, of one limit.
 pub const MAX_PREFIXES_PER_LIMIT: usize = 1_024;

@@ -14,8 +14,8 @@ use super::{
     document::{Table, Value},
     floods,
     language::{
-        LIMITS_VERSION, MATCHES_LEVEL, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PREFIXES_PER_LIMIT,
-        MAX_SOURCE_LISTS, Scope,
+        BAN_REPLIES_LEVEL, LIMITS_VERSION, MATCHES_LEVEL, MAX_DESTINATION_PREFIXES, MAX_LISTS,
+        MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, Scope,
     },
     overlap,
     problem::Diagnostic,
@@ -30,7 +30,7 @@ use crate::{
     identity::LimitId,
     policy::{
         FORGETTING_LEVEL, FleetSettings, Limit, MAX_LIMITS, MEMBERS, MIN_LEASES_TO_FORGET, Policy,
-        Promise, Unparsed,
+        Promise, Replies, Unparsed,
     },
     prefix::Prefix,
 };
@@ -50,11 +50,11 @@ fn policy(mut root: Table<'_>, scope: Scope, version: u64) -> Option<Policy> {
         || Some(default(scope)),
         |table| fleet_settings(table, scope),
     );
-    let never_banned = root.optional("bans").map(|value| never_banned(&value));
+    let bans = root.optional("bans").map(|value| bans(&value));
     let tables = root.tables("limit");
     // A fleet with only gates has a file for these keys alone.
-    let is_for_gates = never_banned.is_some()
-        || (fleet.as_ref()).is_some_and(|fleet| fleet.forget_after.is_some());
+    let is_for_gates =
+        bans.is_some() || (fleet.as_ref()).is_some_and(|fleet| fleet.forget_after.is_some());
     if tables.as_ref().is_some_and(Vec::is_empty) && root.is_whole() && !is_for_gates {
         root.warning(Diagnostic::new(
             "the file has no [[limit]]: it would remove every limit",
@@ -80,8 +80,10 @@ fn policy(mut root: Table<'_>, scope: Scope, version: u64) -> Option<Policy> {
     check_names(&texts);
     overlap::check(&texts);
     // Floors depend on `max_members`. Without it, errors about them would be guesses.
+    let (never_banned, ban_replies) = bans.unwrap_or_default();
     let fleet = FleetSettings {
-        never_banned: never_banned.unwrap_or_default(),
+        never_banned,
+        ban_replies,
         ..fleet?
     };
     let positions: Vec<conflict::LimitPositions<'_>> =
@@ -143,23 +145,30 @@ fn fleet_settings(mut table: Table<'_>, scope: Scope) -> Option<FleetSettings> {
         max_members: u32::try_from(max_members?).ok()?,
         unparsed: unparsed?,
         forget_after: forget_after?,
-        never_banned: Vec::new(),
+        ..default
     })
 }
 
-/// Reads `[bans]`, and returns the prefixes of its `except`.
-fn never_banned(value: &Value<'_>) -> Vec<Prefix> {
+/// Reads `[bans]`, and returns the prefixes of its `except`, and its `replies`.
+fn bans(value: &Value<'_>) -> (Vec<Prefix>, Replies) {
     value.needs(BANS_LEVEL, "`[bans]`");
     let Some(mut table) = value.table() else {
-        return Vec::new();
+        return Default::default();
     };
+    let replies = table.optional("replies").and_then(|replies| {
+        replies.needs(BAN_REPLIES_LEVEL, "`replies` in `[bans]`");
+        replies.one_of(&[("limit", Replies::Limit), ("pass", Replies::Pass)])
+    });
     let except = table
         .optional("except")
         .filter(|except| !except.is_empty_list());
     table.finish();
     let prefixes = except.and_then(|except| except.prefixes(MAX_PREFIXES_PER_LIMIT));
     let prefixes = prefixes.into_iter().flatten();
-    prefixes.map(|(_, prefix)| prefix).collect()
+    (
+        prefixes.map(|(_, prefix)| prefix).collect(),
+        replies.unwrap_or_default(),
+    )
 }
 
 /// Reads `forget_after`. A host alone has nobody to forget, and keeps its limits without a daemon.

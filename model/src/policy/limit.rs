@@ -198,9 +198,16 @@ impl Cost {
     /// Returns the cost of a frame of this length without check sequence, in tokens.
     #[must_use]
     pub const fn of_frame(self, bytes: u64, overhead_bytes: u32) -> u64 {
+        self.of_frames(1, bytes, overhead_bytes)
+    }
+
+    /// Returns the same for several frames of one connection, which have these bytes together.
+    #[must_use]
+    pub const fn of_frames(self, frames: u64, bytes: u64, overhead_bytes: u32) -> u64 {
         match self {
-            Self::Packets | Self::Connections => 1,
-            Self::Bits => (bytes + overhead_bytes as u64) * 8,
+            Self::Packets => frames,
+            Self::Connections => 1,
+            Self::Bits => (bytes + frames * overhead_bytes as u64) * 8,
         }
     }
 }

@@ -74,6 +74,13 @@ pub struct FleetSettings {
     /// The prefixes of `except` in `[bans]`. Hosts ignore a ban that overlaps one of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never_banned: Vec<Prefix>,
+    /// The `replies` of `[bans]`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ban_replies: Replies,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Default for FleetSettings {
@@ -83,6 +90,7 @@ impl Default for FleetSettings {
             unparsed: Unparsed::default(),
             forget_after: None,
             never_banned: Vec::new(),
+            ban_replies: Replies::default(),
         }
     }
 }

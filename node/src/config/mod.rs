@@ -6,6 +6,7 @@
 mod address;
 #[cfg(test)]
 mod deploy_tests;
+mod hooks;
 mod http;
 mod locks;
 mod management;
@@ -22,7 +23,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use uuid::Uuid;
 use weir_coord::zookeeper::Scheme;
-use weir_loader::Sizes;
+use weir_loader::{Chain, Interfaces, Sizes};
 use weir_model::{
     NodeId,
     file::{Document, Outcome, Problem},
@@ -32,6 +33,7 @@ use weir_tls::{NamedServerFiles, TlsFiles};
 
 use crate::privileges::Account;
 
+pub use hooks::interfaces_of_flags;
 pub use http::HttpSettings;
 pub use locks::LocksSettings;
 pub use management::{ManagementEntry, default_management};
@@ -62,7 +64,7 @@ pub struct NodeConfig {
     /// The name of the fleet, `[a-z0-9-]{1,63}`.
     pub fleet: String,
     /// The interfaces with limits, without duplicates. A member of a fleet may have none.
-    pub interfaces: Vec<String>,
+    pub interfaces: Interfaces,
     /// The directory for state that survives a reboot.
     pub state_dir: PathBuf,
     /// Traffic that passes before any limit is checked.
@@ -193,18 +195,26 @@ pub struct Timing {
 pub struct XdpSettings {
     /// The point in the packet's path at which the program runs.
     pub mode: XdpMode,
+    /// `chain` and `chain_frags`: the XDP programs that come after Weir.
+    pub chain: Option<Chain>,
+    /// The interfaces behind which connections count as the host's own.
+    pub inside: Vec<String>,
     /// The mount point of bpffs, which is mounted if it is not yet.
     pub bpffs: PathBuf,
     /// The sizes of the data plane's tables.
     pub sizes: Sizes,
 }
 
-/// The point in a packet's path at which an XDP program runs.
+/// The point in a packet's path at which the limiter runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum XdpMode {
-    /// In the driver, before the kernel allocates a packet buffer.
+    /// Native XDP on each interface where that works, and the tc hook on the others.
+    Auto,
+    /// XDP in the driver, before the kernel allocates a packet buffer.
     Native,
-    /// In the kernel, after that: slower, for interfaces whose driver does not support XDP.
+    /// At tc ingress, after that: slower, but it works on every interface and beside other XDP programs.
+    Tc,
+    /// XDP in the network stack, which can only estimate how many packets were merged.
     Generic,
 }
 

@@ -14,7 +14,7 @@ pub struct Overrides {
     /// The name of the fleet.
     #[arg(long, env = "WEIR_FLEET", value_name = "NAME")]
     pub fleet: Option<String>,
-    /// An interface to enforce limits on. Repeat the flag, or separate several with commas.
+    /// An interface to enforce limits on, or default-route. Repeat the flag, or separate several with commas.
     #[arg(
         long = "interface",
         env = "WEIR_INTERFACES",
@@ -43,7 +43,7 @@ pub struct Overrides {
     /// The address to serve metrics, health and the console on.
     #[arg(long, env = "WEIR_HTTP_LISTEN", value_name = "ADDRESS:PORT", value_parser = listen)]
     pub http_listen: Option<SocketAddr>,
-    /// The point in the packet's path at which the XDP program runs.
+    /// The point in the packet's path at which the limiter runs.
     #[arg(long, env = "WEIR_XDP_MODE", value_name = "MODE", ignore_case = true)]
     pub xdp_mode: Option<XdpMode>,
     /// The mount point of bpffs, which is mounted if it is not yet.

@@ -16,15 +16,10 @@ use weir_model::{
 use super::{
     Account, Coordinator, DEFAULT_BPFFS, DEFAULT_LEASE, DEFAULT_SESSION_TIMEOUT, DEFAULT_SOCKET,
     DEFAULT_STATE_DIR, DEFAULT_TICK, FleetSettings, GrpcSettings, Host, MIN_TICKS_IN_LEASE,
-    NodeConfig, NodeSettings, Overrides, Timing, XdpMode, XdpSettings, ZooKeeperAuth,
-    ZooKeeperSettings, address, http, id_of_machine, locks, management, otlp, path::absolute_path,
-    tls,
+    NodeConfig, NodeSettings, Overrides, Timing, XdpSettings, ZooKeeperAuth, ZooKeeperSettings,
+    address, hooks, http, id_of_machine, locks, management, otlp, path::absolute_path, tls,
 };
 
-/// Maximum number of interfaces for one daemon.
-const MAX_INTERFACES: usize = 16;
-/// Longest name of an interface: `IFNAMSIZ` without the terminating zero.
-const INTERFACE_NAME_BYTES: usize = 15;
 /// Longest path of a unix socket: `sun_path` without the terminating zero.
 const SOCKET_PATH_BYTES: usize = 107;
 /// Longest name of a fleet or a node.
@@ -46,7 +41,7 @@ enum Kind {
 pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> Option<NodeConfig> {
     let kind = coordinator_kind(&mut root);
     let fleet = fleet(&mut root, kind, overrides);
-    let interfaces = interfaces(&mut root, kind, overrides);
+    let interfaces = hooks::interfaces(&mut root, kind == Some(Kind::Embedded), overrides);
     let state_dir = path(
         root.optional("state_dir"),
         overrides.state_dir.as_ref(),
@@ -154,56 +149,6 @@ fn check_name(text: &str, allowed: fn(u8) -> bool, what: &str) -> Result<String,
         true => diagnostic.suggest(format!("write \"{meant}\"")),
         false => diagnostic,
     })
-}
-
-fn interfaces(
-    root: &mut Table<'_>,
-    kind: Option<Kind>,
-    overrides: &Overrides,
-) -> Option<Vec<String>> {
-    if !overrides.interfaces.is_empty() {
-        let _replaced = root.optional("interfaces");
-        let names = overrides.interfaces.iter();
-        return names
-            .map(|name| accepted(root, "--interface", interface_name(name)))
-            .collect();
-    }
-    let value = root.required("interfaces", "[\"eth0\"]")?;
-    let elements = value.list(MAX_INTERFACES)?;
-    if elements.is_empty() && kind == Some(Kind::Embedded) {
-        value.error(
-            Diagnostic::new("`interfaces` is empty, but a host alone needs at least one")
-                .suggest("write it like [\"eth0\"]; `ip link` lists them"),
-        );
-    }
-    let mut names: Vec<String> = Vec::with_capacity(elements.len());
-    for element in &elements {
-        let Some(name) = element.parsed(interface_name) else {
-            continue;
-        };
-        if names.contains(&name) {
-            element
-                .error(Diagnostic::new(format!("\"{name}\" is listed twice")).suggest("remove it"));
-        }
-        names.push(name);
-    }
-    (names.len() == elements.len()).then_some(names)
-}
-
-fn interface_name(text: &str) -> Result<String, Diagnostic> {
-    let text = text.trim();
-    let allowed = |letter: char| !letter.is_whitespace() && !"/:".contains(letter);
-    let good = (1..=INTERFACE_NAME_BYTES).contains(&text.len())
-        && text.chars().all(allowed)
-        && !matches!(text, "." | "..");
-    if good {
-        return Ok(text.to_owned());
-    }
-    Err(Diagnostic::new(format!(
-        "\"{}\" is not an interface name: 1 to {INTERFACE_NAME_BYTES} bytes without space, / and :",
-        text.escape_debug()
-    ))
-    .suggest("`ip link` lists them"))
 }
 
 fn node(root: &mut Table<'_>, host: &Host, overrides: &Overrides) -> Option<NodeSettings> {
@@ -449,10 +394,9 @@ fn timing(root: &mut Table<'_>) -> Option<Timing> {
 
 fn xdp(root: &mut Table<'_>, overrides: &Overrides) -> Option<XdpSettings> {
     let mut table = root.table_or_empty("xdp")?;
-    let in_file = match table.optional("mode") {
-        Some(value) => value.one_of(&[("native", XdpMode::Native), ("generic", XdpMode::Generic)]),
-        None => Some(XdpMode::Native),
-    };
+    let mode = hooks::mode(&mut table, overrides);
+    let chain = hooks::chain(&mut table, mode);
+    let inside = hooks::inside(&mut table);
     let bpffs = path(
         table.optional("bpffs"),
         overrides.bpffs.as_ref(),
@@ -474,7 +418,9 @@ fn xdp(root: &mut Table<'_>, overrides: &Overrides) -> Option<XdpSettings> {
     };
     table.finish();
     Some(XdpSettings {
-        mode: overrides.xdp_mode.or(in_file)?,
+        mode: mode?,
+        chain: chain?,
+        inside: inside?,
         bpffs: bpffs?,
         sizes: Sizes {
             limit_slots: u32::try_from(limit_slots?).ok()?,
@@ -550,7 +496,11 @@ fn duration(
 }
 
 /// Accepts a value from a flag or a fact about the host; an error is reported at the table.
-fn accepted<T>(table: &Table<'_>, origin: &str, read: Result<T, Diagnostic>) -> Option<T> {
+pub(super) fn accepted<T>(
+    table: &Table<'_>,
+    origin: &str,
+    read: Result<T, Diagnostic>,
+) -> Option<T> {
     match read {
         Ok(value) => Some(value),
         Err(diagnostic) => {

@@ -73,13 +73,50 @@ const LEAST: &str = "fleet = \"edge\"\ninterfaces = [\"eth0\"]\n\
                      [zookeeper]\nservers = \"zk1,zk2:2182,2001:db8::1\"\n\
                      [grpc]\nlisten = \"192.0.2.1:7946\"\n";
 
+fn named(names: &[&str]) -> weir_loader::Interfaces {
+    weir_loader::Interfaces::Named(names.iter().map(ToString::to_string).collect())
+}
+
+#[test]
+fn hooks_are_automatic_unless_the_file_says_more() {
+    let read = |text: &str| check(text, &host(), &Overrides::default()).value.unwrap();
+    let least = read(&LEAST.replace("[\"eth0\"]", "\"default-route\""));
+    assert_eq!(least.interfaces, weir_loader::Interfaces::DefaultRoute);
+    assert_eq!(least.xdp.mode, XdpMode::Auto);
+    let more = read(&format!(
+        "{LEAST}[xdp]\nchain = \"/sys/fs/bpf/chain\"\ninside = [\"docker0\", \"cali*\"]\n"
+    ));
+    assert_eq!(more.xdp.inside, ["docker0", "cali*"]);
+    assert!(more.xdp.chain.is_some_and(|chain| !chain.has_frags));
+}
+
+#[test]
+fn mistakes_about_hooks_are_named() {
+    let interfaces = |value| LEAST.replace("[\"eth0\"]", value);
+    let xdp = |keys| format!("{LEAST}[xdp]\n{keys}\n");
+    for (text, cause) in [
+        (interfaces("\"eth0\""), "or [\"eth0\"] for an interface"),
+        (interfaces("[\"default-route\"]"), "use it alone"),
+        (
+            xdp("mode = \"tc\"\nchain = \"/chain\""),
+            "`chain` needs XDP",
+        ),
+        (xdp("chain = \"chain\""), "absolute"),
+        (xdp("chain_frags = true"), "without `chain`"),
+        (xdp("inside = [\"cali+\"]"), "like \"cali*\""),
+    ] {
+        let said = said(&text).concat();
+        assert!(said.contains(cause), "{said}");
+    }
+}
+
 #[test]
 fn every_key_is_read() {
     let outcome = check(FULL, &host(), &Overrides::default());
     assert_eq!(outcome.problems, []);
     let config = outcome.value.unwrap();
     assert_eq!(config.fleet, "demo");
-    assert_eq!(config.interfaces, ["eth0", "eth1"]);
+    assert_eq!(config.interfaces, named(&["eth0", "eth1"]));
     assert_eq!(config.state_dir, Path::new("/tmp/node1"));
     assert_eq!(config.management.len(), 1);
     assert_eq!(config.management[0].ports.len(), 3);
@@ -291,7 +328,7 @@ fn flags_take_precedence_over_the_file() {
             (config.fleet.as_str(), config.node.name.as_str()),
             ("other", "other")
         );
-        assert_eq!(config.interfaces, ["eth9"]);
+        assert_eq!(config.interfaces, named(&["eth9"]));
         assert_eq!(config.state_dir, Path::new("/other"));
         assert_eq!(config.admin_socket, Path::new("/other.sock"));
         let http = config.http.map(|http| http.listen);
@@ -502,7 +539,7 @@ fn values_may_have_the_forms_that_templates_produce() {
     let config = parse(&text, &host(), &Overrides::default()).unwrap();
     assert_eq!(
         (config.interfaces, config.node.weight),
-        (vec!["eth0".to_owned()], 3)
+        (named(&["eth0"]), 3)
     );
     assert_eq!(config.timing.lease, Duration::from_secs(3));
     assert_eq!(

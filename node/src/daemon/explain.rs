@@ -210,7 +210,7 @@ impl View<'_> {
         v1::SampledDrop {
             ago_ms: millis(now - dropped.at),
             limit: limit.map(|limit| limit.name.clone()).unwrap_or_default(),
-            reason: dropped.reason.name().to_owned(),
+            reason: dropped.reason_name().to_owned(),
             unit: limit
                 .map_or(v1::Unit::Unspecified, |limit| limit.cost.into())
                 .into(),

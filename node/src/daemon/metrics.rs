@@ -6,6 +6,7 @@ use weir_abi::Tally;
 use weir_coord::registry::Discovered;
 use weir_coord_core::follower::{Follower, Grant};
 use weir_experiment::Report;
+use weir_loader::{Condition, InterfaceState};
 use weir_loader::{Counters, LimitCount};
 use weir_model::{
     Limit, LimitId, Nanos, Policy,
@@ -75,7 +76,9 @@ pub(super) struct Snapshot {
     leader: Option<LeaderView>,
     status: v1::StatusReply,
     /// Each interface's name and mode, and true if limits are enforced there.
-    interfaces: Vec<(String, &'static str, bool)>,
+    interfaces: Vec<InterfaceState>,
+    /// Number of further ways in which packets reach the host without limits.
+    interface_problems: usize,
     ticks: TickTimes,
     tick_period: Duration,
     outages: OutageCounts,
@@ -104,7 +107,6 @@ impl Snapshot {
             .limits
             .iter()
             .filter(|limit| limit.is_leased());
-        let interfaces = attachments.states();
         Self {
             policy: view.policy().clone(),
             counters: dataplane.and_then(|maps| maps.counters().ok()),
@@ -115,11 +117,8 @@ impl Snapshot {
             key_table: dataplane.map(|maps| (maps.key_slots(), maps.key_load())),
             status: view.status_with(leader.as_ref()),
             leader,
-            interfaces: interfaces
-                .map(|(interface, is_attached)| {
-                    (interface.name.clone(), interface.mode.name(), is_attached)
-                })
-                .collect(),
+            interfaces: attachments.states(),
+            interface_problems: attachments.problems().len(),
             ticks: ticks.clone(),
             tick_period: view.tick_period(),
             outages,
@@ -151,17 +150,42 @@ impl Snapshot {
         weir_experiment::metrics::add(&self.experiments, &mut text);
         self.fleet(&mut text);
         self.protocol(&mut text);
+        self.hooks(&mut text);
+        self.ticks.write(&mut text);
+        text.into_text()
+    }
+
+    fn hooks(&self, text: &mut Exposition) {
+        let is_protected = |state: &InterfaceState| state.condition == Condition::Protected;
         let mut attached = text.family(
             "weir_xdp_attached",
             Kind::Gauge,
             "1 while the program is attached to the interface.",
         );
-        for (interface, mode, is_attached) in &self.interfaces {
-            let labels = [("iface", interface.as_str()), ("mode", *mode)];
-            attached.sample(&labels, u8::from(*is_attached));
+        for state in &self.interfaces {
+            let labels = [("iface", state.name.as_str()), ("mode", state.hook.name())];
+            attached.sample(&labels, u8::from(is_protected(state)));
         }
-        self.ticks.write(&mut text);
-        text.into_text()
+        let mut hooks = text.family(
+            "weir_interface_hook",
+            Kind::Gauge,
+            "1 for the hook that the packets of an interface pass: native, tc, generic or none.",
+        );
+        for state in &self.interfaces {
+            let hook = if is_protected(state) {
+                state.hook.name()
+            } else {
+                "none"
+            };
+            hooks.sample(&[("hook", hook), ("iface", state.name.as_str())], 1_u8);
+        }
+        let open = self.interfaces.iter().filter(|state| !is_protected(state));
+        let mut unprotected = text.family(
+            "weir_unprotected_interfaces",
+            Kind::Gauge,
+            "Interfaces without a hook, bonds with a hook on only some members, and 1 if no default route exists.",
+        );
+        unprotected.sample(&[], (open.count() + self.interface_problems) as u64);
     }
 
     fn packets(&self, counters: &Counters, text: &mut Exposition) {

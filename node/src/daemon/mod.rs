@@ -251,6 +251,7 @@ impl Daemon {
         match event {
             DaemonEvent::Tick => {
                 self.tick();
+                self.attachments.follow_changes();
                 self.bans.ban_heavy_sources(&mut self.enforcement);
                 self.bans.step(self.enforcement.dataplane_mut());
                 if self.last_maintenance.elapsed() >= MAINTENANCE_PERIOD {
@@ -311,8 +312,11 @@ impl Daemon {
             gates.set_removed(fleet.is_removed());
         }
         if let Some(mut report) = self.enforcement.report() {
-            if let (FromNode::Report(report), Some(gates)) = (&mut report, &self.gates) {
-                report.gates = gates.take_news();
+            if let FromNode::Report(report) = &mut report {
+                report.has_open_interface = self.attachments.has_open_interface();
+                if let Some(gates) = &self.gates {
+                    report.gates = gates.take_news();
+                }
             }
             self.coordination.send(report, self.clock.steady());
         }
@@ -434,6 +438,7 @@ impl Daemon {
                 let status = v1::StatusReply {
                     trial: self.trial(),
                     interfaces: self.interfaces(),
+                    interface_problems: self.attachments.problems(),
                     ..self.view().status()
                 };
                 let _ = reply_to.send(self.with_leader(status));
@@ -523,14 +528,15 @@ impl Daemon {
         }
     }
 
-    /// Returns the interfaces of the node file, for operators.
+    /// Returns the interfaces to protect, for operators.
     fn interfaces(&self) -> Vec<v1::Interface> {
-        let states = self.attachments.states();
+        let states = self.attachments.states().into_iter();
         states
-            .map(|(interface, is_enforced)| v1::Interface {
-                name: interface.name.clone(),
-                mode: interface.mode.name().to_owned(),
-                is_enforced,
+            .map(|state| v1::Interface {
+                name: state.name,
+                mode: state.hook.name().to_owned(),
+                is_enforced: state.condition == weir_loader::Condition::Protected,
+                reason: state.reason,
             })
             .collect()
     }
@@ -538,7 +544,7 @@ impl Daemon {
     /// Returns an error while this host is not ready. Missing interfaces do not count: limits hold on the
     /// others. A host alone grants itself its share. A host without interfaces only has to be a member.
     fn readiness(&self) -> Result<(), &'static str> {
-        if self.attachments.detached().is_some() {
+        if self.attachments.has_lost_program() {
             return Err(
                 "the program was removed from an interface; the next start attaches it again\n",
             );

@@ -141,6 +141,7 @@ impl View<'_> {
                 policy: Some(self.enforcement.policy_version()),
                 limits: limits.collect(),
                 lists: self.enforcement.lists().report().to_vec(),
+                has_open_interface: false,
                 absence: None,
             }],
             over_budget: Vec::new(),
@@ -233,6 +234,7 @@ impl View<'_> {
             voters: self.voters(),
             trial: None,
             interfaces: Vec::new(),
+            interface_problems: Vec::new(),
             lacks_leader: fleet.is_some_and(|fleet| fleet.lacks_leader(self.clock.steady())),
             waiting: self.waiting(),
         }
@@ -309,6 +311,7 @@ impl View<'_> {
             policy_version: member.policy.unwrap_or_default().0,
             lists: self.lists(&member.lists),
             has_no_interfaces: self.has_no_interfaces(node),
+            has_open_interface: member.has_open_interface,
             gate,
             forgotten_in_ms: match member.absence {
                 Some(Absence::ForgottenIn(left)) => Some(millis(left)),
@@ -362,6 +365,7 @@ impl View<'_> {
             on_floor: is_this && self.limits_on_local_floor() > 0,
             last_report_ms: None,
             has_no_interfaces: self.has_no_interfaces(member.node),
+            has_open_interface: false,
             gate: None,
             forgotten_in_ms: None,
             never_forgotten: String::new(),

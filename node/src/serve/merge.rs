@@ -34,6 +34,7 @@ impl MergeLocal for v1::StatusReply {
             policy_version: own.policy_version,
             daemon_version: own.daemon_version,
             interfaces: own.interfaces,
+            interface_problems: own.interface_problems,
             ..self
         }
     }

@@ -48,7 +48,7 @@ const MAX_WAITING_PEERS: i32 = 1024;
 pub enum SocketError {
     /// Another daemon answers on the socket.
     #[error(
-        "another daemon is running: it answers on {0}; stop it, or set another `[admin] socket`"
+        "another daemon is running: it answers on {0}; stop it, or set another `[admin] socket` in a node file"
     )]
     Taken(PathBuf),
     /// The path exists, but is not a socket.

@@ -14,11 +14,11 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::interval,
 };
-use tracing::warn;
+use tracing::{info, warn};
 use weir_console::Recorder;
 use weir_coord::grpc::Security;
 use weir_coord_core::timing::Timing;
-use weir_loader::{Clock, Dataplane, LoadOptions, Sizes};
+use weir_loader::{Dataplane, Interfaces, LoadOptions, Sizes};
 use weir_model::{NodeId, PolicyVersion, file::Scope};
 use weir_proto::{admin::v1, bans::check_label};
 
@@ -26,13 +26,13 @@ use super::{
     descriptors,
     limits_file::LimitsFile,
     options::{attach_mode, management, sizes},
-    resources,
+    plan, resources,
     services::{runtime, serve_locally},
     signals,
     supervise::{self, ChildExit, ParentWatch, ProcessRole},
 };
 use crate::{
-    attachment::Attachments,
+    attachment::{AttachmentError, Attachments},
     bans::{BanHost, Bans},
     config::{self, XdpMode},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
@@ -42,16 +42,19 @@ use crate::{
 
 /// Time between two printed reports.
 const PRINT_PERIOD: Duration = Duration::from_secs(1);
-/// Prefix of the pins' directory, followed by the interface's name.
+/// Prefix of the pins' directory, followed by the interfaces' names.
 const PIN_GROUP_PREFIX: &str = "alone-";
 /// The version of the given document. Each `weir apply` increases it.
 const FIRST_VERSION: PolicyVersion = PolicyVersion(1);
+/// The exit code with which the child process asks for a new start (`EX_TEMPFAIL`). The command never ends with it.
+const START_AGAIN: u8 = 75;
+const NODE: NodeId = NodeId::from_u128(1);
 
 /// The options of [`alone`].
 #[derive(Clone, Debug)]
 pub struct Alone {
-    /// The interface.
-    pub interface: String,
+    /// The interfaces.
+    pub interfaces: Interfaces,
     /// The limits.
     pub limits: LimitsFile,
     /// The point in the packet's path at which the program runs.
@@ -68,12 +71,35 @@ pub struct Alone {
     pub json: bool,
 }
 
+impl Alone {
+    /// Prints the hook that each interface would get, and attaches nothing. Returns the exit code.
+    ///
+    /// # Errors
+    ///
+    /// If the interfaces cannot be read, or overlap.
+    pub fn dry_run(&self) -> anyhow::Result<ExitCode> {
+        plan::dry_run(&self.options(), self.json)
+    }
+
+    /// Returns the options of the data plane, without a policy.
+    fn options(&self) -> LoadOptions {
+        LoadOptions {
+            // A separate group, so that this does not replace a daemon's limits and grants.
+            group: format!("{PIN_GROUP_PREFIX}{}", self.interfaces.group()),
+            mode: attach_mode(self.mode),
+            management: management(&config::default_management(&[])),
+            sizes: self.sizes,
+            ..LoadOptions::new(self.interfaces.clone(), self.bpffs.clone())
+        }
+    }
+}
+
 /// Enforces the limits until interrupted, prints statistics, and removes the program again. Returns the exit
 /// code.
 ///
 /// The limits are enforced by a child process without privileges. It could not remove the program, so this
-/// process waits for it and does that. Call this function while there is only one thread. It returns in both
-/// processes.
+/// process waits for it and does that. It also attaches to new interfaces, and then starts another child.
+/// Call this function while there is only one thread. It returns in both processes.
 ///
 /// # Errors
 ///
@@ -85,79 +111,109 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
     weir_loader::preflight()?;
     let user = Unprivileged::choose(None)?;
     let state = tempfile::tempdir()?;
-    let node = NodeId::from_u128(1);
-    let mut state_file = resources::state_file(state.path(), node, &how.interface, &user)?;
+    let open_state = || resources::state_file(state.path(), NODE, &how.interfaces.group(), &user);
+    let mut state_file = open_state()?;
     user.run_as_user(|| state_file.set_policy(FIRST_VERSION, &how.limits.document))??;
+    drop(state_file);
     if let Some(directory) = &how.state_dir {
         user.prepare_directory(directory, resources::STATE_MODE)?;
     }
     let socket = sockets::unix(&how.admin_socket, sockets::OPERATORS, &user)?;
     let unlink = sockets::Unlink::on_drop(&how.admin_socket);
-    let policy = user.run_as_user(|| state_file.expanded_policy(Scope::OneHost))?;
-    let options = LoadOptions {
-        // A separate group, so that this does not replace a daemon's limits and grants.
-        group: format!("{PIN_GROUP_PREFIX}{}", how.interface),
-        interfaces: vec![how.interface.clone()],
-        bpffs: how.bpffs.clone(),
-        mode: attach_mode(how.mode),
-        management: management(&config::default_management(&[])),
-        clock: Clock::Boot,
-        sizes: sizes(how.sizes, policy.as_ref().map(|(policy, _)| policy)),
-        policy,
-        membership_end: state_file.membership_end(),
-    };
     warn!(
         "SSH, BGP, BFD, and protocols of routing and VPNs pass from any source, also a banned one, unless a \
          limit names their port or protocol; a node file can restrict the sources"
     );
-    let (to_child, from_parent) = UnixStream::pair().context("no pair of sockets")?;
-    let mut dataplane = weir_loader::load(&options)?;
-    dataplane.limit_management();
-    let ended = match supervise::split() {
-        Ok(ProcessRole::Child(parent_watch)) => {
-            // The parent process removes the directory.
-            let directory = state.keep();
-            std::mem::forget(unlink);
-            user.drop_privileges()?;
-            let ticking = enforce(
-                how,
-                node,
+    let mut limits = how.limits.clone();
+    let mut is_attached = false;
+    let ended = loop {
+        let started = open_state().and_then(|mut state_file| {
+            let (to_child, from_parent) = UnixStream::pair().context("no pair of sockets")?;
+            let dataplane = load(how, &user, &mut state_file)?;
+            is_attached = true;
+            Ok((
+                state_file,
                 dataplane,
-                (&directory, state_file),
-                socket,
-                parent_watch,
+                to_child,
                 from_parent,
-            );
-            runtime()?.block_on(ticking)?;
-            return Ok(ExitCode::SUCCESS);
+                supervise::split()?,
+            ))
+        });
+        match started {
+            Ok((state_file, dataplane, _, from_parent, ProcessRole::Child(parent_watch))) => {
+                // The parent process removes the directory.
+                let directory = state.keep();
+                std::mem::forget(unlink);
+                user.drop_privileges()?;
+                let ticking = enforce(
+                    how,
+                    dataplane,
+                    (&directory, state_file),
+                    socket,
+                    parent_watch,
+                    from_parent,
+                );
+                return runtime()?.block_on(ticking);
+            }
+            // The lock of the data plane is needed until the child has ended.
+            Ok((_state_file, _dataplane, to_child, from_parent, ProcessRole::Parent(child))) => {
+                drop(from_parent);
+                match limits
+                    .send_changes_during(to_child, |hangup, reload| child.wait(hangup, reload))
+                {
+                    Ok(ChildExit::Code {
+                        code,
+                        was_asked: false,
+                    }) if code == i32::from(START_AGAIN) => {}
+                    ended => break ended,
+                }
+            }
+            Err(error) if is_attached => break Err(error),
+            Err(error) => return Err(error),
         }
-        Ok(ProcessRole::Parent(child)) => {
-            child.wait(how.limits.hangup(), how.limits.send_changes(to_child))
-        }
-        Err(error) => Err(error),
     };
-    // The lock is needed until here.
-    drop(dataplane);
     // Everything is removed, also after an error: this command is for trying a policy, not for running a host.
-    weir_loader::detach(&options.bpffs, &options.group)?;
+    weir_loader::detach(&how.bpffs, &how.options().group)?;
     match ended? {
+        ChildExit::Code { code, .. } if code == i32::from(START_AGAIN) => Ok(ExitCode::SUCCESS),
         // The child process has already logged the reason.
-        ChildExit::Code(code) => Ok(u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from)),
+        ChildExit::Code { code, .. } => {
+            Ok(u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from))
+        }
         ChildExit::Signal(signal) => {
             bail!("the child process was killed by {signal}; everything was removed")
         }
     }
 }
 
+/// Attaches the programs, with room for the saved policy.
+fn load(how: &Alone, user: &Unprivileged, state_file: &mut StateFile) -> anyhow::Result<Dataplane> {
+    let policy = user.run_as_user(|| state_file.expanded_policy(Scope::OneHost))?;
+    let mut dataplane = weir_loader::load(&LoadOptions {
+        sizes: sizes(how.sizes, policy.as_ref().map(|(policy, _)| policy)),
+        policy,
+        membership_end: state_file.membership_end(),
+        ..how.options()
+    })?;
+    dataplane.limit_management();
+    for name in weir_loader::abandoned_interfaces(&how.bpffs, PIN_GROUP_PREFIX) {
+        warn!(
+            "{name} still has the limits of a run that was killed; `weir-node --detach-all` removes them after this one"
+        );
+    }
+    Ok(dataplane)
+}
+
 async fn enforce(
     how: &Alone,
-    node: NodeId,
-    dataplane: Dataplane,
+    mut dataplane: Dataplane,
     (state_dir, state_file): (&Path, StateFile),
     socket: UnixListener,
     parent_watch: ParentWatch,
     changes: UnixStream,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
+    let node = NODE;
+    let group = how.interfaces.group();
     let told = signals::stop(how.limits.hangup())?;
     let cut = parent_watch.stop_requested()?;
     let stop = async {
@@ -166,7 +222,8 @@ async fn enforce(
             () = cut => {}
         }
     };
-    let attachments = Attachments::new(dataplane.interfaces().to_vec());
+    let mut attachments = Attachments::new(Some(&mut dataplane));
+    attachments.wait_for_interfaces();
     let enforcement = Enforcement::alone(node, Some(dataplane), state_file);
     if enforcement.policy().is_none() {
         bail!("the kernel refused this policy; see above");
@@ -174,8 +231,8 @@ async fn enforce(
     let host_name = gethostname().unwrap_or_default();
     let name = host_name.to_str().filter(|name| check_label(name).is_ok());
     let host = BanHost {
-        fleet: &how.interface,
-        name: name.unwrap_or(&how.interface),
+        fleet: &group,
+        name: name.unwrap_or(&group),
         state_dir: how.state_dir.as_deref().unwrap_or(state_dir),
         management: &config::default_management(&[]),
     };
@@ -190,9 +247,13 @@ async fn enforce(
     )?;
     how.limits.apply_changes(changes, request_sender.clone());
     let printer = tokio::spawn(print(request_sender, how.json));
+    let name = match how.interfaces {
+        Interfaces::Named(_) => &group,
+        Interfaces::DefaultRoute => name.unwrap_or(&group),
+    };
     let node_info = NodeInfo {
         node,
-        name: how.interface.clone(),
+        name: name.to_owned(),
         address: String::new(),
         zookeeper_servers: String::new(),
         tick: Timing::DEFAULT.tick,
@@ -200,7 +261,7 @@ async fn enforce(
     };
     let coordination = Coordination::Embedded {
         node,
-        name: how.interface.clone(),
+        name: name.to_owned(),
         timing: Timing::DEFAULT,
         embedded: None,
     };
@@ -213,7 +274,11 @@ async fn enforce(
     };
     let ended = daemon.run(&mut inputs, stop).await;
     printer.abort();
-    Ok(ended?)
+    if let Err(AttachmentError::Returned { name }) = &ended {
+        info!("attaching to {name}");
+        return Ok(ExitCode::from(START_AGAIN));
+    }
+    ended.map(|()| Ok(ExitCode::SUCCESS))?
 }
 
 /// Prints every limit once in each period, until the daemon has ended.

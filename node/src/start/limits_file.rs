@@ -76,20 +76,26 @@ impl LimitsFile {
         }
     }
 
-    /// Starts the parent's thread, which sends the text whenever it has changed. Returns a function that makes it
-    /// send the text in any case.
-    pub(super) fn send_changes(&self, daemon: UnixStream) -> impl Fn() + use<> {
+    /// Runs `wait` in the parent, while a thread sends the text whenever it has changed. `wait` gets the meaning of
+    /// SIGHUP, and a function that makes the thread send the text in any case. The thread has ended when this returns.
+    pub(super) fn send_changes_during<T>(
+        &mut self,
+        daemon: UnixStream,
+        wait: impl FnOnce(Hangup, &dyn Fn()) -> T,
+    ) -> T {
         let (reload, reloads) = mpsc::sync_channel(1);
-        // A pipe, such as standard input, cannot be read again.
-        if self.version >= FOLLOWED_VERSION && self.path.is_file() {
-            let file = self.clone();
-            thread::spawn(move || file.follow(&daemon, &reloads));
-        }
-        // If a reload waits already, it will read the same file.
-        move || reload.try_send(()).unwrap_or(())
+        let hangup = self.hangup();
+        thread::scope(move |scope| {
+            // A pipe, such as standard input, cannot be read again.
+            if self.version >= FOLLOWED_VERSION && self.path.is_file() {
+                scope.spawn(move || self.follow(&daemon, &reloads));
+            }
+            // If a reload waits already, it will read the same file.
+            wait(hangup, &move || reload.try_send(()).unwrap_or(()))
+        })
     }
 
-    fn follow(mut self, daemon: &UnixStream, reloads: &mpsc::Receiver<()>) {
+    fn follow(&mut self, daemon: &UnixStream, reloads: &mpsc::Receiver<()>) {
         let (mut read, mut seen) = (None, None);
         loop {
             let is_forced = match reloads.recv_timeout(POLL_INTERVAL) {

@@ -4,6 +4,7 @@ mod alone;
 mod descriptors;
 mod limits_file;
 mod options;
+mod plan;
 mod resources;
 mod services;
 mod signals;
@@ -23,11 +24,12 @@ use weir_coord::{
     zookeeper,
 };
 use weir_coord_core::{record::LiveRecord, timing::Timing};
-use weir_loader::Dataplane;
-use weir_model::file;
+use weir_loader::Interfaces;
+use weir_model::{Nanos, file};
 
 pub use alone::{Alone, alone};
 pub use limits_file::LimitsFile;
+pub use plan::print_plan;
 use resources::OpenedResources;
 use services::{
     runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks, serve_registries,
@@ -97,7 +99,7 @@ pub fn detach(config: &NodeConfig) -> anyhow::Result<()> {
         !config.interfaces.is_empty(),
         "`interfaces` is empty; name the interfaces that have the program with --interface"
     );
-    let group = weir_loader::present_group(&config.xdp.bpffs, &config.interfaces);
+    let group = weir_loader::present_group(&options::load_options(config, None, Nanos::NEVER))?;
     log_detached(&weir_loader::detach(&config.xdp.bpffs, &group)?);
     Ok(())
 }
@@ -138,10 +140,9 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         guard,
         sockets,
         unlink: _unlink,
-        dataplane,
+        mut dataplane,
     } = resources;
-    let interfaces = dataplane.iter().flat_map(Dataplane::interfaces);
-    let attachments = Attachments::new(interfaces.cloned().collect());
+    let attachments = Attachments::new(dataplane.as_mut());
     let known_term = state_file.term();
     let memory = state_file.memory();
     let start = match config.coordinator {
@@ -310,7 +311,11 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         inbound,
         requests,
     };
-    match config.interfaces.join(", ").as_str() {
+    let interfaces = match &config.interfaces {
+        Interfaces::Named(names) => names.join(", "),
+        Interfaces::DefaultRoute => Interfaces::DEFAULT_ROUTE.to_owned(),
+    };
+    match interfaces.as_str() {
         "" => info!(node = %config.node.id, "running without packet limits"),
         interfaces => info!(node = %config.node.id, interfaces, "enforcing"),
     }

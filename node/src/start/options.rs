@@ -1,7 +1,7 @@
 //! The data plane's options, from the node file.
 
 use weir_abi::maps;
-use weir_loader::{AttachMode, Clock, LoadOptions, Sizes};
+use weir_loader::{AttachMode, LoadOptions, Sizes};
 use weir_model::{Nanos, Policy, PolicyVersion, file::Scope};
 
 use crate::config::{self, Coordinator, NodeConfig, XdpMode};
@@ -22,16 +22,26 @@ pub(super) fn load_options(
     membership_end: Nanos,
 ) -> LoadOptions {
     LoadOptions {
-        interfaces: config.interfaces.clone(),
-        group: LoadOptions::group_of(&config.interfaces),
-        bpffs: config.xdp.bpffs.clone(),
+        owner: Some(owner(config)),
         mode: attach_mode(config.xdp.mode),
+        chain: config.xdp.chain.clone(),
+        inside: config.xdp.inside.clone(),
         management: management(&config.management),
-        clock: Clock::Boot,
         sizes: sizes(config.xdp.sizes, policy.as_ref().map(|(policy, _)| policy)),
         policy,
         membership_end,
+        ..LoadOptions::new(config.interfaces.clone(), config.xdp.bpffs.clone())
     }
+}
+
+/// Returns a name that no other daemon of the host has. Two that run at once never share a state directory.
+pub(super) fn owner(config: &NodeConfig) -> String {
+    format!(
+        "{}:{}:{}",
+        config.fleet,
+        config.node.id,
+        config.state_dir.display()
+    )
 }
 
 /// Returns the configured sizes, increased if necessary so that this policy and another of the same size fit.
@@ -49,6 +59,8 @@ pub(super) fn sizes(configured: Sizes, policy: Option<&Policy>) -> Sizes {
 
 pub(super) const fn attach_mode(mode: XdpMode) -> AttachMode {
     match mode {
+        XdpMode::Auto => AttachMode::Auto,
+        XdpMode::Tc => AttachMode::Tc,
         XdpMode::Native => AttachMode::Native,
         XdpMode::Generic => AttachMode::Generic,
     }

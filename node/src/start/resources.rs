@@ -11,7 +11,7 @@ use weir_model::NodeId;
 use weir_tls::{Credentials, NamedServers, SecretFile};
 
 use super::{
-    options::{load_options, scope},
+    options::{load_options, owner, scope},
     systemd::NeedsOperator,
 };
 use crate::{
@@ -61,11 +61,17 @@ impl OpenedResources {
         let unlink = unlink.into_iter().flatten();
         let unlink = unlink.map(|path| sockets::Unlink::on_drop(&path)).collect();
         let dataplane = if config.interfaces.is_empty() {
+            detach_former(config);
             None
         } else {
             let policy = user.run_as_user(|| state_file.expanded_policy(scope(config)))?;
             let options = load_options(config, policy, state_file.membership_end());
-            Some(weir_loader::load(&options)?)
+            Some(
+                weir_loader::load(&options).map_err(|error| match error.needs_operator() {
+                    true => anyhow::Error::from(error).context(NeedsOperator),
+                    false => error.into(),
+                })?,
+            )
         };
         Ok(Self {
             state_file,
@@ -76,6 +82,18 @@ impl OpenedResources {
             unlink,
             dataplane,
         })
+    }
+}
+
+/// Removes the programs that this daemon attached while its file had interfaces, if it may read their pins.
+fn detach_former(config: &NodeConfig) {
+    let bpffs = &config.xdp.bpffs;
+    match weir_loader::group_of_owner(bpffs, &owner(config))
+        .map(|group| weir_loader::detach(bpffs, &group))
+    {
+        Some(Ok(interfaces)) => super::log_detached(&interfaces),
+        Some(Err(error)) => warn!("cannot remove the limits from the former interfaces: {error}"),
+        None => {}
     }
 }
 

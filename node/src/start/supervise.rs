@@ -75,8 +75,8 @@ pub(super) struct Child {
 
 /// The end of the child process.
 pub(super) enum ChildExit {
-    /// It exited with this code, and has logged the reason.
-    Code(i32),
+    /// It exited with a code, and has logged the reason. `was_asked` is true if a signal had asked it to stop.
+    Code { code: i32, was_asked: bool },
     /// It was killed by this signal.
     Signal(Signal),
 }
@@ -89,7 +89,7 @@ impl Child {
         loop {
             match self.awaited.wait().context("waiting for a signal")? {
                 Signal::SIGCHLD => {
-                    if let Some(ended) = self.ended()? {
+                    if let Some(ended) = self.ended(is_told)? {
                         return Ok(ended);
                     }
                 }
@@ -108,10 +108,10 @@ impl Child {
         }
     }
 
-    fn ended(&self) -> anyhow::Result<Option<ChildExit>> {
+    fn ended(&self, was_asked: bool) -> anyhow::Result<Option<ChildExit>> {
         let status = waitpid(self.process, Some(WaitPidFlag::WNOHANG));
         Ok(match status.context("waiting for the ticking process")? {
-            WaitStatus::Exited(_, code) => Some(ChildExit::Code(code)),
+            WaitStatus::Exited(_, code) => Some(ChildExit::Code { code, was_asked }),
             WaitStatus::Signaled(_, signal, _) => Some(ChildExit::Signal(signal)),
             _ => None,
         })

@@ -86,6 +86,7 @@ impl TryFrom<v1::Report> for message::Report {
             is_stopping: wire.is_stopping,
             period: wire.period_ns.map(Duration::from_nanos),
             lists: wire.lists.into_iter().map(list).collect(),
+            has_open_interface: wire.has_open_interface,
             gates: decode_gates(wire.gates.as_ref())?,
             limits: wire
                 .limits

@@ -54,6 +54,7 @@ impl From<message::Report> for v1::Report {
             period_ns: report.period.map(nanos_of),
             prepared: report.prepared.0,
             heavy: report.heavy.into_iter().map(Into::into).collect(),
+            has_open_interface: report.has_open_interface,
             lists: report.lists.into_iter().map(Into::into).collect(),
             gates: encode_gates(&report.gates),
         }

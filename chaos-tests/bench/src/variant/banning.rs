@@ -12,7 +12,7 @@ use aya::{
     maps::{PerCpuHashMap, PerCpuValues},
 };
 use weir_chaos::resources;
-use weir_loader::{AttachMode, Clock, Dataplane, LoadOptions, Sizes};
+use weir_loader::{AttachMode, Dataplane, Interfaces, LoadOptions};
 use weir_model::{Nanos, prefix::Prefix};
 
 use super::{installed::Installed, kernel::XdpDrops, netfilter::Nft, program::Xdp};
@@ -99,15 +99,11 @@ struct WeirWithBans {
 impl WeirWithBans {
     fn attach(site: &Site, bans: u32) -> Result<Self> {
         let options = LoadOptions {
-            interfaces: vec![site.interface.clone()],
-            group: site.interface.clone(),
-            bpffs: bpffs(site)?,
             mode: AttachMode::Native,
-            management: Vec::new(),
-            clock: Clock::Boot,
-            sizes: Sizes::default(),
-            policy: None,
-            membership_end: Nanos::NEVER,
+            ..LoadOptions::new(
+                Interfaces::Named(vec![site.interface.clone()]),
+                bpffs(site)?,
+            )
         };
         let mut dataplane = site.namespace.inside(|| weir_loader::load(&options))??;
         for address in addresses(bans) {

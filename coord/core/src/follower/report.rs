@@ -45,6 +45,7 @@ impl Follower {
             limits,
             heavy: Vec::new(),
             lists: Vec::new(),
+            has_open_interface: false,
             gates: HostGates::default(),
         }
     }

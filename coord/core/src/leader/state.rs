@@ -291,6 +291,7 @@ impl Leader {
         member.last_report = Some(LastReport::new(report, now));
         member.heard_at = now;
         member.lists.clone_from(&report.lists);
+        member.has_open_interface = report.has_open_interface;
         let is_drained = member.record.is_drained;
         if report.policy == self.policies.version {
             self.count(previous_report, report, now);

@@ -65,6 +65,7 @@ impl Leader {
                 policy: member.last_report.map(|last| last.policy),
                 limits: self.shares(member, now),
                 lists: member.lists.clone(),
+                has_open_interface: member.has_open_interface,
                 absence: self.absence(member, now),
             })
             .collect()
@@ -113,6 +114,8 @@ pub struct MemberView {
     pub limits: Vec<ShareView>,
     /// The state of the prefix lists on the member.
     pub lists: Vec<ListReport>,
+    /// True if the member has reported an interface that should have limits, and has none.
+    pub has_open_interface: bool,
     /// Its future, if it is silent in a fleet with `forget_after`.
     pub absence: Option<Absence>,
 }

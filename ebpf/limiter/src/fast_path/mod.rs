@@ -84,7 +84,7 @@ fn judge<E: Environment>(
     };
     match plan.shape {
         Shape::Unlimited => {
-            count_frame(environment, Reason::NoMatch as usize, packet.bytes);
+            count_frame(environment, Reason::NoMatch as usize, packet);
             Some(Reason::NoMatch)
         }
         Shape::Keyed => decision.keyed(&mut plan.keyed),

@@ -7,7 +7,7 @@ use weir_abi::Reason;
 use super::limits::{Aggregate, Keyed};
 use crate::{
     clock::{ClockReading, MAX_AGE_NS},
-    counting::{count_frame, count_match},
+    counting::{count_frame, count_match, size_of_frame},
     environment::Environment,
     flow_cache::PlannedLimit,
     packet::Packet,
@@ -131,7 +131,7 @@ impl<E: Environment> Decision<'_, E> {
             count_match(
                 self.environment,
                 &keyed.result(Verdict::Admits),
-                self.packet.bytes,
+                size_of_frame(self.packet),
                 false,
             );
             return Some(self.count(Reason::OverLimit, &aggregate.charge.result(Verdict::Over)));
@@ -196,7 +196,7 @@ impl<E: Environment> Decision<'_, E> {
         count_match(
             self.environment,
             &keyed.result(verdict),
-            self.packet.bytes,
+            size_of_frame(self.packet),
             reason.passes(),
         );
         self.count(
@@ -211,8 +211,13 @@ impl<E: Environment> Decision<'_, E> {
     /// Counts the packet for its last limit, and in the totals.
     #[inline(always)]
     fn count(self, reason: Reason, last: &Match) -> Reason {
-        count_match(self.environment, last, self.packet.bytes, reason.passes());
-        count_frame(self.environment, reason as usize, self.packet.bytes);
+        count_match(
+            self.environment,
+            last,
+            size_of_frame(self.packet),
+            reason.passes(),
+        );
+        count_frame(self.environment, reason as usize, self.packet);
         reason
     }
 }

@@ -267,7 +267,7 @@ impl<M: Memory> Host<M> {
     }
 
     pub fn decide_generally(&self, frame: &[u8]) -> Reason {
-        decide(self, frame.len() as u32, |packet| parse(&frame, packet))
+        decide(self, |packet| parse(&frame, packet))
     }
 
     /// Decides about a frame on another CPU, with that CPU's state.
@@ -357,6 +357,14 @@ impl<M: Memory> Environment for Host<M> {
 
     fn spared(&self, kind: u32) -> Option<*mut u64> {
         Some(self.spared.get(kind as usize)?.get())
+    }
+
+    fn connection(
+        &self,
+        _: weir_limiter::Origin,
+        _: &weir_abi::ConnectionKey,
+    ) -> Option<weir_abi::Connection> {
+        None
     }
 
     fn socket(&self, packet: &Packet, source_port: u16) -> Socket {

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     error::{LoadError, file_error, refused},
+    hooks::Place,
     hot_keys,
     maps::Maps,
     object::check_shape,
@@ -26,6 +27,7 @@ pub(crate) struct Predecessor {
     /// True if a policy was ever activated.
     has_policy: bool,
     key_slots: u64,
+    places: Vec<Place>,
 }
 
 impl Predecessor {
@@ -56,8 +58,16 @@ impl Predecessor {
         }
         let side = map(maps::SIDE)?.sum(0);
         let side = side.map_err(|error| unusable(maps::SIDE, &error))?;
-        let program = maps::XDP_PROGRAM;
-        open_program(&pins, program).map_err(|error| unusable(program, &error))?;
+        // A handover that fails needs these programs to go back.
+        let places = Vec::from_iter(
+            pins.open_attachments()?
+                .iter()
+                .filter(|one| one.interface != 0)
+                .map(|one| one.place),
+        );
+        for program in places.iter().map(|place| place.program()) {
+            open_program(&pins, program).map_err(|error| unusable(program, &error))?;
+        }
         let answers = Installer::open(&pins).and_then(|installer| installer.answers());
         match answers {
             Err(error) => return Err(unusable(maps::INSTALL_PROGRAM, &error)),
@@ -73,6 +83,7 @@ impl Predecessor {
         Ok(Self {
             has_policy: side.is_some_and(|words| words != [0]),
             key_slots: u64::from(keys.entries()) * KeyLine::SLOTS as u64,
+            places,
             pins,
         })
     }
@@ -109,6 +120,11 @@ impl Predecessor {
         self.has_policy
     }
 
+    /// Returns the place of each of its attachments.
+    pub(crate) fn places(&self) -> &[Place] {
+        &self.places
+    }
+
     pub(crate) fn path(&self) -> &Path {
         self.pins.path()
     }
@@ -126,9 +142,9 @@ impl Predecessor {
         Ok(is_shared)
     }
 
-    /// Pins the maps of bans in the new layout, if this one has them. So no ban has a gap.
-    pub(crate) fn share_bans(&self, new: &PinDirectory, sizes: Sizes) -> Result<(), LoadError> {
-        let names = maps::OF_BANS.iter();
+    /// Pins the maps of bans and connections in the new layout, if this one has them. So no entry has a gap.
+    pub(crate) fn share_entries(&self, new: &PinDirectory, sizes: Sizes) -> Result<(), LoadError> {
+        let names = maps::SHARED.iter();
         let mut usable =
             names.filter(|name| check_shape(name, sizes, &self.pins.pin(name)).is_ok());
         usable.try_for_each(|name| self.share(name, new))

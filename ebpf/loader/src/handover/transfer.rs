@@ -146,18 +146,17 @@ impl Handover {
     }
 }
 
-/// Moves the links from one layout to another, and replaces their program.
+/// Moves the attachments from one layout to another, and replaces their programs.
 fn move_links(from: &PinDirectory, to: &PinDirectory) -> Result<(), LoadError> {
-    let program = open_program(to, maps::XDP_PROGRAM);
-    let program = program.map_err(|source| file_error(&to.pin(maps::XDP_PROGRAM), source))?;
-    for path in from.links()? {
-        let failed = |source| refused(&path.display().to_string(), source);
-        let link = sys::open_pinned(&path).map_err(failed)?;
-        match sys::link_update(link.as_fd(), program.as_fd()) {
-            Ok(()) => {}
-            // The interface is gone; attaching removes the pin.
-            Err(error) if error.raw_os_error() == Some(libc::ENOLINK) => {}
-            Err(source) => return Err(failed(source)),
+    for mut attachment in from.open_attachments()? {
+        let path = attachment.path().to_owned();
+        let name = attachment.place.program();
+        // The pin of an interface that is gone needs no program.
+        if attachment.interface != 0 {
+            let program =
+                open_program(to, name).map_err(|source| file_error(&to.pin(name), source))?;
+            let replaced = attachment.replace(program.as_fd());
+            replaced.map_err(|source| refused(&path.display().to_string(), source))?;
         }
         let place = to.path().join(path.file_name().unwrap_or_default());
         fs::rename(&path, &place).map_err(|source| file_error(&path, source))?;

@@ -9,14 +9,15 @@ use std::{
 };
 
 use weir_abi::{
-    Ban, BannedClient, Candidate, Cost, Event, GroupCounters, HotKey as Entry, InstallRequest,
-    InstallStatus, KeyLine, LimitCounters, LimitSlot, ManagementSource, OnExpiry, Operation,
-    PolicyRecord, PortRange, Protocol, Reason, Rule, Service, Split, Switches, Totals, maps,
+    Ban, BannedClient, Candidate, Connection, ConnectionKey, Cost, Event, GroupCounters,
+    HotKey as Entry, InstallRequest, InstallStatus, KeyLine, LimitCounters, LimitSlot,
+    ManagementSource, OnExpiry, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule,
+    Service, Split, Switches, Totals, maps,
 };
 use weir_bucket::{KnownLineRef, LimitRef, SharedMemory, multiplier};
 use weir_limiter::{
-    Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, SPARED_KINDS,
-    Socket, decide, parse,
+    Address, Clock, Datagram, DatagramKey, Environment, Family, Origin, Packet, PacketState,
+    SPARED_KINDS, Socket, decide, parse,
 };
 use weir_loader::{GrantRequest, InstallOutcome};
 use weir_model::{
@@ -94,7 +95,7 @@ impl HostKernel {
     }
 
     pub fn reason(&self, frame: &[u8]) -> Reason {
-        decide(self, frame.len() as u32, |packet| parse(&frame, packet))
+        decide(self, |packet| parse(&frame, packet))
     }
 
     pub fn install(&self, grant: &GrantRequest) -> InstallOutcome {
@@ -410,6 +411,10 @@ impl Environment for HostKernel {
 
     fn spared(&self, kind: u32) -> Option<*mut u64> {
         Some(self.spared.get(kind as usize)?.get())
+    }
+
+    fn connection(&self, _: Origin, _: &ConnectionKey) -> Option<Connection> {
+        None
     }
 
     fn socket(&self, _: &Packet, _: u16) -> Socket {

@@ -7,6 +7,7 @@
 pub mod arms;
 pub mod frames;
 pub mod host;
+pub mod peer;
 #[allow(dead_code, reason = "the tests of `weir-bucket` use the rest")]
 #[path = "../../../../bucket/tests/support/table.rs"]
 mod table;
@@ -23,7 +24,7 @@ use std::{
 };
 
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
-use weir_loader::{AttachMode, Clock, Dataplane, LoadError, LoadOptions, Sizes, detach, load};
+use weir_loader::{AttachMode, Clock, Dataplane, Interfaces, LoadError, LoadOptions, detach, load};
 use weir_model::{
     Amount, Cost, Limit, LimitId, Policy, Revision, Scale, Units, UnitsPerSecond,
     policy::{Match, Mode, OnExpiry, PortRange, Promise, Protocol},
@@ -88,21 +89,21 @@ impl TestHost {
     /// Returns options for these interfaces.
     pub fn options(&self, interfaces: &[&str]) -> LoadOptions {
         LoadOptions {
-            interfaces: interfaces.iter().map(|name| (*name).to_owned()).collect(),
             group: "test".to_owned(),
-            bpffs: self.bpffs(),
             mode: AttachMode::Native,
-            management: Vec::new(),
-            clock: Clock::Boot,
-            sizes: Sizes::default(),
-            policy: None,
-            membership_end: weir_model::Nanos::NEVER,
+            ..LoadOptions::new(named(interfaces), self.bpffs())
         }
     }
 
     /// Loads the programs without an interface, and with a clock that the test sets.
     pub fn load_detached(&self) -> Dataplane {
+        self.load_detached_in(AttachMode::Native)
+    }
+
+    /// As [`Self::load_detached`], with the program for this mode.
+    pub fn load_detached_in(&self, mode: AttachMode) -> Dataplane {
         self.load(&LoadOptions {
+            mode,
             clock: Clock::Test,
             ..self.options(&[])
         })
@@ -136,6 +137,10 @@ impl Drop for TestHost {
     }
 }
 
+pub fn named(interfaces: &[&str]) -> Interfaces {
+    Interfaces::Named(interfaces.iter().map(ToString::to_string).collect())
+}
+
 /// Runs `ip` in this thread's namespace.
 pub fn ip(arguments: &[&str]) {
     let output = Command::new("ip").args(arguments).output().unwrap();
@@ -145,6 +150,23 @@ pub fn ip(arguments: &[&str]) {
         "ip {}: {error}",
         arguments.join(" ")
     );
+}
+
+/// Runs a script in this thread's namespace, and returns its output. Each command must succeed.
+pub fn sh(script: &str) -> String {
+    let output = Command::new("sh").args(["-ec", script]).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{script}: {error}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns true if the kernel runs the tc program on this frame in a test run. It wants the fixed part of an IP header.
+pub fn can_run_at_tc(frame: &[u8]) -> bool {
+    match frame[12..14] {
+        [0x08, 0x00] => frame.len() >= 14 + 20,
+        [0x86, 0xdd] => frame.len() >= 14 + 40,
+        _ => true,
+    }
 }
 
 /// A raw socket on one interface.

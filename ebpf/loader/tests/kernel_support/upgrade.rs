@@ -6,7 +6,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use weir_loader::{Dataplane, LoadOptions, Sizes, Step};
+use weir_loader::{AttachMode, Dataplane, LoadOptions, Sizes, Step};
 use weir_model::{LimitId, Policy, PolicyVersion};
 use weir_other_loader as other;
 
@@ -77,13 +77,15 @@ impl Build {
             let loaded = weir_loader::load(options).map(Loaded::Own);
             return loaded.map_err(|error| error.to_string());
         }
+        let group = options.interfaces.group();
+        let names = group.split_terminator('+').map(str::to_owned);
         let options = other::LoadOptions {
-            interfaces: options.interfaces.clone(),
             group: options.group.clone(),
-            bpffs: options.bpffs.clone(),
-            mode: other::AttachMode::Native,
-            management: Vec::new(),
-            clock: other::Clock::Boot,
+            mode: match options.mode {
+                AttachMode::Tc => other::AttachMode::Tc,
+                _ => other::AttachMode::Native,
+            },
+            may_use_tcx: options.may_use_tcx,
             sizes: other::Sizes {
                 limit_slots: self.limit_slots,
                 key_slots: self.key_slots,
@@ -91,6 +93,10 @@ impl Build {
             },
             policy: options.policy.clone(),
             membership_end: options.membership_end,
+            ..other::LoadOptions::new(
+                other::Interfaces::Named(names.collect()),
+                options.bpffs.clone(),
+            )
         };
         let loaded = other::load(&options).map(Loaded::Other);
         loaded.map_err(|error| error.to_string())
@@ -168,7 +174,7 @@ pub fn start(module: &str, options: &LoadOptions, build: Build, step: Option<Ste
     let (_program, module) = module.split_once("::").unwrap();
     let arguments = [
         options.bpffs.display().to_string(),
-        options.interfaces.join("+"),
+        options.interfaces.group(),
         build.is_other.to_string(),
         build.limit_slots.to_string(),
         build.key_slots.to_string(),
@@ -222,15 +228,12 @@ pub fn be_started(policy: Policy) {
         other::kill_after(other::Step::ALL[index]);
     }
     let options = LoadOptions {
-        membership_end: weir_model::Nanos::NEVER,
-        interfaces: words[1].split('+').map(str::to_owned).collect(),
         group: "test".to_owned(),
-        bpffs: words[0].into(),
-        mode: weir_loader::AttachMode::Native,
-        management: Vec::new(),
-        clock: weir_loader::Clock::Boot,
-        sizes: Sizes::default(),
-        policy: None,
+        mode: AttachMode::Native,
+        ..LoadOptions::new(
+            super::named(&Vec::from_iter(words[1].split('+'))),
+            words[0].into(),
+        )
     };
     let loaded = build.load(&build.fit(options, Some(policy)));
     let said = match &loaded {

@@ -7,7 +7,7 @@ mod full_disk;
 use std::{collections::BTreeMap, ffi::CString, io, path::Path, thread, time::Duration};
 
 use weir_coord_core::{follower::Command, host::SavedFloor, record::MemberRecord};
-use weir_loader::{AttachMode, Clock, LoadOptions, Sizes, detach, load};
+use weir_loader::{Interfaces, LoadOptions, detach, load};
 use weir_model::{
     Amount, Generation, HotKey, Policy,
     message::{Commit, ProposalId, Propose, Timestamp},
@@ -48,15 +48,8 @@ fn on_host(test: impl FnOnce(&Path, Enforcement) + Send) {
             };
             let directory = host.directory.path();
             let dataplane = load(&LoadOptions {
-                interfaces: Vec::new(),
                 group: GROUP.to_owned(),
-                bpffs: directory.join("bpf"),
-                mode: AttachMode::Native,
-                management: Vec::new(),
-                clock: Clock::Boot,
-                sizes: Sizes::default(),
-                policy: None,
-                membership_end: weir_model::Nanos::NEVER,
+                ..LoadOptions::new(Interfaces::Named(Vec::new()), directory.join("bpf"))
             });
             let state_file = StateFile::open(&directory.join("state"), NODE, "test").unwrap();
             test(

@@ -87,7 +87,10 @@ impl Known {
             let limits = sample.limits.iter().filter_map(|id| policy.limit(*id));
             for limit in limits.filter(|limit| limit.prefers_known) {
                 let bytes = u64::from(sample.bytes);
-                let tokens = limit.cost.of_frame(bytes, limit.overhead_bytes);
+                let tokens =
+                    limit
+                        .cost
+                        .of_frames(sample.packets.into(), bytes, limit.overhead_bytes);
                 self.sources
                     .observe(limit.id, sample.source, tokens * u64::from(sample.weight));
             }

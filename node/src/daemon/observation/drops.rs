@@ -13,7 +13,7 @@ pub(super) const MAX_DROPS: usize = 4_096;
 #[derive(Debug, Default)]
 pub(super) struct Drops(VecDeque<DroppedPacket>);
 
-/// A dropped packet.
+/// A dropped packet, or one that a limit in shadow mode would have dropped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DroppedPacket {
     /// The time of the drop, on `CLOCK_BOOTTIME`.
@@ -22,7 +22,7 @@ pub(crate) struct DroppedPacket {
     pub(crate) limit: LimitId,
     /// The limit's revision at that time.
     pub(crate) revision: Revision,
-    /// The reason for the drop.
+    /// The reason for the drop; [`Reason::Admitted`] in shadow mode.
     pub(crate) reason: Reason,
     /// The amount by which it exceeded the limit.
     pub(crate) over: Excess,
@@ -38,6 +38,16 @@ pub(crate) struct DroppedPacket {
     pub(crate) bytes: u32,
     /// Number of packets that this sample represents.
     pub(crate) weight: u32,
+}
+
+impl DroppedPacket {
+    /// Returns its reason as in metrics.
+    pub(crate) const fn reason_name(&self) -> &'static str {
+        match self.reason {
+            Reason::Admitted => "would_drop",
+            reason => reason.name(),
+        }
+    }
 }
 
 /// The amount by which a packet exceeded a limit.
@@ -83,9 +93,11 @@ impl Drops {
             self.0.pop_front();
         }
         let over = match (sample.reason, limit.per) {
-            (Reason::OverLimit, None) => Excess::Units(Units(sample.over)),
-            (Reason::OverLimit, Some(_)) if sample.is_hot => Excess::Units(Units(sample.over)),
-            (Reason::OverLimit, Some(_)) => Excess::Time(sample.over),
+            (Reason::OverLimit | Reason::Admitted, None) => Excess::Units(Units(sample.over)),
+            (Reason::OverLimit | Reason::Admitted, Some(_)) if sample.is_hot => {
+                Excess::Units(Units(sample.over))
+            }
+            (Reason::OverLimit | Reason::Admitted, Some(_)) => Excess::Time(sample.over),
             _ => Excess::Nothing,
         };
         self.0.push_back(DroppedPacket {

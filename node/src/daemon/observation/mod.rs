@@ -168,12 +168,16 @@ impl Observation {
         // No limit has counted a banned packet.
         let is_banned = sample.reason == Reason::BannedByLimit;
         let is_dropped = !sample.reason.passes() && !is_banned;
-        if is_dropped && let Some(limit) = limit(sample.limit) {
+        if (is_dropped || !sample.would_drop.is_empty())
+            && let Some(limit) = limit(sample.limit)
+        {
             self.drops.observe(sample, limit);
         }
         for limit in sample.limits.iter().filter_map(|id| limit(*id)) {
             let bytes = u64::from(sample.bytes);
-            let tokens = limit.cost.of_frame(bytes, limit.overhead_bytes);
+            let tokens = limit
+                .cost
+                .of_frames(sample.packets.into(), bytes, limit.overhead_bytes);
             let offered = tokens * u64::from(sample.weight);
             let packet = WeightedSample {
                 at: sample.at,
@@ -181,7 +185,9 @@ impl Observation {
                 revision: limit.revision,
                 source: key_of(limit, sample.source, sample.destination),
                 offered,
-                dropped: if is_dropped && sample.limit == limit.id {
+                dropped: if (is_dropped && sample.limit == limit.id)
+                    || sample.would_drop.contains(&limit.id)
+                {
                     offered
                 } else {
                     0
@@ -333,6 +339,8 @@ mod tests {
             protocol: 17,
             port: 53,
             bytes: 76,
+            packets: 1,
+            would_drop: Vec::new(),
             weight,
             reason,
             limit: LimitId::of("clients"),
@@ -417,6 +425,25 @@ mod tests {
         let limit = policy.limit(latest.limit).unwrap();
         assert_eq!(latest.over.wait_ms(0), Some(2.0));
         assert!((latest.over.tokens(limit) - 0.02).abs() < 1e-9);
+    }
+
+    #[test]
+    fn a_limit_in_shadow_mode_shows_what_it_would_drop() {
+        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let mut seen = Observation::new(Nanos::ZERO);
+        let merged = Sample {
+            packets: 3,
+            would_drop: vec![LimitId::of("clients")],
+            ..sample(&policy, "198.18.7.1", Reason::Admitted, 4)
+        };
+        seen.observe(&merged, Some(&policy));
+        let dropped = |name| seen.top(LimitId::of(name), 1, Nanos(1_000_000_005))[0].dropped;
+        assert_eq!((dropped("clients"), dropped("all")), (12.0, 0.0));
+        let latest = seen.drops().next().unwrap();
+        assert_eq!(
+            (latest.reason_name(), latest.over.wait_ms(0)),
+            ("would_drop", Some(2.0))
+        );
     }
 
     #[test]

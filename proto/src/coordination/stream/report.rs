@@ -130,6 +130,7 @@ impl StreamState {
             && report.abstains == before.abstains
             && report.is_stopping == before.is_stopping
             && report.period == before.period
+            && report.has_open_interface == before.has_open_interface
             && report.lists == before.lists;
         if !is_alike {
             return None;

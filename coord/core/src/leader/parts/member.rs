@@ -29,6 +29,8 @@ pub(crate) struct Member {
     pub(crate) last_report: Option<LastReport>,
     /// The state of the prefix lists on the member.
     pub(crate) lists: Vec<ListReport>,
+    /// See [`Report::has_open_interface`].
+    pub(crate) has_open_interface: bool,
     /// The latest proposal that this incarnation acknowledged, and the time of the acknowledgement.
     pub(crate) acknowledged: Option<(Generation, Nanos)>,
     pub(crate) committed: Generation,
@@ -154,6 +156,7 @@ impl Member {
             wants_drained: None,
             last_report: None,
             lists: Vec::new(),
+            has_open_interface: false,
             acknowledged: None,
             committed: Generation(0),
             may_stop: false,
