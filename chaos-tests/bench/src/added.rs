@@ -1,4 +1,4 @@
-//! Time that a feature adds to a packet: bans, or the preference for known sources.
+//! Time that a feature adds to a packet: bans, the preference for known sources, or the tc hook.
 
 use std::{fmt, path::Path};
 
@@ -40,6 +40,24 @@ impl Feature {
             name: format!("{BANS} bans"),
             methods: &[Method::BpfStats, Method::Softirq],
             pairs: pairs.map(pair).into(),
+        }
+    }
+
+    /// Returns a keyed limit that drops at the tc hook, beside the same at native XDP and in nftables.
+    pub(crate) fn hooks(weir_node: &Path) -> Self {
+        let weir = |weir| Variant::Weir(weir, weir_node.to_owned());
+        let at_tc = weir(Weir {
+            name: "weir-keyed-tc",
+            is_at_tc: true,
+            ..Weir::KEYED
+        });
+        let others = [weir(Weir::KEYED), Variant::NftDrop, Variant::Nft];
+        Self {
+            name: "hooks".to_owned(),
+            methods: &[Method::Softirq],
+            pairs: others
+                .map(|other| ([at_tc.clone(), other], Verdict::Drop))
+                .into(),
         }
     }
 

@@ -17,7 +17,7 @@ use weir_model::file::MAX_LIST_PREFIXES;
 use crate::{
     footprint::{DIRECTORY, Footprint},
     testbed::Testbed,
-    variant::Daemon,
+    variant::{Daemon, Weir},
 };
 
 /// Maximum time for a form, as a multiple of that for a plain list.
@@ -149,7 +149,7 @@ impl Lists {
         for _ in 0..self.runs {
             let site = testbed.site()?;
             let begun = clock::boot_time();
-            let daemon = Daemon::start("lists", &limits, None, &site, &weir_node)?;
+            let daemon = Daemon::start(&Weir::NOTHING, &limits, &site, &weir_node)?;
             seconds = seconds.min((clock::boot_time() - begun).as_secs_f64());
             peak_kib = peak_kib.max(daemon.peak_kib()?);
         }

@@ -84,6 +84,9 @@ struct DataPlane {
     /// Measure only what `prefer = "known"` adds to the cost of a packet, calm and under pressure
     #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "gate", "record"])]
     prefer: bool,
+    /// Measure only what a drop costs at the tc hook, beside native XDP and nftables
+    #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "gate", "prefer", "record"])]
+    hooks: bool,
     /// Print one JSON object on standard output; progress goes to standard error
     #[arg(long)]
     json: bool,
@@ -97,7 +100,7 @@ struct DataPlane {
     #[arg(long)]
     gate: bool,
     /// Fail only for the instructions, which do not depend on the machine
-    #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "prefer"])]
+    #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "hooks", "prefer"])]
     gate_instructions: bool,
     /// File with the bars
     #[arg(long, value_name = "FILE", default_value = gate::DEFAULT_PATH)]
@@ -189,10 +192,11 @@ impl DataPlane {
         let form = if self.quick { "--quick " } else { "" };
         let options = format!("{form}--pairs {rounds} --window {}", self.window);
         let open = || Laboratory::open(window, rounds.max(1));
-        if self.bans || self.prefer {
-            let feature = match self.bans {
-                true => added::Feature::bans(),
-                false => added::Feature::prefer(&weir_node),
+        if self.bans || self.prefer || self.hooks {
+            let feature = match (self.bans, self.hooks) {
+                (true, _) => added::Feature::bans(),
+                (_, true) => added::Feature::hooks(&weir_node),
+                _ => added::Feature::prefer(&weir_node),
             };
             print(&added::Costs::measure(&open()?, &feature)?, self.json)?;
             return Ok(true);

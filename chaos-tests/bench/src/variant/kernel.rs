@@ -5,7 +5,8 @@ use std::{fs::File, os::unix::fs::FileExt as _};
 use anyhow::{Context as _, Result};
 use weir_chaos::{command, namespace::Namespace};
 
-use crate::testbed::Site;
+use super::installed::Installed;
+use crate::testbed::{Counters, Site};
 
 /// Size of a buffer for either table.
 const TABLE_BYTES: usize = 32 << 10;
@@ -35,6 +36,43 @@ impl XdpDrops {
         let text = command::run(ethtool.args(["-S", &self.interface]))?;
         let sum = sum_of(&text, "_xdp_drops");
         Ok(sum.context("the driver counts no XDP drops: is it veth?")? - self.before)
+    }
+}
+
+impl Installed for XdpDrops {
+    fn dropped(&mut self) -> Result<u64> {
+        self.count()
+    }
+}
+
+/// Counter of the packets that are dropped at tc or at netdev ingress: those that the interface received, minus those
+/// that reached the network layer.
+pub(super) struct IngressDrops {
+    passed: NetworkLayer,
+    before: u64,
+    received: Counters,
+}
+
+impl IngressDrops {
+    /// Starts to count.
+    pub(super) fn at(site: &Site) -> Result<Self> {
+        let passed = NetworkLayer::of(&site.namespace)?;
+        let received = site.counters()?;
+        Ok(Self {
+            before: received.read()?.saturating_sub(passed.received()?),
+            passed,
+            received,
+        })
+    }
+}
+
+impl Installed for IngressDrops {
+    fn dropped(&mut self) -> Result<u64> {
+        // Packets that arrive between the two readings may have been received but not counted as passed. This
+        // order counts them as neither.
+        let received = self.received.read()?;
+        let passed = self.passed.received()?;
+        Ok(received.saturating_sub(passed).saturating_sub(self.before))
     }
 }
 

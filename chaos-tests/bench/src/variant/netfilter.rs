@@ -6,11 +6,11 @@ use weir_chaos::{command, namespace::Namespace};
 use super::{
     allowance::{Allowance, TABLE_ENTRIES},
     installed::Installed,
-    kernel::NetworkLayer,
+    kernel::IngressDrops,
 };
 use crate::{
     frame::{Family, PORT},
-    testbed::{Counters, Site},
+    testbed::Site,
 };
 
 /// Number of buckets in hashlimit's table.
@@ -46,13 +46,8 @@ impl Drops {
 
 /// An nftables rule at netdev ingress, the earliest hook of nftables.
 ///
-/// Its drops are the interface's received packets minus those that reached the network layer. The rule's own
-/// counters would cost time, and reading them lists every element of the set.
-pub(super) struct Nft {
-    passed: NetworkLayer,
-    before: u64,
-    received: Counters,
-}
+/// The rule's own counters would cost time, and reading them lists every element of the set.
+pub(super) struct Nft(IngressDrops);
 
 impl Nft {
     /// Limits each source, with a dynamic set.
@@ -83,23 +78,13 @@ impl Nft {
         );
         let mut nft = site.namespace.command("nft");
         command::run_with_input(nft.args(["-f", "-"]), &ruleset)?;
-        let passed = NetworkLayer::of(&site.namespace)?;
-        let received = site.counters()?;
-        Ok(Self {
-            before: received.read()?.saturating_sub(passed.received()?),
-            passed,
-            received,
-        })
+        IngressDrops::at(site).map(Self)
     }
 }
 
 impl Installed for Nft {
     fn dropped(&mut self) -> Result<u64> {
-        // Packets that arrive between the two readings may have been received but not counted as passed. This
-        // order counts them as neither.
-        let received = self.received.read()?;
-        let passed = self.passed.received()?;
-        Ok(received.saturating_sub(passed).saturating_sub(self.before))
+        self.0.dropped()
     }
 }
 

@@ -15,7 +15,11 @@ use weir_chaos::{
     resources,
 };
 
-use super::{allowance::Allowance, installed::Installed, kernel::XdpDrops};
+use super::{
+    allowance::Allowance,
+    installed::Installed,
+    kernel::{IngressDrops, XdpDrops},
+};
 use crate::{
     footprint::DIRECTORY,
     frame::PORT,
@@ -45,6 +49,8 @@ pub(crate) struct Weir {
     pub shadow: bool,
     /// Slots in the table of keyed buckets; `None` for the default.
     pub table_slots: Option<u32>,
+    /// True for the tc hook instead of native XDP.
+    pub is_at_tc: bool,
 }
 
 /// Allowance of a limit in the benchmark.
@@ -71,6 +77,7 @@ impl Weir {
         source_list: false,
         shadow: false,
         table_slots: None,
+        is_at_tc: false,
     };
     /// Settings with an aggregate limit that drops.
     pub(crate) const AGGREGATE: Self = Self {
@@ -169,7 +176,7 @@ impl Weir {
         weir_node: &Path,
     ) -> Result<Daemon> {
         let limits = self.limits(allowance);
-        Daemon::start(self.name, &limits, self.table_slots, site, weir_node)
+        Daemon::start(self, &limits, site, weir_node)
     }
 }
 
@@ -178,19 +185,13 @@ pub(crate) struct Daemon {
     child: Child,
     bpffs: PathBuf,
     log: PathBuf,
-    drops: XdpDrops,
+    drops: Box<dyn Installed>,
 }
 
 impl Daemon {
-    /// Starts a daemon with the text of a limits file, and waits until that is in force.
-    pub(crate) fn start(
-        name: &str,
-        text: &str,
-        table_slots: Option<u32>,
-        site: &Site,
-        weir_node: &Path,
-    ) -> Result<Self> {
-        let name = format!("{name}-{}", site.interface);
+    /// Starts a daemon with the text of a limits file in place of the limits of `weir`, and waits until that is in force.
+    pub(crate) fn start(weir: &Weir, text: &str, site: &Site, weir_node: &Path) -> Result<Self> {
+        let name = format!("{}-{}", weir.name, site.interface);
         let file = |ending: &str| Path::new(DIRECTORY).join(format!("{name}.{ending}"));
         let bpffs = file("bpf");
         resources::mount_bpffs(&bpffs)?;
@@ -209,7 +210,8 @@ impl Daemon {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(File::create(&log)?);
-        if let Some(slots) = table_slots {
+        command.args(["--xdp-mode", if weir.is_at_tc { "tc" } else { "native" }]);
+        if let Some(slots) = weir.table_slots {
             command.arg("--table-slots").arg(slots.to_string());
         }
         let child = command
@@ -219,7 +221,10 @@ impl Daemon {
             child,
             bpffs,
             log,
-            drops: XdpDrops::at(site)?,
+            drops: match weir.is_at_tc {
+                true => Box::new(IngressDrops::at(site)?),
+                false => Box::new(XdpDrops::at(site)?),
+            },
         };
         daemon.wait_until_in_force()?;
         Ok(daemon)
@@ -251,7 +256,7 @@ impl Installed for Daemon {
         if let Some(status) = self.child.try_wait()? {
             bail!("weir-node ended: {status}");
         }
-        self.drops.count()
+        self.drops.dropped()
     }
 
     /// An idle daemon samples every packet. It adapts to a flood within two ticks, and in a development build
