@@ -5,12 +5,13 @@
 
 mod against;
 mod alerts;
+mod arm64;
 mod chart;
 mod check;
 mod dependencies;
 mod ebpf;
+mod hosts;
 mod metadata;
-mod old_kernel;
 mod output;
 mod package;
 mod programs;
@@ -25,6 +26,7 @@ use std::{env, ffi::OsString, process::ExitCode};
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
+use weir_chaos_arguments::hosts::Hosts;
 
 use self::setup::Need;
 
@@ -46,10 +48,10 @@ enum Chore {
     ///
     /// Example: cargo xtask ebpf
     Ebpf,
-    /// Load the kernel programs on Linux 6.1 in QEMU, and count the verifier's instructions
+    /// Run `hosts test --short`: the defaults on Linux 6.1 in QEMU, and its verifier's instructions
     ///
     /// Example: cargo xtask old-kernel
-    OldKernel(old_kernel::Options),
+    OldKernel(hosts::OldKernelOptions),
     #[command(flatten)]
     Lab(weir_chaos_arguments::Command),
     /// Test the gateway with real servers and clients
@@ -76,7 +78,7 @@ enum Chore {
     ///
     /// Example: cargo xtask package
     Package(package::Options),
-    /// Build archives for x86_64 and arm64, the package and the chart, with checksums
+    /// Build archives and packages for x86_64 and arm64, and the chart, with checksums
     ///
     /// Example: cargo xtask release
     Release(release::Options),
@@ -214,7 +216,10 @@ fn run(chore: Chore) -> Result<bool> {
             setup::run(&needs).map(|()| true)
         }
         Chore::Ebpf => ebpf::run().map(|()| true),
-        Chore::OldKernel(options) => old_kernel::run(&options),
+        Chore::OldKernel(options) => hosts::old_kernel(&options),
+        Chore::Lab(weir_chaos_arguments::Command::Hosts(Hosts::Test(test))) => {
+            hosts::become_test(test.selected(), env::args_os().skip(1))
+        }
         Chore::Lab(command) => {
             command.check()?;
             programs::become_lab("weir-chaos", env::args_os().skip(1).collect())

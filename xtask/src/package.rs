@@ -38,6 +38,9 @@ const UNITS: [&str; 5] = [
 ];
 /// The place of the gate's host file, which the operator may change.
 const HOST_FILE: &str = "etc/weir/gate.toml";
+/// The libraries of the programs for arm64, in the versions of Debian 12, whose cross compiler links them.
+/// `dpkg-shlibdeps` could find lower bounds only where those packages are installed.
+const ARM64_LIBRARIES: &str = "libc6 (>= 2.36), libgcc-s1 (>= 12)";
 /// Scripts in `deploy/debian`.
 const SCRIPTS: [&str; 4] = ["preinst", "postinst", "prerm", "postrm"];
 
@@ -60,13 +63,17 @@ pub(crate) fn run(options: &Options) -> Result<PathBuf> {
     shell::run(&mut build(profile))?;
 
     let tree = Tree::empty(shell::beside("debian")?)?;
-    tree.add_programs(&shell::beside(directory)?)?;
-    tree.add_manual()
-        .context("cannot generate manual pages and completions")?;
-    tree.add_deployment()?;
-    let path = tree.pack(compression)?;
-    output::success(&format!("packaged: {}", path.display()));
-    Ok(path)
+    let built = shell::beside(directory)?;
+    tree.add_all(&built, "strip", &built)?;
+    let architecture = shell::output(Command::new("dpkg").arg("--print-architecture"))?;
+    tree.pack(compression, architecture.trim(), &tree.libraries()?)
+}
+
+/// Packages the programs for arm64 in a directory, after the release for this machine was built. Returns the path.
+pub(crate) fn for_arm64(built: &Path) -> Result<PathBuf> {
+    let tree = Tree::empty(shell::beside("debian-arm64")?)?;
+    tree.add_all(built, "aarch64-linux-gnu-strip", &shell::beside("release")?)?;
+    tree.pack("-Zxz", "arm64", ARM64_LIBRARIES)
 }
 
 /// Returns the command that builds the packaged programs with a profile of Cargo.
@@ -93,10 +100,18 @@ impl Tree {
         Ok(Self { directory, root })
     }
 
-    fn add_programs(&self, built: &Path) -> Result<()> {
+    /// Adds the programs in `built`, and all other files. `runnable` has the same programs for this machine.
+    fn add_all(&self, built: &Path, strip: &str, runnable: &Path) -> Result<()> {
+        self.add_programs(built, strip)?;
+        self.add_manual(runnable)
+            .context("cannot generate manual pages and completions")?;
+        self.add_deployment()
+    }
+
+    fn add_programs(&self, built: &Path, strip: &str) -> Result<()> {
         for program in PROGRAMS {
             let place = self.place(&format!("usr/bin/{program}"))?;
-            let mut strip = Command::new("strip");
+            let mut strip = Command::new(strip);
             strip.args(["--strip-unneeded", "-o"]).arg(place);
             shell::run(strip.arg(built.join(program)))?;
         }
@@ -104,8 +119,8 @@ impl Tree {
     }
 
     /// Generates manual pages and completions with the programs themselves.
-    fn add_manual(&self) -> Result<()> {
-        let program = |name: &str| Command::new(self.root.join("usr/bin").join(name));
+    fn add_manual(&self, runnable: &Path) -> Result<()> {
+        let program = |name: &str| Command::new(runnable.join(name));
         let pages = self.root.join("pages");
         for name in PROGRAMS {
             shell::run(program(name).arg("manual").arg(&pages))?;
@@ -159,9 +174,7 @@ impl Tree {
     }
 
     /// Writes the package, and returns its path.
-    fn pack(&self, compression: &str) -> Result<PathBuf> {
-        let architecture = shell::output(Command::new("dpkg").arg("--print-architecture"))?;
-        let architecture = architecture.trim();
+    fn pack(&self, compression: &str, architecture: &str, libraries: &str) -> Result<PathBuf> {
         let mut bytes = 0;
         for file in files_below(&self.root)? {
             bytes += self.root.join(file).metadata()?.len();
@@ -170,7 +183,7 @@ impl Tree {
             "{}Version: {VERSION}\nArchitecture: {architecture}\nHomepage: {HOMEPAGE}\n\
              Installed-Size: {}\n",
             fs::read_to_string(shell::root().join("deploy/debian/control"))?
-                .replace("${shlibs:Depends}", &self.libraries()?),
+                .replace("${shlibs:Depends}", libraries),
             bytes.div_ceil(1024),
         );
         fs::write(self.place("DEBIAN/control")?, control)?;
@@ -181,6 +194,7 @@ impl Tree {
         let mut pack = Command::new("dpkg-deb");
         pack.args(["--root-owner-group", compression, "--build"]);
         shell::output(pack.arg(&self.root).arg(&path))?;
+        output::success(&format!("packaged: {}", path.display()));
         Ok(path)
     }
 

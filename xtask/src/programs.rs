@@ -343,7 +343,8 @@ pub(crate) fn become_fleet_bench(arguments: &[OsString]) -> Result<bool> {
     replace(tests.arg(format!("fleet::figures::{}", name.unwrap_or_default())))
 }
 
-fn replace(command: &mut Command) -> Result<bool> {
+/// Replaces this process with a command. Returns only on failure.
+pub(crate) fn replace(command: &mut Command) -> Result<bool> {
     Err(command.exec()).with_context(|| format!("cannot run {command:?}"))
 }
 

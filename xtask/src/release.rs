@@ -1,4 +1,4 @@
-//! Builds the files of a release: archives, the Debian package, the chart, and their checksums.
+//! Builds the files of a release: archives, Debian packages, the chart, and their checksums.
 
 use std::{
     env::consts::ARCH,
@@ -13,13 +13,12 @@ use clap::Args;
 use serde_json::json;
 
 use crate::{
-    output, package, programs,
+    arm64, output, package, programs,
     setup::{self, Need},
     shell,
 };
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const ARM64: &str = "aarch64-unknown-linux-gnu";
 /// The programs that need no kernel program.
 const PORTABLE: [&str; 3] = ["weir", "weir-gate", "ratelimit"];
 /// Files of the workspace that every archive has.
@@ -61,7 +60,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         needs.extend([Need::Kernel, Need::Namespaces, Need::Documents, Need::Envoy]);
     }
     setup::run(&needs)?;
-    let arm64_library = setup::arm64_library()?;
+    // A missing library should fail before the long builds.
+    setup::arm64_library()?;
     let release = Release {
         files: shell::emptied(shell::beside("dist")?)?,
         scratch: shell::emptied(shell::beside("dist-scratch")?)?,
@@ -72,12 +72,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     shell::run(&mut shell::cargo(build))?;
     let all = [&PORTABLE[..], &["weir-node"]].concat();
     release.add_archive("x86_64", &shell::beside("release")?, &all)?;
-    let package = package::run(&package::Options::default())?;
-    check_size(&package)?;
-    shell::run(Command::new("cp").arg(package).arg(&release.files))?;
+    release.add_package(&package::run(&package::Options::default())?)?;
 
     output::heading("arm64");
-    let arm64 = release.add_archive("aarch64", &build_for_arm64(&arm64_library)?, &PORTABLE)?;
+    let built = arm64::build("release", &all)?;
+    let arm64 = release.add_archive("aarch64", &built, &all)?;
+    release.add_package(&package::for_arm64(&built)?)?;
     if !options.skip_tutorial {
         output::heading("the gateway's tutorial on arm64");
         run_tutorial(&arm64, &release.scratch)?;
@@ -118,6 +118,11 @@ impl Release {
         check_size(&content.join("ratelimit"))?;
         shell::run(shell::command("cp").arg("-R").args(TEXTS).arg(&content))?;
         self.pack(&name, &format!("{name}.tar.gz"))
+    }
+
+    fn add_package(&self, package: &Path) -> Result<()> {
+        check_size(package)?;
+        shell::run(Command::new("cp").arg(package).arg(&self.files))
     }
 
     fn add_chart(&self) -> Result<()> {
@@ -163,28 +168,6 @@ fn check_size(file: &Path) -> Result<()> {
     );
     output::success(&described);
     Ok(())
-}
-
-/// Builds the portable programs with Debian's compiler and its `library`, and returns their directory.
-fn build_for_arm64(library: &Path) -> Result<PathBuf> {
-    // Another compiler would make cargo rebuild the build scripts of the usual directory.
-    let target = shell::beside("arm64")?;
-    let mut cargo =
-        shell::cargo("build --release --locked --package weir-gate --package weir --target");
-    cargo
-        .args([ARM64, "--target-dir"])
-        .arg(&target)
-        .env("RUSTC", "/usr/bin/rustc")
-        .env(
-            "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER",
-            "aarch64-linux-gnu-gcc",
-        )
-        .env(
-            "CARGO_ENCODED_RUSTFLAGS",
-            format!("--sysroot={}", library.display()),
-        );
-    shell::run(&mut cargo)?;
-    Ok(target.join(ARM64).join("release"))
 }
 
 /// Runs the documents of the gateway and of the rate limit service with the programs of an archive, under `qemu-user`.

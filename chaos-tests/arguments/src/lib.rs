@@ -9,6 +9,7 @@ pub mod demo;
 pub mod deployment;
 pub mod fleet;
 pub mod floods;
+pub mod hosts;
 pub mod size;
 
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ use self::{
     demo::Demo,
     deployment::{Bans, Compose, Kubernetes, Systemd},
     fleet::Fleet,
+    hosts::Hosts,
 };
 
 /// The chores with real hosts.
@@ -61,6 +63,11 @@ pub enum Command {
     /// Example: cargo xtask bans test
     #[command(subcommand, version, propagate_version = true)]
     Bans(Bans),
+    /// Test the daemon on emulated network cards, other kernels and arm64
+    ///
+    /// Example: cargo xtask hosts test
+    #[command(subcommand, version, propagate_version = true)]
+    Hosts(Hosts),
     /// Run every command that a document shows
     ///
     /// Example: cargo xtask documents docs/tutorial.md
@@ -78,6 +85,7 @@ impl Command {
             Self::Bans(_)
             | Self::Chaos(_)
             | Self::Compose(_)
+            | Self::Hosts(_)
             | Self::Kubernetes(_)
             | Self::Documents(_) => Ok(()),
         }

@@ -90,8 +90,8 @@ impl Finding {
     /// Formats the figure for a terminal.
     pub(crate) fn line(&self) -> String {
         let digits = match self.unit {
-            "%" | "ticks" => 1,
-            "ms" | "packets" | "bans" => 0,
+            "%" | "ticks" | "MiB" => 1,
+            "ms" | "packets" | "bans" | "segments" | "instructions" | "" => 0,
             _ => 4,
         };
         let (measured, unit) = match self.measured {

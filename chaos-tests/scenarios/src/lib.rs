@@ -6,6 +6,7 @@
 //! - `oracle` judges a recording, and shares no code with the product;
 //! - `scenario` and `demo` have scripts with their views and verdicts;
 //! - `floods` compares limiters by the honest clients that pass in a flood;
+//! - `hosts` runs the daemon on emulated machines;
 //! - `deployment` runs the files of `deploy/`, and `documents` runs the commands of documents.
 //!
 //! Public modules serve the benchmarks too.
@@ -20,6 +21,7 @@ pub mod environment;
 mod finding;
 pub mod fleet;
 mod floods;
+mod hosts;
 pub mod interrupt;
 pub mod namespace;
 mod oracle;

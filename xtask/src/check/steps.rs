@@ -58,6 +58,16 @@ pub(super) fn before_tests() -> Vec<Suite> {
                 lab("weir-chaos", "bans test")
             })
         },
+        Suite {
+            // QEMU computes all the time.
+            lanes: &[Lane::Computing],
+            reads: &["ebpf/xdp/verifier-bound"],
+            ..fleet(
+                "emulated hosts, short",
+                &["weir-chaos", "weir-node", "weir"],
+                || lab("weir-chaos", "hosts test --short"),
+            )
+        },
         fleet(
             "applications behind the gateway, short",
             &["weir-applications", "weir-node", "weir-gate", "weir"],

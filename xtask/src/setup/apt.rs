@@ -1,11 +1,15 @@
 //! Installs Debian packages, or unpacks them among the tools.
 
 use std::{
-    collections::BTreeSet, env, ffi::OsString, fs, os::unix::fs::PermissionsExt as _,
-    path::PathBuf, process::Command,
+    collections::BTreeSet,
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::Command,
 };
 
 use anyhow::{Context as _, Result};
+use weir_chaos_arguments::hosts::Machine;
 
 use super::{
     need::{self, Package},
@@ -27,7 +31,7 @@ const SCRIPT_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 const ALSO_FROM_MAKERS: [&str; 3] = ["docker.io", "nodejs", "npm"];
 
 /// Updates the list of packages.
-pub(crate) fn update() -> Result<()> {
+fn update() -> Result<()> {
     shell::run(&mut apt("update"))
 }
 
@@ -107,27 +111,68 @@ pub(crate) fn promtool() -> Result<PathBuf> {
     unpacked("prometheus", "usr/bin/promtool")
 }
 
-/// Returns QEMU, with a search path for the libraries that the system lacks. It is not installed, since that
-/// may remove other versions of its tools.
-pub(crate) fn emulator() -> Result<(PathBuf, OsString)> {
-    const PACKAGE: &str = "qemu-system-x86";
-    const PROGRAM: &str = "qemu-system-x86_64";
-    let directory = tools().join(PACKAGE);
-    let libraries = env::join_paths(
-        ["lib", "usr/lib"]
-            .map(|parent| directory.join(format!("{parent}/{}-linux-gnu", env::consts::ARCH))),
-    )?;
-    if let Some(installed) = shell::find(PROGRAM) {
-        return Ok((installed, libraries));
-    }
-    let program = unpack(directory, &format!("usr/bin/{PROGRAM}"), || {
-        let plan = shell::output(apt("install --simulate --no-install-recommends").arg(PACKAGE))?;
-        let names = plan
+/// Unpacks QEMU, the kernel and BusyBox for a machine. QEMU is not installed, since that may remove other versions of its
+/// tools.
+pub(crate) fn machine_in_qemu(machine: Machine) -> Result<()> {
+    let (package, program) = machine.emulator();
+    unpack(tools().join(package), &format!("usr/bin/{program}"), || {
+        let plan = shell::output(apt("install --simulate --no-install-recommends").arg(package))?;
+        let missing = plan
             .lines()
             .filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
-        Ok(names.map(str::to_owned).collect())
+        let firmware = [package, "qemu-system-common", "qemu-system-data", "seabios"];
+        Ok(missing
+            .chain(firmware)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(str::to_owned)
+            .collect())
     })?;
-    Ok((program, libraries))
+    let directory = tools().join(machine.kernel_directory());
+    let architecture = machine.architecture();
+    let packages = || {
+        let options = match machine {
+            Machine::Arm64 => lists_for_arm64(&directory)?,
+            _ => Vec::new(),
+        };
+        let series = machine.series().replace('.', r"\.");
+        let pattern = format!(r"^linux-image-{series}\.[0-9]+(-[0-9]+|\+deb12)-{architecture}$");
+        let found = shell::output(Command::new("apt-cache").args(&options).args([
+            "search",
+            "--names-only",
+            &pattern,
+        ]))?;
+        let kernel = latest_kernel(&found)
+            .with_context(|| format!("apt has no package that matches {pattern}"))?;
+        let names = [kernel, "busybox-static"].map(|name| format!("{name}:{architecture}"));
+        Ok(options.into_iter().chain(names).collect())
+    };
+    unpack(directory.clone(), "bin/busybox", packages).map(drop)
+}
+
+/// Returns the package with the highest numbers in a list of kernels.
+fn latest_kernel(packages: &str) -> Option<&str> {
+    let numbers = |name: &&str| {
+        let numbers = name.split(|letter: char| !letter.is_ascii_digit());
+        Vec::from_iter(numbers.filter_map(|number| number.parse::<u32>().ok()))
+    };
+    packages
+        .lines()
+        .filter_map(|line| line.split(' ').next())
+        .max_by_key(numbers)
+}
+
+/// Downloads the lists of packages for arm64 into a directory, and returns the options with which apt uses them.
+fn lists_for_arm64(directory: &Path) -> Result<Vec<String>> {
+    let lists = directory.join("lists");
+    fs::create_dir_all(lists.join("partial"))?;
+    let options = vec![
+        format!("-oDir::State::Lists={}", lists.display()),
+        format!("-oDir::Cache={}", lists.display()),
+        "-oAPT::Architectures::=arm64".to_owned(),
+    ];
+    shell::run(apt("update").args(&options))?;
+    Ok(options)
 }
 
 /// Returns a sysroot with the standard library of Debian's Rust compiler for arm64. The machine's own lists of
@@ -138,14 +183,7 @@ pub(crate) fn arm64_library() -> Result<PathBuf> {
     let release = version.split('.').take(2).collect::<Vec<_>>().join(".");
     let directory = tools().join(format!("rust-arm64-{version}"));
     unpack(directory.clone(), "usr/lib/rustlib/aarch64-unknown-linux-gnu", || {
-        let lists = directory.join("lists");
-        fs::create_dir_all(lists.join("partial"))?;
-        let options = [
-            format!("-oDir::State::Lists={}", lists.display()),
-            format!("-oDir::Cache={}", lists.display()),
-            "-oAPT::Architectures::=arm64".to_owned(),
-        ];
-        shell::run(apt("update").args(&options))?;
+        let options = lists_for_arm64(&directory)?;
         let packages = ["dev", &release].map(|name| format!("libstd-rust-web-{name}:arm64={version}"));
         Ok(options.into_iter().chain(packages).collect())
     })
@@ -193,6 +231,13 @@ fn unpack(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kernels_are_ordered_by_number() {
+        let packages = "linux-image-6.1.0-10-amd64 - Linux\nlinux-image-6.1.0-9-amd64 - Linux\n";
+        assert_eq!(latest_kernel(packages), Some("linux-image-6.1.0-10-amd64"));
+        assert_eq!(latest_kernel(""), None);
+    }
 
     #[test]
     fn sees_what_is_not_installed() {

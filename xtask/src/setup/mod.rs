@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, bail};
 
 use self::machine::Machine;
 pub(crate) use self::{
-    apt::{arm64_library, emulator, promtool, unpacked, update},
+    apt::{arm64_library, machine_in_qemu, promtool, unpacked},
     conda::search_path,
     need::Need,
     tools::{program, tools},
@@ -51,6 +51,11 @@ pub(crate) fn install(needs: &[Need]) -> Result<()> {
             Need::Applications => {
                 applications::install().context("cannot install the applications")?
             }
+            Need::Emulator => {
+                unpacked("wireguard-tools", "usr/bin/wg")?;
+                unpacked("xdp-tools", "usr/sbin/xdp-filter")?;
+                machine_in_qemu(weir_chaos_arguments::hosts::Machine::Oldest)?;
+            }
             Need::RivalProxies => drop(unpacked("haproxy", "usr/sbin/haproxy")?),
             Need::RivalLimiter => tools::throttlecrab().context("cannot install throttlecrab")?,
             Need::RivalRedis => {
@@ -69,7 +74,7 @@ pub(crate) fn of_checks(with_fleets: bool) -> Vec<Need> {
     let mut needs = [&[Need::Kernel], Need::CHECKS].concat();
     if with_fleets {
         needs.extend(Need::COMPOSE_TEST);
-        needs.extend([Need::BanSources, Need::Applications]);
+        needs.extend([Need::BanSources, Need::Applications, Need::Emulator]);
     }
     needs.extend(check(&[Need::Helm]).is_ok().then_some(Need::Helm));
     needs

@@ -39,6 +39,8 @@ pub(crate) enum Need {
     Kubernetes,
     /// The tools that make and boot machines with systemd.
     Machines,
+    /// QEMU with Linux 6.1, and the tools of the emulated machines.
+    Emulator,
     /// The C compiler and library for arm64.
     Arm64,
     /// Envoy, among the unpacked tools.
@@ -115,6 +117,9 @@ impl Need {
         const DEBOOTSTRAP: (&str, &str, &str) = ("debootstrap", "debootstrap", "installs Debian in a directory");
         const BPF_CORE: (&str, &str, &str) =
             ("libstd-rust-web-dev-bpf", BPF_CORE_LIBRARY, "core library for kernel programs");
+        const BPFTOOL: (&str, &str, &str) = ("bpftool", "bpftool", "lists and loads programs of the kernel in tests");
+        const XDP_FILTER: (&str, &str, &str) =
+            ("libxdp1", "/usr/lib/ARCH-linux-gnu/bpf/xdpfilt_alw_ip.o", "xdp-filter, a rival and a neighbour");
         const CHROMIUM: (&str, &str, &str) = ("chromium", "chromium", "a browser for tests");
         const LUA: (&str, &str, &str) = ("liblua5.3-0", "/usr/lib/ARCH-linux-gnu/liblua5.3.so.0", "a library of HAProxy");
         const OPENTRACING: (&str, &str, &str) =
@@ -150,7 +155,8 @@ impl Need {
                 NFTABLES,
                 ("iptables", "iptables-legacy", "a limiter in the benchmark"),
             ],
-            Self::XdpFilter => &[("libxdp1", "/usr/lib/ARCH-linux-gnu/bpf/xdpfilt_alw_ip.o", "xdp-filter in the benchmark")],
+            Self::XdpFilter => &[XDP_FILTER],
+            Self::Emulator => &[XDP_FILTER, BPFTOOL, ("xz-utils", "xz", "unpacks modules of kernels")],
             Self::Dns => &[
                 ("nsd", "nsd", "a DNS server in the benchmark"),
                 ("dnsperf", "dnsperf", "its clients"),
@@ -164,7 +170,7 @@ impl Need {
             Self::Tests => &[
                 BPF_CORE,
                 ("tmux", "tmux", "a terminal for tests of `weir top`"),
-                ("bpftool", "bpftool", "lists programs and maps of the kernel in tests"),
+                BPFTOOL,
                 CHROMIUM,
                 ("default-jdk-headless", "javac", "compiles a test of locks"),
                 ("libcurator-discovery-java", "/usr/share/java/curator-x-discovery.jar", "registrations of Java services"),

@@ -1,7 +1,8 @@
 //! Kernel programs of the test lab. None of them shares code with the programs that it measures.
 //!
 //! - [`receive`] counts packets before and behind a limiter;
-//! - [`floor`] has minimal programs, and [`rival`] common designs of limiters.
+//! - [`floor`] has minimal programs, and [`rival`] common designs of limiters;
+//! - [`neighbour`] has programs that share an interface with a limiter.
 //!
 //! Large maps of the benchmarks are declared with one entry, and the loader sets their size. So a receiver
 //! does not allocate them.
@@ -9,6 +10,7 @@
 #![no_main]
 
 mod floor;
+mod neighbour;
 mod receive;
 mod rival;
 

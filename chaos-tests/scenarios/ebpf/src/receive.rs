@@ -94,7 +94,8 @@ fn transport_header(ctx: &TcContext) -> Option<usize> {
         0x0800 => {
             let version_and_length: u8 = ctx.load(ETHERNET).ok()?;
             let protocol: u8 = ctx.load(ETHERNET + 9).ok()?;
-            (protocol == PROTOCOL.load()).then_some(ETHERNET + usize::from(version_and_length & 0xf) * 4)?
+            (protocol == PROTOCOL.load())
+                .then_some(ETHERNET + usize::from(version_and_length & 0xf) * 4)?
         }
         0x86dd => {
             let next_header: u8 = ctx.load(ETHERNET + 6).ok()?;

@@ -6,6 +6,7 @@ mod deployment;
 mod documents;
 mod fleet;
 mod floods;
+mod hosts;
 mod session;
 mod traffic;
 
@@ -17,6 +18,7 @@ use weir_chaos_arguments::{
     Command,
     deployment::{Bans, Compose, Kubernetes, Systemd},
     floods::Floods,
+    hosts::Hosts,
 };
 
 use crate::{
@@ -70,6 +72,7 @@ fn run(command: Command) -> Result<bool> {
         Command::Bans(Bans::Test(test)) => {
             deployment::run(test.json, |findings| bans::test(test.rival, findings))
         }
+        Command::Hosts(Hosts::Test(test)) => hosts::run(&test),
         Command::Documents(arguments) => documents::run(&arguments),
     }
 }

@@ -17,7 +17,7 @@ mod upgrade;
 use std::path::Path;
 
 /// Returns the root of the workspace.
-fn repository() -> &'static Path {
+pub(crate) fn repository() -> &'static Path {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
     root.expect("this package is two folders below the root")
 }
