@@ -37,22 +37,24 @@ extraVolumes: []
 exposeMonitoring: false
 
 node:
+  # A list of names, or `default-route` for the interfaces of each host's default routes, whatever their names are.
   # With [] the fleet limits only requests, and loads no kernel program: `--set-json 'node.interfaces=[]'`.
   interfaces: [eth0]
-  xdpMode: native
+  # With auto, each interface gets native XDP where that works, and the tc hook otherwise. The others are native, tc and generic.
+  xdpMode: auto
   # This traffic passes before any limit. It must include all by which the host is managed, such as SSH, the API server,
   # etcd, the kubelet and the CNI, besides ZooKeeper and Weir itself. ZooKeeper's pods respond from the pods' network.
   management:
     - ports: [22, 2181, 2379, 2380, 6443, 7946, 7947, 9600, 9601, 10250]
       from: [10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
-  # Further tables of the node file, such as [timing] or [grpc.tls].
+  # Further tables of the node file, such as [timing], [grpc.tls], or [xdp] with `chain`, `chain_frags` and `inside`.
   extraConfig: ""
   extraVolumeMounts: []
   resources:
     # The daemon uses far less CPU, but this is also its weight on a busy host, where late ticks cost budget and requests.
     requests: { cpu: 250m, memory: 64Mi }
-    # The kernel charges BPF maps to the pod: about 60 MiB, and 2 MiB for each CPU that the host can have. An upgrade
-    # may hold them twice. With too little the daemon says what it needs, and ends.
+    # The kernel charges BPF maps to the pod: about 60 MiB, and 2 MiB for each CPU that is online, or up to 4 MiB if the
+    # host can have more CPUs. An upgrade may hold them twice. With too little the daemon says what it needs, and ends.
     limits: { memory: 512Mi }
 
 gate:

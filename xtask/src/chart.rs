@@ -62,17 +62,56 @@ const MANIFESTS: [Manifest; 5] = [
 ];
 
 /// Values that the chart must refuse, each with the key that the error must name.
-const WRONG_VALUES: [(&str, &str); 10] = [
+const WRONG_VALUES: [(&str, &str); 11] = [
     ("gates.enabled=true", "gates"),
     ("gate.port=80", "port"),
     ("gate.enabled=maybe", "enabled"),
     ("gate.api.trafficPolicy=near", "trafficPolicy"),
     ("forgetAfter=soon", "forgetAfter"),
     ("node.interfaces=eth0", "interfaces"),
+    ("node.interfaces=default-routes", "interfaces"),
     ("node.xdpMode=fast", "xdpMode"),
     ("ratelimit.replicas=0", "replicas"),
     ("ratelimit.persistence.size=large", "size"),
     ("zookeeper.enabled=false", "servers"),
+];
+
+/// Values, each with the mode in the environment of the daemon and of its check.
+const MODES: [(&str, Option<&str>); 7] = [
+    ("gate.enabled=true", None),
+    ("node.xdpMode=auto", None),
+    ("node.xdpMode=native", Some("native")),
+    ("node.xdpMode=tc", Some("tc")),
+    ("node.xdpMode=generic", Some("generic")),
+    (
+        "node.xdpMode=native,node.extraConfig=[xdp]\nmode = 'generic'",
+        None,
+    ),
+    (
+        "node.xdpMode=native,node.extraConfig=[xdp]\n# mode = 'generic'",
+        Some("native"),
+    ),
+];
+
+/// Values, each with texts that the chart must make of them.
+const RENDERINGS: &[(&str, &[&str])] = &[
+    (
+        "gate.enabled=true",
+        &["interfaces = [\"eth0\"]", "INTERFACES, value: \"eth0\""],
+    ),
+    (
+        "node.interfaces=default-route",
+        &[
+            "interfaces = \"default-route\"",
+            "INTERFACES, value: \"\"",
+            "management = [",
+            "add: [BPF, NET_ADMIN, PERFMON, ",
+        ],
+    ),
+    (
+        "node.extraConfig=[xdp]\ninside = ['cali*']",
+        &["\n    [xdp]\n    inside = ['cali*']\n"],
+    ),
 ];
 
 /// Ways to write the table `fleet` in a limits file, each with the text that the chart must make of it.
@@ -131,12 +170,18 @@ pub(crate) fn tally() -> Result<Tally> {
     let tables = FLEET_TABLES
         .iter()
         .map(|(limits, expected)| check_limits(limits, expected));
+    let modes = MODES.iter().map(|(values, mode)| check_mode(values, *mode));
+    let renderings = RENDERINGS
+        .iter()
+        .map(|(values, parts)| check_rendering(values, parts));
     let mut tally = Tally::default();
     for result in [linted, upgraded, check_api()]
         .into_iter()
         .chain(manifests)
         .chain(refusals)
         .chain(tables)
+        .chain(modes)
+        .chain(renderings)
     {
         tally += result.map_or_else(|error| Tally::of_error(&error), |()| Tally::of(true));
     }
@@ -191,6 +236,37 @@ fn check_refusal(value: &str, key: &str) -> Result<()> {
         !output.status.success() && error.contains("schema") && error.contains(key),
         "the chart's schema does not refuse {value} with the name {key}: {error}"
     );
+    Ok(())
+}
+
+/// Checks the mode, and that it stays out of the node file, which old daemons also read during an upgrade.
+fn check_mode(values: &str, mode: Option<&str>) -> Result<()> {
+    let objects = shell::output(&mut template(values)?)?;
+    let found: Vec<&str> = objects
+        .split("name: WEIR_XDP_MODE, value: ")
+        .skip(1)
+        .filter_map(|rest| rest.split(' ').next())
+        .collect();
+    let expected = mode.map_or_else(Vec::new, |mode| vec![mode; 2]);
+    ensure!(
+        found == expected,
+        "with {values:?}, the daemon and its check get the modes {found:?}, expected {expected:?}"
+    );
+    ensure!(
+        objects.contains("[xdp]") == values.contains("[xdp]"),
+        "with {values:?}, the node file's table [xdp] is not that of `extraConfig`"
+    );
+    Ok(())
+}
+
+fn check_rendering(values: &str, parts: &[&str]) -> Result<()> {
+    let objects = shell::output(&mut template(values)?)?;
+    for part in parts {
+        ensure!(
+            objects.contains(part),
+            "with {values:?}, the chart lacks {part:?}"
+        );
+    }
     Ok(())
 }
 

@@ -36,6 +36,17 @@ listen = "127.0.0.1:9600"
 {{ .Values.node.extraConfig }}
 {{- end }}
 
+{{/*
+The value of WEIR_XDP_MODE; empty if the node file decides. The mode is not in that file, because the pods of the
+earlier version read it too during an upgrade. `auto` is the daemon's default, so it also suits images that lack this mode.
+`native` gives way to a `mode` in `extraConfig`, since `--reuse-values` keeps it from charts in which it was the default.
+*/}}
+{{- define "weir.xdpMode" -}}
+{{- $mode := .Values.node.xdpMode }}
+{{- $isInFile := regexMatch `(?m)^[^#\n]*\bmode["']?[ \t]*=` .Values.node.extraConfig }}
+{{- if not (or (eq $mode "auto") (and (eq $mode "native") $isInFile)) }}{{ $mode }}{{ end }}
+{{- end }}
+
 {{- define "weir.gateFile" -}}
 {{- if .Values.gate.headersSecret -}}
 secrets = "/etc/weir/secrets"

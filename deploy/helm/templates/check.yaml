@@ -53,7 +53,12 @@ spec:
             - {{ $key }}={{ $name }}
             {{- end }}
           env:
-            - { name: INTERFACES, value: {{ join " " .Values.node.interfaces | quote }} }
+            {{- /* `default-route` is no name to look for. */}}
+            {{- $interfaces := .Values.node.interfaces }}
+            - { name: INTERFACES, value: {{ kindIs "string" $interfaces | ternary "" (join " " $interfaces) | quote }} }
+            {{- with include "weir.xdpMode" . }}
+            - { name: WEIR_XDP_MODE, value: {{ . }} }
+            {{- end }}
             - { name: HEADERS_SECRET, value: {{ .Values.gate.headersSecret | default "" | quote }} }
             {{- range $key, $name := $secrets }}
             - name: {{ $key }}

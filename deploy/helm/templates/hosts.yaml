@@ -74,8 +74,8 @@ spec:
             # The port is that of `listen`.
             - name: WEIR_GRPC_ADVERTISE
               value: "$(HOST_ADDRESS)"
-            {{- if ne $node.xdpMode "native" }}
-            - { name: WEIR_XDP_MODE, value: {{ $node.xdpMode }} }
+            {{- with include "weir.xdpMode" . }}
+            - { name: WEIR_XDP_MODE, value: {{ . }} }
             {{- end }}
           # It gives all privileges up before its first tick.
           {{- $toLoad := ternary "" "BPF, NET_ADMIN, PERFMON, " (empty $node.interfaces) }}
