@@ -52,7 +52,7 @@ x-host: &host
 
 x-node: &node
   <<: *weir
-  # NET_ADMIN attaches XDP to eth0. SYS_ADMIN stands for BPF and PERFMON, which Docker 20.10 does
+  # NET_ADMIN attaches Weir to eth0. SYS_ADMIN stands for BPF and PERFMON, which Docker 20.10 does
   # not know; its seccomp filter allows bpf(2) to whoever has it. The others give the sockets their
   # groups, and let the daemon become a user without capabilities.
   cap_add: [NET_ADMIN, SYS_ADMIN, SETUID, SETGID, SETPCAP, CHOWN]
