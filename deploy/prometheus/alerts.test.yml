@@ -20,6 +20,9 @@ tests:
       - { series: 'weir_nodes_on_floor{limit="web",fleet="eu",instance="a"}', values: "0x180" }
       - { series: 'weir_promise_excess_ratio{limit="web",fleet="eu",instance="a"}', values: "0x180" }
       - { series: 'weir_xdp_attached{iface="eth0",mode="native",fleet="eu",instance="a"}', values: "1x180" }
+      - { series: 'weir_xdp_attached{iface="eth0",mode="tc",fleet="eu",instance="b"}', values: "1x180" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="a"}', values: "0x180" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="b"}', values: "0x180" }
       - { series: 'weir_packets_total{limit="",verdict="dropped",reason="internal",fleet="eu",instance="a"}', values: "0x180" }
       - { series: 'weir_packets_total{limit="web",verdict="dropped",reason="over_limit",fleet="eu",instance="a"}', values: "0+900x180" }
       - { series: 'weir_packets_total{limit="web",verdict="dropped",reason="contended",fleet="eu",instance="a"}', values: "4x180" }
@@ -376,8 +379,59 @@ tests:
           - exp_labels: { severity: page, fleet: eu, instance: a, iface: eth0 }
             exp_annotations:
               summary: "eu: a enforces nothing on eth0"
-              description: "The interface is missing, or somebody took the program off, and whatever comes in there passes. Limits hold on the others. The daemon may end so that its next start attaches again; then WeirDown follows."
+              description: "The interface is missing, it has refused the hook, or somebody took the program off, and whatever comes in there passes. Limits hold on the others. The daemon may end so that its next start attaches again; then WeirDown follows."
               runbook: "docs/runbook.md#an-interface-is-not-enforced"
+
+  - name: "WeirNotEnforcing: an interface that moves to the tc hook stays protected"
+    interval: 10s
+    input_series:
+      - { series: 'weir_xdp_attached{iface="eth0",mode="native",fleet="eu",instance="a"}', values: "1x5 stale" }
+      - { series: 'weir_xdp_attached{iface="eth0",mode="tc",fleet="eu",instance="a"}', values: "_x6 1x29" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="a"}', values: "0x35" }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: WeirNotEnforcing, exp_alerts: [] }
+      - { eval_time: 4m, alertname: WeirNotEnforcing, exp_alerts: [] }
+      - { eval_time: 4m, alertname: WeirUnprotected, exp_alerts: [] }
+
+  - name: "WeirUnprotected: a has half a bond, b has no default route, and c gets its route late"
+    interval: 10s
+    input_series:
+      - { series: 'weir_xdp_attached{iface="eth0",mode="native",fleet="eu",instance="a"}', values: "1x35" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="a"}', values: "0x5 1x30" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="b"}', values: "0x5 1x30" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="c"}', values: "0x5 1x4 0x25" }
+    alert_rule_test:
+      - { eval_time: 1m50s, alertname: WeirUnprotected, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: WeirUnprotected
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a }
+            exp_annotations:
+              summary: "eu: packets can reach a without limits"
+              description: "A bond has a hook on only some of its members, or the host has no default route and `interfaces` is default-route. Packets that arrive on an interface without a hook pass unlimited. `weir status` on the host names the cause."
+              runbook: "docs/runbook.md#an-interface-is-not-enforced"
+          - exp_labels: { severity: page, fleet: eu, instance: b }
+            exp_annotations:
+              summary: "eu: packets can reach b without limits"
+              description: "A bond has a hook on only some of its members, or the host has no default route and `interfaces` is default-route. Packets that arrive on an interface without a hook pass unlimited. `weir status` on the host names the cause."
+              runbook: "docs/runbook.md#an-interface-is-not-enforced"
+
+  - name: "one page for each cause: a has an interface without a hook, and b also has half a bond"
+    interval: 10s
+    input_series:
+      - { series: 'weir_xdp_attached{iface="eth0",mode="tc",fleet="eu",instance="a"}', values: "1x35" }
+      - { series: 'weir_xdp_attached{iface="eth1",mode="native",fleet="eu",instance="a"}', values: "0x35" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="a"}', values: "1x35" }
+      - { series: 'weir_xdp_attached{iface="eth0",mode="tc",fleet="eu",instance="b"}', values: "1x35" }
+      - { series: 'weir_xdp_attached{iface="eth1",mode="native",fleet="eu",instance="b"}', values: "0x35" }
+      - { series: 'weir_unprotected_interfaces{fleet="eu",instance="b"}', values: "2x35" }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertname=~"WeirNotEnforcing|WeirUnprotected"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="WeirNotEnforcing",instance="a"}', value: 1 }
+          - { labels: '{alertname="WeirNotEnforcing",instance="b"}', value: 1 }
+          - { labels: '{alertname="WeirUnprotected",instance="b"}', value: 1 }
 
   - name: "WeirFailedOpen: a limit without a grant admits everything"
     interval: 10s

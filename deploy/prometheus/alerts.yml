@@ -99,12 +99,26 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}limit {{ $labels.limit }} may exceed its budget by {{ $value | humanizePercentage }}"
           description: "The book is over the budget: a lowered limit that a lost member has not acknowledged, or a defect. `weir status` names the members. The leader says this; without one nothing is known of it."
           runbook: "docs/runbook.md#a-promise-is-broken"
+      # weir_xdp_attached is 1 with every hook, also with tc.
       - alert: WeirNotEnforcing
         expr: min by (fleet, instance, iface) (weir_xdp_attached) == 0
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.instance }} enforces nothing on {{ $labels.iface }}"
-          description: "The interface is missing, or somebody took the program off, and whatever comes in there passes. Limits hold on the others. The daemon may end so that its next start attaches again; then WeirDown follows."
+          description: "The interface is missing, it has refused the hook, or somebody took the program off, and whatever comes in there passes. Limits hold on the others. The daemon may end so that its next start attaches again; then WeirDown follows."
+          runbook: "docs/runbook.md#an-interface-is-not-enforced"
+      # The gauge also counts the interfaces for which WeirNotEnforcing pages, so they are subtracted. A host that boots may wait for its route.
+      - alert: WeirUnprotected
+        expr: >
+          (
+            sum by (fleet, instance) (weir_unprotected_interfaces) - sum by (fleet, instance) (1 - weir_xdp_attached)
+            or sum by (fleet, instance) (weir_unprotected_interfaces)
+          ) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}packets can reach {{ $labels.instance }} without limits"
+          description: "A bond has a hook on only some of its members, or the host has no default route and `interfaces` is default-route. Packets that arrive on an interface without a hook pass unlimited. `weir status` on the host names the cause."
           runbook: "docs/runbook.md#an-interface-is-not-enforced"
       - alert: WeirFailedOpen
         expr: sum by (fleet, instance, limit) (rate(weir_packets_total{reason="failed_open"}[5m])) > 0
