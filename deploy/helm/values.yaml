@@ -61,7 +61,7 @@ gate:
   # Remove strict request limits before you turn the gates off, or `weir status` reports that they cannot be counted.
   enabled: true
   # The port for HTTP on each host. The gate has no privileges, so it is 1024 or higher.
-  # Weir itself uses 7946, 7947, 9600 and 9601.
+  # Weir itself uses 7946, 7947, 9600 and 9601, and with `api` also 9602 and 9603.
   port: 8080
   # The name of a Secret of the type kubernetes.io/tls. With it, the gate serves HTTPS on `httpsPort` too.
   tlsSecret: ""

@@ -76,6 +76,23 @@ const WRONG_VALUES: [(&str, &str); 11] = [
     ("zookeeper.enabled=false", "servers"),
 ];
 
+/// Ports that have another use, each with the explanation that the error must have.
+const TAKEN_PORTS: [(&str, &str); 4] = [
+    ("gate.port=7946", "gate.port: Weir uses port 7946 for"),
+    (
+        "gate.tlsSecret=tls,gate.httpsPort=9601",
+        "gate.httpsPort: Weir uses port 9601 for",
+    ),
+    (
+        "gate.api.enabled=true,gate.port=9602",
+        "gate.port: Weir uses port 9602 for",
+    ),
+    (
+        "gate.tlsSecret=tls,gate.port=8443",
+        "gate.httpsPort: gate.port is 8443 too",
+    ),
+];
+
 /// Values, each with the mode in the environment of the daemon and of its check.
 const MODES: [(&str, Option<&str>); 7] = [
     ("gate.enabled=true", None),
@@ -108,6 +125,7 @@ const RENDERINGS: &[(&str, &[&str])] = &[
             "add: [BPF, NET_ADMIN, PERFMON, ",
         ],
     ),
+    ("gate.port=9602", &["containerPort: 9602"]),
     (
         "node.extraConfig=[xdp]\ninside = ['cali*']",
         &["\n    [xdp]\n    inside = ['cali*']\n"],
@@ -170,6 +188,9 @@ pub(crate) fn tally() -> Result<Tally> {
     let tables = FLEET_TABLES
         .iter()
         .map(|(limits, expected)| check_limits(limits, expected));
+    let ports = TAKEN_PORTS
+        .iter()
+        .map(|(values, explanation)| check_port(values, explanation));
     let modes = MODES.iter().map(|(values, mode)| check_mode(values, *mode));
     let renderings = RENDERINGS
         .iter()
@@ -180,6 +201,7 @@ pub(crate) fn tally() -> Result<Tally> {
         .chain(manifests)
         .chain(refusals)
         .chain(tables)
+        .chain(ports)
         .chain(modes)
         .chain(renderings)
     {
@@ -235,6 +257,16 @@ fn check_refusal(value: &str, key: &str) -> Result<()> {
     ensure!(
         !output.status.success() && error.contains("schema") && error.contains(key),
         "the chart's schema does not refuse {value} with the name {key}: {error}"
+    );
+    Ok(())
+}
+
+fn check_port(values: &str, explanation: &str) -> Result<()> {
+    let output = template(values)?.output().context("cannot run helm")?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        !output.status.success() && error.contains(explanation),
+        "the chart does not refuse {values} with {explanation:?}: {error}"
     );
     Ok(())
 }

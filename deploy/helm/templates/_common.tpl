@@ -86,3 +86,23 @@ topologySpreadConstraints:
 {{- define "weir.apiSecret" -}}
 {{- if and .Values.gate.enabled (.Values.gate.api).enabled }}{{ .Values.gate.api.existingSecret | default "weir-api" }}{{ end }}
 {{- end }}
+
+{{/* Fails if a port of the gate has another use on the host. The schema could refuse it, but not say why. */}}
+{{- define "weir.checkPorts" -}}
+{{- $gate := .Values.gate }}
+{{- $uses := dict "7946" "the traffic between daemons" "7947" "the traffic between gates" }}
+{{- $uses = merge $uses (dict "9600" "the daemon's health checks and metrics" "9601" "the gate's health checks and metrics") }}
+{{- if include "weir.apiSecret" . }}
+{{- $uses = merge $uses (dict "9602" "applications over HTTP (gate.api)" "9603" "applications over Redis (gate.api)") }}
+{{- end }}
+{{- $reserved := keys $uses | sortAlpha | join ", " }}
+{{- range $key := list "port" "httpsPort" }}
+{{- $port := get $gate $key | int | toString }}
+{{- with and (or (eq $key "port") $gate.tlsSecret) (get $uses $port) }}
+{{- fail (printf "gate.%s: Weir uses port %s for %s; choose a port other than %s" $key $port . $reserved) }}
+{{- end }}
+{{- end }}
+{{- if and $gate.enabled $gate.tlsSecret (eq (int $gate.port) (int $gate.httpsPort)) }}
+{{- fail (printf "gate.httpsPort: gate.port is %d too; choose two different ports" (int $gate.port)) }}
+{{- end }}
+{{- end }}

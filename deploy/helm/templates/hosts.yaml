@@ -1,3 +1,4 @@
+{{- include "weir.checkPorts" . }}
 {{- $gate := .Values.gate }}
 {{- $node := .Values.node }}
 {{- $apiSecret := include "weir.apiSecret" . }}
