@@ -196,7 +196,7 @@ pub(crate) fn tally() -> Result<Tally> {
         .iter()
         .map(|(values, parts)| check_rendering(values, parts));
     let mut tally = Tally::default();
-    for result in [linted, upgraded, check_api()]
+    for result in [linted, upgraded, check_api(), check_leftovers()]
         .into_iter()
         .chain(manifests)
         .chain(refusals)
@@ -319,6 +319,44 @@ fn check_api() -> Result<()> {
             "with {values}, the chart makes the wrong Secrets"
         );
     }
+    Ok(())
+}
+
+/// Checks that the Jobs of a failed upgrade go away, and that the objects in use stay.
+fn check_leftovers() -> Result<()> {
+    // `helm template` finds no objects, so a copy of the chart has these in place of the cluster's.
+    const INSTALLED: &str = r#"{{- define "weir.installed" }}
+{{- $names := list "weir-limits-0123abcd" "weir-node" (include "weir.documentsName" .) }}
+{{- dict "ConfigMap" $names "Job" $names | toJson }}
+{{- end }}"#;
+    let copy = shell::emptied(shell::target()?.join("chart-with-leftovers"))?;
+    let chart = shell::root().join(CHART).join(".");
+    shell::output(shell::command("cp").arg("-R").arg(chart).arg(&copy))?;
+    fs::write(copy.join("templates/_installed.tpl"), INSTALLED)?;
+    let objects = shell::output(helm()?.args(["template", "weir"]).arg(&copy))?;
+    let hooks: Vec<&str> = objects
+        .split("\n---\n")
+        .filter(|object| object.contains("hook-delete-policy: before-hook-creation,hook-succeeded"))
+        .collect();
+    let hook = |kind: &str, name: &str| {
+        let head = format!("kind: {kind}\nmetadata:\n  name: {name}\n");
+        hooks.iter().find(|hook| hook.contains(&head))
+    };
+    for (kind, name, part) in [
+        ("ConfigMap", "weir-limits-0123abcd", "post-upgrade"),
+        ("Job", "weir-limits-0123abcd", "completions: 0"),
+        ("Job", "weir-check", "ttlSecondsAfterFinished"),
+        ("Job", "weir-apply", "ttlSecondsAfterFinished"),
+    ] {
+        ensure!(
+            hook(kind, name).is_some_and(|hook| hook.contains(part)),
+            "the {kind} {name} of a failed upgrade would stay: it has no hook with {part}"
+        );
+    }
+    ensure!(
+        objects.matches("/templates/leftovers.yaml").count() == 2,
+        "the chart would remove objects that are in use"
+    );
     Ok(())
 }
 

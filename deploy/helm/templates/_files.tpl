@@ -111,6 +111,14 @@ listen = "{{ ternary "[::]" "127.0.0.1" .Values.exposeMonitoring }}:9601"
 {{- with $files }}{{ toYaml . }}{{ end }}
 {{- end }}
 
+{{/*
+The name of that ConfigMap, and of the Job that applies what the fleet lacks. A Job cannot be changed, and a mounted
+ConfigMap changes late, so other values give other names.
+*/}}
+{{- define "weir.documentsName" -}}
+weir-limits-{{ list .Values .Chart.Version (.Files.Get "scripts/apply.sh") | toJson | sha256sum | trunc 8 }}
+{{- end }}
+
 {{/* The volumes with the files that a node file and a gate's host file refer to. */}}
 {{- define "weir.volumesOfHostFiles" -}}
 - name: machine-id

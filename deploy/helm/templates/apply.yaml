@@ -5,8 +5,7 @@ reports the result.
 */}}
 {{- $documents := include "weir.documents" . }}
 {{- if $documents }}
-{{- /* A Job cannot be changed, and a mounted ConfigMap changes late, so other values give other names. */}}
-{{- $name := printf "weir-limits-%s" (list .Values .Chart.Version (.Files.Get "scripts/apply.sh") | toJson | sha256sum | trunc 8) }}
+{{- $name := include "weir.documentsName" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "weir.metadata" (list . $name) | nindent 2 }}
@@ -26,6 +25,8 @@ metadata: {{- include "weir.metadata" (list $ "weir-apply") | nindent 2 }}
   {{- include "weir.hook" (list "post-install,post-upgrade,post-rollback" 0) | nindent 2 }}
 spec:
   backoffLimit: 0
+  # Helm keeps a hook that has failed, also after `helm uninstall`.
+  ttlSecondsAfterFinished: 3600
 {{- end }}
   template:
     spec:

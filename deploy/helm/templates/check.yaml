@@ -34,6 +34,8 @@ metadata: {{- include "weir.metadata" (list . "weir-check") | nindent 2 }}
   {{- include "weir.hook" (list $events 1) | nindent 2 }}
 spec:
   backoffLimit: 0
+  # Helm keeps a hook that has failed, also after `helm uninstall`.
+  ttlSecondsAfterFinished: 3600
   template:
     spec:
       {{- include "weir.podOnHost" . | nindent 6 }}
