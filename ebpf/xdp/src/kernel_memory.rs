@@ -19,29 +19,31 @@ pub(crate) struct KernelMemory;
 
 /// Orders all earlier accesses before all later ones, and writes only this CPU's stack. BPF has no instruction for
 /// that, but an exchange is a full barrier whatever word it changes.
+///
+/// It returns `value`, which it exchanges with a copy. A register of its own would make the callers need more stack than
+/// Linux 6.1 allows.
 #[inline(always)]
-fn barrier() {
+fn barrier(mut value: u64) -> u64 {
     if NEEDS_BARRIERS {
-        let mut word = 0_u64;
+        let mut word = value;
         // SAFETY: the word is valid. The compiler would remove an atomic operation on a local variable.
         unsafe {
             asm!(
                 "{value} = xchg_64({word} + 0, {value})",
                 word = in(reg) &raw mut word,
-                value = inout(reg) 0_u64 => _,
+                value = inout(reg) value,
                 options(nostack),
             );
         }
     }
+    value
 }
 
 impl Memory for KernelMemory {
     #[inline(always)]
     unsafe fn load(word: *const u64) -> u64 {
         // SAFETY: the caller promises a valid word.
-        let value = unsafe { ptr::read_volatile(word) };
-        barrier();
-        value
+        barrier(unsafe { ptr::read_volatile(word) })
     }
 
     #[inline(always)]
@@ -59,7 +61,6 @@ impl Memory for KernelMemory {
             )
         };
         // A compare-exchange that fails is only a load.
-        barrier();
-        was
+        barrier(was)
     }
 }
