@@ -27,17 +27,9 @@ pub(super) fn interfaces(
         );
     }
     let value = root.required("interfaces", "\"default-route\"")?;
-    if value.is_string() {
-        return value.parsed(|text| match text.trim() {
-            Interfaces::DEFAULT_ROUTE => Ok(Interfaces::DefaultRoute),
-            other => Err(Diagnostic::new(
-                "`interfaces` is a text, expected \"default-route\" or a list of names",
-            )
-            .suggest(format!(
-                "write \"default-route\", or [\"{}\"] for an interface with this name",
-                other.escape_debug()
-            ))),
-        });
+    // Any other text is a list of one name.
+    if value.is_string() && value.parsed(|text| Ok(text.trim() == Interfaces::DEFAULT_ROUTE))? {
+        return Some(Interfaces::DefaultRoute);
     }
     let names = names(&value, MAX_INTERFACES, |text| match interface_name(text)? {
         name if name == Interfaces::DEFAULT_ROUTE => Err(not_among_names()),

@@ -95,7 +95,6 @@ fn mistakes_about_hooks_are_named() {
     let interfaces = |value| LEAST.replace("[\"eth0\"]", value);
     let xdp = |keys| format!("{LEAST}[xdp]\n{keys}\n");
     for (text, cause) in [
-        (interfaces("\"eth0\""), "or [\"eth0\"] for an interface"),
         (interfaces("[\"default-route\"]"), "use it alone"),
         (
             xdp("mode = \"tc\"\nchain = \"/chain\""),
@@ -186,7 +185,7 @@ fn defaults_match_the_documentation() {
         (config.timing.tick, config.timing.lease),
         (DEFAULT_TICK, DEFAULT_LEASE)
     );
-    assert_eq!((config.xdp.mode, config.http), (XdpMode::Native, None));
+    assert_eq!((config.xdp.mode, config.http), (XdpMode::Auto, None));
     assert_eq!(
         (config.node.name.as_str(), config.node.weight),
         ("edge-1", 1)
@@ -461,7 +460,7 @@ fn invalid_values_are_reported_with_advice() {
         ),
         (
             end("[xdp]\nmode = \"fast\""),
-            "9:8: error: `mode` is \"fast\", expected \"native\" or \"generic\"",
+            "9:8: error: `mode` is \"fast\", expected \"auto\", \"native\", \"tc\" or \"generic\"",
         ),
         (
             end("[xdp]\ntable_slots = 5"),
@@ -578,7 +577,7 @@ fn an_empty_file_reports_every_missing_key() {
             "1:1: error: [grpc] has no `listen`; add `listen = \"192.0.2.1:7946\"`",
             "1:1: error: [zookeeper] has no `servers`; add `servers = \"zk1:2181,zk2:2181,zk3:2181\"`",
             "1:1: error: the file has no `fleet`; add `fleet = \"edge\"`",
-            "1:1: error: the file has no `interfaces`; add `interfaces = [\"eth0\"]`",
+            "1:1: error: the file has no `interfaces`; add `interfaces = \"default-route\"`",
             "1:1: error: the host has no /etc/machine-id to derive an identity from; add `[node] id = \"…\"`, with a different UUID for each host",
             "1:1: error: the host has no name; add `[node] name = \"…\"`",
         ]
