@@ -292,7 +292,8 @@ fn wrong_usage_exits_with_two() {
         vec!["check", files.directory.path().to_str().expect("UTF-8")],
         vec!["--address", "edge", "status"],
         vec!["apply", &good, "--expected-version", "new"],
-        vec!["run", &good],
+        vec!["run"],
+        vec!["run", &good, "--xdp-mode", "fast"],
     ] {
         let output = weir().args(&arguments).output().expect("weir runs");
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {output:?}");

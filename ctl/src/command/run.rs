@@ -12,10 +12,11 @@ use crate::{
 /// Replaces this process by `weir-node`. Returns only if that fails.
 pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
     let mut command = daemon("weir-node");
-    command.args(["run", "--limits"]).arg(&arguments.file);
+    command.arg("run");
     for interface in &arguments.iface {
         command.args(["--iface", interface]);
     }
+    command.arg("--limits").arg(&arguments.file);
     if arguments.dry_run {
         command.arg("--dry-run");
     }

@@ -56,6 +56,7 @@ fn an_event_describes_its_packet() {
         weight: 1,
         slot: 0,
         bytes: 600,
+        packets: 1,
         reason: Reason::Admitted as u8,
         family: 4,
         protocol: 17,
@@ -101,7 +102,7 @@ fn an_event_has_the_deciding_limit_and_the_excess() {
     assert_eq!(host.decide(&other), Reason::OverLimit);
     let missing = 4 * bits_each - 1_000;
     assert_eq!((last(&host).slot, last(&host).over), (1, missing));
-    // A limit in shadow mode does not decide.
+    // A limit in shadow mode is named only if the packet passes, with the excess that it would have refused.
     let shadow = Rule {
         shadow: 1,
         ..keyed(1_000, 1)
@@ -110,7 +111,8 @@ fn an_event_has_the_deciding_limit_and_the_excess() {
     host.passed(&frame, 4);
     let seen = host.events.borrow();
     let named: Vec<_> = seen.iter().map(|event| (event.slot, event.over)).collect();
-    assert_eq!(named, [(0, 0), (0, 0), (0, 0), (1, 1)]);
+    assert_eq!(named, [(0, 0), (0, 1_000), (0, 1_000), (1, 1)]);
+    assert!(seen.iter().map(|event| event.would_drop).eq([0, 1, 1, 0]));
 }
 
 #[test]
