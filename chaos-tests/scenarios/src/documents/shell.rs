@@ -17,6 +17,10 @@ const LONG_RUNNING: [(&str, &str); 3] = [
     ("weir gate ", "curl --fail 127.0.0.1:9601/readyz"),
     ("python3 -m http.server ", "curl --fail 127.0.0.1:9000"),
 ];
+/// Commands before which a document tells its reader to press Ctrl-C.
+const AFTER_INTERRUPTION: [&str; 1] = ["ip link delete "];
+/// Ends the commands that are still running.
+const INTERRUPT: &str = "for job in $going_on; do kill -TERM $job; wait $job; done; going_on=";
 /// Commands that draw on a terminal until a key is pressed. They run for two seconds.
 const FULL_SCREEN: [&str; 1] = ["weir top"];
 
@@ -106,7 +110,7 @@ impl Shell {
 impl Drop for Shell {
     fn drop(&mut self) {
         // If the shell has exited, there are no jobs to end.
-        let _goodbye = self.enter("for job in $going_on; do kill -TERM $job; wait $job; done");
+        let _goodbye = self.enter(INTERRUPT);
         self.stdin = None;
         let _status = self.child.wait();
     }
@@ -123,6 +127,12 @@ fn typed(command: &str) -> String {
              kill -0 $job 2> /dev/null || break; sleep 0.1; done\n{ready} > /dev/null",
             command = quoted(command)
         );
+    }
+    if AFTER_INTERRUPTION
+        .iter()
+        .any(|begin| command.starts_with(begin))
+    {
+        return format!("{INTERRUPT}\neval {}", quoted(command));
     }
     if FULL_SCREEN.iter().any(|screen| command.starts_with(screen)) {
         return format!(
