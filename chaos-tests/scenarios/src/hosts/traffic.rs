@@ -181,7 +181,8 @@ impl Upload {
         let budget =
             f64::from(UPLOAD_BURST) + f64::from(UPLOAD_RATE) * begun.elapsed().as_secs_f64();
         drop(stream);
-        machine.run("killall nc sleep")?;
+        // The receiver may have ended with the connection.
+        machine.run("killall -q nc; killall sleep")?;
         Ok(Uploaded {
             segments: (received / f64::from(path_mtu - HEADER_BYTES)).floor(),
             budget: budget.floor(),
