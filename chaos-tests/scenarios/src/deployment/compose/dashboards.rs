@@ -19,7 +19,8 @@ const VARIABLES: [(&str, &str); 4] = [
     ("$limit", ".*"),
 ];
 /// Panels that may show nothing but 0, since the demonstration has no failures, keyed packet limits or overload.
-const QUIET: [&str; 7] = [
+const QUIET: [&str; 8] = [
+    "Unprotected interfaces",
     "Promise",
     "Hosts that do not answer",
     "Hosts on a floor",
