@@ -120,6 +120,6 @@ impl WeirWithBans {
 
 impl Installed for WeirWithBans {
     fn dropped(&mut self) -> Result<u64> {
-        self.drops.count()
+        self.drops.dropped()
     }
 }

@@ -27,21 +27,17 @@ impl XdpDrops {
             interface: site.interface.clone(),
             before: 0,
         };
-        drops.before = drops.count()?;
+        drops.before = drops.dropped()?;
         Ok(drops)
-    }
-
-    pub(super) fn count(&self) -> Result<u64> {
-        let mut ethtool = self.namespace.command("ethtool");
-        let text = command::run(ethtool.args(["-S", &self.interface]))?;
-        let sum = sum_of(&text, "_xdp_drops");
-        Ok(sum.context("the driver counts no XDP drops: is it veth?")? - self.before)
     }
 }
 
 impl Installed for XdpDrops {
     fn dropped(&mut self) -> Result<u64> {
-        self.count()
+        let mut ethtool = self.namespace.command("ethtool");
+        let text = command::run(ethtool.args(["-S", &self.interface]))?;
+        let sum = sum_of(&text, "_xdp_drops");
+        Ok(sum.context("the driver counts no XDP drops: is it veth?")? - self.before)
     }
 }
 

@@ -63,7 +63,7 @@ impl Xdp {
 
 impl Installed for Xdp {
     fn dropped(&mut self) -> Result<u64> {
-        self.drops.count()
+        self.drops.dropped()
     }
 }
 
