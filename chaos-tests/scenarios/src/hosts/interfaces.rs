@@ -120,6 +120,7 @@ pub(super) fn test(
         ));
         progress::step("chain", || test_chain(kind, machine, results))?;
         progress::step("members of a bond", || test_members(kind, machine, results))?;
+        progress::step("unusual bonds", || test_bonds(kind, machine, results))?;
         if kind == Machine::Oldest {
             progress::step("detaching", || test_stuck_program(machine))?;
         }
@@ -267,6 +268,34 @@ fn test_members(kind: Machine, machine: &mut Emulator, results: &mut Results) ->
     }
     daemon::stop(machine)?;
     machine.run("weir-node --detach-all").map(drop)
+}
+
+/// The packets of a VLAN on a member never reach the bond's tc hook, and one hash policy rules native XDP out.
+fn test_bonds(kind: Machine, machine: &mut Emulator, results: &mut Results) -> Result<()> {
+    machine.run("ip link add link card5 name card5.9 up type vlan id 9")?;
+    machine.run("ip link set bond0 type bond xmit_hash_policy vlan+srcmac")?;
+    let flags = "--iface bond0 --iface card5.9";
+    let dry_run = format!("weir run {flags} --dry-run --json /limits.toml");
+    let planned = daemon::interfaces(machine, &dry_run)?;
+    daemon::run(machine, flags)?;
+    let found = daemon::interfaces(machine, "weir status --json")?;
+    let flood = Flood {
+        vlan: Some(9),
+        ..Flood::through(&[5])
+    };
+    let what = format!("{}: VLAN on a member of a bond", kind.series());
+    results.findings.push(flood.judge(what, machine)?);
+    for interfaces in [planned, found] {
+        let reason = interfaces[0]["reason"].as_str().unwrap_or_default();
+        ensure!(
+            interfaces.iter().all(|one| one["hook"] == "tc") && reason.contains("vlan+srcmac"),
+            "expected tc because of the hash policy: {interfaces:?}"
+        );
+    }
+    daemon::stop(machine)?;
+    machine
+        .run("ip link delete card5.9 && ip link set bond0 type bond xmit_hash_policy layer2")
+        .map(drop)
 }
 
 /// With a large MTU, virtio of Linux 6.1 would keep a program that seems to be gone.

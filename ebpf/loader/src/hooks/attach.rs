@@ -11,8 +11,9 @@ use super::{
     Attachment, Place, Targets,
     coverage::{Interface, Protection, WITHOUT_RECORDS},
     drivers,
+    hooked::Hooked,
     neighbours::Earlier,
-    plan::{MISSING, Survey, covered_by},
+    plan::{MISSING, Survey},
     watch::Watch,
 };
 use crate::{
@@ -68,19 +69,16 @@ impl<'a> Attacher<'a> {
             egress: None,
             notes: vec![MISSING.to_owned()],
         }));
-        let mut hooked: Vec<(&str, &Link)> = Vec::new();
+        let mut hooked = Hooked::among(&targets.topology);
         let mut first_refusal = None;
         let in_order = targets.in_order(|link| self.survey.own_hook(link).is_some());
         self.make_room_in_bonds(&in_order)?;
         for (name, link) in in_order {
             let mut notes = Vec::new();
-            let covering = hooked
-                .iter()
-                .find(|(_, other)| targets.topology.covers(other, link));
-            let protection = match covering {
-                Some((other_name, other)) => {
-                    notes.push(covered_by(other_name));
-                    Ok(Protection::Through(other.index))
+            let protection = match hooked.covering(link) {
+                Some(other) => {
+                    notes.push(other.note());
+                    Ok(Protection::Through(other.link.index))
                 }
                 None => self.protect(name, link, &hooked, &mut notes),
             };
@@ -94,8 +92,8 @@ impl<'a> Attacher<'a> {
                 Err(error) => return Err(error),
             };
             let mut egress = None;
-            if protection.is_own_hook() {
-                hooked.push((name, link));
+            if let Some(hook) = protection.own_hook() {
+                hooked.add(name, link, hook);
                 egress = self.record_connections(name, link, &mut notes)?;
             }
             if let Some(interface) = interfaces.iter_mut().find(|one| one.name == name) {
@@ -104,7 +102,7 @@ impl<'a> Attacher<'a> {
                 interface.notes = notes;
             }
         }
-        if let (true, Some(refusal)) = (hooked.is_empty(), first_refusal) {
+        if let (true, Some(refusal)) = (hooked.links().is_empty(), first_refusal) {
             return Err(refusal);
         }
         self.detach_from_others(&interfaces)?;
@@ -162,12 +160,11 @@ impl<'a> Attacher<'a> {
         &mut self,
         name: &str,
         link: &Link,
-        hooked: &[(&str, &Link)],
+        hooked: &Hooked<'_>,
         notes: &mut Vec<String>,
     ) -> Result<Protection, LoadError> {
         let had = self.survey.own_hook(link);
-        self.survey
-            .refuse_overlap(name, link, hooked.iter().copied())?;
+        self.survey.refuse_overlap(name, link, hooked)?;
         let result = match self.options.required_hook().or(had) {
             Some(hook) => self.move_to(name, link, had, hook),
             None => self.choose(name, link, notes),

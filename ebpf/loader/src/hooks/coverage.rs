@@ -54,8 +54,12 @@ pub(super) enum Protection {
 }
 
 impl Protection {
-    pub(super) const fn is_own_hook(&self) -> bool {
-        matches!(self, Self::Xdp { .. } | Self::Tc { .. })
+    pub(super) const fn own_hook(&self) -> Option<Hook> {
+        match self {
+            Self::Xdp { hook, .. } => Some(*hook),
+            Self::Tc { .. } => Some(Hook::Tc),
+            Self::None | Self::Through(_) => None,
+        }
     }
 }
 
@@ -117,15 +121,7 @@ impl Coverage {
         interfaces: Vec<Interface>,
         pins: &PinDirectory,
     ) -> Result<Self, LoadError> {
-        let is_generic = |one: &&Interface| {
-            matches!(
-                one.protection,
-                Protection::Xdp {
-                    hook: Hook::Generic,
-                    ..
-                }
-            )
-        };
+        let is_generic = |one: &&Interface| one.protection.own_hook() == Some(Hook::Generic);
         let generic = interfaces
             .iter()
             .filter(is_generic)
@@ -221,7 +217,7 @@ impl Coverage {
         let hooked = self
             .interfaces
             .iter()
-            .filter(|one| one.protection.is_own_hook());
+            .filter(|one| one.protection.own_hook().is_some());
         let hooked = Vec::from_iter(hooked.filter_map(|one| self.topology.link(one.index?)));
         let mut problems = open_members(&self.topology, &hooked);
         for (position, one) in hooked.iter().enumerate() {

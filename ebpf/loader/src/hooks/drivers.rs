@@ -16,6 +16,9 @@ const WITH_XDP: &str = "atlantic bnxt_en bonding cpsw cpsw-switch ena fsl_dpa fs
     sfc_siena st_gmac st_mac100 tun veth vif virtio_net";
 /// The modes of a bond without native XDP, by their numbers.
 const BOND_MODES: [(u8, &str); 3] = [(3, "broadcast"), (5, "balance-tlb"), (6, "balance-alb")];
+/// The modes `balance-xor` and `802.3ad`, which have none with the hash policy `vlan+srcmac`.
+const HASHING_BOND_MODES: [u8; 2] = [2, 4];
+const VLAN_AND_SOURCE_MAC: u8 = 5;
 /// The largest MTU whose frames fit into a page beside the kernel's own data.
 const ONE_PAGE_MTU: u32 = 3_506;
 
@@ -40,6 +43,10 @@ pub(super) fn obstacles(link: &Link, topology: &Topology, has_frags: bool) -> Ve
         .find(|(mode, _)| link.bond_mode == Some(*mode))
     {
         return vec![format!("a bond in the mode {mode} has no native XDP")];
+    }
+    let hashes = HASHING_BOND_MODES.map(Some).contains(&link.bond_mode);
+    if hashes && link.bond_hash_policy == Some(VLAN_AND_SOURCE_MAC) {
+        return vec!["a bond with the hash policy vlan+srcmac has no native XDP".to_owned()];
     }
     let card = Card::read(link, has_frags);
     let mut found = card.demands();

@@ -4,6 +4,7 @@ mod attach;
 mod attachment;
 mod coverage;
 mod drivers;
+mod hooked;
 mod marks;
 mod neighbours;
 mod plan;

@@ -4,6 +4,7 @@ use std::{fs, io};
 
 use super::{
     Attachment, Place, Targets, drivers,
+    hooked::Hooked,
     neighbours::{Neighbour, behind_xdp},
     topology::Topology,
 };
@@ -49,28 +50,21 @@ pub fn plan(options: &LoadOptions) -> Result<Plan, LoadError> {
     let group = groups::present_name(options, &targets);
     let survey = Survey::new(options, &targets.topology, &group);
     targets.refuse_overlap(|link| survey.own_hook(link).is_some())?;
-    let mut hooked: Vec<(&str, &Link, Hook)> = Vec::new();
+    let mut hooked = Hooked::among(&targets.topology);
     let mut interfaces = Vec::from_iter(targets.names().map(|name| PlannedInterface {
         name: name.to_owned(),
         hook: None,
         reason: MISSING.to_owned(),
     }));
     for (name, link) in targets.in_order(|link| survey.own_hook(link).is_some()) {
-        let covering = hooked
-            .iter()
-            .find(|(_, other, _)| targets.topology.covers(other, link));
-        let (hook, reason) = match covering {
-            Some((other, _, hook)) => (Some(*hook), covered_by(other)),
+        let (hook, reason) = match hooked.covering(link) {
+            Some(other) => (Some(other.hook), other.note()),
             None => match survey
-                .refuse_overlap(
-                    name,
-                    link,
-                    hooked.iter().map(|(name, link, _)| (*name, *link)),
-                )
+                .refuse_overlap(name, link, &hooked)
                 .and_then(|()| survey.expect(link))
             {
                 Ok((hook, notes)) => {
-                    hooked.push((name, link, hook));
+                    hooked.add(name, link, hook);
                     (Some(hook), notes.join("; "))
                 }
                 Err(refusal) => (None, refusal.to_string()),
@@ -81,10 +75,7 @@ pub fn plan(options: &LoadOptions) -> Result<Plan, LoadError> {
             planned.reason = reason;
         }
     }
-    let mut problems = open_members(
-        &targets.topology,
-        &Vec::from_iter(hooked.iter().map(|(_, link, _)| *link)),
-    );
+    let mut problems = open_members(&targets.topology, &hooked.links());
     problems.extend(
         (targets.routes.is_some() && interfaces.is_empty()).then(|| NO_DEFAULT_ROUTE.to_owned()),
     );
@@ -92,10 +83,6 @@ pub fn plan(options: &LoadOptions) -> Result<Plan, LoadError> {
         interfaces,
         problems,
     })
-}
-
-pub(super) fn covered_by(name: &str) -> String {
-    format!("all its packets pass the hook of {name}")
 }
 
 /// Describes each bond of which only some members have a hook.
@@ -223,19 +210,16 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// Returns an error if a new hook would see some of the packets of these interfaces, which have one.
-    pub(super) fn refuse_overlap<'b>(
+    /// Returns an error if an interface without a hook shares packets with one of those that have got one.
+    pub(super) fn refuse_overlap(
         &self,
         name: &str,
         link: &Link,
-        mut hooked: impl Iterator<Item = (&'b str, &'b Link)>,
+        hooked: &Hooked<'_>,
     ) -> Result<(), LoadError> {
-        match hooked.find(|(_, other)| self.topology.overlap(link, other)) {
-            Some((other, _)) if self.own_hook(link).is_none() => Err(LoadError::Overlap {
-                one: name.to_owned(),
-                other: other.to_owned(),
-            }),
-            _ => Ok(()),
+        match self.own_hook(link) {
+            Some(_) => Ok(()),
+            None => hooked.refuse_overlap(name, link),
         }
     }
 

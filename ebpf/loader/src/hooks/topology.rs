@@ -45,7 +45,7 @@ impl Topology {
             .any(|link| link.index == lower.index || self.is_below(lower, link))
     }
 
-    /// Returns true if a hook on `hooked` sees every packet of another interface.
+    /// Returns true if every packet of another interface passes `hooked`, or one of its members.
     pub(super) fn covers(&self, hooked: &Link, other: &Link) -> bool {
         let is_or_covers = |link: &Link| link.index == hooked.index || self.covers(hooked, link);
         if self
@@ -57,6 +57,15 @@ impl Topology {
         // A member never covers its bond, so that members can join later.
         let below = self.directly_below(other);
         !is_aggregate(other) && !below.is_empty() && below.into_iter().all(is_or_covers)
+    }
+
+    /// Returns true if an interface takes packets from a member of a bond before the bond gets them, as a VLAN on that
+    /// member does.
+    pub(super) fn bypasses(&self, link: &Link, bond: &Link) -> bool {
+        let is_member = |link: &Link| link.index != bond.index && self.is_or_is_in(link, bond);
+        let mut below = self.directly_below(link).into_iter();
+        !self.is_or_is_in(link, bond)
+            && below.any(|lower| is_member(lower) || self.bypasses(lower, bond))
     }
 
     fn is_or_is_in(&self, link: &Link, aggregate: &Link) -> bool {

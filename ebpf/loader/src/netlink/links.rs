@@ -20,6 +20,7 @@ const IFLA_LINKINFO: u16 = 18;
 const IFLA_INFO_KIND: u16 = 1;
 const IFLA_INFO_DATA: u16 = 2;
 const IFLA_BOND_MODE: u16 = 1;
+const IFLA_BOND_XMIT_HASH_POLICY: u16 = 14;
 const IFLA_EXT_MASK: u16 = 29;
 const IFLA_LINK_NETNSID: u16 = 37;
 const IFLA_XDP: u16 = 43;
@@ -53,6 +54,8 @@ pub(crate) struct Link {
     pub(crate) mtu: u32,
     /// The mode of a bond, as in linux/if_bonding.h.
     pub(crate) bond_mode: Option<u8>,
+    /// Its `xmit_hash_policy`, likewise.
+    pub(crate) bond_hash_policy: Option<u8>,
     /// The bridge, bond or team to which the interface belongs.
     pub(crate) master: Option<u32>,
     /// The interface in this network namespace through which it sends.
@@ -117,6 +120,7 @@ fn link(body: &[u8]) -> Option<Link> {
     let info = find(attributes, IFLA_LINKINFO).unwrap_or_default();
     let kind = text(info, IFLA_INFO_KIND);
     let bond = find(info, IFLA_INFO_DATA).filter(|_| kind == "bond");
+    let of_bond = |attribute| find(bond?, attribute)?.first().copied();
     // If the lower interface is in another network namespace, the index refers to that namespace.
     let is_here = find(attributes, IFLA_LINK_NETNSID).is_none();
     Some(Link {
@@ -125,7 +129,8 @@ fn link(body: &[u8]) -> Option<Link> {
         device_type: half(body, 2)?,
         kind,
         mtu: number(attributes, IFLA_MTU).unwrap_or_default(),
-        bond_mode: bond.and_then(|bond| find(bond, IFLA_BOND_MODE)?.first().copied()),
+        bond_mode: of_bond(IFLA_BOND_MODE),
+        bond_hash_policy: of_bond(IFLA_BOND_XMIT_HASH_POLICY),
         master: number(attributes, IFLA_MASTER),
         lower: number(attributes, IFLA_LINK)
             .filter(|lower| is_here && *lower != 0 && *lower != index),
