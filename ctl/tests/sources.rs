@@ -354,6 +354,17 @@ fn explain_does_not_ask_traffic_within_the_rate_to_slow_down() {
 }
 
 #[test]
+fn explain_names_the_limits_that_replies_pass() {
+    let daemon = explaining(|reply| reply.limits[1].passes_replies = true);
+    let output = output_of(&daemon, &ASK, 0);
+    let lines = Vec::from_iter(output.lines().filter(|line| line.contains("replies")));
+    assert_eq!(
+        lines,
+        ["all does not apply to its replies on connections that host1 has opened"]
+    );
+}
+
+#[test]
 fn explain_shows_why_a_source_is_dropped() {
     let daemon = explaining(|_| {});
     assert_eq!(

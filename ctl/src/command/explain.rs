@@ -114,6 +114,13 @@ fn page(explained: &Explained, has_colour: bool) -> String {
         .iter()
         .filter(|limit| limit.exempt.is_none())
     {
+        if limit.passes_replies {
+            let _ = writeln!(
+                page,
+                "\n{} does not apply to its replies on connections that {} has opened",
+                limit.name, explained.node.name
+            );
+        }
         if let Some(reason) = &limit.never_matched {
             let _ = writeln!(
                 page,

@@ -37,6 +37,9 @@ pub(crate) struct Explained {
     /// The bans that cover it, the narrowest first; left out if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) bans: Vec<Ban>,
+    /// True if bans let the replies to the host's own connections pass; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) bans_pass_replies: bool,
     /// The experiments that change packet limits; left out if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) experiments: Vec<ExplainedExperiment>,
@@ -104,6 +107,9 @@ pub(crate) struct ExplainedLimit {
     /// True if the limit drops all that it matches; left out otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) block: bool,
+    /// True if it does not apply to the replies to the host's own connections; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) passes_replies: bool,
     /// The demand of all sources on this host.
     pub(crate) offered_by_all: f64,
     /// The last minutes on this host, latest first.
@@ -221,6 +227,7 @@ impl From<v1::ExplainReply> for Explained {
             management: reply.management,
             experiments: reply.experiments.into_iter().map(Into::into).collect(),
             bans: reply.bans.into_iter().map(Into::into).collect(),
+            bans_pass_replies: reply.bans_pass_replies,
             offence: reply.offence.map(
                 |v1::Offence {
                      source,
@@ -269,6 +276,7 @@ impl From<v1::ExplainedLimit> for ExplainedLimit {
             lease_left_ms: limit.lease_left_ms,
             seconds: limit.traffic_seconds,
             hot: limit.hot,
+            passes_replies: limit.passes_replies,
             budget: limit.budget,
             offered_by_all: limit.offered_by_all,
             past: limit.past.into_iter().map(Into::into).collect(),

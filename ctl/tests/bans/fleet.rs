@@ -190,3 +190,19 @@ fn decisions_of_crowdsec_are_stored_once_the_node_is_back() {
         listed(&node) == ["192.0.2.1/32 operator", "192.0.2.3/32 node-1"]
     });
 }
+
+#[test]
+fn explain_says_that_replies_pass_a_ban() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let node = &lone_node(&zookeeper, "");
+    weir(node, "ban 198.51.100.7 --for 1h").expect(0, &["banned"]);
+    let explain = || weir(node, "explain 198.51.100.7").text();
+    assert!(!explain().contains("replies"));
+    let limits = "version = 1\n[bans]\nreplies = \"pass\"\n";
+    wait_until("the file is applied", || {
+        with_file(node, "apply -", limits).code == Some(0)
+    });
+    wait_until("the node explains the exception", || {
+        explain().contains("its replies on connections that node-1 has opened go on")
+    });
+}

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use weir_abi::{Reason, Totals};
 use weir_model::{
     Amount, HotKey, Limit, Nanos, Units, UnitsPerSecond,
-    policy::{OnExpiry, Promise},
+    policy::{OnExpiry, Promise, Replies},
     prefix::Prefix,
     time::millis,
 };
@@ -69,6 +69,7 @@ impl View<'_> {
                 .collect(),
             management: self.managed_from(source),
             bans: self.bans.explain(source),
+            bans_pass_replies: policy.fleet.ban_replies == Replies::Pass,
             offence: self
                 .bans
                 .offenders()
@@ -143,6 +144,7 @@ impl View<'_> {
             traffic_seconds: seen.span(limit.id, now).as_secs_f64(),
             hot: hot.is_some(),
             block: Some(limit.is_block()),
+            passes_replies: limit.matches.replies == Replies::Pass,
             budget: limit.scale.tokens_per_second(limit.budget.rate),
             offered_by_all: limit
                 .scale

@@ -31,6 +31,11 @@ pub(super) fn before(verdict: Vec<String>, explained: &Explained) -> Vec<String>
     lines.extend(ignored);
     let managed = explained.management.iter();
     lines.extend(managed.map(|entry| format!("{entry} still pass {node}, as management traffic")));
+    if explained.bans_pass_replies {
+        lines.push(format!(
+            "its replies on connections that {node} has opened go on to the limits"
+        ));
+    }
     if explained.offence.is_some() {
         lines.extend(verdict);
     }
