@@ -94,6 +94,7 @@ async fn a_silent_stream_stays_open_until_its_replacement_is_connected() {
     let commit = ToNode::Commit(Commit {
         position,
         may_stop: false,
+        boot_unix_ms: None,
     });
     for is_cut in [false, true] {
         cut.send_replace(is_cut);

@@ -69,9 +69,9 @@ async fn other_clients_can_neither_read_nor_write() {
 
     let owner = client(&server, Some(b"weir:a secret")).await;
     let paths = all_below(&owner, "/weir").await;
-    // The parent, the root with 8 directories and 3 records, and one child of each kind, including
+    // The parent, the root with 8 directories and 4 records, and one child of each kind, including
     // the document on trial.
-    assert_eq!(paths.len(), 2 + 10 + 6, "{paths:#?}");
+    assert_eq!(paths.len(), 2 + 11 + 6, "{paths:#?}");
     for stranger in [
         client(&server, None).await,
         client(&server, Some(b"weir:a guess")).await,

@@ -297,6 +297,7 @@ async fn a_deleted_fleet_is_initialised_again_by_its_nodes() {
     .await;
     for path in [
         "/term",
+        "/identity",
         "/envelope",
         "/policy/current",
         "/policy",

@@ -567,7 +567,7 @@ pub(crate) enum Cert {
     /// Create an authority: ca.pem for all hosts, and ca.key, which must stay secret.
     #[command(after_help = "Example: weir cert ca --out weir-ca")]
     Ca(CertCa),
-    /// Create a node's certificate: NAME.pem and NAME.key, and ca.pem if --out is not --ca-dir.
+    /// Create a node's certificate: NAME.pem and NAME.key. The host also needs a copy of ca.pem.
     #[command(after_help = "Example:\n  \
                       weir cert node edge-1 --id $(ssh edge-1 weir-node --identity) --ca-dir weir-ca\n\n\
                       On the host, /etc/weir/node.toml names the files:\n  \

@@ -79,6 +79,9 @@ pub(crate) enum ClientError {
     /// The daemon cannot handle the request now.
     #[error("{0}; no change was confirmed, try again in a moment")]
     Unavailable(String),
+    /// The same for a command that changes nothing.
+    #[error("{0}; try again in a moment")]
+    Unanswered(String),
     /// The daemon accepted the connection, but did not answer.
     #[error(
         "the daemon did not answer in time; it may hang or wait for ZooKeeper, and may still perform the request"

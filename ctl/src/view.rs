@@ -5,6 +5,7 @@ mod basic;
 mod changes;
 mod explained;
 mod fleet;
+mod health;
 mod limits;
 mod lists;
 mod nodes;

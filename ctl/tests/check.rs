@@ -12,7 +12,7 @@ use weir_testkit::closed_pipe;
 
 const GOOD: &str = "version = 1\n[fleet]\nmax_members = 16\n\
                     [[limit]]\nname = \"dns\"\nrate = \"100k packets/s\"\nfloor = \"0.5%\"\n\
-                    to = [\"203.0.113.53\"]\n\
+                    to = [\"203.0.113.53\"]\non_expiry = \"floor\"\n\
                     [[limit]]\nname = \"ping\"\nproto = \"icmp\"\nrate = \"100 packets/s\"\n\
                     promise = \"local\"\n";
 const BAD: &str = "version = 1\n[[limit]]\nname = \"dns\"\nrat = \"100k packets/s\"\n\
@@ -171,6 +171,13 @@ fn every_problem_of_an_invalid_file_has_its_position() {
 }
 
 #[test]
+fn a_shared_limit_without_on_expiry_gets_a_note() {
+    let output = Files::new().check("elastic", &[]);
+    let note = ":4:8: note: a host without a grant, as while its daemon or the leader is down, admits 1.56 packets/s";
+    assert!(text(&output.stdout).contains(note), "{output:?}");
+}
+
+#[test]
 fn a_file_with_warnings_is_valid() {
     let files = Files::new();
     let output = files.check("doubtful", &[]);
@@ -240,7 +247,7 @@ fn json_is_one_object_on_one_line() {
         ("good", 0, 0, 2),
         ("bad", 1, 2, 0),
         ("keyed", 0, 2, 2),
-        ("doubtful", 0, 1, 1),
+        ("doubtful", 0, 2, 1),
     ] {
         let output = files.check(name, &["--json"]);
         assert_eq!(output.status.code(), Some(code), "{name}");

@@ -180,6 +180,30 @@ fn status_as_json_has_the_names_that_scripts_rely_on() {
 }
 
 #[test]
+fn status_names_the_hosts_on_kept_shares_and_their_excess() {
+    let daemon = Daemon::start();
+    daemon.reply(|replies| {
+        let limit = &mut replies.status.limits[0];
+        (
+            limit.promise_kept,
+            limit.nodes_on_kept_share,
+            limit.largest_excess,
+        ) = (false, 1, 900.0);
+        limit.keepers = vec!["host3".to_owned()];
+    });
+
+    let page = table_of(&daemon, &["status"], 1);
+    assert!(
+        page.contains("kept shares on host3 can exceed the budget by up to 900 packets/s"),
+        "{page}"
+    );
+    assert_eq!(
+        json_of(&daemon, &["status"], 1)["limits"][0]["keepers"],
+        json!(["host3"])
+    );
+}
+
+#[test]
 fn gates_that_cannot_be_asked_are_unknown() {
     let daemon = Daemon::start();
     daemon.reply(|replies| {

@@ -126,6 +126,19 @@ pub fn put_in_place(aside: &Path, path: &Path) -> io::Result<()> {
     sync_directory_of(path)
 }
 
+/// Like [`put_in_place`], for a caller that must not wait for the disk. A power cut may undo it for a moment.
+///
+/// # Errors
+///
+/// The error of the file system. The file has the old content then.
+pub fn put_in_place_soon(aside: &Path, path: &Path) -> io::Result<()> {
+    fs::rename(aside, path)?;
+    let path = path.to_owned();
+    // Without the thread, the kernel writes the directory within seconds.
+    drop(std::thread::Builder::new().spawn(move || sync_directory_of(&path)));
+    Ok(())
+}
+
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| *parent != Path::new(""));
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()

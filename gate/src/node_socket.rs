@@ -17,6 +17,8 @@ pub(crate) async fn connect(socket: &Path) -> Result<Channel, Status> {
     check_owner(socket)?;
     let failed = |error: tonic::transport::Error| Status::unavailable(explain(&error));
     let endpoint = Endpoint::from_shared(format!("unix:{}", socket.display())).map_err(failed)?;
+    let endpoint =
+        endpoint.initial_connection_window_size(weir_proto::tunnel::CONNECTION_WINDOW_BYTES);
     let channel = weir_tls::connect(&endpoint, &Security::Plain, Expected::AnyNode).await;
     channel.map_err(failed)
 }

@@ -10,7 +10,7 @@ use weir_console::in_background;
 use weir_experiment::{Tally, TallyKey};
 use weir_model::{experiment::Record, exposition::Exposition};
 use weir_proto::gate::v1::FiguresQuestion;
-use weir_traffic::figures::{Figures, NO_DOCUMENT};
+use weir_traffic::figures::{Figures, NO_DOCUMENT, UNREADABLE_DOCUMENT};
 
 use crate::{
     console::Versions,
@@ -139,7 +139,11 @@ impl RunningGate {
     pub(crate) async fn figures(&self, question: FiguresQuestion) -> Figures {
         let is_cut_off = self.counting.unreached_partitions() > 0;
         let cut_off = is_cut_off.then_some("it cannot reach the gates of some partitions");
-        let problem = self.obstacle().or(cut_off);
+        let unreadable = self
+            .gateway
+            .has_unreadable_document()
+            .then_some(UNREADABLE_DOCUMENT);
+        let problem = unreadable.or(self.obstacle()).or(cut_off);
         let paths = self
             .ratelimit
             .as_ref()

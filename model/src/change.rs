@@ -136,6 +136,10 @@ fn settings(limit: &Limit) -> [(&'static str, String); 27] {
     });
     let prefer = if limit.prefers_known { "known" } else { "" };
     let ban_for = limit.ban_for.map(|time| format!("{time:?}"));
+    let on_expiry = match limit.is_kept() {
+        true => limit.on_expiry.name().to_string(),
+        false => if_leased(limit.on_expiry.name().to_string()),
+    };
     let floor = format!("{} {unit}/s", rate(limit.floor.rate));
     [
         ("to", list(&limit.matches.to)),
@@ -167,7 +171,7 @@ fn settings(limit: &Limit) -> [(&'static str, String); 27] {
         ("promise", unless_block(limit.promise.name().to_string())),
         ("excess", excess),
         ("floor", if_leased(floor)),
-        ("on_expiry", if_leased(limit.on_expiry.name().to_string())),
+        ("on_expiry", on_expiry),
         ("mode", limit.mode.name().to_string()),
         ("prefer", prefer.to_string()),
         ("ban_for", ban_for.unwrap_or_default()),

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     amount::{Amount, Units, UnitsPerSecond},
     identity::LimitId,
-    policy::{Limit, OnExpiry, Policy, Promise},
+    policy::{Limit, Policy, Promise},
     prefix::Prefix,
 };
 
@@ -118,7 +118,6 @@ impl Policy {
             budget,
             floor,
             is_divisible: true,
-            on_expiry: OnExpiry::Floor,
             ban_for: None,
             ..limit.clone()
         })

@@ -82,6 +82,17 @@ impl fmt::Debug for NodeId {
     }
 }
 
+/// The identity of a fleet: a random UUID, which tells it from other fleets of the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FleetId(pub uuid::Uuid);
+
+impl fmt::Display for FleetId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 /// The identity of a limit in all versions of the policy: a hash of its name.
 ///
 /// Buckets are found by it. So a renamed limit gets a new bucket, and a reordered file changes

@@ -17,6 +17,7 @@ mod document;
 pub mod experiment;
 pub mod exposition;
 
+pub mod health;
 pub mod hot;
 pub mod identity;
 pub mod message;
@@ -38,6 +39,8 @@ pub mod file;
 pub use amount::{Amount, Scale, Units, UnitsPerSecond};
 pub use document::PolicyDocument;
 pub use hot::{HeavyKey, HotKey};
-pub use identity::{Generation, Incarnation, LimitId, NodeId, PolicyVersion, Revision, Term};
+pub use identity::{
+    FleetId, Generation, Incarnation, LimitId, NodeId, PolicyVersion, Revision, Term,
+};
 pub use policy::{Cost, Limit, Policy};
 pub use time::Nanos;

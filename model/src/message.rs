@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     amount::Amount,
+    health::HostHealth,
     hot::{HeavyKey, HotKey},
     identity::{Generation, Incarnation, LimitId, NodeId, PolicyVersion, Term},
     partition::{GateLease, HostGates, Table, Version},
@@ -72,6 +73,8 @@ pub struct Report {
     pub lists: Vec<ListReport>,
     /// True if packets reach this host through an interface that should have limits, and has none.
     pub has_open_interface: bool,
+    /// The condition of this host.
+    pub health: HostHealth,
     /// News from the gates of this host.
     pub gates: HostGates,
 }
@@ -146,6 +149,9 @@ pub struct Commit {
     pub position: ProposalId,
     /// True if the receiver, a voter whose daemon is stopping, need not hand its vote over.
     pub may_stop: bool,
+    /// The median of the members' wall clocks at the zero of the receiver's boot clock, in milliseconds since 1970;
+    /// `None` if fewer than three have reported theirs.
+    pub boot_unix_ms: Option<i64>,
 }
 
 /// A node's acknowledgement of a proposal.

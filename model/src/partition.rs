@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::{net::SocketAddr, time::Duration};
 
 use crate::{
+    health::GateHealth,
     identity::{NodeId, Term},
     shared::Shared,
     time::Nanos,
@@ -236,6 +237,8 @@ pub struct GateReport {
     pub phase: GatePhase,
     /// False while it cannot write its file.
     pub has_disk: bool,
+    /// Its further condition.
+    pub health: GateHealth,
     /// Facts that call for a change of a row. They are repeated until the row has changed.
     pub events: Vec<RowEvent>,
     /// Its latest table, or the one in its file, while it has no lease. A leader without a table continues it.
@@ -296,4 +299,35 @@ pub struct GateLease {
     pub changes: Option<Shared<Table>>,
     /// True if the gate is outside the largest group of gates that reach each other.
     pub is_cut_off: bool,
+    /// The leader's verdict on the gate's host.
+    pub verdict: HostVerdict,
+    /// The median of the wall clocks, as in a commit. The gate's node adds it.
+    pub boot_unix_ms: Option<i64>,
+}
+
+/// The faults of a gate's host that only a comparison with other hosts shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct HostVerdict {
+    /// True if its responses keep arriving late, as with lost packets.
+    pub is_lossy: bool,
+    /// True if its wall clock is far from the median.
+    pub has_wrong_clock: bool,
+}
+
+impl GateLease {
+    /// Returns a message without a lease or a table, by which a node tells its gate whether the host is cut off.
+    #[must_use]
+    pub fn notice(gate: GateId, is_cut_off: bool) -> Self {
+        Self {
+            gate,
+            anchor: Nanos::ZERO,
+            lease: Duration::ZERO,
+            version: Version::default(),
+            base: Version::default(),
+            changes: None,
+            is_cut_off,
+            verdict: HostVerdict::default(),
+            boot_unix_ms: None,
+        }
+    }
 }

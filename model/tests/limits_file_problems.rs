@@ -162,7 +162,7 @@ fn invalid_keys_of_a_limit_have_errors() {
         ),
         (
             "on_expiry = \"shut\"",
-            "5:13: error: `on_expiry` is \"shut\", expected \"floor\", \"closed\" or \"open\"",
+            "5:13: error: `on_expiry` is \"shut\", expected \"floor\", \"keep\", \"closed\" or \"open\"",
         ),
         (
             "mode = \"observe\"",

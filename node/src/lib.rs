@@ -10,6 +10,7 @@ pub mod bans;
 pub mod config;
 pub mod daemon;
 pub mod experiments;
+pub mod home;
 pub mod judging;
 pub mod logs;
 pub mod privileges;

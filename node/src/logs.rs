@@ -17,7 +17,7 @@ const DEFAULT: &str = "info,zookeeper_client=error";
 pub fn start() {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| DEFAULT.into());
     let text = fmt::layer()
-        .with_writer(io::stderr)
+        .with_writer(|| weir_logs::Stderr)
         .with_ansi(io::stderr().is_terminal())
         .with_target(false)
         .with_filter(filter);

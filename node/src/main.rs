@@ -75,6 +75,9 @@ struct DaemonArgs {
     /// BFD sessions may end.
     #[arg(long, conflicts_with = "check")]
     detach: bool,
+    /// Load this version's programs beside the running ones, then exit. The next start then takes over within a lease.
+    #[arg(long, conflicts_with_all = ["check", "detach", "detach_all", "identity"])]
+    preload: bool,
     /// Like --detach, for every interface that has Weir's program. It reads no node file.
     #[arg(long, conflicts_with_all = ["check", "config", "detach", "identity"])]
     detach_all: bool,
@@ -164,6 +167,8 @@ fn daemon(args: DaemonArgs) -> anyhow::Result<ExitCode> {
         start::print_plan(&config);
     } else if args.identity {
         println!("{}", config.node.id);
+    } else if args.preload {
+        start::preload(&config)?;
     } else if args.detach {
         start::detach(&config)?;
     } else {

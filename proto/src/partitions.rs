@@ -10,6 +10,8 @@ use std::{
 use prost::Message as _;
 use weir_model::{
     Nanos, NodeId, Term,
+    health::{GateHealth, ProcessHealth},
+    partition::HostVerdict,
     partition::{
         Gap, Gate, GateId, GateLease, GatePhase, GateReport, Heritage, HostGates, MAX_GAPS,
         MAX_GATES_PER_HOST, MAX_NAMED_GATES, PARTITIONS, Partition, Replica, Row, RowEvent,
@@ -282,6 +284,10 @@ impl From<&GateReport> for v1::GateReport {
             requests: report.requests,
             phase: phase.into(),
             lacks_disk: !report.has_disk,
+            has_slow_disk: report.health.has_slow_disk,
+            is_recovering: report.health.is_recovering,
+            has_blocked_log: report.health.process.has_blocked_log,
+            certificate_end_s: report.health.process.certificate_end_s,
             events: events.collect(),
             last_table: report.last_table.as_deref().map(Into::into),
             unreached: report.unreached.iter().map(|gate| gate.0).collect(),
@@ -321,6 +327,14 @@ impl TryFrom<&v1::GateReport> for GateReport {
                 v1::Phase::Retired => GatePhase::Retired,
             },
             has_disk: !wire.lacks_disk,
+            health: GateHealth {
+                has_slow_disk: wire.has_slow_disk,
+                is_recovering: wire.is_recovering,
+                process: ProcessHealth {
+                    has_blocked_log: wire.has_blocked_log,
+                    certificate_end_s: wire.certificate_end_s,
+                },
+            },
             events: events.into_iter().flatten().collect(),
             last_table: last_table.map(Arc::new),
             unreached: list(
@@ -343,6 +357,9 @@ impl From<GateLease> for v1::GateLease {
             base: encode_version(lease.base),
             changes: lease.changes.as_deref().map(Into::into),
             is_cut_off: lease.is_cut_off,
+            is_lossy: lease.verdict.is_lossy,
+            has_wrong_clock: lease.verdict.has_wrong_clock,
+            boot_unix_ms: lease.boot_unix_ms,
         }
     }
 }
@@ -363,6 +380,11 @@ impl TryFrom<v1::GateLease> for GateLease {
             base: decode_version(wire.base),
             changes: wire.changes.map(convert).transpose()?.map(Arc::new),
             is_cut_off: wire.is_cut_off,
+            verdict: HostVerdict {
+                is_lossy: wire.is_lossy,
+                has_wrong_clock: wire.has_wrong_clock,
+            },
+            boot_unix_ms: wire.boot_unix_ms,
         })
     }
 }

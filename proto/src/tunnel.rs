@@ -12,6 +12,9 @@ use crate::gate::v1::TunnelChunk;
 pub const MAX_CHUNK_BYTES: usize = 16 << 10;
 /// Maximum number of chunks that wait for a stream. The connection is not read meanwhile.
 pub const MAX_WAITING_CHUNKS: usize = 4;
+/// The HTTP/2 window of a connection that carries tunnels. Each stream stays within its own, smaller one. h2 ends a
+/// connection if its unread frames, at up to 256 bytes each, exceed half of it, and after a pause thousands arrive.
+pub const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
 
 /// Copies between a connection and the two streams of a tunnel, until one direction ends.
 pub async fn carry(

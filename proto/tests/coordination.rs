@@ -11,6 +11,7 @@ use prost::Message as _;
 use weir_model::{
     Amount, Generation, HeavyKey, HotKey, Incarnation, LimitId, Nanos, NodeId, PolicyVersion,
     Scale, Term, Units, UnitsPerSecond,
+    health::{HostHealth, ProcessHealth},
     hot::{MAX_HEAVY_KEYS, MAX_HOT_KEYS},
     message::{
         Ack, CampaignRequest, Commit, FromNode, LimitReport, ListReport, Promise, ProposalId,
@@ -119,6 +120,15 @@ fn report() -> impl Strategy<Value = Report> {
                 heavy,
                 lists: (0..policy % 4).map(list).collect(),
                 has_open_interface: policy % 3 == 0,
+                health: HostHealth {
+                    boot_unix_ms: (policy % 5 > 0).then_some(promised as i64),
+                    machine: policy,
+                    has_bad_disk: policy % 7 == 0,
+                    process: ProcessHealth {
+                        has_blocked_log: promised % 5 == 0,
+                        certificate_end_s: (promised % 7 > 0).then_some(policy),
+                    },
+                },
                 gates: Default::default(),
             },
         )
@@ -252,8 +262,13 @@ fn from_node() -> impl Strategy<Value = FromNode> {
 fn to_node() -> impl Strategy<Value = ToNode> {
     prop_oneof![
         propose().prop_map(ToNode::Propose),
-        (position(), any::<bool>())
-            .prop_map(|(position, may_stop)| ToNode::Commit(Commit { position, may_stop })),
+        (position(), any::<(bool, Option<i64>)>()).prop_map(
+            |(position, (may_stop, boot_unix_ms))| ToNode::Commit(Commit {
+                position,
+                may_stop,
+                boot_unix_ms
+            })
+        ),
         (any::<u64>(), node()).prop_map(|(term, leader)| {
             ToNode::CampaignRequest(CampaignRequest {
                 term: Term(term),
@@ -586,6 +601,7 @@ fn the_largest_messages_fit_the_size_limit() {
         lists: (0..MAX_LISTS as u64).map(list).collect(),
         has_open_interface: true,
         gates: Default::default(),
+        health: Default::default(),
     };
     let propose = Propose {
         position,

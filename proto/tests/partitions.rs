@@ -55,7 +55,7 @@ prop_compose! {
             has_disk: true,
             events: Vec::new(),
             last_table: (rows > 0).then(|| Arc::new(table)),
-            unreached,
+            unreached, health: Default::default(),
         }
     }
 }

@@ -288,6 +288,7 @@ fn report_of(limits: u64) -> Report {
             })
             .collect(),
         gates: Default::default(),
+        health: Default::default(),
     }
 }
 
@@ -328,6 +329,7 @@ fn messages_without_state_are_sent_unchanged() {
         ToNode::Commit(Commit {
             may_stop: false,
             position: ProposalId::default(),
+            boot_unix_ms: None,
         }),
         ToNode::CampaignRequest(CampaignRequest {
             term: Term(3),

@@ -187,11 +187,19 @@ impl Credentials {
             warn!(key = %files.key.display(), "every user can read this key; run `chmod o= FILE`");
         }
         let shared = Arc::new(Shared {
+            loaded: loaded.with_certificates(Some(files.certificate.clone()), files.ca.clone()),
             files,
             has_identities,
-            loaded,
         });
         Ok(Self { shared })
+    }
+
+    /// Adds the certificates to [`certificate_ends`](crate::certificate_ends), under this use.
+    #[must_use]
+    pub fn announced_as(self, name: &'static str) -> Self {
+        let source = self.clone();
+        crate::ends::announce(name, move || source.shared.loaded.ends());
+        self
     }
 
     /// Returns the identity in this process's certificate.

@@ -11,6 +11,7 @@ mod accept;
 mod connect;
 mod credentials;
 mod dial;
+mod ends;
 mod identity;
 #[cfg(feature = "issue")]
 pub mod issue;
@@ -33,6 +34,7 @@ pub use accept::{
 pub use connect::{connect, connect_over};
 pub use credentials::{Credentials, TlsError, TlsFiles};
 pub use dial::{DialError, dial, dial_addresses, first_of};
+pub use ends::{certificate_ends, earliest_certificate_end, write_certificate_ends};
 pub use identity::{Expected, Identity, IdentityError, Role};
 pub use named::{NamedServerFiles, NamedServers, is_certifiable};
 pub use named_clients::{NamedClientFiles, NamedClients};

@@ -60,8 +60,23 @@ impl NamedServers {
         if let Some((certificate, key)) = &files.identity {
             all.extend([certificate.clone(), key.clone()]);
         }
+        let chain = files
+            .identity
+            .as_ref()
+            .map(|(certificate, _)| certificate.clone());
+        let authorities = Some(files.ca.clone());
         let watched = WatchedFiles::new(all, move |_| connector(&files, protocol))?;
-        Ok(Self(Arc::new(watched)))
+        Ok(Self(Arc::new(
+            watched.with_certificates(chain, authorities),
+        )))
+    }
+
+    /// Adds the certificates to [`certificate_ends`](crate::certificate_ends), under this use.
+    #[must_use]
+    pub fn announced_as(self, name: &'static str) -> Self {
+        let source = self.clone();
+        crate::ends::announce(name, move || source.0.ends());
+        self
     }
 
     /// Returns the files that this process cannot read any more, so that it would miss their

@@ -49,12 +49,22 @@ impl NamedClients {
     pub fn load(files: NamedClientFiles, name: Option<String>) -> Result<Self, TlsError> {
         let mut all = vec![files.certificate.clone(), files.key.clone()];
         all.extend(files.ca.clone());
-        let acceptor = Arc::new(WatchedFiles::new(all, move |_| acceptor(&files))?);
+        let (chain, authorities) = (Some(files.certificate.clone()), files.ca.clone());
+        let acceptor = WatchedFiles::new(all, move |_| acceptor(&files))?;
+        let acceptor = Arc::new(acceptor.with_certificates(chain, authorities));
         Ok(Self {
             acceptor,
             name,
             refusals: Refusals::default(),
         })
+    }
+
+    /// Adds the certificates to [`certificate_ends`](crate::certificate_ends), under this use.
+    #[must_use]
+    pub fn announced_as(self, name: &'static str) -> Self {
+        let source = self.clone();
+        crate::ends::announce(name, move || source.acceptor.ends());
+        self
     }
 
     /// Starts TLS on an accepted connection.

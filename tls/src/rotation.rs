@@ -10,7 +10,7 @@ use std::{
 
 use tracing::{info, warn};
 
-use crate::TlsError;
+use crate::{TlsError, ends::Ends};
 
 /// Minimum time between two checks of the files. They are checked when the value is used.
 pub const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -21,6 +21,8 @@ type Make<T> = dyn Fn(Option<&T>) -> Result<T, TlsError> + Send + Sync;
 /// A value that follows its files. If new content is invalid, the old value stays.
 pub struct WatchedFiles<T> {
     files: Vec<PathBuf>,
+    /// The files among them with the own chain and with the authorities.
+    certificates: [Option<PathBuf>; 2],
     make: Box<Make<T>>,
     state: Mutex<State<T>>,
 }
@@ -29,6 +31,8 @@ struct State<T> {
     current: Arc<T>,
     seen: Vec<Option<Stamp>>,
     looked: Instant,
+    /// The ends of the certificates from which `current` was made.
+    ends: Ends,
 }
 
 /// Properties that tell a file from its earlier version.
@@ -56,12 +60,42 @@ impl<T> WatchedFiles<T> {
             current,
             seen,
             looked,
+            ends: Ends::default(),
         });
         Ok(Self {
             files,
+            certificates: [None, None],
             make: Box::new(make),
             state,
         })
+    }
+
+    /// Names the files with the own chain and with the authorities, for [`Self::ends`].
+    pub(crate) fn with_certificates(
+        mut self,
+        chain: Option<PathBuf>,
+        authorities: Option<PathBuf>,
+    ) -> Self {
+        self.certificates = [chain, authorities];
+        self.state
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner)
+            .ends = self.read_ends();
+        self
+    }
+
+    fn read_ends(&self) -> Ends {
+        let [chain, authorities] = &self.certificates;
+        Ends::read(chain.as_deref(), authorities.as_deref())
+    }
+
+    /// Returns the ends of the certificates in the latest value.
+    pub(crate) fn ends(&self) -> Ends {
+        self.current();
+        self.state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .ends
     }
 
     /// Returns the latest value. Changed files that cannot be used are reported once.
@@ -86,6 +120,7 @@ impl<T> WatchedFiles<T> {
                 Ok(made) => {
                     info!(files, "files were rotated; new connections use them");
                     state.current = Arc::new(made);
+                    state.ends = self.read_ends();
                 }
                 Err(error) => warn!(
                     %error,

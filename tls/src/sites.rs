@@ -19,9 +19,10 @@ use webpki::EndEntityCert;
 
 use crate::{
     credentials::{ALPN, ALPN_HTTP, TlsError},
+    ends::{self, Ends},
     rotation::Stamp,
     site_files::SiteFiles,
-    subject::expiry,
+    subject::{end_s, expiry},
 };
 
 /// The pairs of certificate and key in a directory and its subdirectories.
@@ -91,6 +92,23 @@ impl Sites {
             pairs: Mutex::new(pairs),
             by_name: RwLock::new(by_name),
         }))
+    }
+
+    /// Adds the certificates in use to [`certificate_ends`](crate::certificate_ends), under this use.
+    pub fn announce_as(self: &Arc<Self>, name: &'static str) {
+        let sites = Arc::downgrade(self);
+        ends::announce(name, move || Ends {
+            own: sites.upgrade().and_then(|sites| sites.earliest_end()),
+            authority: None,
+        });
+    }
+
+    fn earliest_end(&self) -> Option<u64> {
+        let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        by_name
+            .values()
+            .filter_map(|pair| end_s(pair.cert.first()?))
+            .min()
     }
 
     /// Reads the files that have changed. A pair that cannot be used keeps its previous content.

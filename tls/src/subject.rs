@@ -1,6 +1,7 @@
 //! The common name and the expiry of a certificate. No verification depends on them.
 
 use rustls::pki_types::CertificateDer;
+use weir_model::time::month_of;
 
 /// `id-at-commonName`, RFC 5280, appendix A.1.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
@@ -38,6 +39,19 @@ pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<String> {
         _ => "",
     };
     Some([century, str::from_utf8(not_after).ok()?].concat())
+}
+
+/// Returns the same end in seconds since 1970; 0 for an earlier one.
+pub(crate) fn end_s(certificate: &CertificateDer<'_>) -> Option<u64> {
+    let text = expiry(certificate)?;
+    let field = |at: usize, digits: usize| text.get(at..at + digits)?.parse::<u64>().ok();
+    let Some(years) = field(0, 4)?.checked_sub(1970) else {
+        return Some(0);
+    };
+    // The middle of a month by mean lengths lies within that month.
+    let middle = (years * 12 + field(4, 2)?.checked_sub(1)?) * 30_436_875 / 1_000_000 + 15;
+    let day = month_of(middle).0 + field(6, 2)?.checked_sub(1)?;
+    Some(((day * 24 + field(8, 2)?) * 60 + field(10, 2)?) * 60 + field(12, 2)?)
 }
 
 /// `subject` is the content of an `RDNSequence`: sets of pairs of type and value.
@@ -118,11 +132,15 @@ mod tests {
             params.not_after = rcgen::date_time_ymd(year, 3, 7);
             let whole = params.self_signed(&key).unwrap().der().clone();
             assert_eq!(expiry(&whole), Some(format!("{year}0307000000Z")));
+            assert_eq!(
+                end_s(&whole),
+                Some(params.not_after.unix_timestamp().max(0) as u64)
+            );
             for index in 0..whole.len() {
                 assert_eq!(expiry(&whole[..index].into()), None);
                 let mut damaged = whole.to_vec();
                 damaged[index] ^= 0x82;
-                expiry(&damaged.into());
+                end_s(&damaged.into());
             }
         }
     }

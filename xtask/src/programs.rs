@@ -68,7 +68,7 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             command.env("WEIR_PROGRAMS", shell::beside("release")?);
         }
         ["fleet", "status" | "down", ..] => build(&[program])?,
-        ["fleet", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
+        ["fleet" | "soak", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
         ["kubernetes", ..] if words.contains(&"--ratelimit") => {
             build(&[program, "ratelimit"])?;
             command.env("PATH", setup::search_path()?);

@@ -43,6 +43,11 @@ pub enum Command {
     /// Example: cargo xtask chaos --scenario leader-killed --json
     #[command(version)]
     Chaos(Chaos),
+    /// Run three hosts with ever new names and with kills, and check that nothing keeps growing
+    ///
+    /// Example: cargo xtask soak --minutes 120
+    #[command(version)]
+    Soak(Soak),
     /// Test the cluster of `deploy/compose` in containers, under a flood and with killed daemons
     ///
     /// Example: cargo xtask compose test
@@ -87,9 +92,21 @@ impl Command {
             | Self::Compose(_)
             | Self::Hosts(_)
             | Self::Kubernetes(_)
+            | Self::Soak(_)
             | Self::Documents(_) => Ok(()),
         }
     }
+}
+
+/// The options of `soak`.
+#[derive(Debug, Args)]
+pub struct Soak {
+    /// Length of the run. Histories that last an hour need two hours
+    #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u64).range(3..=10_080))]
+    pub minutes: u64,
+    /// Print one JSON object on standard output
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// The options of `documents`.

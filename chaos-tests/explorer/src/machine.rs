@@ -103,6 +103,13 @@ impl Host for Running<'_> {
 
     fn save_membership(&mut self, _: bool) {}
 
+    // The model has no limit with `keep`, whose shares lie outside its invariants.
+    fn saved_members(&self) -> u32 {
+        0
+    }
+
+    fn save_members(&mut self, _: u32, _: Option<&PolicyDocument>) {}
+
     fn saved_membership_end(&self) -> Nanos {
         self.0.membership_end
     }

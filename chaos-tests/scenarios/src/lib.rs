@@ -6,6 +6,7 @@
 //! - `oracle` judges a recording, and shares no code with the product;
 //! - `scenario` and `demo` have scripts with their views and verdicts;
 //! - `floods` compares limiters by the honest clients that pass in a flood;
+//! - `soak` looks for resources that keep growing;
 //! - `hosts` runs the daemon on emulated machines;
 //! - `deployment` runs the files of `deploy/`, and `documents` runs the commands of documents.
 //!
@@ -34,6 +35,7 @@ pub mod receiver;
 pub mod resources;
 mod scenario;
 mod series;
+mod soak;
 mod stage;
 mod text;
 pub mod traffic;

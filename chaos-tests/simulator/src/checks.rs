@@ -22,15 +22,48 @@ impl World {
             receiver.level = (receiver.level - rate * drain).max(0.0) + receiver.arrived;
             receiver.arrived = 0.0;
             let (level, burst) = (receiver.level, receiver.promised.burst.0 as f64 / unit);
-            if level > burst + 1e-6 {
+            // A host that returns to a grant brings the tokens that its kept share has saved.
+            if level > burst * f64::from(1 + u8::from(limit.is_kept())) + 1e-6 {
                 let details = format!("{}: {level:.1} in the bucket of {burst}", limit.name);
                 self.oracle.report_violation("guarantee 1", details);
             }
         }
+        self.check_kept_shares();
         self.check_keys();
         self.check_ledgers();
         self.check_budget();
         self.update_figures();
+    }
+
+    /// Checks rule 22: a kept share is at most the budget of the host's policy.
+    fn check_kept_shares(&mut self) {
+        for host in self
+            .hosts
+            .iter()
+            .filter(|host| self.settings.keeps && host.is_powered)
+        {
+            let limit = &self.policies.of(host.policy()).limits[0];
+            let kept = host
+                .machine
+                .kernel
+                .grant(limit.id)
+                .map_or(Amount::ZERO, |grant| grant.floor);
+            // A kernel without memory has the share of an earlier policy, and the host acknowledges nothing.
+            let most = match host.machine.has_resources() && host.daemon.is_some() {
+                true => self.oracle.receivers[0]
+                    .promised
+                    .max(limit.budget.rescaled_up(limit.scale, FINEST)),
+                false => self.oracle.receivers[0]
+                    .highest
+                    .max(limit.budget.rescaled_up(limit.scale, FINEST)),
+            };
+            if !kept.rescaled_up(limit.scale, FINEST).fits(most) {
+                self.oracle.report_violation(
+                    "rule 22",
+                    format!("{} keeps {kept:?} of {:?}", host.id, limit.budget),
+                );
+            }
+        }
     }
 
     /// Checks I1: all kernels together may spend at most the budget.
@@ -40,7 +73,7 @@ impl World {
             for host in self.hosts.iter().filter(|host| host.is_powered) {
                 let local = host.clock.at(self.now);
                 let limit = &self.policies.of(host.policy()).limits[number];
-                let effective = host.machine.effective(limit, local);
+                let effective = host.machine.accounted(limit, local);
                 total = total.saturating_add(effective.rescaled_up(limit.scale, FINEST));
             }
             self.oracle.receivers[number].held = total;
@@ -124,7 +157,7 @@ impl World {
                 let Some(grant) = host.machine.kernel.grant(limit.id) else {
                     continue;
                 };
-                let effective = host.machine.effective(limit, local);
+                let effective = host.machine.accounted(limit, local);
                 let effective = effective.rescaled_up(limit.scale, FINEST);
                 let booked = booked(host.id, number);
                 if !effective.fits(booked) {

@@ -10,7 +10,7 @@ use weir_coord_core::{
     record::{LiveNode, LiveRecord, StoreOutcome, TermRecord},
     report_filter::ReportFilter,
 };
-use weir_model::{Nanos, PolicyVersion, Term, message::FromNode};
+use weir_model::{Nanos, PolicyVersion, Term, health::boot_unix_ms, message::FromNode};
 
 use crate::{
     host::Daemon,
@@ -121,7 +121,9 @@ impl World {
         self.start_known_sources(host);
         let first = self.rng.up_to_ms(100);
         self.schedule(first, Event::Tick { host, epoch });
-        self.send_request(host, Request::Register);
+        if !self.strangers.contains_key(&host) {
+            self.send_request(host, Request::Register);
+        }
     }
 
     /// Sends a request to ZooKeeper.
@@ -292,6 +294,7 @@ impl World {
                     weight: self.hosts[*host].weight,
                     boot_id: String::new(),
                     reads: weir_model::policy::FORGETTING_LEVEL,
+                    zone: self.zones.get(host).cloned(),
                 },
                 incarnation: *incarnation,
             },
@@ -377,13 +380,14 @@ impl World {
 
     pub(super) fn tick(&mut self, host: usize) {
         self.check_clocks(host);
-        if self.is_paused(host) {
+        if self.is_paused(host) || self.stays_outside(host) {
             return;
         }
         let tick = self.oracle.steps / 10;
         self.drive_limits(host, |limits, machine, now| {
             limits.retry_policy(machine, now);
             limits.retry_unleased_share(machine);
+            limits.sync_kept_shares(machine, now);
             if tick.is_multiple_of(10) {
                 machine.disk.retry(now);
                 limits.retry_preparation(machine);
@@ -399,6 +403,10 @@ impl World {
         if let Some(mut report) = report.filter(|_| is_due == Some(true)) {
             let members = self.hosts.len() as u64;
             self.hosts[host].report_keys(&mut report, &self.policies, &self.sources, tick, members);
+            report.health.boot_unix_ms = Some(boot_unix_ms(
+                self.wall_clock(host),
+                Duration::from_nanos(local.0),
+            ));
             let daemon = self.daemon(host).expect("the daemon runs");
             report.gates = daemon.gate_news.take(local);
             // A new leader has a new stream, which starts with a full report.

@@ -9,6 +9,7 @@ use weir_model::{LimitId, Nanos, PolicyDocument, Term};
 #[derive(Clone, Debug)]
 pub(crate) struct SavedState {
     pub(crate) is_member: bool,
+    pub(crate) members: u32,
     pub(crate) has_given_up: bool,
     pub(crate) membership_end: Nanos,
     pub(crate) floors: BTreeMap<LimitId, SavedFloor>,
@@ -35,6 +36,7 @@ impl Disk {
         Self {
             state: SavedState {
                 is_member: false,
+                members: 0,
                 has_given_up: false,
                 membership_end: Nanos::NEVER,
                 floors: BTreeMap::new(),

@@ -1,7 +1,7 @@
 //! A host as a follower: the daemon performs the follower's commands, one step at a time.
 
 use weir_coord_core::{follower::Command, host::HostLimits, member::HostUpdate};
-use weir_model::{Amount, Nanos, message::ToNode};
+use weir_model::{Amount, Nanos, health::FleetClock, message::ToNode};
 
 use crate::{
     limit::FINEST,
@@ -28,7 +28,7 @@ impl World {
         if matches!(update, HostUpdate::ForgetTerm(_)) {
             self.hosts[host].seen = Default::default();
         }
-        if !matches!(update, HostUpdate::Member(_)) {
+        if !matches!(update, HostUpdate::Member(_) | HostUpdate::RosterSize(_)) {
             self.save_memory(host);
         }
         self.drive_limits(host, |limits, machine, now| {
@@ -54,7 +54,12 @@ impl World {
             return;
         }
         match message {
-            ToNode::Lease(lease) => return self.pass_lease(to, lease),
+            ToNode::Lease(mut lease) => {
+                if let FleetClock::Median(median) = daemon.member.fleet_clock(steady) {
+                    lease.boot_unix_ms = Some(median);
+                }
+                return self.pass_lease(to, lease);
+            }
             ToNode::Propose(ref propose) => {
                 if let Some(table) = propose
                     .register
@@ -142,7 +147,10 @@ impl World {
         let host_state = &mut self.hosts[host];
         let term = host_state.follower().map(|follower| follower.seen().term);
         for grant in grants.iter().filter(|_| is_commit) {
-            if host_state.machine.kernel.grant(grant.limit) == Some(*grant) {
+            // The kernel has a kept share in place of the floor.
+            let held = host_state.machine.kernel.grant(grant.limit);
+            if held.is_some_and(|held| (held.amount, held.expires) == (grant.amount, grant.expires))
+            {
                 let terms = &mut host_state.lease_terms;
                 terms.insert(grant.limit, term.unwrap_or_default());
             }

@@ -43,6 +43,7 @@ impl World {
             self.faults.outages += 1;
             self.zookeeper.down_until = self.now + self.rng.up_to_ms(6_000);
         }
+        self.inject_sickness();
         self.inject_churn();
         self.inject_data_loss();
         if self.settings.policies {
@@ -213,6 +214,9 @@ impl World {
         self.hosts[host].epoch += 1;
         self.hosts[host].paused_until = Nanos::ZERO;
         self.note(|| format!("{host}: daemon killed"));
+        for gate in self.gates.on(host) {
+            self.gates.process(gate).engine.note_lost_node();
+        }
         if reboots {
             self.faults.reboots += 1;
             let shown = Nanos(self.rng.below(5_000_000_000));

@@ -73,6 +73,15 @@ impl Policies {
         Self(documents.collect())
     }
 
+    /// Gives the first limit of every policy `on_expiry = "keep"`.
+    pub fn keep_first_limit(&mut self) {
+        for document in &mut self.0 {
+            let mut limits = document.policy.limits.to_vec();
+            limits[0].on_expiry = OnExpiry::Keep;
+            document.policy.limits = limits.into();
+        }
+    }
+
     /// Returns one policy with one limit that prefers known sources. It has the default burst, and floors of 2 %
     /// in all.
     #[must_use]

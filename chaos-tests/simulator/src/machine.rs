@@ -110,6 +110,25 @@ impl Machine {
         grant.map_or(Amount::ZERO, |grant| grant.effective(now))
     }
 
+    /// Returns true if the kernel goes on with a kept share of a limit.
+    #[must_use]
+    pub fn is_on_kept_share(&self, limit: &Limit, now: Nanos) -> bool {
+        limit.is_kept()
+            && self
+                .kernel
+                .grant(limit.id)
+                .is_some_and(|grant| grant.expires <= now || grant.expires == Nanos::NEVER)
+    }
+
+    /// Returns the part of [`Self::effective`] for which a leader accounts. Kept shares lie outside I1.
+    #[must_use]
+    pub fn accounted(&self, limit: &Limit, now: Nanos) -> Amount {
+        match self.is_on_kept_share(limit, now) {
+            true => Amount::ZERO,
+            false => self.effective(limit, now),
+        }
+    }
+
     /// Loses everything that is not on disk.
     pub fn lose_power(&mut self) {
         self.kernel.clear();
@@ -261,6 +280,14 @@ impl host::Host for Machine {
             self.disk
                 .save(self.now, |state| state.is_member = is_member);
         }
+    }
+
+    fn saved_members(&self) -> u32 {
+        self.disk.state().members
+    }
+
+    fn save_members(&mut self, members: u32, _: Option<&PolicyDocument>) {
+        self.disk.save(self.now, |state| state.members = members);
     }
 
     fn saved_membership_end(&self) -> Nanos {

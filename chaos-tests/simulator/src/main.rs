@@ -63,6 +63,9 @@ struct Sim {
     /// Add an elastic limit and keyed limits
     #[arg(long)]
     keys: bool,
+    /// Give the first limit `on_expiry = "keep"`
+    #[arg(long)]
+    keep: bool,
     /// Keep the first policy throughout
     #[arg(long)]
     one_policy: bool,
@@ -82,7 +85,7 @@ struct Sim {
     #[arg(long, value_name = "RATE", num_args = 0..=1, default_missing_value = "1000", value_parser = clap::value_parser!(u64).range(200..=100_000))]
     floods: Option<u64>,
     /// Simulate rate limit servers without a fleet: 1 to 5 of them, with copies and files
-    #[arg(long, conflicts_with_all = ["nodes", "gates", "keys", "one_policy", "pattern", "broken", "mutations", "yardsticks", "floods", "digest"])]
+    #[arg(long, conflicts_with_all = ["nodes", "gates", "keys", "keep", "one_policy", "pattern", "broken", "mutations", "yardsticks", "floods", "digest"])]
     peers: bool,
     /// Print a hash of all installed grants and admitted tokens. Builds that make the same decisions print
     /// the same hash
@@ -156,6 +159,7 @@ impl Sim {
             faults: self.faults == FaultChoice::All,
             policies: self.faults == FaultChoice::All && !self.one_policy,
             keys: self.keys,
+            keeps: self.keep,
             gates: self.gates,
             broken,
             logs: self.log,
@@ -189,6 +193,9 @@ impl Sim {
         );
         if self.keys {
             command.push_str(" --keys");
+        }
+        if self.keep {
+            command.push_str(" --keep");
         }
         if self.one_policy {
             command.push_str(" --one-policy");

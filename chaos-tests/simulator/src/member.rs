@@ -71,7 +71,10 @@ impl World {
             }
             Output::Follow(leader) => {
                 let leader = leader.and_then(|(leader, _)| self.host_of(leader));
-                self.daemon(host).expect("it has outputs").followed = leader;
+                let daemon = self.daemon(host).expect("it has outputs");
+                if std::mem::replace(&mut daemon.followed, leader) != leader {
+                    self.network.detach(host);
+                }
             }
             Output::Ask { voter, term, .. } => {
                 if let Some(voter) = self.host_of(voter) {

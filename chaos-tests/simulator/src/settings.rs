@@ -44,6 +44,8 @@ pub struct Settings {
     pub slow: bool,
     /// True to add an elastic limit and keyed limits.
     pub keys: bool,
+    /// True to give the first limit `on_expiry = "keep"`.
+    pub keeps: bool,
     /// Replaces all limits with one of this rate that prefers known sources.
     pub preferring_rate: Option<u64>,
     /// Number of hosts with a gate.
@@ -72,6 +74,7 @@ impl Settings {
             broken: None,
             slow: false,
             keys: false,
+            keeps: false,
             preferring_rate: None,
             gates: 0,
             spares: 0,

@@ -22,11 +22,12 @@ use crate::{
     limits::Policies,
     load::{Load, Pattern},
     mutation::Defect,
-    network::Network,
+    network::{Network, Stream},
     oracle::Oracle,
     rng::Rng,
     settings::{START_TIME, STEP, Settings, TIMING},
     source::{Source, sources},
+    strangers::Stranger,
     zookeeper::{Answer, Request, ZooKeeper},
 };
 
@@ -154,10 +155,16 @@ pub struct World {
     pub now: Nanos,
     /// Source of all random choices.
     pub rng: Rng,
+    /// A generator for sick hosts, so that the other faults of a seed do not depend on them.
+    pub(super) sickness_rng: Rng,
     /// Hosts.
     pub hosts: Vec<Host>,
     /// Index of each host by identity, also of those that were replaced.
     pub index_of_node: BTreeMap<NodeId, usize>,
+    /// The zones of the hosts that have one, by index.
+    pub zones: BTreeMap<usize, String>,
+    /// The hosts whose state directories are those of another fleet.
+    pub(super) strangers: BTreeMap<usize, Stranger>,
     /// ZooKeeper servers.
     pub zookeeper: ZooKeeper,
     /// The latest copy of their data.
@@ -201,7 +208,7 @@ impl World {
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         let mut rng = Rng::new(settings.seed);
-        let policies = match settings.preferring_rate {
+        let mut policies = match settings.preferring_rate {
             Some(rate) => Policies::preferring(settings.nodes, rate),
             None => Policies::new(
                 settings.nodes,
@@ -211,6 +218,9 @@ impl World {
                 settings.has_room_later,
             ),
         };
+        if settings.keeps {
+            policies.keep_first_limit();
+        }
         let sources = sources(&policies.of(PolicyVersion(1)).limits);
         let mut policy = policies.of(PolicyVersion(1)).clone();
         policy.limits = policies.leased(PolicyVersion(1)).to_vec().into();
@@ -249,7 +259,10 @@ impl World {
         let mut world = Self {
             now,
             rng,
+            sickness_rng: Rng::new(settings.seed.rotate_left(32)),
             index_of_node,
+            zones: BTreeMap::new(),
+            strangers: BTreeMap::new(),
             zookeeper: ZooKeeper::new(),
             backup: None,
             lost_term: None,
@@ -473,14 +486,28 @@ impl World {
         if !self.network.connects(from, to, self.now) {
             return;
         }
+        let handshake = match message {
+            Message::Down(_) if !self.network.is_attached(to, from, self.now) => return,
+            Message::Up(_) | Message::Ask(_) if self.network.handshake_trips > 0 => self
+                .network
+                .handshake(from, to, matches!(message, Message::Up(_)), self.now),
+            _ => Duration::ZERO,
+        };
         let delays = if from == to {
             vec![Duration::from_micros(50)]
         } else {
             self.network.delays(&mut self.rng)
         };
+        let stream = (Stream::OfNodes, from, to);
+        let stall = self
+            .network
+            .retransmissions(stream, &mut self.sickness_rng, self.now);
         for delay in delays {
             let message = message.clone();
-            self.schedule(delay, Event::Arrival { from, to, message });
+            self.schedule(
+                handshake + delay + stall,
+                Event::Arrival { from, to, message },
+            );
         }
     }
 
@@ -547,6 +574,9 @@ impl World {
                 counters.offered += offered;
                 counters.admitted += admitted;
                 self.oracle.count(number, index, offered, admitted);
+                if host.machine.is_on_kept_share(limit, local) {
+                    self.oracle.receivers[number].arrived -= admitted as f64;
+                }
             }
         }
     }

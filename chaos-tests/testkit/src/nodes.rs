@@ -93,6 +93,13 @@ impl Node {
         }
     }
 
+    /// Stops the daemon as a service manager does, and waits until it has ended.
+    pub fn stop(&mut self) {
+        let process = self.process.as_mut().expect("the node has started");
+        process.signal(crate::Signal::SIGTERM);
+        assert!(process.wait().success());
+    }
+
     /// Waits until the node is a member.
     pub fn wait_until_ready(&self) {
         wait_until("the node is ready", || self.page("/readyz").is_some());

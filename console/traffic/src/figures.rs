@@ -10,6 +10,8 @@ use crate::{heavy_keys::TopKeys, latency::Latency};
 
 /// The [problem](Gate::problem) of a gateway without a requests document.
 pub const NO_DOCUMENT: &str = "no requests document has arrived from the node";
+/// The problem of a gate whose version cannot read the latest requests file.
+pub const UNREADABLE_DOCUMENT: &str = "it cannot read the requests file";
 
 /// The figures of one gate, or the sums of several.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -27,6 +27,8 @@ use crate::{record::TermRecord, timing::Timing, voters::has_majority_in_each};
 /// spare.
 const ANSWER_LIFETIME_TICKS: u32 = 3;
 
+/// The least silence, in ticks, after which the first candidate begins to ask. A leader sends a message in each tick.
+const LATE_AFTER_TICKS: u32 = 2;
 /// Maximum number of times that the wait for the first message of a term is doubled.
 const MAX_DOUBLINGS: u32 = 3;
 
@@ -159,6 +161,12 @@ impl Candidacy {
         now - self.last_message >= self.timing.leader_timeout()
     }
 
+    /// Returns the time since the start of the current term, or since its leader's latest message.
+    #[must_use]
+    pub fn silence(&self, now: Nanos) -> Duration {
+        now - self.last_message
+    }
+
     /// Records a voter's answer about the leader of `term`.
     pub fn record_answer(&mut self, voter: NodeId, term: Term, suspects: bool, now: Nanos) {
         if term == self.term && suspects {
@@ -178,6 +186,8 @@ impl Candidacy {
         };
         let is_silent = self.suspects(record.term, now);
         let is_long = now - self.last_message >= self.timing.lease * LEASES_WITHOUT_CONFIRMATION;
+        let is_late = record.term == self.term
+            && self.silence(now) >= (self.timeout() / 2).max(self.timing.tick * LATE_AFTER_TICKS);
         let instead_of = match self.queue_position {
             QueuePosition::Lowest
                 if leader == self.node || is_silent && (is_long || !is_registered) =>
@@ -186,6 +196,11 @@ impl Candidacy {
             }
             QueuePosition::Lowest if is_silent => None,
             QueuePosition::After(other) if other == leader && is_silent => Some(leader),
+            // Over a long distance, the connections and the first questions have to be on their way by then.
+            QueuePosition::Lowest if is_late => return Some(Step::Ask(record.term)),
+            QueuePosition::After(other) if other == leader && is_late => {
+                return Some(Step::Ask(record.term));
+            }
             _ => return None,
         };
         self.suspicions.insert(self.node, now);
@@ -248,7 +263,7 @@ mod tests {
             let mut candidacy = candidacy(queue_position);
             candidacy.record_message(Term(5), ms(1_000));
             assert_eq!(
-                candidacy.poll(&record(), false, ms(1_499)),
+                candidacy.poll(&record(), false, ms(1_249)),
                 None,
                 "{queue_position:?}"
             );
@@ -258,9 +273,9 @@ mod tests {
     #[test]
     fn a_majority_of_voters_must_have_lost_the_leader() {
         let mut candidacy = candidacy(QueuePosition::After(node(1)));
-        assert_eq!(candidacy.poll(&record(), false, ms(499)), None);
+        assert_eq!(candidacy.poll(&record(), false, ms(249)), None);
         assert_eq!(
-            candidacy.poll(&record(), false, ms(500)),
+            candidacy.poll(&record(), false, ms(250)),
             Some(Step::Ask(Term(5)))
         );
         candidacy.record_answer(node(3), Term(4), true, ms(510));
@@ -280,6 +295,18 @@ mod tests {
             candidacy.poll(&record(), false, ms(900)),
             Some(Step::Ask(Term(5))),
             "answers expire"
+        );
+    }
+
+    #[test]
+    fn early_answers_start_no_take_over_before_the_timeout() {
+        let mut candidacy = candidacy(QueuePosition::After(node(1)));
+        for voter in [1, 3] {
+            candidacy.record_answer(node(voter), Term(5), true, ms(400));
+        }
+        assert_eq!(
+            candidacy.poll(&record(), false, ms(499)),
+            Some(Step::Ask(Term(5)))
         );
     }
 
@@ -319,7 +346,7 @@ mod tests {
         );
         assert_eq!(
             candidacy(QueuePosition::Lowest).poll(&record(), false, ms(499)),
-            None
+            Some(Step::Ask(Term(5)))
         );
         assert_eq!(
             candidacy(QueuePosition::Lowest).poll(&TermRecord::NO_LEADER, false, ms(0)),

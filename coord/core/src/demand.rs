@@ -18,6 +18,12 @@ const TOLERANCE_DIVISOR: u64 = 64;
 /// The number of tokens by which they may differ in addition.
 const TOLERATED_TOKENS: u64 = 2;
 
+/// The time after which traffic that another limit drops is no demand any more.
+const UNUSABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// A part of the admitted rate stays demand beyond it. With equal shares, this limit would begin to drop that traffic.
+const SPARE_DIVISOR: u64 = 8;
+
 /// The measured use of one limit by one node.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Meter {
@@ -26,6 +32,8 @@ pub struct Meter {
     is_measured: bool,
     /// The number of times that the counters were reset.
     restarts: u32,
+    /// The rate that other limits have kept dropping, for which this limit needs no share.
+    unusable: u64,
     rates: Rates,
 }
 
@@ -126,16 +134,34 @@ impl Meter {
             });
             self.averaged(offered, reports.clamp(1, AVERAGED_TICKS))
         };
+        let admitted = rate(last.admitted, now.admitted);
+        let needed = admitted
+            .0
+            .saturating_add(admitted.0 / SPARE_DIVISOR)
+            .saturating_add(dropped.0);
+        self.follow_unusable(offered.0.saturating_sub(needed), elapsed);
+        let usable = UnitsPerSecond(steady.0.saturating_sub(self.unusable));
         self.rates = Rates {
             offered: steady,
-            admitted: rate(last.admitted, now.admitted),
+            admitted,
             dropped,
             demand: if dropped.0 > 0 {
-                steady.max(probe(report.held))
+                usable.max(probe(report.held))
             } else {
-                steady
+                usable
             },
         };
+    }
+
+    /// Follows the rate that other limits drop: slowly upwards, and at once downwards. Two limits that both wait
+    /// for a share would otherwise take turns, each dropping the traffic for which the other asks.
+    fn follow_unusable(&mut self, dropped_elsewhere: u64, elapsed: Duration) {
+        let growth = u128::from(dropped_elsewhere) * elapsed.min(UNUSABLE_AFTER).as_millis()
+            / UNUSABLE_AFTER.as_millis();
+        self.unusable = self
+            .unusable
+            .saturating_add(growth as u64)
+            .min(dropped_elsewhere);
     }
 
     /// Returns the rates between the two latest reports. Before the second report, only `demand` is

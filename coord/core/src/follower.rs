@@ -88,6 +88,7 @@ impl Grant {
 
 /// A command from a follower to its shell.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[allow(clippy::large_enum_variant, reason = "most commands send a message")]
 pub enum Command {
     /// Install these grants in the kernel. If all are installed and `acknowledge` names a position, call
     /// [`Follower::installed`].

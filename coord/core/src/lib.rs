@@ -15,6 +15,7 @@ pub mod carry;
 pub mod demand;
 pub mod follower;
 pub mod host;
+pub mod identity;
 pub mod key_demands;
 pub mod leader;
 pub mod member;

@@ -178,6 +178,9 @@ pub struct LiveRecord {
     /// levels.
     #[serde(default)]
     pub reads: u32,
+    /// The group of hosts that may fail together, if the node file names one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 impl LiveRecord {

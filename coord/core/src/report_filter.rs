@@ -232,6 +232,7 @@ mod tests {
                 heavy: Vec::new(),
                 lists: Vec::new(),
                 has_open_interface: false,
+                health: Default::default(),
                 gates: Default::default(),
             };
             let rows = self.filter.drop_predicted_rows(report).limits;

@@ -1,8 +1,11 @@
 //! The choice of voters, and majorities.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
-use weir_model::NodeId;
+use weir_model::{LimitId, NodeId};
 
 use crate::record::{MemberRecord, TermRecord};
 
@@ -43,6 +46,52 @@ pub fn choose_voters(ready: &BTreeSet<NodeId>, current: &[NodeId]) -> Vec<NodeId
     voters.truncate(most.saturating_sub(usize::from(most.is_multiple_of(2))));
     voters.sort_unstable();
     voters
+}
+
+/// A group of hosts that may fail together: the hash of its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Zone(u64);
+
+impl Zone {
+    /// Returns the zone with this name.
+    #[must_use]
+    pub const fn of(name: &str) -> Self {
+        Self(LimitId::of(name).0)
+    }
+}
+
+/// Chooses the largest odd set of voters of which no zone has a majority, with current voters first. Without such a
+/// set it is [`choose_voters`]. A host without a zone is one of its own.
+#[must_use]
+pub fn choose_voters_in_zones(
+    ready: &BTreeSet<NodeId>,
+    current: &[NodeId],
+    zones: &BTreeMap<NodeId, Zone>,
+) -> Vec<NodeId> {
+    let spread = |size: usize| {
+        let mut taken = BTreeMap::<Zone, usize>::new();
+        let has_room = |node: &NodeId| {
+            zones.get(node).is_none_or(|zone| {
+                let count = taken.entry(*zone).or_default();
+                *count += 1;
+                *count < majority(size)
+            })
+        };
+        let staying = current.iter().filter(|node| ready.contains(node));
+        let others = ready.iter().filter(|node| !current.contains(node));
+        let mut voters: Vec<NodeId> = staying
+            .chain(others)
+            .copied()
+            .filter(has_room)
+            .take(size)
+            .collect();
+        voters.sort_unstable();
+        (voters.len() == size).then_some(voters)
+    };
+    let mut sizes = (3..=MAX_VOTERS).rev().step_by(2);
+    sizes
+        .find_map(spread)
+        .unwrap_or_else(|| choose_voters(ready, current))
 }
 
 /// Returns the voters of the term that `candidate` takes over from `stored`: the current ones,

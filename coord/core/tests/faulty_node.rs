@@ -271,6 +271,7 @@ fn report() -> impl Strategy<Value = FromNode> {
                 period,
                 limits,
                 gates: Default::default(),
+                health: Default::default(),
             })
         })
 }
@@ -388,6 +389,7 @@ fn acknowledgements_of_future_proposals_are_ignored() {
             period: None,
             limits: vec![row],
             gates: Default::default(),
+            health: Default::default(),
         })
     };
     let acknowledge = |generation| {

@@ -16,6 +16,7 @@ mod member;
 mod new_fleet;
 mod node;
 mod non_voter;
+mod overlapping_limits;
 mod removal;
 mod repeated_proposal;
 mod successive_leaders;

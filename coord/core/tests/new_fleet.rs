@@ -88,6 +88,7 @@ impl Fleet {
             events: Vec::new(),
             last_table: saved.map(Shared::new),
             unreached: Vec::new(),
+            health: Default::default(),
         });
     }
 
@@ -101,7 +102,13 @@ impl Fleet {
                     reports: vec![report.clone()],
                     ended: Vec::new(),
                 };
-                (self.leader).record(report.gate.node, false, &host, TIMING, self.now);
+                (self.leader).record(
+                    report.gate.node,
+                    Default::default(),
+                    &host,
+                    TIMING,
+                    self.now,
+                );
             }
             let is_member = |node| self.reports.iter().any(|one| one.gate.node == node);
             self.leader.update(is_member, TIMING, self.now);

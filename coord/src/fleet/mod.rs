@@ -23,7 +23,7 @@ use weir_coord_core::{
     timing::Timing,
 };
 use weir_model::{
-    Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Term,
+    FleetId, Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Term,
     message::{FromNode, ToNode},
     partition::PARTITIONS,
 };
@@ -31,7 +31,7 @@ use weir_model::{
 use crate::{
     broken,
     grpc::{Inquiry, LeaderLink, Security, Streams},
-    zookeeper::{Event, Refusal, TakeOverFailure, ZooKeeperHandle},
+    zookeeper::{Event, Notes, Refusal, TakeOverFailure, ZooKeeperHandle},
 };
 use trace::TakeOverTrace;
 
@@ -40,6 +40,10 @@ use trace::TakeOverTrace;
 pub enum Notice {
     /// A change for the follower.
     Host(HostUpdate),
+    /// ZooKeeper has confirmed the identity of the fleet.
+    Identity(FleetId),
+    /// The saved state belongs to another fleet, and has to be set aside.
+    Stranger,
     /// A policy is active.
     Policy {
         /// Its version.
@@ -93,6 +97,7 @@ pub struct Fleet {
     updates: VecDeque<HostUpdate>,
     connection: Connection,
     obstacles: Obstacles,
+    notes: Notes,
     roster: watch::Sender<Vec<MemberRecord>>,
     lock_keepers: watch::Sender<Option<BTreeSet<NodeId>>>,
     strict_since: watch::Sender<StrictSince>,
@@ -141,7 +146,7 @@ impl Fleet {
                 partitions: PARTITIONS,
             }),
             link: LeaderLink::secured(timing.leader_timeout(), security.clone()),
-            inquiry: Inquiry::secured(security),
+            inquiry: Inquiry::secured(security, timing.lease),
             zookeeper,
             streams,
             local_messages: VecDeque::new(),
@@ -151,6 +156,7 @@ impl Fleet {
                 since: Instant::now(),
             },
             obstacles: Obstacles::default(),
+            notes: Notes::default(),
             roster: watch::Sender::new(Vec::new()),
             lock_keepers: watch::Sender::default(),
             strict_since: watch::Sender::default(),
@@ -294,8 +300,11 @@ impl Fleet {
                 member.set_queue_position(QueuePosition::Queued, now);
                 self.set_connected(false);
             }
-            Event::Refused(Refusal::DuplicateIdentity { .. }) => {
-                return member.give_up_identity().map(Notice::Host);
+            Event::Refused(Refusal::DuplicateIdentity { address, .. }) => {
+                return member
+                    .give_up_identity()
+                    .or_else(|| member.wait_for_identity(&address))
+                    .map(Notice::Host);
             }
             Event::Unreachable { .. } | Event::Refused(_) => {}
             Event::Accepted => info!("this host can join the fleet again"),
@@ -308,6 +317,9 @@ impl Fleet {
                 self.roster.send_replace(member.members().to_vec());
                 return update.map(Notice::Host);
             }
+            Event::Identity(id) => return Some(Notice::Identity(id)),
+            Event::Stranger => return Some(Notice::Stranger),
+            Event::Notes(notes) => self.notes = notes,
             Event::Live(live) => member.set_live(live),
             Event::Policy { version, document } => {
                 self.zookeeper.remember(version, &document);

@@ -10,10 +10,10 @@ use weir_coord_core::{
     trial::Countdown,
 };
 
-use weir_model::Nanos;
+use weir_model::{Nanos, health::FleetClock};
 
 use super::{Connection, Fleet};
-use crate::zookeeper::ZooKeeperHandle;
+use crate::zookeeper::{Notes, ZooKeeperHandle};
 
 impl Fleet {
     /// Returns the newest term that was read from ZooKeeper.
@@ -62,6 +62,30 @@ impl Fleet {
     #[must_use]
     pub fn lacks_leader(&self, now: Nanos) -> bool {
         self.member.lacks_leader(now)
+    }
+
+    /// Returns true if this node receives nothing from a leader that seems to work.
+    #[must_use]
+    pub fn is_cut_off(&self, now: Nanos) -> bool {
+        self.member.is_cut_off(now)
+    }
+
+    /// Returns the reason why the last connection to a leader failed, unless there is one now.
+    #[must_use]
+    pub fn connection_failure(&self) -> Option<String> {
+        self.link.failure()
+    }
+
+    /// Returns the clock by which this host may drop data of the fleet.
+    #[must_use]
+    pub fn clock(&self, now: Nanos) -> FleetClock {
+        self.member.fleet_clock(now)
+    }
+
+    /// Returns the facts about hosts that are not registered.
+    #[must_use]
+    pub const fn notes(&self) -> &Notes {
+        &self.notes
     }
 
     /// Returns the members.

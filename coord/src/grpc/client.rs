@@ -27,9 +27,13 @@ use weir_tls::{Expected, Security, explain};
 
 use super::capacity::{INBOX_CAPACITY, OUTBOX_CAPACITY};
 
-/// Time limit of one connection attempt. A reachable host of the fleet answers much faster.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Time after which another attempt begins beside the last one. After an outage TCP repeats a lost
+/// Time limit of a connection attempt, as a multiple of the silence: half a lease. With TLS it takes two round trips.
+const CONNECT_TIMEOUT_FACTOR: u32 = 2;
+/// The least such limit.
+const MIN_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Maximum number of attempts within that limit.
+const MAX_ATTEMPTS: u32 = 10;
+/// The least time after which another attempt begins beside the last one. After an outage TCP repeats a lost
 /// packet only after a second, and a lease lasts two.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 /// Time limit for the answer to a ping. A peer that exceeds it may have lost power.
@@ -51,6 +55,7 @@ pub struct LeaderLink {
     leader: watch::Sender<Option<LeaderEndpoint>>,
     outgoing: watch::Sender<Option<Outbox>>,
     incoming: mpsc::Receiver<ToNode>,
+    failure: watch::Receiver<Option<String>>,
 }
 
 /// Identity and address (`host:port`) of the leader.
@@ -75,7 +80,9 @@ impl LeaderLink {
         let (leader, leaders) = watch::channel(None);
         let (outgoing, _) = watch::channel(None);
         let (inbox, incoming) = mpsc::channel(INBOX_CAPACITY);
+        let (failures, failure) = watch::channel(None);
         let ends = StreamEnds {
+            failures,
             outgoing: outgoing.clone(),
             inbox,
             silence,
@@ -86,6 +93,7 @@ impl LeaderLink {
             leader,
             outgoing,
             incoming,
+            failure,
         }
     }
 
@@ -107,6 +115,12 @@ impl LeaderLink {
         }
     }
 
+    /// Returns the reason why the last attempt to open a stream failed, unless one has succeeded since.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        self.failure.borrow().clone()
+    }
+
     /// Returns the next message of the leader.
     pub async fn receive(&mut self) -> Option<ToNode> {
         self.incoming.recv().await
@@ -117,6 +131,7 @@ impl LeaderLink {
 struct StreamEnds {
     outgoing: watch::Sender<Option<Outbox>>,
     inbox: mpsc::Sender<ToNode>,
+    failures: watch::Sender<Option<String>>,
     silence: Duration,
     security: Security,
 }
@@ -157,10 +172,22 @@ async fn keep_attached(mut leaders: watch::Receiver<Option<LeaderEndpoint>>, end
 }
 
 impl StreamEnds {
+    /// Opens a stream, and records the reason of a failure.
+    async fn open(&self, leader: &LeaderEndpoint) -> Result<OpenStream, String> {
+        let limit = MIN_CONNECT_TIMEOUT.max(self.silence * CONNECT_TIMEOUT_FACTOR);
+        let opened = open(leader, &self.security, limit).await;
+        let failure = opened
+            .as_ref()
+            .err()
+            .map(|reason| format!("{}: {reason}", leader.1));
+        self.failures.send_replace(failure);
+        opened
+    }
+
     /// Holds a stream until it ends. Returns whether it was ever open, and the reason for its end.
     async fn attach(&self, leader: &LeaderEndpoint) -> (bool, String) {
         let address = &leader.1;
-        let mut attached = match open(leader, &self.security).await {
+        let mut attached = match self.open(leader).await {
             Ok(attached) => attached,
             Err(reason) => return (false, reason),
         };
@@ -173,7 +200,7 @@ impl StreamEnds {
             let heard = watch::Sender::new(begin);
             attached = tokio::select! {
                 reason = self.listen(stream, &heard) => return (true, reason),
-                other = open_replacement(leader, &self.security, silence, heard.subscribe()) => other,
+                other = open_replacement(leader, self, silence, heard.subscribe()) => other,
             };
             // TCP repeats packets that were lost in an outage only after growing pauses, in the end
             // of seconds.
@@ -216,7 +243,7 @@ impl StreamEnds {
 /// Opens another stream once the current one is silent, and retries until one is open.
 async fn open_replacement(
     leader: &LeaderEndpoint,
-    security: &Security,
+    ends: &StreamEnds,
     silence: Duration,
     mut heard: watch::Receiver<Instant>,
 ) -> OpenStream {
@@ -228,7 +255,7 @@ async fn open_replacement(
         }
         tokio::select! {
             Ok(()) = heard.changed() => {}
-            opened = open(leader, security) => match opened {
+            opened = ends.open(leader) => match opened {
                 Ok(attached) => return attached,
                 Err(reason) => {
                     debug!(leader = %leader.1, %reason, "the leader is silent");
@@ -249,18 +276,19 @@ struct OpenStream {
 async fn open(
     (leader, address): &LeaderEndpoint,
     security: &Security,
+    limit: Duration,
 ) -> Result<OpenStream, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| error.to_string())?
-        .connect_timeout(CONNECT_TIMEOUT)
+        .connect_timeout(limit)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
         .keep_alive_while_idle(true)
         .tcp_nodelay(true);
-    let channel = match timeout(CONNECT_TIMEOUT, connect(&endpoint, security, *leader)).await {
+    let channel = match timeout(limit, connect(&endpoint, security, *leader, limit)).await {
         Ok(Ok(channel)) => channel,
         Ok(Err(error)) => return Err(explain(&error)),
-        Err(_) => return Err(format!("no connection within {CONNECT_TIMEOUT:?}")),
+        Err(_) => return Err(format!("no connection within {limit:?}")),
     };
     let mut client = CoordinationClient::new(channel)
         .max_decoding_message_size(MAX_STREAM_BYTES)
@@ -283,16 +311,17 @@ async fn open(
     })
 }
 
-/// Returns the first connection of several overlapping attempts. At most `CONNECT_TIMEOUT /
-/// ANOTHER_ATTEMPT` of them run at once. A refused connection ends them all.
+/// Returns the first connection of several overlapping attempts. At most [`MAX_ATTEMPTS`] begin within
+/// `limit`. A refused connection ends them all.
 async fn connect(
     endpoint: &Endpoint,
     security: &Security,
     leader: NodeId,
+    limit: Duration,
 ) -> Result<Channel, tonic::transport::Error> {
     let expected = Expected::Node(leader);
     let mut attempts = FuturesUnordered::new();
-    let mut next = interval(NEXT_ATTEMPT_DELAY);
+    let mut next = interval(NEXT_ATTEMPT_DELAY.max(limit / MAX_ATTEMPTS));
     loop {
         tokio::select! {
             _ = next.tick() => attempts.push(weir_tls::connect(endpoint, security, expected)),
@@ -314,8 +343,9 @@ mod tests {
         drop(listener);
         let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
         let anybody = NodeId::from_u128(1);
-        let connecting = connect(&endpoint, &Security::Plain, anybody);
-        let refused = timeout(CONNECT_TIMEOUT, connecting).await;
+        let limit = Duration::from_millis(500);
+        let connecting = connect(&endpoint, &Security::Plain, anybody, limit);
+        let refused = timeout(limit, connecting).await;
         assert!(refused.expect("an answer, not a timeout").is_err());
     }
 }

@@ -1,9 +1,13 @@
 //! Questions to other nodes: whether they lost contact with the leader, and who it is.
 
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use tokio::{sync::mpsc, time::timeout};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tracing::debug;
 use uuid::Uuid;
 use weir_coord_core::member::{LeaderAddress, Leadership, Recollection, VoterAnswer};
@@ -13,8 +17,10 @@ use weir_proto::coordination::v1::{
 };
 use weir_tls::{Expected, Security};
 
-/// Time limit for an answer. A voter that exceeds it is asked again in the next tick.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
+/// The least time limit for an answer; otherwise it is half a lease. A voter is asked again in every tick.
+const MIN_ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
+/// Maximum number of open connections. Two sets of voters and a leader fit; beyond it all are closed.
+const MAX_CONNECTIONS: usize = 16;
 /// Capacity for answers. At most ten nodes are asked in a tick.
 const ANSWER_CAPACITY: usize = 64;
 
@@ -24,23 +30,30 @@ pub struct Inquiry {
     answers: mpsc::Receiver<VoterAnswer>,
     answer_sender: mpsc::Sender<VoterAnswer>,
     security: Security,
+    timeout: Duration,
+    /// The connections that have carried an answer. A further question then takes one round trip instead of three.
+    connections: Connections,
 }
+
+type Connections = Arc<Mutex<BTreeMap<(NodeId, String), Channel>>>;
 
 impl Default for Inquiry {
     fn default() -> Self {
-        Self::secured(Security::Plain)
+        Self::secured(Security::Plain, Duration::ZERO)
     }
 }
 
 impl Inquiry {
     /// Creates an inquiry. With TLS, a peer must have the certificate of the voter that is asked.
     #[must_use]
-    pub fn secured(security: Security) -> Self {
+    pub fn secured(security: Security, lease: Duration) -> Self {
         let (answer_sender, answers) = mpsc::channel(ANSWER_CAPACITY);
         Self {
             answers,
             answer_sender,
             security,
+            timeout: MIN_ANSWER_TIMEOUT.max(lease / 2),
+            connections: Connections::default(),
         }
     }
 
@@ -49,14 +62,20 @@ impl Inquiry {
     pub fn ask(&self, voter: NodeId, address: String, term: Term) {
         let answer_sender = self.answer_sender.clone();
         let security = self.security.clone();
+        let (limit, connections) = (self.timeout, self.connections.clone());
         tokio::spawn(async move {
-            match timeout(
-                ANSWER_TIMEOUT,
-                request_answer(voter, &address, term, &security),
-            )
-            .await
-            {
-                Ok(Ok(answer)) => {
+            let lock = || connections.lock().unwrap_or_else(PoisonError::into_inner);
+            let key = (voter, address);
+            let known = lock().get(&key).cloned();
+            let answered =
+                timeout(limit, request_answer(voter, &key.1, term, &security, known)).await;
+            let mut open = lock();
+            if open.remove(&key).is_none() && open.len() >= MAX_CONNECTIONS {
+                open.clear();
+            }
+            match answered {
+                Ok(Ok((answer, channel))) => {
+                    open.insert(key, channel);
                     let answer = VoterAnswer {
                         voter,
                         term,
@@ -115,20 +134,27 @@ async fn request_answer(
     address: &str,
     term: Term,
     security: &Security,
-) -> Result<v1::SuspectResponse, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| error.to_string())?
-        .tcp_nodelay(true);
-    let channel = weir_tls::connect(&endpoint, security, Expected::Node(voter))
-        .await
-        .map_err(|error| error.to_string())?;
+    known: Option<Channel>,
+) -> Result<(v1::SuspectResponse, Channel), String> {
+    let channel = match known {
+        Some(channel) => channel,
+        None => {
+            let endpoint = Endpoint::from_shared(format!("http://{address}"))
+                .map_err(|error| error.to_string())?
+                .tcp_nodelay(true);
+            let connected = weir_tls::connect(&endpoint, security, Expected::Node(voter)).await;
+            connected.map_err(|error| error.to_string())?
+        }
+    };
     let request = v1::SuspectRequest { term: term.0 };
-    let answer = CoordinationClient::new(channel).suspect(request).await;
+    let answer = CoordinationClient::new(channel.clone())
+        .suspect(request)
+        .await;
     let answer = answer.map_err(|status| status.to_string())?.into_inner();
     // In plain text the address may belong to another host by now. Its answer would count twice:
     // once for itself and once for the voter.
     match Uuid::from_slice(&answer.node) {
-        Ok(node) if NodeId(node) == voter => Ok(answer),
+        Ok(node) if NodeId(node) == voter => Ok((answer, channel)),
         Ok(node) => Err(format!("{node} answers at its address")),
         Err(_) => Err("the answer does not name its node".to_owned()),
     }
@@ -161,7 +187,11 @@ mod tests {
         let [voter, other] = [1, 2].map(NodeId::from_u128);
         let streams = Streams::default();
         let address = serve(streams.clone()).await;
-        let ask = async |node| request_answer(node, &address, TERM, &Security::Plain).await;
+        let ask = async |node| {
+            request_answer(node, &address, TERM, &Security::Plain, None)
+                .await
+                .map(|(answer, _)| answer)
+        };
         for suspected in [Some(TERM), None] {
             streams.suspicion().set(other, suspected);
             let answer = ask(other).await.expect("the right node answers");
@@ -176,7 +206,7 @@ mod tests {
     async fn a_node_without_a_term_gives_no_answer() {
         let address = serve(Streams::default()).await;
         let node = NodeId::from_u128(1);
-        let asked = request_answer(node, &address, TERM, &Security::Plain).await;
+        let asked = request_answer(node, &address, TERM, &Security::Plain, None).await;
         assert!(asked.is_err(), "{asked:?}");
     }
 }

@@ -79,6 +79,7 @@ mod tests {
             period: None,
             limits: (0..rows).map(row).collect(),
             gates: Default::default(),
+            health: Default::default(),
         })
     }
 

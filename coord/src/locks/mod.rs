@@ -34,6 +34,7 @@ pub use failure::{KEY_BYTES_MAX, LOCK_NAME_MAX, LockFailure, Lost, SLOTS_MAX};
 pub(crate) use fences::FenceBase;
 pub use fences::{MAX_SAVED_FENCE, keep_fences_growing};
 pub use held::{Held, Keep};
+pub(crate) use name::DONE_JOBS;
 pub(crate) use name::HOLDER_ZNODES;
 pub use name::is_znode_path;
 pub use places::{KeptPlace, LockState, Place};

@@ -12,7 +12,7 @@ const NAMED: &str = "named-locks";
 const SLOTS: &str = "lock-slots";
 const KEPT: &str = "kept-locks";
 const COMMANDS: &str = "kept-commands";
-const DONE: &str = "done-jobs";
+pub(crate) const DONE_JOBS: &str = "done-jobs";
 /// The directory of the notes of holders.
 const NOTES: &str = "lock-notes";
 /// The znode with the base of all fences.
@@ -116,7 +116,7 @@ impl LockName {
 
     /// Returns the directory of the jobs that are done.
     pub(super) fn done(&self) -> String {
-        format!("{}/{DONE}/{}", self.fleet, key(&self.name))
+        format!("{}/{DONE_JOBS}/{}", self.fleet, key(&self.name))
     }
 }
 

@@ -6,7 +6,9 @@ use weir_coord_core::{
     record::{LiveNode, PolicyRecord, Roster, StoreOutcome, TermRecord},
     trial::Trial,
 };
-use weir_model::{Incarnation, NodeId, PolicyVersion, Term};
+use weir_model::{FleetId, Incarnation, NodeId, PolicyVersion, Term};
+
+use super::Notes;
 
 /// An event from ZooKeeper. Some events describe a state; of each such kind only the latest is kept
 /// until it is read. Answers to commands are all delivered.
@@ -36,6 +38,13 @@ pub enum Event {
         /// Larger than that of every earlier registration of this node.
         incarnation: Incarnation,
     },
+    /// ZooKeeper has the fleet to which this host belongs from now on. Kind: identity.
+    Identity(FleetId),
+    /// This host's saved state belongs to another fleet, and has to be set aside. The shell does nothing more. Kind:
+    /// identity.
+    Stranger,
+    /// The content of `notes`. Kind: notes.
+    Notes(Notes),
     /// The content of `term`. Kind: term.
     Term {
         /// The term in force.
@@ -171,6 +180,16 @@ pub enum Refusal {
         /// The server's reason, and the setting to change.
         reason: String,
     },
+    /// ZooKeeper has another fleet than that of this host's saved state.
+    #[error(
+        "the state directory belongs to another fleet than the one at {root}, so this host stays outside it. Check \
+         `[zookeeper] servers`. To join that fleet, stop the daemon and move its state directory away; a host that \
+         comes alone to a working fleet does that by itself"
+    )]
+    OtherFleet {
+        /// The fleet's root.
+        root: String,
+    },
     /// Another process on this host has registered under this node's identity.
     #[error("another process on this host registered as {node}: two daemons use one identity")]
     Displaced {
@@ -225,6 +244,8 @@ impl Event {
             Self::Unreachable { .. } => Kind::Reach,
             Self::Refused(_) | Self::Accepted => Kind::Refusal,
             Self::Registered { .. } => Kind::Registration,
+            Self::Identity(_) | Self::Stranger => Kind::Identity,
+            Self::Notes(_) => Kind::Notes,
             Self::Term { .. } => Kind::Term,
             Self::Members(_) => Kind::Members,
             Self::Live(_) => Kind::Live,
@@ -248,6 +269,8 @@ pub(super) enum Kind {
     Reach,
     Refusal,
     Registration,
+    Identity,
+    Notes,
     Term,
     Members,
     Live,

@@ -26,6 +26,7 @@ mod document_cache;
 mod election;
 mod event;
 mod handshake;
+mod identity;
 mod layout;
 pub(crate) mod leader_term;
 mod leadership;
@@ -33,6 +34,7 @@ mod link;
 mod lock;
 mod mailbox;
 mod mirror;
+mod notes;
 mod origin;
 mod outcome;
 mod overrides;
@@ -51,17 +53,19 @@ mod retries;
 mod roster;
 mod session;
 mod settings;
+mod sweep;
 pub mod table;
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use weir_coord_core::{
+    identity::Home,
     member::TakeOver,
     record::{LiveRecord, MemberRecord},
     trial::Trial,
 };
-use weir_model::{NodeId, PolicyVersion, Term, partition::Table};
+use weir_model::{NodeId, PolicyVersion, Term, health::FleetClock, partition::Table};
 use zookeeper_client::Acls;
 
 pub use active_policy::{ActivePolicy, Next};
@@ -69,7 +73,9 @@ pub use bans::Ban;
 pub use event::{Busy, Event, Refusal, TakeOverFailure};
 pub use lock::{Guard, LockError, LockName};
 pub use mailbox::{ANSWERS_MAX, Events};
+pub use notes::Notes;
 pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
+pub use path::IDENTITY as IDENTITY_PATH;
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
 pub use requests::{
@@ -105,6 +111,17 @@ pub const COMMANDS_MAX: usize = 16;
 /// [`Events::next`] returns `None`.
 #[must_use]
 pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) {
+    spawn_at_home(settings, live, watch::channel(Some(Home::default())).1)
+}
+
+/// Starts the shell like [`spawn`], for a host with saved state. It reads and writes nothing until `home` has a value,
+/// nor while ZooKeeper has another fleet.
+#[must_use]
+pub fn spawn_at_home(
+    settings: Settings,
+    live: LiveRecord,
+    home: watch::Receiver<Option<Home>>,
+) -> (ZooKeeperHandle, Events) {
     if settings.credentials().is_none() {
         let root = settings.root();
         tracing::warn!(
@@ -176,6 +193,8 @@ pub fn spawn(settings: Settings, live: LiveRecord) -> (ZooKeeperHandle, Events) 
     let sessions = Sessions {
         settings,
         live,
+        home,
+        is_admitted: watch::Sender::new(false),
         outbox: outbox.clone(),
         link: Arc::clone(&link),
         candidacy,
@@ -425,6 +444,12 @@ impl ZooKeeperHandle {
     /// [`LockError`]. No znode remains then, nor if the future is dropped.
     pub async fn lock(&self, name: LockName, patience: Duration) -> Result<Guard, LockError> {
         lock::acquire(&self.link, self.acls, name, self.node, patience).await
+    }
+
+    /// Sets the clock by which this node drops rows that have ended. `boot` is the present reading of the boot clock.
+    pub fn set_clock(&self, clock: FleetClock, boot: Duration) {
+        self.copies
+            .with(|known| known.clock = table::RowClock::new(clock, boot));
     }
 
     /// Returns the store of the `requests` document and of API keys. It does not keep the shell running.

@@ -15,8 +15,12 @@ pub(super) const ENVELOPE: &str = "/envelope";
 pub(super) const EXPERIMENTS: &str = "/experiments";
 /// The reports and counts of experiments. Created with the first one.
 pub(super) const EXPERIMENT_RESULTS: &str = "/experiment-results";
+/// The identity of the fleet. Created by the first node of a release that knows it.
+pub const IDENTITY: &str = "/identity";
 pub(crate) const LIVE: &str = "/live";
 pub(crate) const LOCKS: &str = "/locks";
+/// Facts about hosts that are not registered, each in the name of a child. Created with the first one.
+pub(super) const NOTES: &str = "/notes";
 /// Created with the first gate of a fleet.
 pub(super) const PARTITIONS: &str = "/partitions";
 pub(super) const POLICY: &str = "/policy";

@@ -24,6 +24,9 @@ use super::{
 /// Maximum number of versions in a history, latest first.
 pub const HISTORY_MAX: usize = 100;
 
+/// Maximum number of old versions that one publication deletes. Earlier releases have kept all of them.
+const MAX_FORGOTTEN_AT_ONCE: usize = 50;
+
 /// Maximum size of a document. A server closes the connection on requests above 1 MB
 /// (`jute.maxbuffer`), headers included.
 pub const RECORD_BYTES_MAX: usize = 1_000_000;
@@ -229,7 +232,34 @@ impl Policies {
         let guard = self.lock().await?;
         let published = self.publish_under(&guard, leader_term, publication).await;
         guard.release().await;
+        if published.is_ok() {
+            self.forget_old_versions().await;
+        }
         published
+    }
+
+    /// Deletes all but the latest versions, and those that are or were last in force. After a failure the next
+    /// publication does so.
+    async fn forget_old_versions(&self) {
+        let mut access = Access::new(&self.link, self.patience);
+        let Ok((active, _)) = current(&mut access).await else {
+            return;
+        };
+        let forget = |client: Client| async move {
+            let mut old = versions(&client, path::POLICY)
+                .await?
+                .into_iter()
+                .skip(HISTORY_MAX)
+                .collect::<Vec<_>>();
+            old.retain(|version| ![active.version, active.before].contains(version));
+            for version in old.into_iter().rev().take(MAX_FORGOTTEN_AT_ONCE) {
+                super::sweep::delete_tree(&client, &path::document(version), &|_| Ok(())).await?;
+            }
+            Ok(())
+        };
+        if let Err(failure) = access.read(forget).await {
+            tracing::debug!(?failure, "could not delete old versions of the limits");
+        }
     }
 
     async fn lock(&self) -> Result<Guard, LockError> {

@@ -4,6 +4,9 @@
 //! but another host's registration stays: two hosts with one identity would each spend the same
 //! grants and reservations.
 
+use std::time::Duration;
+
+use tokio::time::sleep;
 use weir_coord_core::record::LiveRecord;
 use weir_model::Incarnation;
 use zookeeper_client::{CreateMode, Error, Stat};
@@ -11,10 +14,14 @@ use zookeeper_client::{CreateMode, Error, Stat};
 use super::{
     context::Session,
     event::{Event, Refusal},
+    notes::Note,
     outcome::Failure,
     path,
     retries::Retries,
 };
+
+/// The longest time for which a copy leaves an identity free, so that the original keeps it through a restart.
+const MAX_COPY_DELAY: Duration = Duration::from_secs(5);
 
 /// The result of one attempt.
 enum Attempt {
@@ -29,18 +36,37 @@ enum Attempt {
 /// waits.
 pub(super) async fn register(session: &mut Session) -> Incarnation {
     let mut retries = Retries::default();
-    let path = path::live(session.live.node);
+    let (node, address) = (session.live.node, session.live.address.clone());
+    let (path, note) = (path::live(node), Note::Copy { address: &address });
+    let mut has_note = false;
     loop {
         match attempt(session).await {
             Ok(Attempt::Registered(stat)) => {
+                if has_note {
+                    let _ = note.remove(node, &session.client).await;
+                }
                 retries.succeeded(session);
                 return incarnation(&stat);
             }
             Ok(Attempt::Taken(refusal)) => {
+                // A host that has rebooted waits for its own earlier registration.
+                let is_copy = !matches!(&refusal, Refusal::DuplicateIdentity { address, .. } if *address == session.live.address);
                 retries.report(session, refusal);
+                if is_copy {
+                    has_note |= note
+                        .leave(node, &session.client, session.acls)
+                        .await
+                        .is_ok();
+                }
                 match session.client.check_and_watch_stat(&path).await {
-                    Ok((Some(_), watcher)) => session.changed(watcher).await,
-                    Ok((None, _)) => {}
+                    Ok((found, watcher)) => {
+                        if found.is_some() {
+                            session.changed(watcher).await;
+                        }
+                        if is_copy {
+                            sleep(session.client.session_timeout().min(MAX_COPY_DELAY)).await;
+                        }
+                    }
                     Err(error) => retries.failed(session, &path, &error).await,
                 }
             }

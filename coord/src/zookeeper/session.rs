@@ -6,7 +6,7 @@ use tokio::{
     sync::{Notify, watch},
     time::{sleep, timeout},
 };
-use weir_coord_core::record::LiveRecord;
+use weir_coord_core::{identity::Home, record::LiveRecord};
 use weir_model::PolicyVersion;
 use zookeeper_client::{Client, Error, SessionState};
 
@@ -15,12 +15,13 @@ use super::{
     context::Session,
     election,
     event::{Event, Refusal},
+    identity,
     layout::{self, Unready},
     leader_term::LeaderTerm,
     link::Link,
     mailbox::Outbox,
-    mirror,
-    outcome::FailureLog,
+    mirror, notes,
+    outcome::{FailureLog, is_definite_no},
     registration,
     relay::Relay,
     retries::{Retries, growing},
@@ -41,6 +42,10 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 pub(super) struct Sessions {
     pub(super) settings: Settings,
     pub(super) live: LiveRecord,
+    /// The fleet of the host's saved state, once the daemon has read that.
+    pub(super) home: watch::Receiver<Option<Home>>,
+    /// True while other tasks may use the session: they must not reach another fleet.
+    pub(super) is_admitted: watch::Sender<bool>,
     pub(super) outbox: Outbox,
     pub(super) link: Arc<watch::Sender<Link>>,
     pub(super) candidacy: watch::Sender<Option<String>>,
@@ -60,6 +65,7 @@ impl Sessions {
             let client = self.connect(&relay).await;
             let state = self.serve(client, &mut last_policy).await;
             self.link.send_replace(Link::default());
+            self.is_admitted.send_replace(false);
             self.candidacy.send_replace(None);
             match state {
                 SessionState::Expired => self.outbox.publish(Event::SessionExpired),
@@ -154,6 +160,7 @@ impl Sessions {
             }
         };
         tokio::pin!(work);
+        let mut admissions = self.is_admitted.subscribe();
         let mut state = states.state();
         loop {
             if state.is_terminated() {
@@ -165,13 +172,16 @@ impl Sessions {
             } else {
                 Event::Disconnected
             });
-            self.link.send_replace(Link {
-                client: Some(client.clone()),
-                is_up,
-            });
-            state = tokio::select! {
-                state = states.changed() => state,
-                never = &mut work => match never {},
+            state = loop {
+                self.link.send_replace(Link {
+                    client: Some(client.clone()),
+                    is_up: is_up && *admissions.borrow_and_update(),
+                });
+                tokio::select! {
+                    state = states.changed() => break state,
+                    _ = admissions.changed() => {}
+                    never = &mut work => match never {},
+                }
             };
             if state == SessionState::SyncConnected {
                 reconnections.send_modify(|count| *count += 1);
@@ -189,6 +199,33 @@ impl Sessions {
             self.ensure_fleet(&top, &mut session).await;
             tokio::select! {
                 () = layout::vanished(session.clone()) => {}
+                () = self.stay_at_home(session.clone(), last_policy) => {}
+            }
+            self.is_admitted.send_replace(false);
+        }
+    }
+
+    /// Takes part for as long as ZooKeeper has this host's fleet. Returns if another one has displaced it.
+    async fn stay_at_home(&self, mut session: Session, last_policy: &mut PolicyVersion) {
+        // A fleet changes its identity only while it has no documents. Those that this host gets later are of the new
+        // identity, so the state from before decides.
+        let saved = self
+            .home
+            .clone()
+            .wait_for(Option::is_some)
+            .await
+            .map(|home| home.clone());
+        let Ok(Some(mut home)) = saved else {
+            return std::future::pending().await;
+        };
+        loop {
+            self.is_admitted.send_replace(false);
+            identity::admit(&mut session, &mut home).await;
+            self.is_admitted.send_replace(true);
+            tokio::select! {
+                is_displaced = identity::changed(session.clone(), &home) => if is_displaced {
+                    return;
+                },
                 never = self.take_part(session.clone(), last_policy) => match never {},
             }
         }
@@ -205,6 +242,7 @@ impl Sessions {
                 never = mirror::term_and_roster(session.clone()) => match never {},
                 never = mirror::live(session.clone()) => match never {},
                 never = mirror::policy(session.clone(), last_policy) => match never {},
+                never = notes::mirror(session.clone()) => match never {},
                 never = mirror::trial(session.clone()) => match never {},
                 never = election::run_candidacy(session.clone(), &self.candidacy, &self.resign) => match never {},
             }
@@ -214,7 +252,16 @@ impl Sessions {
     async fn ensure_fleet(&self, top: &Client, session: &mut Session) {
         let mut retries = Retries::default();
         loop {
-            match layout::ensure(top, &self.settings).await {
+            let ensured = layout::ensure(top, &self.settings).await;
+            // Commands get the same refusal from ZooKeeper at once, and need not wait for their timeouts.
+            self.is_admitted.send_replace(match &ensured {
+                Err(Unready::Refused(_)) => true,
+                Err(Unready::Failed(error)) => {
+                    is_definite_no(error) && !matches!(error, Error::NodeExists | Error::NoNode)
+                }
+                Ok(()) => false,
+            });
+            match ensured {
                 Ok(()) => break,
                 Err(Unready::Refused(refusal)) => retries.refused(session, refusal).await,
                 // Another node is initialising the fleet.

@@ -6,6 +6,7 @@
 //! table. If ZooKeeper comes back without that directory, the nodes store their copies again. If it comes back
 //! with an older state of it, that state counts.
 
+mod clock;
 mod follow;
 mod replica;
 mod rows;
@@ -20,6 +21,7 @@ pub use rows::{Change, MAX_ROWS_PER_SHARD, Outcome, Row, SHARDS, Shard};
 pub use snapshot::{Freshness, Snapshot};
 pub use write::ChangeError;
 
+pub(super) use clock::RowClock;
 pub(super) use replica::RECOVERED;
 pub(super) use rows::{Unreadable, shard_index, shard_path};
 
@@ -32,6 +34,7 @@ use write::{Call, MAX_WAITING_CALLS};
 pub struct Table<R: Row> {
     /// Reads and writes take turns, so that the copy never returns to an earlier state of a znode.
     replica: Arc<Mutex<Replica<R>>>,
+    store: RequestsStore,
     calls: mpsc::Sender<Call<R>>,
     copy: watch::Receiver<Snapshot<R>>,
 }
@@ -43,10 +46,11 @@ impl<R: Row> Table<R> {
         let (sender, copy) = watch::channel(saved);
         let replica = Arc::new(Mutex::new(Replica::new(store.clone(), sender.clone())));
         let (calls, waiting) = mpsc::channel(MAX_WAITING_CALLS);
-        tokio::spawn(follow::follow(store, Arc::clone(&replica), sender));
+        tokio::spawn(follow::follow(store.clone(), Arc::clone(&replica), sender));
         tokio::spawn(write::serve(Arc::clone(&replica), waiting));
         Self {
             replica,
+            store,
             calls,
             copy,
         }
@@ -59,8 +63,15 @@ impl<R: Row> Table<R> {
     }
 
     /// Makes changes, and returns the result of each. The copy has the successful ones by then. The changes of one
-    /// shard are made in their order and in one write.
+    /// shard are made in their order and in one write. A host with a wrong clock refuses all if one has an end.
     pub async fn change(&self, changes: Vec<Change<R>>) -> Vec<Result<Outcome<R>, ChangeError>> {
+        let has_end =
+            |change: &Change<R>| matches!(change, Change::Put(row) if row.ends_at_ms() != u64::MAX);
+        if let Some(reason) = self.store.row_clock().refusal(unix_ms())
+            && changes.iter().any(has_end)
+        {
+            return vec![Err(ChangeError::Unchanged(reason.into())); changes.len()];
+        }
         let stopped = ChangeError::Unknown("the node is stopping".into());
         let mut results = Vec::from_iter(changes.iter().map(|_| Err(stopped.clone())));
         let mut replies = Vec::new();

@@ -84,5 +84,6 @@ pub fn report(number: u128, now: Nanos) -> FromNode {
         lists: Vec::new(),
         has_open_interface: false,
         gates: Default::default(),
+        health: Default::default(),
     })
 }

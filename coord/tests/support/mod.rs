@@ -56,6 +56,7 @@ pub fn live(number: u128) -> LiveRecord {
         weight: 1,
         boot_id: "f3d9".to_owned(),
         reads: 0,
+        zone: None,
     }
 }
 

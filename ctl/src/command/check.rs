@@ -65,6 +65,9 @@ pub(super) fn run(
     if outcome.value.is_some() && document.len() as u64 > MAX_FLEET_BYTES {
         outcome.problems.push(too_large(document.len(), "weir run"));
     }
+    if let Some(policy) = outcome.value.as_ref().filter(|_| is_for_fleet) {
+        outcome.problems.extend(file::expiry_notes(&text, policy));
+    }
     if let Some(problem) = host_file(&text).filter(|_| outcome.value.is_none()) {
         outcome.problems = vec![problem];
     }
@@ -404,7 +407,7 @@ impl Row {
             key: limit.key_amount().map(tokens),
             floor_rate: has_floors.then_some(floor_rate),
             reserved: has_floors.then(|| floor_rate * f64::from(max_members) / rate),
-            on_expiry: limit.is_leased().then_some(limit.on_expiry),
+            on_expiry: (limit.is_leased() || limit.is_kept()).then_some(limit.on_expiry),
             excess: limit.excess.map(|excess| f64::from(excess.0) / 1e6),
             overhead: limit.overhead_bytes,
             quic: limit.quic,

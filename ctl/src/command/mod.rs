@@ -58,23 +58,23 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             None => apply::run(&cli, arguments),
         },
         Command::Experiment(arguments) => reporting(&cli, experiment::run(&cli, arguments)),
-        Command::Diff(arguments) => apply::diff(&cli, &arguments.file),
+        Command::Diff(arguments) => reading(apply::diff(&cli, &arguments.file)),
         Command::Confirm(arguments) => reporting(&cli, confirm::run(&cli, arguments)),
         Command::Rollback(arguments) => reporting(&cli, rollback::run(&cli, arguments)),
-        Command::History(arguments) => history::run(&cli, arguments),
+        Command::History(arguments) => reading(history::run(&cli, arguments)),
         Command::Ban(arguments) => reporting(&cli, ban::add(&cli, arguments)),
         Command::Unban(arguments) => reporting(&cli, ban::remove(&cli, arguments)),
-        Command::Bans => reporting(&cli, ban::list(&cli)),
+        Command::Bans => reporting(&cli, reading(ban::list(&cli))),
         Command::Key(arguments) => key::run(&cli, arguments),
         Command::Customer(arguments) => reporting(&cli, customer::run(&cli, arguments)),
-        Command::Usage(arguments) => reporting(&cli, usage::run(&cli, arguments)),
-        Command::Backup(arguments) => reporting(&cli, backup::take(&cli, arguments)),
+        Command::Usage(arguments) => reporting(&cli, reading(usage::run(&cli, arguments))),
+        Command::Backup(arguments) => reporting(&cli, reading(backup::take(&cli, arguments))),
         Command::Restore(arguments) => reporting(&cli, backup::restore(&cli, arguments)),
         Command::Drain(arguments) => membership::drain(&cli, arguments),
         Command::Remove(arguments) => membership::remove(&cli, arguments),
-        Command::Voters => voters::run(&cli),
+        Command::Voters => reading(voters::run(&cli)),
         Command::Lock(arguments) => lock::run(&cli, arguments),
-        Command::Locks(arguments) => lock::list(&cli, arguments),
+        Command::Locks(arguments) => reading(lock::list(&cli, arguments)),
         Command::Unlock(arguments) => lock::unlock(&cli, arguments),
         Command::Register(arguments) => register::run(&cli, arguments),
         Command::Status => status::run(&cli),
@@ -95,6 +95,14 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Run(arguments) => Err(run::node(&cli, arguments)),
         Command::Gate(arguments) => Err(run::gate(&cli, arguments)),
     }
+}
+
+/// Words the error of a command that changes nothing.
+fn reading(result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
+    result.map_err(|error| match error.downcast_ref() {
+        Some(ClientError::Unavailable(reason)) => ClientError::Unanswered(reason.clone()).into(),
+        _ => error,
+    })
 }
 
 /// With `--json`, prints an object for a failure too.

@@ -32,7 +32,6 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         problems::of_gates(&reply.members, gates.figures()).filter(|_| !reply.lacks_leader);
     let has_old_file = gates.figures().gates.iter().any(|gate| gate.version > 0)
         && ask_requests_version(cli) == Some(0);
-    let lacks_leader = reply.lacks_leader;
     let mut status = Status::from(reply);
     status
         .problems
@@ -41,16 +40,11 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
-        if lacks_leader {
-            // The node that holds the term commits nothing.
-            status.leader = None;
-            for member in &mut status.members {
-                member.is_leader = false;
-            }
-        }
-        let requests = (status.policy_version == 0)
-            .then(|| requests_version(cli))
-            .flatten();
+        // Older daemons do not report that version.
+        let requests = match status.policy_version {
+            0 => requests_version(cli),
+            _ => status.requests_version,
+        };
         print!("{}", summary(&status, requests, output_has_colour()));
         gates.print_gates();
         gates.print_limits();
@@ -95,6 +89,9 @@ fn problem_lines(status: &Status) -> String {
     for problem in &status.problems {
         text += &format!("{:<12} {}\n", "PROBLEM", printable(problem));
     }
+    for warning in &status.warnings {
+        text += &format!("{:<12} {}\n", "WARNING", printable(warning));
+    }
     text
 }
 
@@ -116,7 +113,7 @@ fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> 
         }
     }
     if !status.members.is_empty() {
-        text += &format!("\n{}", members(&status.members, has_colour));
+        text += &format!("\n{}", members(status, has_colour));
     }
     text.extend(status.members.iter().filter_map(absence));
     for list in &status.lists {
@@ -185,6 +182,17 @@ fn leader(status: &Status) -> String {
             named(&leader.name, &leader.address),
             status.term
         ),
+        (None, Some(_))
+            if status
+                .limits
+                .iter()
+                .any(|limit| limit.nodes_on_kept_share > 0) =>
+        {
+            format!(
+                "none, term {}: nodes go on with their kept shares, or fall to their floors",
+                status.term
+            )
+        }
         (None, Some(_)) => format!("none, term {}: nodes fall to their floors", status.term),
         (None, None) => String::from("this host alone"),
     }
@@ -218,13 +226,18 @@ fn policy(status: &Status, requests_version: Option<u64>) -> String {
         (0, Some(version)) => {
             format!("version {version} of the requests file; no limits on packets")
         }
-        (version, _) => match status.trial {
+        (version, requests) => match status.trial {
             Some(trial) => format!(
                 "version {version}; version {} will be rolled back in {} unless `weir confirm` keeps it",
                 trial.version,
                 span(trial.confirm_within_ms)
             ),
-            None => format!("version {version}"),
+            None => match requests {
+                Some(requests) => {
+                    format!("version {version}; version {requests} of the requests file")
+                }
+                None => format!("version {version}"),
+            },
         },
     }
 }
@@ -264,7 +277,7 @@ fn interfaces(status: &Status) -> String {
     text
 }
 
-fn members(members: &[Member], has_colour: bool) -> Table {
+fn members(status: &Status, has_colour: bool) -> Table {
     let columns = [
         ("NODE", Align::Left),
         ("ADDRESS", Align::Left),
@@ -274,9 +287,19 @@ fn members(members: &[Member], has_colour: bool) -> Table {
         ("POLICY", Align::Right),
         ("LAST REPORT", Align::Right),
     ];
-    let mut table = Table::new(&columns, has_colour);
-    for member in members {
-        table.row([
+    // The column is left out if there are none.
+    let has_zones = status.members.iter().any(|member| !member.zone.is_empty());
+    let zone_column = has_zones.then_some(("ZONE", Align::Left));
+    let mut table = Table::new(
+        &Vec::from_iter(columns.into_iter().chain(zone_column)),
+        has_colour,
+    );
+    for member in &status.members {
+        let keeps = status
+            .limits
+            .iter()
+            .any(|limit| limit.keepers.contains(&member.node.name));
+        let cells = [
             member.node.name.clone().into(),
             member.node.address.clone().into(),
             match member.live {
@@ -286,6 +309,7 @@ fn members(members: &[Member], has_colour: bool) -> Table {
             if member.is_leader { "leader" } else { "" }.into(),
             match member.on_floor {
                 true => Cell::new("floor", Tone::Bad),
+                false if keeps => Cell::new("kept", Tone::Bad),
                 false if member.has_no_interfaces => "none".into(),
                 false if !member.live => Cell::missing(),
                 false => "granted".into(),
@@ -295,7 +319,12 @@ fn members(members: &[Member], has_colour: bool) -> Table {
                 Some(ago) => format!("{} ago", span(ago)).into(),
                 None => Cell::missing(),
             },
-        ]);
+        ];
+        table.row(
+            cells
+                .into_iter()
+                .chain(has_zones.then(|| member.zone.clone().into())),
+        );
     }
     table
 }
@@ -351,6 +380,9 @@ fn hot(limit: &LimitStatus) -> String {
 
 fn on_floor(limit: &LimitStatus) -> Cell {
     match limit.nodes_failing_open {
+        0 if limit.nodes_on_kept_share > 0 => {
+            Cell::new(format!("{} KEEP", limit.nodes_on_kept_share), Tone::Bad)
+        }
         0 => limit.nodes_on_floor.to_string().into(),
         open => Cell::new(format!("{open} OPEN"), Tone::Bad),
     }

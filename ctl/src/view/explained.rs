@@ -262,6 +262,7 @@ impl From<v1::ExplainedLimit> for ExplainedLimit {
                 v1::Expiry::Floor => Some("floor"),
                 v1::Expiry::Closed => Some("closed"),
                 v1::Expiry::Open => Some("open"),
+                v1::Expiry::Keep => Some("keep"),
             },
             offered: traffic.map(|traffic| traffic.offered),
             dropped: traffic.map(|traffic| traffic.dropped),

@@ -2,22 +2,57 @@
 
 use weir_model::names::join_names;
 use weir_proto::admin::v1;
-use weir_traffic::figures::{Count, Figures, Gate, Limit, NO_DOCUMENT};
+use weir_traffic::figures::{Count, Figures, Gate, Limit, NO_DOCUMENT, UNREADABLE_DOCUMENT};
+
+use crate::number::short;
 
 /// The problem of a fleet that has begun anew while its gates ran.
 pub(crate) const LOST_REQUESTS_FILE: &str = "the fleet has no requests file, so gates go on with their last one, and refuse \
      all API keys; run `weir restore FILE`, or `weir apply FILE` and `weir key add`";
 
 /// Returns the problems of leader, roster and packet limits, the worst first.
-pub(super) fn of_fleet(status: &v1::StatusReply) -> Vec<String> {
+pub(super) fn of_fleet(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
     let broken = status.limits.iter().filter(|limit| !limit.promise_kept);
     let problems = [
         status.lacks_leader.then(|| missing_leader(status)),
+        status
+            .has_unreadable_requests
+            .then(|| unreadable_requests(status)),
         broken.map(broken_promise).next(),
+        is_outside(status).then(|| "this host is no member of the fleet: it is still joining, or was removed and joins again when weir-node restarts".to_owned()),
         (!status.waiting.is_empty()).then(|| full_roster(status)),
     ];
     let problems = problems.into_iter().flatten();
-    problems.chain(open_interfaces(status)).collect()
+    problems
+        .chain(super::health::problems(status, now_s))
+        .chain(open_interfaces(status))
+        .collect()
+}
+
+/// Returns true if a leader works without the answering host, although its roster has room.
+fn is_outside(status: &v1::StatusReply) -> bool {
+    let is_from_leader = status
+        .members
+        .iter()
+        .any(|member| member.last_report_ms.is_some());
+    let mut known = status
+        .members
+        .iter()
+        .filter_map(|member| member.node.as_ref())
+        .chain(&status.waiting);
+    is_from_leader
+        && status.zookeeper.is_some()
+        && status
+            .node
+            .as_ref()
+            .is_some_and(|own| known.all(|node| node.id != own.id))
+}
+
+fn unreadable_requests(status: &v1::StatusReply) -> String {
+    format!(
+        "this host cannot read version {} of the requests file; upgrade it, or apply a file that its version reads",
+        status.requests_version.unwrap_or_default()
+    )
 }
 
 /// Returns a problem for each way in which packets reach the answering host without limits, and one for all other hosts.
@@ -68,6 +103,15 @@ pub(crate) fn of_gates(members: &[v1::Member], figures: &Figures) -> Option<Stri
             "strict request limits refuse requests because of the gate of {host}: {cause}"
         ));
     }
+    let outdated = figures
+        .gates
+        .iter()
+        .filter(|gate| gate.problem.as_deref() == Some(UNREADABLE_DOCUMENT));
+    if let Some(hosts) = join_names(outdated.map(|gate| gate.node.as_str())) {
+        return Some(format!(
+            "the gates of {hosts} cannot read the requests file; upgrade them, or apply a file that their version reads"
+        ));
+    }
     let lacks_document = |gate: &&Gate| gate.problem.as_deref() == Some(NO_DOCUMENT);
     let empty = figures.gates.iter().filter(lacks_document);
     if let Some(hosts) = join_names(empty.map(|gate| gate.node.as_str())) {
@@ -96,6 +140,16 @@ pub(crate) fn of_gates(members: &[v1::Member], figures: &Figures) -> Option<Stri
 }
 
 fn missing_leader(status: &v1::StatusReply) -> String {
+    let failure = match status.connection_failure.as_str() {
+        "" => String::new(),
+        reason => format!(" (the last connection failed: {reason})"),
+    };
+    if let Some(leader) = status.leader.as_ref().filter(|_| status.is_cut_off) {
+        return format!(
+            "this host is cut off from the leader, {} at {}; check the network and the certificates{failure}",
+            leader.name, leader.address
+        );
+    }
     let runs = |voter: &&v1::Node| {
         let is_voter =
             |member: &&v1::Member| member.node.as_ref().is_some_and(|one| one.id == voter.id);
@@ -121,17 +175,31 @@ fn missing_leader(status: &v1::StatusReply) -> String {
         _ => "an election takes a few seconds; if this lasts, check that all hosts reach each other on port 7946"
             .to_owned(),
     };
-    format!("no leader: {cause}")
+    format!("no leader: {cause}{failure}")
 }
 
 fn broken_promise(limit: &v1::LimitStatus) -> String {
     let pending = join_names(limit.pending.iter().map(|node| node.name.as_str()));
     let cause = match (limit.nodes_failing_open, pending) {
         (1.., _) => "hosts without a grant admit everything, as `on_expiry` says; reconnect them to a leader".to_owned(),
+        (0, _) if limit.nodes_on_kept_share > 0 => kept_shares(limit),
         (0, Some(pending)) => format!("{pending} may still spend more; start them, or remove them"),
         (0, None) => "members may still spend a larger budget; if this lasts, remove those that are gone".to_owned(),
     };
     format!("the promise of {} is broken: {cause}", limit.name)
+}
+
+fn kept_shares(limit: &v1::LimitStatus) -> String {
+    let others = match (limit.nodes_on_kept_share as usize).saturating_sub(limit.keepers.len()) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    format!(
+        "kept shares on {}{others} can exceed the budget by up to {} {}/s; reconnect these hosts to a leader, or remove them",
+        limit.keepers.join(", "),
+        short(limit.largest_excess),
+        limit.unit().name().unwrap_or("tokens")
+    )
 }
 
 fn full_roster(status: &v1::StatusReply) -> String {
@@ -187,13 +255,16 @@ mod tests {
     fn a_missing_leader_is_explained_by_its_cause() {
         let first_line = |status: v1::StatusReply| {
             let lacks_leader = true;
-            of_fleet(&v1::StatusReply {
-                lacks_leader,
-                ..status
-            })
+            of_fleet(
+                &v1::StatusReply {
+                    lacks_leader,
+                    ..status
+                },
+                0,
+            )
             .remove(0)
         };
-        assert!(of_fleet(&fleet(2)).is_empty());
+        assert!(of_fleet(&fleet(2), 0).is_empty());
         assert!(first_line(fleet(1)).contains("2 of 3 voters do not run; start edge-2, edge-3,"));
         assert!(first_line(fleet(2)).contains("port 7946"));
         let zookeeper = Some(v1::ZooKeeper::default());
@@ -209,10 +280,13 @@ mod tests {
     #[test]
     fn a_full_roster_names_both_remedies() {
         let waiting = (4..=13).map(node).collect();
-        let line = of_fleet(&v1::StatusReply {
-            waiting,
-            ..fleet(2)
-        })
+        let line = of_fleet(
+            &v1::StatusReply {
+                waiting,
+                ..fleet(2)
+            },
+            0,
+        )
         .remove(0);
         for part in [
             "edge-11 and 2 more cannot join",

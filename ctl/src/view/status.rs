@@ -6,6 +6,7 @@ use weir_proto::admin::v1;
 use super::{
     basic::{Key, Node, UNKNOWN},
     fleet::Trial,
+    health,
     lists::ListProblems,
     problems,
 };
@@ -28,6 +29,12 @@ pub(crate) struct Status {
     pub(crate) interfaces: Vec<Interface>,
     /// The reasons why the fleet does not work, each with its remedy.
     pub(crate) problems: Vec<String>,
+    /// The failures that are still to come. They do not change the exit code.
+    pub(crate) warnings: Vec<String>,
+    /// The version of the requests file on the answering node; `None` without one.
+    pub(crate) requests_version: Option<u64>,
+    /// The identity of the fleet; `None` on a host alone.
+    pub(crate) fleet_id: Option<String>,
 }
 
 /// An interface that Weir is to protect.
@@ -69,6 +76,18 @@ pub(crate) struct Member {
     /// The reason why `forget_after` does not remove a silent member; left out otherwise.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) never_forgotten: String,
+    /// The ways in which it works badly; left out if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ailments: Vec<String>,
+    /// True if its daemon was stopped in order; left out otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_stopped: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) zone: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) clock_offset_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) certificate_end_s: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -87,11 +106,24 @@ pub(crate) struct LimitStatus {
     pub(crate) pending: Vec<String>,
     pub(crate) nodes_on_floor: u32,
     pub(crate) nodes_failing_open: u32,
+    /// Left out with the next two if there are none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) nodes_on_kept_share: u32,
+    /// The names of the first of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keepers: Vec<String>,
+    /// The most by which their shares can exceed the budget.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) largest_excess: f64,
     pub(crate) offered_rate: f64,
     pub(crate) admitted_rate: f64,
     /// Number of keys with a fleet-wide budget of their own.
     pub(crate) hot_keys: u32,
     pub(crate) heaviest_hot: Option<HotSource>,
+}
+
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 /// The heaviest hot key.
@@ -103,9 +135,16 @@ pub(crate) struct HotSource {
 
 impl From<v1::StatusReply> for Status {
     fn from(reply: v1::StatusReply) -> Self {
+        let now_s = std::time::UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_secs();
         Self {
             lists: ListProblems::among(&reply.members),
-            problems: problems::of_fleet(&reply),
+            problems: problems::of_fleet(&reply, now_s),
+            warnings: health::warnings(&reply, now_s),
+            requests_version: reply.requests_version.filter(|version| *version > 0),
+            fleet_id: Some(reply.fleet_id).filter(|id| !id.is_empty()),
             node: Node::of(reply.node),
             leader: reply.leader.map(|leader| Node::of(Some(leader))),
             term: reply.term,
@@ -142,7 +181,18 @@ impl From<v1::Interface> for Interface {
 
 impl From<v1::Member> for Member {
     fn from(member: v1::Member) -> Self {
+        let name = |ailment: v1::Ailment| {
+            ailment
+                .as_str_name()
+                .trim_start_matches("AILMENT_")
+                .to_lowercase()
+        };
         Self {
+            ailments: member.ailments().map(name).collect(),
+            is_stopped: member.is_stopped,
+            zone: member.zone,
+            clock_offset_ms: member.clock_offset_ms,
+            certificate_end_s: member.certificate_end_s,
             node: Node::of(member.node),
             live: member.live,
             is_leader: member.is_leader,
@@ -168,6 +218,9 @@ impl From<v1::LimitStatus> for LimitStatus {
             pending: limit.pending.into_iter().map(|node| node.name).collect(),
             nodes_on_floor: limit.nodes_on_floor,
             nodes_failing_open: limit.nodes_failing_open,
+            nodes_on_kept_share: limit.nodes_on_kept_share,
+            keepers: limit.keepers,
+            largest_excess: limit.largest_excess,
             offered_rate: limit.offered_rate,
             admitted_rate: limit.admitted_rate,
             hot_keys: limit.hot_keys,

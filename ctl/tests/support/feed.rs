@@ -42,6 +42,7 @@ impl Feed {
             last_report_ms: (number != 17).then_some(80),
             policy_version: 12,
             lists: Vec::new(),
+            ..Default::default()
         };
         v1::StatusReply {
             node: name(0),

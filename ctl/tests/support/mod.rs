@@ -424,6 +424,7 @@ fn status(
         last_report_ms,
         policy_version: if last_report_ms.is_some() { 3 } else { 2 },
         lists: Vec::new(),
+        ..Default::default()
     };
     v1::StatusReply {
         lacks_leader: false,
@@ -459,6 +460,7 @@ fn status(
             nodes_failing_open: 0,
             hot_keys: 0,
             heaviest_hot: None,
+            ..Default::default()
         }],
         daemon_version: "0.1.0".to_owned(),
         voters: [host1, host2, host3]
@@ -468,6 +470,7 @@ fn status(
             .collect(),
         trial: None,
         interfaces: Vec::new(),
+        ..Default::default()
     }
 }
 

@@ -100,7 +100,7 @@ pub const CHAIN: &str = "CHAIN";
 /// `[u32; MANAGEMENT_INDEXES]`: the allow-list's entries that contain a port, or a protocol without
 /// ports, one bit each. First UDP ports, then TCP ports, then protocols.
 pub const MANAGEMENT_PORTS: &str = "MANAGEMENT_PORTS";
-/// Source prefix → [`crate::ManagementSource`]; [`Key4`] with side 0. Frozen.
+/// Source prefix → [`crate::ManagementSource`]; [`Key4`] with side 0.
 pub const MANAGEMENT_SOURCES4: &str = "MANAGEMENT_SOURCES4";
 /// The same for IPv6, [`Key6`].
 pub const MANAGEMENT_SOURCES6: &str = "MANAGEMENT_SOURCES6";
@@ -152,8 +152,8 @@ pub const PINNED: [&str; 33] = [
 pub const KEY_LINE_MASK: &str = "KEY_LINE_MASK";
 /// The same for [`KNOWN`].
 pub const KNOWN_LINE_MASK: &str = "KNOWN_LINE_MASK";
-/// The read-only global (u32): no higher port has entries in [`MANAGEMENT_PORTS`].
-pub const HIGHEST_MANAGEMENT_PORT: &str = "HIGHEST_MANAGEMENT_PORT";
+/// The array of one global (u32): no higher port has entries in [`MANAGEMENT_PORTS`].
+pub const HIGHEST_MANAGEMENT_PORT: &str = ".data.management";
 /// The read-only global (`[u32; 2]`): the first and the last port that the kernel gives to sockets without one.
 pub const EPHEMERAL_PORTS: &str = "EPHEMERAL_PORTS";
 /// The read-only global (u32): number of entries of [`CHAIN`] that packets try.

@@ -84,6 +84,7 @@ impl Dataplane {
             slots: self.maps.slots(),
             key_seed: self.key_seed,
             has_unleased_share: self.has_unleased_share,
+            keeps_key_shares: self.keeps_key_shares,
             cpus: aya::util::nr_cpus().map_or(MOST_CPUS, |cpus| cpus as u32),
         };
         let tables = compile(policy, capacity)?;

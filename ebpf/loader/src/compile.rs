@@ -29,6 +29,8 @@ pub(crate) struct Capacity {
     pub(crate) key_seed: u64,
     /// True if strict keyed limits get this host's unleased share; otherwise they only have leases.
     pub(crate) has_unleased_share: bool,
+    /// True if those with `keep` get it in any case.
+    pub(crate) keeps_key_shares: bool,
     /// Number of CPUs that the host may have.
     pub(crate) cpus: u32,
 }
@@ -148,7 +150,8 @@ fn rule(limit: &Limit, capacity: Capacity) -> Result<Rule, DataplaneError> {
         fraction_bits: limit.scale.fraction_bits,
         shadow: u8::from(limit.mode == Mode::Shadow),
         on_expiry: match limit.on_expiry {
-            policy::OnExpiry::Floor => OnExpiry::Floor,
+            // The daemon installs a kept share in place of the floor.
+            policy::OnExpiry::Floor | policy::OnExpiry::Keep => OnExpiry::Floor,
             policy::OnExpiry::Closed => OnExpiry::Closed,
             policy::OnExpiry::Open => OnExpiry::Open,
         } as u8,
@@ -248,7 +251,9 @@ fn keyed(limit: &Limit, capacity: Capacity) -> Rule {
         }
         policy::Cost::Bits => token_interval.cost_ns(tokens),
     };
-    let is_given = capacity.has_unleased_share || limit.promise != Promise::Strict;
+    let is_given = capacity.has_unleased_share
+        || limit.promise != Promise::Strict
+        || (capacity.keeps_key_shares && limit.is_kept());
     let mask6 = u128::MAX.unbounded_shl(128 - u32::from(key.length_v6));
     let mask6 = mask6.to_be_bytes();
     let revision = limit.revision.regardless_of_scale();

@@ -41,6 +41,7 @@ pub struct Dataplane {
     pub(crate) version: PolicyVersion,
     /// See [`Dataplane::set_unleased_share`].
     pub(crate) has_unleased_share: bool,
+    pub(crate) keeps_key_shares: bool,
     /// See [`Dataplane::membership_end`].
     pub(crate) membership_end: Nanos,
     /// See [`Dataplane::limit_management`].
@@ -88,6 +89,7 @@ impl Dataplane {
             generation: 0,
             version: PolicyVersion(0),
             has_unleased_share: true,
+            keeps_key_shares: false,
             membership_end,
             limits_management: false,
             inherited: Inherited::default(),
@@ -137,6 +139,11 @@ impl Dataplane {
     /// share.
     pub const fn set_unleased_share(&mut self, has_unleased_share: bool) {
         self.has_unleased_share = has_unleased_share;
+    }
+
+    /// Sets whether keyed limits with `keep` get the unleased share in any case, from the next policy on.
+    pub const fn set_keeps_key_shares(&mut self, keeps_key_shares: bool) {
+        self.keeps_key_shares = keeps_key_shares;
     }
 
     /// Applies limits to management traffic whose port or protocol they name, in policies that are prepared from

@@ -56,7 +56,7 @@ pub use crate::{
     groups::{abandoned_interfaces, group_of_owner, present_group},
     hooks::{Condition, Coverage, InterfaceState, Plan, PlannedInterface, plan},
     install::{GrantRequest, InstallOutcome, KernelGrant},
-    loader::{detach, detach_all, load},
+    loader::{Preload, detach, detach_all, load, preload},
     management::ManagementEntry,
     options::{AttachMode, Chain, Clock, Cpus, Hook, Interfaces, LoadOptions, Sizes},
     preflight::preflight,

@@ -2,7 +2,7 @@
 //!
 //! The pinned state of an earlier daemon is reused: the maps with every bucket and grant, and the attachments, whose
 //! program is replaced atomically if it has changed. At every moment, packets are checked by the old program or
-//! by the new one. Each load has its own maps for the allow-list, which are frozen.
+//! by the new one. Each load has its own maps for the allow-list.
 
 use std::{collections::BTreeSet, os::fd::AsFd as _, path::Path, time::Instant};
 
@@ -72,6 +72,50 @@ pub fn load(options: &LoadOptions) -> Result<Dataplane, LoadError> {
     Ok(dataplane)
 }
 
+/// The result of [`preload`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Preload {
+    /// The programs are loaded and pinned now.
+    Done,
+    /// They were so already.
+    Needless,
+    /// The maps are missing, or of another layout.
+    Impossible,
+}
+
+/// Has the kernel verify the programs that the next [`load`] will attach, while another daemon still runs with the
+/// pinned maps. Nothing changes for packets or for that daemon.
+///
+/// # Errors
+///
+/// [`LoadError`]. The next load then verifies the programs itself.
+pub fn preload(options: &LoadOptions) -> Result<Preload, LoadError> {
+    preflight()?;
+    let group = groups::present_group(options)?;
+    let Some((layout, sizes)) = pins::settled_layout(&options.bpffs, &group) else {
+        return Ok(Preload::Impossible);
+    };
+    let options = &LoadOptions {
+        sizes,
+        ..options.clone()
+    };
+    let is_whole = maps::PINNED.iter().all(|name| layout.pin(name).exists());
+    if !is_whole || object::check_shapes(&layout, sizes).is_err() {
+        return Ok(Preload::Impossible);
+    }
+    if Object::pinned(&layout, options).is_some() {
+        return Ok(Preload::Needless);
+    }
+    let mut undo = Undo::default();
+    let mut object = Object::load(&layout, options, &mut undo)?;
+    for attachment in layout.open_attachments()? {
+        object.program(attachment.place)?;
+    }
+    object.pin(&layout, options)?;
+    undo.keep();
+    Ok(Preload::Done)
+}
+
 /// Returns the options with the pinned sizes if other sizes were requested, but there is no saved policy,
 /// which they would need. A wrong size is better than no start.
 fn with_pinned_sizes(options: &LoadOptions, group: &PinGroup) -> Result<LoadOptions, LoadError> {
@@ -112,7 +156,10 @@ impl Loading<'_> {
     /// Reuses a pinned data plane of this layout.
     fn adopt(mut self) -> Result<Loaded, LoadError> {
         let mut object = match Object::pinned(self.own, self.options) {
-            Some(object) => object,
+            Some(object) => {
+                object.update_allow_list(self.own, self.options)?;
+                object
+            }
             None => Object::load(self.own, self.options, &mut self.undo)?,
         };
         object.sweep_new_table(self.own, self.options.sizes)?;
@@ -207,7 +254,7 @@ impl Loading<'_> {
         for place in places {
             object.program(*place)?;
         }
-        object.programs().pin(next, self.options)?;
+        object.pin(next, self.options)?;
         Ok(object)
     }
 
@@ -242,7 +289,7 @@ impl Loading<'_> {
         };
         self.undo.keep();
         // Previously pinned programs can stay until here: they use the same maps.
-        object.programs().pin(self.own, self.options)?;
+        object.pin(self.own, self.options)?;
         dataplane.programs = object
             .programs()
             .duplicate()

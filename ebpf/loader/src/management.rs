@@ -1,14 +1,19 @@
 //! The management allow-list: traffic that passes before any limit is checked.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    os::fd::{AsFd as _, OwnedFd},
+};
 
-use aya::maps::{Array, MapData};
+use aya::maps::{Array, Map, MapData};
 use weir_abi::{ManagementSource, maps};
 use weir_model::{policy::PortRange, prefix::Prefix};
 
 use crate::{
     compile::{all_addresses, flatten},
     error::{LoadError, refused},
+    maps::typed,
+    sys,
     tries::Tries,
 };
 
@@ -35,25 +40,72 @@ struct Tables {
     sources: Vec<(Prefix, ManagementSource)>,
 }
 
-/// Writes the allow-list into new, empty maps.
+/// The maps of the allow-list, each with the name of its pin. Every load of the programs has its own, and no daemon
+/// keeps a descriptor of them.
+pub(crate) const MAPS: [(&str, &str); 4] = [
+    (maps::MANAGEMENT_PORTS, "management-ports"),
+    (maps::HIGHEST_MANAGEMENT_PORT, "management-bound"),
+    (maps::MANAGEMENT_SOURCES4, "management-sources4"),
+    (maps::MANAGEMENT_SOURCES6, "management-sources6"),
+];
+
+/// Replaces the allow-list in its [`MAPS`]. While that runs, a packet may be judged by parts of both lists.
 pub(crate) fn write(
     entries: &[ManagementEntry],
-    ports: &mut Array<MapData, u32>,
-    sources: &mut Tries<ManagementSource>,
+    [ports, bound, v4, v6]: &[OwnedFd; 4],
 ) -> Result<(), LoadError> {
     let tables = compile(entries)?;
-    for (index, bits) in tables.ports {
-        ports
-            .set(index, bits, 0)
-            .map_err(|error| refused(maps::MANAGEMENT_PORTS, error))?;
+    let open = |name, map: &OwnedFd| {
+        let map = map.try_clone().map_err(|source| refused(name, source))?;
+        MapData::from_fd(map).map_err(|source| refused(name, source))
+    };
+    let array = |name, map| typed::<Array<MapData, u32>>(name, Map::Array(open(name, map)?));
+    let (mut by_index, mut highest) = (
+        array(maps::MANAGEMENT_PORTS, ports)?,
+        array(maps::HIGHEST_MANAGEMENT_PORT, bound)?,
+    );
+    let mut sources = Tries::new(
+        [maps::MANAGEMENT_SOURCES4, maps::MANAGEMENT_SOURCES6],
+        |name| {
+            open(
+                name,
+                if name == maps::MANAGEMENT_SOURCES4 {
+                    v4
+                } else {
+                    v6
+                },
+            )
+            .map(Map::LpmTrie)
+        },
+    )?;
+
+    let (mut indexes, mut before) = (
+        vec![0; maps::MANAGEMENT_INDEXES],
+        vec![0_u32; maps::MANAGEMENT_INDEXES],
+    );
+    // SAFETY: aya has checked that keys and values are `u32`, and both buffers have room for the same number.
+    let read =
+        unsafe { sys::lookup_batch(ports.as_fd(), 0, &mut indexes, before.as_mut_ptr().cast()) };
+    read.map_err(|source| refused(maps::MANAGEMENT_PORTS, source))?;
+    for (index, before) in (0..).zip(before) {
+        let bits = tables.ports.get(&index).copied().unwrap_or_default();
+        if bits != before {
+            by_index
+                .set(index, bits, 0)
+                .map_err(|error| refused(maps::MANAGEMENT_PORTS, error))?;
+        }
     }
-    sources
-        .insert_all(0, tables.sources)
-        .map_err(|error| refused("the allow-list's sources", error))
+    highest
+        .set(0, highest_port(entries), 0)
+        .map_err(|error| refused(maps::HIGHEST_MANAGEMENT_PORT, error))?;
+    let written = sources
+        .clear(0)
+        .and_then(|()| sources.insert_all(0, tables.sources));
+    written.map_err(|error| refused("the allow-list's sources", error))
 }
 
 /// Returns the highest TCP or UDP port of the allow-list; 0 if it has none.
-pub(crate) fn highest_port(entries: &[ManagementEntry]) -> u32 {
+fn highest_port(entries: &[ManagementEntry]) -> u32 {
     let of_ports = entries
         .iter()
         .flat_map(indexes)

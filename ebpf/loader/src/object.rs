@@ -1,7 +1,9 @@
 //! The embedded object in the kernel: its maps and programs.
 
 use std::{
-    fs, io,
+    fs,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    io,
     os::fd::{AsFd as _, BorrowedFd, OwnedFd},
     path::Path,
 };
@@ -17,20 +19,24 @@ use crate::{
     error::{LoadError, file_error, refused},
     hooks::Place,
     kernel_types::PacketRecord,
-    management::{self, ManagementEntry},
+    management,
     maps::typed,
     memory,
     options::{Chain, Clock, LoadOptions, Sizes},
     pins::PinDirectory,
     programs::{Programs, ephemeral_ports},
     sys,
-    tries::Tries,
     undo::Undo,
 };
+
+/// The symbolic link that describes the content of the pinned allow-list.
+const ALLOW_LIST_NOTE: &str = "management";
 
 /// The loaded programs, and those that can still be loaded with the same maps.
 pub(crate) struct Object {
     programs: Programs,
+    /// Their [`management::MAPS`].
+    allow_list: [OwnedFd; 4],
     /// `None` for the programs of an earlier daemon.
     unloaded: Option<Unloaded>,
     test_clock: Option<Array<MapData, u64>>,
@@ -56,7 +62,8 @@ impl Object {
             sweep: load_program(&mut object, maps::SWEEP_PROGRAM)?,
             attachable: Default::default(),
         };
-        write_management(&object, &options.management)?;
+        let allow_list = allow_list(&object)?;
+        management::write(&options.management, &allow_list)?;
         let test_clock = match options.clock {
             Clock::Boot => None,
             Clock::Test => Some(open_array(&object, maps::TEST_CLOCK)?),
@@ -68,6 +75,7 @@ impl Object {
         };
         Ok(Self {
             programs,
+            allow_list,
             unloaded: Some(Unloaded { object, xdp }),
             test_clock,
         })
@@ -95,12 +103,42 @@ impl Object {
     /// Returns the programs that an earlier daemon loaded, if this one would load the same.
     pub(crate) fn pinned(pins: &PinDirectory, options: &LoadOptions) -> Option<Self> {
         let programs = Programs::pinned(pins, options)?;
+        let [ports, bound, v4, v6] =
+            management::MAPS.map(|(_, pin)| sys::open_pinned(&pins.pin(pin)).ok());
         let fits = |name: &str| check_shape(name, options.sizes, &pins.pin(name)).is_ok();
         maps::PINNED.iter().all(|name| fits(name)).then_some(Self {
             programs,
+            allow_list: [ports?, bound?, v4?, v6?],
             unloaded: None,
             test_clock: None,
         })
+    }
+
+    /// Gives the programs of an earlier daemon the allow-list of the options, unless they have it.
+    pub(crate) fn update_allow_list(
+        &self,
+        pins: &PinDirectory,
+        options: &LoadOptions,
+    ) -> Result<(), LoadError> {
+        let note = pins.pin(ALLOW_LIST_NOTE);
+        if fs::read_link(&note)
+            .is_ok_and(|written| written.as_os_str() == allow_list_hash(options).as_str())
+        {
+            return Ok(());
+        }
+        // An interrupted change leaves no note, so the next start repeats it.
+        let _ = fs::remove_file(note);
+        management::write(&options.management, &self.allow_list)
+    }
+
+    /// Pins the programs with their allow-list, for the next start.
+    pub(crate) fn pin(&self, pins: &PinDirectory, options: &LoadOptions) -> Result<(), LoadError> {
+        let _ = fs::remove_file(pins.pin(ALLOW_LIST_NOTE));
+        for ((_, name), map) in management::MAPS.iter().zip(&self.allow_list) {
+            pins.replace_pin(name, map.as_fd())?;
+        }
+        self.programs.pin(pins, options)?;
+        pins.write_note(ALLOW_LIST_NOTE, &allow_list_hash(options))
     }
 
     pub(crate) const fn programs(&self) -> &Programs {
@@ -141,6 +179,12 @@ impl Object {
     }
 }
 
+fn allow_list_hash(options: &LoadOptions) -> String {
+    let mut hasher = DefaultHasher::new();
+    format!("{:?}", options.management).hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
+}
+
 fn load_object(
     record: Option<PacketRecord>,
     pins: &PinDirectory,
@@ -154,8 +198,6 @@ fn load_object(
     loader.override_global(maps::TEST_CLOCK_SWITCH, &switch, true);
     loader.override_global(maps::KEY_LINE_MASK, &key_line_mask, true);
     loader.override_global(maps::KNOWN_LINE_MASK, &known_line_mask, true);
-    let highest_port = management::highest_port(&options.management);
-    loader.override_global(maps::HIGHEST_MANAGEMENT_PORT, &highest_port, true);
     let flags_offset = record.map_or(0, |record| record.flags);
     loader.override_global(maps::PACKET_FLAGS_OFFSET, &flags_offset, true);
     let ports = ephemeral_ports();
@@ -312,16 +354,16 @@ fn sweep_all(program: BorrowedFd<'_>, sizes: Sizes) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes and freezes the allow-list.
-fn write_management(object: &Ebpf, entries: &[ManagementEntry]) -> Result<(), LoadError> {
-    const SOURCES: [&str; 2] = [maps::MANAGEMENT_SOURCES4, maps::MANAGEMENT_SOURCES6];
-    let mut ports = open_array(object, maps::MANAGEMENT_PORTS)?;
-    let mut sources = Tries::new(SOURCES, |name| open(object, name).map(Map::LpmTrie))?;
-    management::write(entries, &mut ports, &mut sources)?;
-    for name in [maps::MANAGEMENT_PORTS, SOURCES[0], SOURCES[1]] {
-        sys::freeze(open(object, name)?.fd().as_fd()).map_err(|source| refused(name, source))?;
-    }
-    Ok(())
+/// Returns the maps of the allow-list.
+fn allow_list(object: &Ebpf) -> Result<[OwnedFd; 4], LoadError> {
+    let [ports, bound, v4, v6] = management::MAPS.map(|(name, _)| {
+        let map = open(object, name)?;
+        map.fd()
+            .as_fd()
+            .try_clone_to_owned()
+            .map_err(|source| refused(name, source))
+    });
+    Ok([ports?, bound?, v4?, v6?])
 }
 
 /// Opens an array or a trie of the object again. The object must keep its own descriptor, since the programs that are

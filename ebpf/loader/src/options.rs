@@ -28,7 +28,7 @@ pub struct LoadOptions {
     pub may_use_tcx: bool,
     /// The CPUs, for the size of new counters.
     pub cpus: Cpus,
-    /// Traffic that passes before any limit is checked. It cannot be changed while the program runs.
+    /// Traffic that passes before any limit is checked. Only a load changes it.
     pub management: Vec<ManagementEntry>,
     /// The programs' clock.
     pub clock: Clock,

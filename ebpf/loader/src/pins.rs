@@ -7,7 +7,7 @@ use std::{
     ffi::CString,
     fs::{self, File, TryLockError},
     io,
-    os::fd::AsFd as _,
+    os::fd::{AsFd as _, BorrowedFd},
     os::unix::{
         ffi::OsStrExt as _,
         fs::{DirBuilderExt as _, MetadataExt as _, symlink},
@@ -262,6 +262,15 @@ impl PinDirectory {
         Ok(())
     }
 
+    /// Pins a map or a program, and replaces an earlier pin of that name atomically.
+    pub(crate) fn replace_pin(&self, name: &str, object: BorrowedFd<'_>) -> Result<(), LoadError> {
+        let (path, new) = (self.pin(name), self.pin(&format!("{name}-new")));
+        // Remains of a run that was killed at this point.
+        let _ = fs::remove_file(&new);
+        let pinned = sys::pin(object, &new).and_then(|()| fs::rename(&new, &path));
+        pinned.map_err(|source| file_error(&path, source))
+    }
+
     /// Writes a text as the target of a symbolic link, since bpffs has no regular files.
     pub(crate) fn write_note(&self, name: &str, text: &str) -> Result<(), LoadError> {
         let (path, new) = (self.pin(name), self.pin(&format!("{name}-new")));
@@ -335,6 +344,14 @@ impl PinDirectory {
         }
         fs::remove_dir(&self.path).map_err(|source| file_error(&self.path, source))
     }
+}
+
+/// Returns the only layout of a group without its lock, if it is of this version and not taking over from another.
+pub(crate) fn settled_layout(bpffs: &Path, group: &str) -> Option<(PinDirectory, Sizes)> {
+    let [path] = <[PathBuf; 1]>::try_from(entries(&path(bpffs, group)).ok()?).ok()?;
+    let layout = PinDirectory { path };
+    let sizes = layout.sizes().filter(|_| layout.predecessor().is_none())?;
+    Some((layout, sizes))
 }
 
 /// Returns the attachments of a group that can be read, in any of its layouts.

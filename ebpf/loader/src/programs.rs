@@ -20,6 +20,7 @@ use weir_abi::maps;
 use crate::{
     error::{LoadError, file_error},
     hooks::Place,
+    management,
     options::{Clock, LoadOptions},
     pins::PinDirectory,
     sys,
@@ -73,15 +74,10 @@ impl Programs {
     /// need the programs to take over, or to go back.
     pub(crate) fn pin(&self, pins: &PinDirectory, options: &LoadOptions) -> Result<(), LoadError> {
         for (name, program) in self.all() {
-            let (path, new) = (pins.pin(name), pins.pin(&format!("{name}-new")));
-            // Remains of a run that was killed at this point.
-            let _ = fs::remove_file(&new);
-            let Some(program) = program else {
-                let _ = fs::remove_file(&path);
-                continue;
-            };
-            let pinned = sys::pin(program, &new).and_then(|()| fs::rename(&new, &path));
-            pinned.map_err(|source| file_error(&path, source))?;
+            match program {
+                Some(program) => pins.replace_pin(name, program)?,
+                None => drop(fs::remove_file(pins.pin(name))),
+            }
         }
         let text = self.description(pins, options);
         pins.write_note(
@@ -110,11 +106,11 @@ impl Programs {
     /// Describes the source, the ids and the maps of the programs.
     fn description(&self, pins: &PinDirectory, options: &LoadOptions) -> io::Result<String> {
         let LoadOptions {
-            management,
             clock,
             sizes,
             chain,
             // These options do not change the programs.
+            management: _,
             interfaces: _,
             group: _,
             owner: _,
@@ -129,18 +125,17 @@ impl Programs {
         // This hash only tells versions apart; nobody but root can write here.
         let mut hasher = DefaultHasher::new();
         weir_object::OBJECT.hash(&mut hasher);
-        format!(
-            "{management:?} {clock:?} {sizes:?} {chain:?} {:?}",
-            ephemeral_ports()
-        )
-        .hash(&mut hasher);
+        format!("{clock:?} {sizes:?} {chain:?} {:?}", ephemeral_ports()).hash(&mut hasher);
         let mut used = Vec::new();
         let mut ids = String::new();
         for program in self.all().filter_map(|(_, program)| program) {
             used.push(sys::maps_of(program)?);
             ids += &format!("-{}", sys::info::<sys::ProgramInfo>(program)?.id);
         }
-        let paths = maps::PINNED.map(|name| pins.pin(name));
+        let names = maps::PINNED
+            .into_iter()
+            .chain(management::MAPS.map(|(_, pin)| pin));
+        let paths = Vec::from_iter(names.map(|name| pins.pin(name)));
         for path in paths.iter().chain(chain.as_ref().map(|chain| &chain.path)) {
             let id = sys::info::<sys::MapInfo>(sys::open_pinned_read_only(path)?.as_fd())?.id;
             for by_program in &used {

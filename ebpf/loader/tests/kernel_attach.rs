@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 use weir_abi::maps;
 use weir_loader::{
     AttachMode, Condition, GrantRequest, InstallOutcome, LoadError, LoadOptions, ManagementEntry,
+    Preload, preload,
 };
 use weir_model::{LimitId, Nanos, PolicyVersion, policy::PortRange};
 
@@ -221,9 +222,9 @@ fn a_restart_reuses_identical_programs() {
         assert!(matches!(outcomes[..], [InstallOutcome::Installed { .. }]));
         drop(dataplane);
 
-        // Another allow-list needs another program with frozen maps.
+        // Another allow-list needs no other program.
         let (third, dataplane) = load(&ssh());
-        assert_ne!(third, second);
+        assert_eq!(third, second);
         drop(dataplane);
         assert_eq!(load(&ssh()).0, third);
 
@@ -232,6 +233,40 @@ fn a_restart_reuses_identical_programs() {
         let layout = fs::read_dir(pins).unwrap().next().unwrap().unwrap().path();
         fs::remove_file(layout.join("sweep")).unwrap();
         assert_ne!(load(&ssh()).0, third);
+    });
+}
+
+/// Guarantee 11.
+#[test]
+fn a_start_attaches_the_programs_that_were_loaded_beside_the_running_daemon() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let options = host.options(&["near"]);
+        assert_eq!(preload(&options).unwrap(), Preload::Impossible);
+        let running = host.load(&options).unwrap();
+        let before = program_id("near");
+        assert_eq!(preload(&options).unwrap(), Preload::Needless);
+
+        // Without their description, the pinned programs are those of another version.
+        let layout = fs::read_dir(host.bpffs().join("weir/test"))
+            .unwrap()
+            .next()
+            .unwrap()
+            .unwrap()
+            .path();
+        fs::remove_file(layout.join("loaded")).unwrap();
+        assert_eq!(preload(&options).unwrap(), Preload::Done);
+        let described = fs::read_link(layout.join("loaded")).unwrap();
+        assert_eq!(program_id("near"), before);
+
+        drop(running);
+        let _next = host.load(&options).unwrap();
+        assert_ne!(program_id("near"), before);
+        assert_eq!(
+            fs::read_link(layout.join("loaded")).unwrap(),
+            described,
+            "the start has loaded no program"
+        );
     });
 }
 

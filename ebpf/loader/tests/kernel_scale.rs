@@ -160,6 +160,10 @@ fn pinned_bytes(directory: &std::path::Path) -> u64 {
             sum += pinned_bytes(&path);
             continue;
         }
+        // The allow-list belongs to the programs, and has the same size with any policy.
+        if path.to_string_lossy().contains("/management-") {
+            continue;
+        }
         let output = Command::new("bpftool")
             .args(["--json", "map", "show", "pinned", path.to_str().unwrap()])
             .output()

@@ -56,6 +56,53 @@ fn packets_are_limited_and_management_passes_first() {
     });
 }
 
+/// Guarantee 11.
+#[test]
+fn another_allow_list_replaces_the_whole_earlier_one() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let load = |port, from: &str| {
+            let mut options = host.options(&["near"]);
+            options.management = vec![ManagementEntry {
+                ports: vec![PortRange {
+                    first: port,
+                    last: port,
+                }],
+                from: vec![from.parse().unwrap()],
+                ..ManagementEntry::default()
+            }];
+            host.load(&options).unwrap()
+        };
+        let mut strict = limit("nothing");
+        strict.budget = amount(1, 1);
+        load(22, "198.18.0.0/15")
+            .activate(&policy([strict]), PolicyVersion(1))
+            .unwrap();
+        let dataplane = load(51_820, "203.0.113.0/24");
+
+        let far = Wire::open("far");
+        let destination: IpAddr = "198.18.0.2".parse().unwrap();
+        let cases = [
+            ("203.0.113.1", 51_820, 1),
+            ("203.0.113.1", 22, 2),
+            ("198.18.0.1", 51_820, 4),
+            ("198.18.0.1", 22, 8),
+        ];
+        for (source, port, count) in cases {
+            (0..count).for_each(|_| {
+                far.send(&frames::tcp(
+                    source.parse().unwrap(),
+                    destination,
+                    (40_000, port),
+                ))
+            });
+        }
+        let counted = || dataplane.counters().unwrap();
+        wait_for("15 packets", || counted().totals.received.packets == 15);
+        assert_eq!(counted().of(Reason::Management).packets, 1);
+    });
+}
+
 #[test]
 fn the_kernel_falls_to_the_floor_without_a_daemon() {
     TestHost::run_alone(|host| {

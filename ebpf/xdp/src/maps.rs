@@ -167,6 +167,7 @@ pub(crate) static KNOWN_LINE_MASK: Global<u32> = Global::new(KNOWN_LINES - 1);
 
 /// See `weir_abi::maps::HIGHEST_MANAGEMENT_PORT`.
 #[unsafe(no_mangle)]
+#[unsafe(link_section = ".data.management")]
 pub(crate) static HIGHEST_MANAGEMENT_PORT: Global<u32> = Global::new(u16::MAX as u32);
 /// See `weir_abi::maps::EPHEMERAL_PORTS`.
 #[unsafe(no_mangle)]

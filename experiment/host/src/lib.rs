@@ -13,6 +13,6 @@ mod store;
 pub use self::{
     judges::{Judges, LOOK_PERIOD, Reports},
     pending::PendingTallies,
-    row_files::{RowFile, RowFiles, WAIT_PERIOD},
+    row_files::{RowFile, RowFiles, SUFFIX as ROWS_SUFFIX, WAIT_PERIOD},
     store::{Store, for_console, report},
 };

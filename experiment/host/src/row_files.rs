@@ -19,7 +19,7 @@ use crate::journal::Journal;
 pub const WAIT_PERIOD: Duration = Duration::from_secs(1);
 
 /// The end of the files' names, after the identity of the experiment.
-const SUFFIX: &str = "-rows";
+pub const SUFFIX: &str = "-rows";
 
 /// The pause after a failed write. Meanwhile the rows are only in memory.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);

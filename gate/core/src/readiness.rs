@@ -14,12 +14,15 @@ pub enum Handicap {
     CutOff,
     /// It has no lease, although another gate has one.
     WithoutLease,
+    /// The responses of its host keep arriving late at the leader, unlike those of most others.
+    Lossy,
 }
 
 /// The facts of the latest lease and the latest tick.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
     pub(crate) is_cut_off: bool,
+    pub(crate) is_lossy: bool,
     /// The time since which only other gates have had a lease.
     lags_since: Option<Duration>,
     has_direct_link: bool,
@@ -38,6 +41,9 @@ impl Readiness {
         // Without a lease, only a link can show that the cut has ended.
         if self.is_cut_off && (has_lease || !self.has_direct_link) {
             return Some(Handicap::CutOff);
+        }
+        if self.is_lossy && has_lease {
+            return Some(Handicap::Lossy);
         }
         let since = self.lags_since.filter(|_| !has_lease)?;
         (now >= since + MAX_LEASE_LAG).then_some(Handicap::WithoutLease)

@@ -35,14 +35,26 @@ pub(crate) struct Table {
     max_keys: usize,
     /// The partition that was swept last.
     cursor: u8,
-    /// Number of keys below which a window stays until it has ended on every gate's clock.
-    lingering_below: usize,
+    lingering: Lingering,
+    /// The sum of `ended` over all shards.
+    ended: usize,
+}
+
+/// The treatment of a window that has ended on this gate's clock, and perhaps not on another's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lingering {
+    Never,
+    /// It stays until a new key needs its room.
+    WhileThereIsRoom,
+    Always,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Shard {
     counters: KeyMap<Counter>,
     sweep_at: Duration,
+    /// The number of windows that the last sweep has left although they had ended, and that may make room.
+    ended: usize,
 }
 
 /// The counters of one partition, outside their table.
@@ -104,23 +116,24 @@ impl Table {
             total: 0,
             max_keys,
             cursor: 0,
-            lingering_below: 0,
+            lingering: Lingering::Never,
+            ended: 0,
         }
     }
 
     /// Returns a table for strict limits.
     pub(crate) fn strict(max_keys: usize) -> Self {
         Self {
-            lingering_below: usize::MAX,
+            lingering: Lingering::Always,
             ..Self::new(max_keys)
         }
     }
 
     /// Returns a table for the elastic limits of a fleet, whose partitions may move to a gate with a slower clock.
-    /// It keeps ended windows only while it is less than half full, so that they displace no new key.
+    /// Its ended windows stay until a new key needs their room.
     pub(crate) fn elastic_in_fleet(max_keys: usize) -> Self {
         Self {
-            lingering_below: max_keys / 2,
+            lingering: Lingering::WhileThereIsRoom,
             ..Self::new(max_keys)
         }
     }
@@ -167,21 +180,23 @@ impl Table {
 
     /// Returns the room for further keys in the group of this one.
     pub(crate) fn room(&self, key: Key) -> Room {
-        self.room_without(key, 0)
+        self.room_without(key, 0, self.ended)
     }
 
     /// Returns that room without the part that is kept for counters which networks share.
     pub(crate) fn room_for_clients(&self, key: Key) -> Room {
-        self.room_without(key, shared_room(self.max_keys))
+        self.room_without(key, shared_room(self.max_keys), self.ended)
     }
 
-    /// The room of the whole table counts half, since its bound is twice as high.
-    fn room_without(&self, key: Key, kept: usize) -> Room {
-        let in_group = self.max_keys.saturating_sub(self.groups[key.group()]);
+    /// The room of the whole table counts half, since its bound is twice as high. `ended` windows count as free.
+    fn room_without(&self, key: Key, kept: usize, ended: usize) -> Room {
+        let in_group = self
+            .max_keys
+            .saturating_sub(self.groups[key.group()].saturating_sub(ended));
         let in_all = self
             .max_keys
             .saturating_mul(2)
-            .saturating_sub(self.total + kept);
+            .saturating_sub(self.total.saturating_sub(ended) + kept);
         Room {
             free: in_group.min(in_all.div_ceil(2)),
             bound: self.max_keys,
@@ -219,7 +234,7 @@ impl Table {
         let (outcome, new) = self.shards[key.partition().index()].charge(charge, excess, now);
         if let Some(counter) = new {
             if !self.has_room(&charge) {
-                self.sweep(now);
+                self.make_room(now);
             }
             if !self.has_room(&charge) {
                 return Outcome::refusal(Verdict::TooManyKeys, charge, outcome.reset);
@@ -274,7 +289,7 @@ impl Table {
             self.groups[key.group()] += 1;
         }
         self.total += shard.counters.len();
-        self.shards[partition.index()] = shard;
+        self.ended -= mem::replace(&mut self.shards[partition.index()], shard).ended;
         0
     }
 
@@ -282,8 +297,10 @@ impl Table {
         let shard = &mut self.shards[partition.index()];
         let removed = Shard {
             counters: mem::take(&mut shard.counters),
-            ..*shard
+            sweep_at: shard.sweep_at,
+            ended: 0,
         };
+        self.ended -= mem::take(&mut shard.ended);
         self.uncount(removed.counters.keys());
         removed
     }
@@ -311,6 +328,9 @@ impl Table {
     /// Replaces a counter. Only the bound of all keys applies, since the key is not new to the servers.
     /// Returns false if there is no room.
     pub(crate) fn put(&mut self, key: Key, counter: Counter, now: Time) -> bool {
+        if self.free() == 0 && self.ended > 0 {
+            self.make_room(now);
+        }
         let is_full = self.free() == 0;
         let lifetime = self.lifetime();
         match self.shards[key.partition().index()].counters.value_mut(key) {
@@ -331,18 +351,33 @@ impl Table {
 
     /// Removes expired counters from the partitions that have some.
     pub(crate) fn sweep(&mut self, now: Time) {
+        self.remove_expired(false, now);
+    }
+
+    /// Removes the ended windows too, unless they have to stay.
+    fn make_room(&mut self, now: Time) {
+        self.remove_expired(self.lingering == Lingering::WhileThereIsRoom, now);
+    }
+
+    fn remove_expired(&mut self, evicts: bool, now: Time) {
         if self.total == 0 {
             return;
         }
-        let lifetime_of = self.lifetime();
+        let lifetime_of = if evicts {
+            Counter::lifetime
+        } else {
+            self.lifetime()
+        };
+        let counts_ended = self.lingering == Lingering::WhileThereIsRoom;
         let mut visited = 0;
         for _ in 0..PARTITIONS {
             self.cursor = self.cursor.wrapping_add(1);
             let shard = &mut self.shards[usize::from(self.cursor)];
-            if shard.sweep_at > now.monotonic {
+            if shard.sweep_at > now.monotonic && !(evicts && shard.ended > 0) {
                 continue;
             }
             visited += shard.counters.len();
+            self.ended -= mem::take(&mut shard.ended);
             let mut shortest = MAX_SWEEP_INTERVAL;
             shard.counters.retain(|key, counter| {
                 let lifetime = lifetime_of(*counter, now);
@@ -351,9 +386,16 @@ impl Table {
                     self.total -= 1;
                     return false;
                 }
-                shortest = shortest.min(lifetime);
+                let left = if counts_ended {
+                    counter.lifetime(now)
+                } else {
+                    lifetime
+                };
+                shard.ended += usize::from(left.is_zero());
+                shortest = shortest.min(if left.is_zero() { lifetime } else { left });
                 true
             });
+            self.ended += shard.ended;
             shard.sweep_at = now.monotonic + shortest.max(TICK);
             if visited >= SWEEP_BUDGET {
                 return;
@@ -374,19 +416,20 @@ impl Table {
 
     /// Returns the function for the time after which a counter can be removed.
     fn lifetime(&self) -> fn(Counter, Time) -> Duration {
-        match self.total < self.lingering_below {
-            true => Counter::strict_lifetime,
-            false => Counter::lifetime,
+        match self.lingering {
+            Lingering::Never => Counter::lifetime,
+            Lingering::WhileThereIsRoom | Lingering::Always => Counter::strict_lifetime,
         }
     }
 
     /// Shadow limits leave half of the table free, also for the counters that other servers send.
     fn has_room(&self, charge: &Charge) -> bool {
-        self.room(charge.key).free > 0 && !(charge.is_shadow && self.total >= self.max_keys)
+        self.room_without(charge.key, 0, 0).free > 0
+            && !(charge.is_shadow && self.total >= self.max_keys)
     }
 
     fn insert(&mut self, key: Key, counter: Counter, now: Time) {
-        let lifetime = self.lifetime()(counter, now);
+        let lifetime = counter.lifetime(now);
         self.shards[key.partition().index()].insert(key, counter, lifetime, now);
         self.count(key);
     }
@@ -394,11 +437,6 @@ impl Table {
     fn count(&mut self, key: Key) {
         self.groups[key.group()] += 1;
         self.total += 1;
-        if self.total == self.lingering_below {
-            for shard in &mut self.shards {
-                shard.sweep_at = Duration::ZERO;
-            }
-        }
     }
 }
 
@@ -431,6 +469,16 @@ mod tests {
         assert_eq!(hit(&mut table, 1, 10_900), Verdict::Over);
         table.sweep(at(13_000));
         assert_eq!(table.len(), 0);
+    }
+
+    #[test]
+    fn an_ended_window_stays_in_a_table_that_is_nearly_full() {
+        let mut table = Table::elastic_in_fleet(8);
+        for key in 0..7 {
+            assert_eq!(hit(&mut table, key, 10_500), Verdict::Within);
+        }
+        table.sweep(at(11_500));
+        assert_eq!(hit(&mut table, 1, 10_900), Verdict::Over);
     }
 
     #[test]

@@ -2,11 +2,10 @@
 
 use core::time::Duration;
 
+pub use weir_model::health::MAX_CLOCK_SKEW;
+
 /// The interval of [`Engine::tick`](crate::Engine::tick).
 pub const TICK: Duration = Duration::from_millis(100);
-
-/// The assumed bound on the difference of two gates' wall clocks.
-pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
 /// A reading of both clocks of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -42,7 +42,6 @@ pub(crate) use self::{
     reset::ResetError,
     shards::by_shard,
     standing::whole_seconds,
-    step::ELASTIC_PATIENCE,
     subject::Head,
 };
 pub use self::{

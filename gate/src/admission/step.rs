@@ -20,10 +20,8 @@ use super::{
     standing::Standing,
     subject::Subject,
 };
-use crate::counting::{self, Charge, Outcome, PerLimit, Verdict};
+use crate::counting::{self, Charge, Counting, Outcome, PerLimit, Verdict};
 
-/// Maximum time to wait for the owners of elastic limits. Then this gate decides by its share.
-pub(crate) const ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
 /// Maximum time to wait for the owner of a strict limit. Then the request gets 503.
 pub(super) const STRICT_PATIENCE: Duration = Duration::from_secs(1);
 /// The time that owners get in any case. A client cannot avoid them with a short timeout.
@@ -70,7 +68,7 @@ impl Step {
         time_left: Duration,
     ) -> Result<counting::Reservation, Refusal> {
         let enforced = items.iter().take_while(|item| !item.is_shadow()).count();
-        let timeout = timeout_for(&charges[..enforced], time_left);
+        let timeout = timeout_for(&charges[..enforced], time_left, requester.counting());
         let mut is_first_attempt = true;
         loop {
             for (item, charge) in items.iter_mut().zip(&mut *charges) {
@@ -265,7 +263,7 @@ impl Step {
                 .as_mut()
                 .and_then(|meter| meter.take_growth(bytes))
             {
-                let timeout = longest_timeout(item.rule.limit.is_strict);
+                let timeout = longest_timeout(item.rule.limit.is_strict, self.counted.counting());
                 if !self.counted.raise(index, tokens, timeout).await {
                     break;
                 }
@@ -335,15 +333,15 @@ async fn admit_with_minimums(
 }
 
 /// Returns the time for which a request waits for the owners of these charges.
-fn timeout_for(charges: &[Charge], time_left: Duration) -> Duration {
+fn timeout_for(charges: &[Charge], time_left: Duration, counting: &Counting) -> Duration {
     let is_strict = charges.iter().any(|charge| charge.is_strict);
-    time_left.clamp(MIN_PATIENCE, longest_timeout(is_strict))
+    time_left.clamp(MIN_PATIENCE, longest_timeout(is_strict, counting))
 }
 
-const fn longest_timeout(is_strict: bool) -> Duration {
+fn longest_timeout(is_strict: bool, counting: &Counting) -> Duration {
     match is_strict {
         true => STRICT_PATIENCE,
-        false => ELASTIC_PATIENCE,
+        false => counting.elastic_patience(),
     }
 }
 

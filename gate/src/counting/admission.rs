@@ -99,6 +99,11 @@ impl Counting {
 }
 
 impl Reservation {
+    /// Returns the counters on which it was made.
+    pub(crate) const fn counting(&self) -> &Counting {
+        &self.counting
+    }
+
     /// Returns true if all enforced limits admit the request.
     #[must_use]
     pub fn is_admitted(&self) -> bool {

@@ -24,6 +24,12 @@ use super::{
     settings::{Settings, StartError},
 };
 
+/// The bounds of the time to wait for the owners of elastic limits. Then this gate decides by its share.
+const MIN_ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
+const MAX_ELASTIC_PATIENCE: Duration = Duration::from_secs(1);
+/// The time that an owner gets beyond the round trips.
+const OWNER_TIME: Duration = Duration::from_millis(100);
+
 /// Maximum time that an operator's question waits for owners.
 const OPERATOR_PATIENCE: Duration = Duration::from_secs(1);
 /// The shortest window whose loss in a restart deserves a warning.
@@ -169,6 +175,7 @@ impl Counting {
             Handicap::CutOff => {
                 "it is cut off from other gates; check the port of `[peers] listen`"
             }
+            Handicap::Lossy => "its host loses packets, or lacks processor time",
             Handicap::WithoutLease => {
                 "it has no lease although other gates have one; check its node"
             }
@@ -207,6 +214,13 @@ impl Counting {
         self.0.membership.leave().await;
     }
 
+    /// Returns the time for which a request waits for the owners of elastic limits. It grows with the round trip to
+    /// the farthest server: a request may be passed on once.
+    pub(crate) fn elastic_patience(&self) -> Duration {
+        (2 * self.hub().longest_round_trip() + OWNER_TIME)
+            .clamp(MIN_ELASTIC_PATIENCE, MAX_ELASTIC_PATIENCE)
+    }
+
     pub(super) fn hub(&self) -> &Hub {
         &self.0.membership.hub
     }
@@ -230,6 +244,7 @@ impl Counting {
     }
 
     /// Inserts the outcomes of waiting charges. After half of the time it asks the backups of owners that are late.
+    /// A strict charge waits twice as long for a planned hand-over, which a busy host makes slowly.
     async fn await_owners(
         &self,
         charges: &[Charge],
@@ -240,6 +255,7 @@ impl Counting {
         let hub = self.hub();
         let mut deadline = Instant::now() + patience / 2;
         let mut is_late = false;
+        let mut is_extended = false;
         while let Some(Waiting {
             index,
             ticket,
@@ -249,6 +265,11 @@ impl Counting {
             let index = *index;
             let decided = match timeout_at(deadline, &mut *outcome).await {
                 Ok(decided) => decided.ok(),
+                Err(_) if is_late && !is_extended && is_handed_over(hub, &charges[index]) => {
+                    is_extended = true;
+                    deadline = Instant::now() + patience;
+                    continue;
+                }
                 Err(_) if is_late => hub.give_up(*ticket).or_else(|| outcome.try_recv().ok()),
                 Err(_) => {
                     hub.consult_backups(rest);
@@ -292,4 +313,9 @@ impl Counting {
         }
         outcomes
     }
+}
+
+/// Returns true for a strict charge whose partition is being handed over.
+fn is_handed_over(hub: &Hub, charge: &Charge) -> bool {
+    charge.is_strict && hub.with_engine(|engine, _| engine.is_moving(charge.key.partition()))
 }

@@ -26,6 +26,7 @@ use uuid::Uuid;
 use weir_gate_core::TICK;
 use weir_model::{
     NodeId,
+    health::ProcessHealth,
     partition::{Gate, GateLease},
 };
 use weir_proto::gate::{
@@ -34,6 +35,7 @@ use weir_proto::gate::{
 };
 
 use super::{
+    clock,
     gap_log::GapLog,
     peers::{hub::Hub, named::Named},
     seed::Seed,
@@ -68,7 +70,9 @@ impl LeaseClient {
     pub(crate) async fn run(mut self) {
         let (mut logged, mut lock) = (String::new(), None);
         loop {
-            if let Err(status) = self.attach(&mut lock, &mut logged).await
+            let attached = self.attach(&mut lock, &mut logged).await;
+            self.hub.with_engine(|engine, _| engine.note_lost_node());
+            if let Err(status) = attached
                 && logged != status.message()
             {
                 logged = status.message().to_owned();
@@ -119,16 +123,21 @@ impl LeaseClient {
                 _ = ticks.tick() => {}
                 () = self.hub.report.notified() => {}
             }
-            if let Some(report) = self
+            if let Some(mut report) = self
                 .hub
                 .with_engine(|engine, now| engine.report(node, address, now))
             {
+                report.health.process = ProcessHealth {
+                    has_blocked_log: weir_logs::is_blocked(),
+                    certificate_end_s: weir_tls::earliest_certificate_end(),
+                };
                 let _ = reports.try_send((&report).into());
             }
         }
     }
 
     fn accept(&mut self, lease: &GateLease) {
+        clock::set_median(lease.boot_unix_ms);
         self.hub.with_engine(|engine, now| {
             engine.accept_lease(lease, now);
             let Some(table) = engine.table() else {

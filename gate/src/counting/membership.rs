@@ -22,6 +22,7 @@ use weir_model::partition::StoreId;
 use weir_tls::{Credentials, Security, TlsFiles};
 
 use super::{
+    clock,
     disk::{keeper::Keeper, orphans, store::Store, writer},
     full_log,
     gap_log::GapLog,
@@ -38,7 +39,7 @@ use super::{
 
 /// The port on which gates of a fleet listen for each other by default.
 const DEFAULT_PORT: u16 = 7947;
-/// Maximum time for the hand-over of a stopping server. Counters that are left then are lost.
+/// Maximum time in which a stopping server hands over no partition. Counters that are left then are lost.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time in which a stopping server still passes on requests that were on their way to it.
 const LINGER: Duration = TICK;
@@ -149,6 +150,8 @@ impl Membership {
             is_in_fleet: true,
         };
         let me = gate_id(greeting.number, certified);
+        // A wrong clock would end the windows in the file.
+        clock::ask_node(&fleet.socket).await;
         let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
         let mut engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
         engine.set_saved_table(store.table().cloned());
@@ -220,7 +223,7 @@ impl Membership {
             self.stop_accepting();
         }
         hub.with_engine(|engine, now| engine.enter(Phase::Leaving, now));
-        if !hub.wait_until(LEAVE_TIMEOUT, Engine::has_left).await {
+        if !hand_over(hub).await {
             warn!("the other servers did not take all counters in time");
         } else if hub.statistics().peers > 0 {
             sleep(LINGER).await;
@@ -247,6 +250,19 @@ impl Drop for Membership {
     fn drop(&mut self) {
         self.hub.close();
     }
+}
+
+/// Waits until a leaving server has left, for as long as its partitions move. Returns false if they stop moving.
+async fn hand_over(hub: &Hub) -> bool {
+    let mut roles = hub.with_engine(|engine, now| engine.roles(now));
+    while !hub.wait_until(LEAVE_TIMEOUT, Engine::has_left).await {
+        let before =
+            std::mem::replace(&mut roles, hub.with_engine(|engine, now| engine.roles(now)));
+        if roles >= before {
+            return false;
+        }
+    }
+    true
 }
 
 /// Waits for the first lease, and then for links to all owners.
@@ -313,7 +329,7 @@ fn security(settings: &Settings) -> Result<Security, StartError> {
             "the other servers will refuse this server's certificate"
         );
     }
-    Ok(Security::Tls(credentials))
+    Ok(Security::Tls(credentials.announced_as("peers")))
 }
 
 async fn tick(hub: Arc<Hub>) {

@@ -30,6 +30,10 @@ pub(crate) fn write_metrics(metrics: &[Metric], page: &mut Exposition) {
             family.sample(metric.label.as_slice(), metric.value);
         }
     }
+    weir_tls::write_certificate_ends(page);
+    let help = "Log lines that were lost because standard error took none.";
+    page.family("weir_log_lines_lost_total", Kind::Counter, help)
+        .sample(&[], weir_logs::lost_lines());
 }
 
 const fn plain(name: &'static str, help: &'static str, value: u64) -> Metric {

@@ -1,6 +1,7 @@
 //! Counters that all servers share.
 
 mod admission;
+mod clock;
 mod disk;
 mod full_log;
 mod gap_log;

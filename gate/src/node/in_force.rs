@@ -74,10 +74,13 @@ impl InForce {
 
     fn set_document(&mut self, document: FeedDocument, gateway: &Gateway) -> bool {
         if self.document.as_deref() == Some(&document) {
+            gateway.set_unreadable_document(false);
             return false;
         }
         let version = document.version;
-        match requests::parse(&document.text, Scope::Fleet) {
+        let parsed = requests::parse(&document.text, Scope::Fleet);
+        gateway.set_unreadable_document(parsed.is_err());
+        match parsed {
             Ok(requests) => {
                 gateway.set_policy(version, requests, document.text.clone());
                 info!(version, "requests document in force");

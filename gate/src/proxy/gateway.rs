@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -50,6 +51,7 @@ struct State {
     admission: Admission,
     throttles: Throttles,
     figures: Arc<GateFigures>,
+    has_unreadable_document: AtomicBool,
 }
 
 impl Gateway {
@@ -77,7 +79,18 @@ impl Gateway {
             admission: Admission::new(counting.clone(), usage),
             throttles: Throttles::new(counting),
             figures: Arc::default(),
+            has_unreadable_document: false.into(),
         }))
+    }
+
+    /// Records whether this version failed to read the latest document from the node.
+    pub(crate) fn set_unreadable_document(&self, is_unreadable: bool) {
+        self.0.has_unreadable_document.store(is_unreadable, Relaxed);
+    }
+
+    /// Returns the value of [`Self::set_unreadable_document`].
+    pub(crate) fn has_unreadable_document(&self) -> bool {
+        self.0.has_unreadable_document.load(Relaxed)
     }
 
     /// Puts a policy in force for new requests. Endpoints that stay keep their health and their

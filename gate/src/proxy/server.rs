@@ -78,6 +78,7 @@ pub fn serve(
 ) -> Result<impl Future<Output = ()>, StartError> {
     let sites = settings.certificates.as_deref().map(Sites::load);
     let sites = sites.transpose()?;
+    sites.iter().for_each(|sites| sites.announce_as("https"));
     if sites.is_none() && !listeners.https.is_empty() {
         return Err(StartError::NoCertificates);
     }

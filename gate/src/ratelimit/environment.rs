@@ -160,7 +160,9 @@ fn grpc_tls(variables: &Variables) -> Result<NamedClients> {
     if name.is_some() {
         variables.required("GRPC_CLIENT_TLS_CACERT", "GRPC_CLIENT_TLS_SAN")?;
     }
-    NamedClients::load(files, name).map_err(|error| VariableError(format!("{CAUSE}: {error}")))
+    NamedClients::load(files, name)
+        .map(|clients| clients.announced_as("ratelimit"))
+        .map_err(|error| VariableError(format!("{CAUSE}: {error}")))
 }
 
 fn logs(variables: &Variables, default: Level) -> Result<Logs> {

@@ -31,13 +31,13 @@ pub struct Logs {
 }
 
 impl Logs {
-    /// Starts logging. Call it once.
-    pub fn start(self) {
+    /// Starts logging. Call it once, and keep the result until the program ends.
+    pub fn start(self) -> weir_logs::Detached {
         // Libraries would log every frame of every call.
         let filter = Targets::new()
             .with_default(self.level.min(Level::WARN))
             .with_target("weir", self.level);
-        let lines = layer().with_writer(io::stderr).with_target(false);
+        let lines = layer().with_writer(|| weir_logs::Stderr).with_target(false);
         let lines = if self.is_json {
             lines.event_format(Json).boxed()
         } else {
@@ -45,6 +45,7 @@ impl Logs {
         };
         let subscriber = tracing_subscriber::registry().with(lines);
         subscriber.with(filter).init();
+        weir_logs::detach()
     }
 }
 

@@ -145,7 +145,10 @@ fn xds_tls(
     };
     let servers = NamedServers::load_for_grpc(files)
         .map_err(|error| VariableError(format!("CONFIG_GRPC_XDS_SERVER_USE_TLS=true: {error}")))?;
-    Ok((servers, name.unwrap_or_else(|| host.to_owned())))
+    Ok((
+        servers.announced_as("xds"),
+        name.unwrap_or_else(|| host.to_owned()),
+    ))
 }
 
 fn xds_headers(variables: &Variables) -> Result<MetadataMap> {

@@ -183,10 +183,10 @@ fn promise_error(terms: &Terms) -> Option<TermsError> {
 }
 
 /// Rejects `on_expiry` for limits without a lease. `floor` is accepted for a local limit, since it
-/// has no effect there.
+/// has no effect there. A keyed limit accepts `keep`.
 fn expiry_error(terms: &Terms) -> Option<TermsError> {
     let on_expiry = terms.on_expiry?;
-    if terms.per.is_some() {
+    if terms.per.is_some() && on_expiry != OnExpiry::Keep {
         Some(TermsError::ExpiryOfKeyed)
     } else if terms.promise == Promise::Local && on_expiry != OnExpiry::Floor {
         Some(TermsError::ExpiryOfLocal)
@@ -372,6 +372,7 @@ mod tests {
             option::of(prop_oneof![
                 Just(OnExpiry::Floor),
                 Just(OnExpiry::Closed),
+                Just(OnExpiry::Keep),
                 Just(OnExpiry::Open)
             ]),
             0_u32..=256,

@@ -6,7 +6,7 @@ pub const LIMITS_VERSION: u64 = 2;
 /// The newest [`Need`](super::Need) that this version supports. A daemon registers with it, so that
 /// no host gets a document that it cannot read. Version 0.1.0 registers without a level, which means
 /// 0.
-pub const LANGUAGE_LEVEL: u32 = 12;
+pub const LANGUAGE_LEVEL: u32 = 13;
 
 /// The lowest level with `version = 2`, `block`, keys by destination, and the matches that came with them.
 pub(super) const MATCHES_LEVEL: u32 = 5;
@@ -16,6 +16,9 @@ pub(super) const FLOODS_LEVEL: u32 = 6;
 
 /// The lowest level with `replies` in `[bans]`.
 pub(super) const BAN_REPLIES_LEVEL: u32 = 12;
+
+/// The lowest level with `on_expiry = "keep"`.
+pub(super) const KEEP_LEVEL: u32 = 13;
 
 /// Maximum number of `to` prefixes, and of `from` prefixes, of one limit.
 pub const MAX_PREFIXES_PER_LIMIT: usize = 1_024;
@@ -42,6 +45,6 @@ pub enum Scope {
     #[default]
     Fleet,
     /// A host that shares its budgets with no other: `max_members` is 1, and a limit without
-    /// `floor` and `on_expiry` keeps its whole rate while no daemon runs.
+    /// `floor`, and with no `on_expiry` but `keep`, keeps its whole rate while no daemon runs.
     OneHost,
 }

@@ -13,6 +13,7 @@ mod conflict;
 mod defaults;
 pub mod document;
 pub mod experiment;
+mod expiry;
 mod floods;
 mod headers;
 pub mod host;
@@ -49,6 +50,7 @@ mod unit;
 use std::{string::String, vec::Vec};
 
 pub use document::{Document, Table, Value};
+pub use expiry::expiry_notes;
 pub use language::{
     LANGUAGE_LEVEL, LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PORT_RANGES,
     MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, MAX_SOURCE_PREFIXES, Scope,

@@ -98,11 +98,16 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
     let floor = table.optional_as("floor", |value| amount(value, quantity::percentage));
     let on_expiry = table.optional_as("on_expiry", |value| {
         placed(value, |value| {
-            value.one_of(&[
+            let on_expiry = value.one_of(&[
                 ("floor", OnExpiry::Floor),
+                ("keep", OnExpiry::Keep),
                 ("closed", OnExpiry::Closed),
                 ("open", OnExpiry::Open),
-            ])
+            ])?;
+            if on_expiry == OnExpiry::Keep {
+                value.needs(super::language::KEEP_LEVEL, "`on_expiry = \"keep\"`");
+            }
+            Some(on_expiry)
         })
     });
     let mode = table.optional("mode").map_or(Some(Mode::Enforce), |value| {

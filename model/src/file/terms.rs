@@ -40,9 +40,11 @@ impl Terms {
     }
 
     /// Returns true if the host keeps the whole limit after its daemon has stopped: it shares the
-    /// limit with no other host, and the file sets neither `floor` nor `on_expiry`.
+    /// limit with no other host, and the file sets no `floor`, and no `on_expiry` but `keep`.
     pub(super) fn outlives_daemon(&self) -> bool {
-        self.scope == Scope::OneHost && self.floor.is_none() && self.on_expiry.is_none()
+        self.scope == Scope::OneHost
+            && self.floor.is_none()
+            && matches!(self.on_expiry, None | Some(OnExpiry::Keep))
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -66,7 +66,7 @@ pub(super) enum TermsError {
     FloorOfClosed,
     #[error("a local limit has no lease that could expire")]
     ExpiryOfLocal,
-    #[error("a keyed limit has no lease that could expire")]
+    #[error("`keep` is the only `on_expiry` of a keyed limit")]
     ExpiryOfKeyed,
     #[error("`excess` belongs to the promise \"elastic\"")]
     ExcessWithoutElastic { is_keyed: bool },
@@ -146,8 +146,8 @@ impl TermsError {
             Self::FloorOfLocal
             | Self::FloorOfKeyed
             | Self::ExpiryOfLocal
-            | Self::ExpiryOfKeyed
             | Self::ExcessWithoutElastic { is_keyed: false } => String::from("remove it"),
+            Self::ExpiryOfKeyed => String::from("remove it, or write `on_expiry = \"keep\"`"),
             Self::KeyTooFast { .. } => {
                 String::from("lower the rate, or remove `per`: an aggregate limit can be faster")
             }

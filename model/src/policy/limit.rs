@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{key::Key, matching::Match};
 use crate::{
-    amount::{Amount, Scale, Units},
+    amount::{Amount, Scale, Units, UnitsPerSecond},
     identity::{LimitId, Revision},
 };
 
@@ -59,8 +59,8 @@ pub struct Limit {
     /// The part of the budget by which [`Promise::Elastic`] may exceed it; `None` for other
     /// promises.
     pub excess: Option<PartsPerMillion>,
-    /// The behaviour of a host without a lease; [`OnExpiry::Floor`] unless the limit [is
-    /// leased](Limit::is_leased).
+    /// The behaviour of a host without a lease. A local limit has [`OnExpiry::Floor`], and a keyed one that or
+    /// [`OnExpiry::Keep`].
     pub on_expiry: OnExpiry,
     /// The mode: enforce, or only count.
     pub mode: Mode,
@@ -127,13 +127,29 @@ impl Limit {
         self.promise != Promise::Local && self.per.is_none()
     }
 
+    /// Returns true for `on_expiry = "keep"`.
+    #[must_use]
+    pub fn is_kept(&self) -> bool {
+        self.on_expiry == OnExpiry::Keep
+    }
+
+    /// Returns the budget divided by the members, with a burst for at least one largest packet.
+    #[must_use]
+    pub fn equal_part(&self, members: u32) -> Amount {
+        let members = u64::from(members.max(1));
+        Amount {
+            rate: UnitsPerSecond(self.budget.rate.0 / members),
+            burst: Units(self.budget.burst.0 / members).max(self.smallest_burst),
+        }
+    }
+
     /// Returns true if a host may spend a part of the fleet's budget without a grant, as long as it is a
-    /// member: a floor, or the unleased share of a strict key.
+    /// member: a floor, a kept share, or the unleased share of a strict key.
     #[must_use]
     pub fn needs_membership(&self) -> bool {
         match self.per {
             Some(_) => self.promise == Promise::Strict,
-            None => self.is_leased() && self.on_expiry == OnExpiry::Floor,
+            None => self.is_leased() && matches!(self.on_expiry, OnExpiry::Floor | OnExpiry::Keep),
         }
     }
 
@@ -270,6 +286,9 @@ pub enum OnExpiry {
     Closed,
     /// The host admits everything, which breaks the guarantee meanwhile.
     Open,
+    /// The host goes on with its kept share: the larger of its last share and an equal part of the budget. The fleet
+    /// may exceed the budget by that much.
+    Keep,
 }
 
 impl OnExpiry {
@@ -280,6 +299,7 @@ impl OnExpiry {
             Self::Floor => "floor",
             Self::Closed => "closed",
             Self::Open => "open",
+            Self::Keep => "keep",
         }
     }
 }

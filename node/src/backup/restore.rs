@@ -6,6 +6,7 @@ use tokio::task::spawn_blocking;
 use tonic::{Code, Request, Status};
 use tracing::info;
 use weir_coord::zookeeper::{
+    IDENTITY_PATH,
     backup::{Action, Activation, Contents, Plan, Step, Subject},
     table::{Change, ChangeError, Outcome, Row, unix_ms},
 };
@@ -36,11 +37,23 @@ pub(super) async fn restore(
             author,
         },
     ) = request.into_parts();
-    let mut plan = plan(&copy, &bans, &admin, part.unwrap_or_default(), force).await?;
+    let backup = part.unwrap_or_default();
+    let identity = Vec::from_iter(
+        backup
+            .znodes
+            .iter()
+            .filter(|znode| znode.path == IDENTITY_PATH)
+            .cloned(),
+    );
+    let mut plan = plan(&copy, &bans, &admin, backup, force).await?;
     let mut reply = check(&copy, &admin, &plan).await?;
     if plan.replaces_data() && !force {
         return Ok(reply);
     }
+    copy.store()
+        .restore_identity(&identity)
+        .await
+        .map_err(status)?;
     if let Some(limits) = plan.limits() {
         copy.store().reserve_history(limits).await.map_err(status)?;
         let apply = v1::ApplyRequest {

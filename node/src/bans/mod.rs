@@ -24,6 +24,7 @@ use weir_model::prefix::Prefix;
 pub(crate) use feed::{BanFeed, Confirmations};
 pub(crate) use in_force::{BannedPrefixes, InForce};
 pub(crate) use protection::Protection;
+pub(crate) use saved::FILE;
 pub use service::BansService;
 pub(crate) use store::Store;
 
@@ -117,6 +118,11 @@ impl Bans {
 
     pub(crate) const fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// Returns true if this host's copy of the store has a ban.
+    pub(crate) fn has_any(&self) -> bool {
+        self.store.copy().borrow().count() > 0
     }
 
     /// Returns the bans in force, with notice of their changes.

@@ -15,7 +15,8 @@ use weir_coord::zookeeper::{
     table::{Freshness, Snapshot, unix_ms},
 };
 
-const FILE: &str = "bans.json";
+/// The file's name in the state directory.
+pub(crate) const FILE: &str = "bans.json";
 /// The version of the file's format.
 const VERSION: u32 = 1;
 /// The pause after a write of the copy is at least this long.
@@ -86,7 +87,10 @@ impl SavedFile {
             version: VERSION,
             fleet: self.fleet.to_string(),
             table_created_at_ms: bans.created_at_ms,
-            bans: bans.rows(unix_ms()).collect(),
+            // This host's clock may be wrong, and its copy may have to restore the fleet's table.
+            bans: bans
+                .rows(bans.created_at_ms.map_or_else(unix_ms, |_| 0))
+                .collect(),
         })?)
     }
 
@@ -142,7 +146,7 @@ mod tests {
         }
         file.write(&bans).unwrap();
         let saved = file.read().unwrap();
-        assert!(saved.rows(0).eq(bans.rows(1)) && saved.created_at_ms == Some(7));
+        assert!(saved.rows(0).eq(bans.rows(0)) && saved.created_at_ms == Some(7));
         assert!(SavedFile::new(directory.path(), "other").read().is_none());
 
         let text = fs::read_to_string(&file.path).unwrap();

@@ -5,6 +5,10 @@ use weir_model::file::{Diagnostic, Table};
 
 /// Maximum number of shared directories.
 const MAX_PATHS: usize = 64;
+/// The default of `max_once_names`.
+const DEFAULT_ONCE_NAMES: u64 = 10_000;
+/// Its bounds. The names have to fit into one reply of ZooKeeper.
+const ONCE_NAMES: std::ops::RangeInclusive<u64> = 1..=20_000;
 
 /// `[locks]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +17,8 @@ pub struct LocksSettings {
     pub paths: Vec<String>,
     /// True if the node serves FleetLock.
     pub fleetlock: bool,
+    /// The number of locks whose keys of `--once` the fleet remembers while this node leads.
+    pub max_once_names: usize,
 }
 
 /// Reads `[locks]`. `has_http` is false if the daemon does not serve HTTP.
@@ -34,10 +40,12 @@ pub(super) fn read(root: &mut Table<'_>, has_http: bool) -> Option<LocksSettings
         }
         Some(is_served)
     });
+    let max_once_names = table.optional_as("max_once_names", |value| value.integer(ONCE_NAMES));
     table.finish();
     Some(LocksSettings {
         paths: paths?.unwrap_or_default(),
         fleetlock: fleetlock?.unwrap_or_default(),
+        max_once_names: max_once_names?.unwrap_or(DEFAULT_ONCE_NAMES) as usize,
     })
 }
 

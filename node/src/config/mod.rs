@@ -117,6 +117,8 @@ pub struct NodeSettings {
     pub id: NodeId,
     /// The node's name for people: `name`, or the host name.
     pub name: String,
+    /// The group of hosts that may fail together; `None` if the file names none.
+    pub zone: Option<String>,
     /// The node's weight when a budget is divided, 1 to 1,000.
     pub weight: u32,
     /// The user that runs the daemon after start-up; `None` leaves the choice to

@@ -28,6 +28,9 @@ pub struct Overrides {
     /// The node's name for people.
     #[arg(long, env = "WEIR_NODE_NAME", value_name = "NAME")]
     pub name: Option<String>,
+    /// The zone of this host: the group of hosts that may fail together.
+    #[arg(long, env = "WEIR_ZONE", value_name = "NAME")]
+    pub zone: Option<String>,
     /// The path of the local socket for operators.
     #[arg(long, env = "WEIR_ADMIN_SOCKET", value_name = "PATH")]
     pub admin_socket: Option<PathBuf>,

@@ -181,6 +181,16 @@ fn node(root: &mut Table<'_>, host: &Host, overrides: &Overrides) -> Option<Node
             None
         }
     };
+    let zone = table.optional_as("zone", |value| value.parsed(node_name));
+    // A template leaves the variable empty for a host without a zone.
+    let zone = match overrides
+        .zone
+        .as_deref()
+        .filter(|zone| !zone.trim().is_empty())
+    {
+        Some(zone) => accepted(root, "--zone or WEIR_ZONE", node_name(zone)).map(Some),
+        None => zone,
+    };
     let weight = match table.optional("weight") {
         Some(value) => value.integer(WEIGHT),
         None => Some(1),
@@ -197,6 +207,7 @@ fn node(root: &mut Table<'_>, host: &Host, overrides: &Overrides) -> Option<Node
     Some(NodeSettings {
         id: id?,
         name: name?,
+        zone: zone?,
         weight: u32::try_from(weight?).ok()?,
         user: user?,
     })

@@ -130,6 +130,7 @@ fn every_key_is_read() {
             name: "host1".to_owned(),
             weight: 3,
             user: account("limiter"),
+            zone: None,
         }
     );
     assert_eq!(config.admin_socket, Path::new("/tmp/node1/node.sock"));
@@ -320,6 +321,7 @@ fn flags_take_precedence_over_the_file() {
         http_listen: "127.0.0.9:3".parse().ok(),
         xdp_mode: Some(XdpMode::Native),
         bpffs: Some("/other/bpf".into()),
+        zone: None,
     };
     for text in [FULL, "management = [{ ports = [22], from = [\"::/0\"] }]\n"] {
         let config = parse(text, &host(), &overrides).unwrap();

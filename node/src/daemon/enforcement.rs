@@ -49,6 +49,22 @@ impl Enforcement {
         Self::within(Scope::Fleet, node, dataplane, state_file)
     }
 
+    /// Waits only briefly for the disk from now on, as a member of a fleet has to.
+    pub const fn stop_waiting_for_disk(&mut self) {
+        self.host.state_file.stop_waiting();
+    }
+
+    /// Returns true while the saved state cannot be written in time.
+    pub const fn has_bad_disk(&self) -> bool {
+        self.host.state_file.is_outdated()
+    }
+
+    /// Saves what is still due, and returns the kernel's maps.
+    pub fn into_dataplane(mut self) -> Option<Dataplane> {
+        self.host.state_file.flush();
+        self.host.dataplane
+    }
+
     /// As [`Self::new`], for a host that shares its limits with no other.
     pub fn alone(node: NodeId, dataplane: Option<Dataplane>, mut state_file: StateFile) -> Self {
         state_file.set_alone();
@@ -235,6 +251,11 @@ impl Enforcement {
         self.host.state_file.policy()
     }
 
+    /// Returns the saved records of ZooKeeper.
+    pub const fn saved_memory(&self) -> Option<&Memory> {
+        self.host.state_file.memory()
+    }
+
     /// Returns the saved trial of a host alone.
     pub fn saved_trial(&self) -> Option<LocalTrial> {
         self.host.state_file.trial()
@@ -256,6 +277,8 @@ impl Enforcement {
     /// Processes the packet samples since the last tick, and retries a failed change of the unleased share.
     pub fn process_samples(&mut self) {
         self.limits.retry_unleased_share(&mut self.host);
+        self.limits
+            .sync_kept_shares(&mut self.host, weir_loader::now());
         let LocalHost {
             observation,
             known,
@@ -344,6 +367,21 @@ impl Enforcement {
     /// lease, at most a few seconds for others.
     pub fn rates(&self, limit: LimitId) -> Rates {
         self.host.rates.of(limit)
+    }
+
+    /// Returns true if every shared limit has an active grant or a kept share.
+    pub fn has_grants_or_kept_shares(&self, now: Nanos) -> bool {
+        let limits = self
+            .policy()
+            .into_iter()
+            .flat_map(|active| &active.policy.limits);
+        limits.filter(|limit| limit.is_leased()).all(|limit| {
+            let held = self.held_of(limit);
+            let has_kept_share =
+                limit.is_kept() && self.host.saved_members() > 0 && held.floor.rate.0 > 0;
+            (has_kept_share && now < self.host.enforced_membership_end())
+                || (now < held.expires && held.expires != Nanos::NEVER && self.follower().is_some())
+        })
     }
 
     /// Returns true if all shared limits have an active grant; `None` if this host enforces none.

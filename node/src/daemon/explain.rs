@@ -191,8 +191,13 @@ impl View<'_> {
             unspent,
             lease_left_ms: (!is_endless(left)).then(|| millis(left)),
             expired: match limit.on_expiry {
+                OnExpiry::Keep
+                    if (is_expired || is_endless(left)) && held.floor.rate > limit.floor.rate =>
+                {
+                    v1::Expiry::Keep
+                }
                 _ if !is_expired => v1::Expiry::Unspecified,
-                OnExpiry::Floor => v1::Expiry::Floor,
+                OnExpiry::Floor | OnExpiry::Keep => v1::Expiry::Floor,
                 OnExpiry::Closed => v1::Expiry::Closed,
                 OnExpiry::Open => v1::Expiry::Open,
             },

@@ -297,7 +297,7 @@ impl Lists {
             let is_first = std::mem::take(&mut list.is_first);
             if list.former.take().is_some() || is_first {
                 let copy = copy(&self.directory, path);
-                if let Err(error) = weir_durable::put_in_place(&next(&copy), &copy) {
+                if let Err(error) = weir_durable::put_in_place_soon(&next(&copy), &copy) {
                     warn!(path, %error, "could not save a copy of this list for a restart");
                 }
             }

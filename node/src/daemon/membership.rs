@@ -1,6 +1,6 @@
 //! Draining and removing members.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::{
     sync::{oneshot, watch},
@@ -9,7 +9,7 @@ use tokio::{
 use tonic::Status;
 use weir_coord::{fleet::Fleet, zookeeper::RosterError};
 use weir_coord_core::record::MemberRecord;
-use weir_model::NodeId;
+use weir_model::{Nanos, NodeId, Term};
 use weir_proto::admin::v1;
 
 use super::{Coordination, Daemon};
@@ -17,19 +17,112 @@ use crate::serve::{Leader, Reply};
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
 
-/// Time that a request waits until the roster shows the result.
-const ROSTER_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time that a request waits until the roster shows the result, beside the leases that have to end first.
+const ROSTER_TIMEOUT: Duration = Duration::from_secs(4);
+/// The longest such wait of a leader, within the time limit of a forwarded request.
+const MAX_LEADER_WAIT: Duration = Duration::from_secs(9);
+/// The leases that the removal of a host without power may take: an election, the host's grants, and a change of voters.
+const POWER_OFF_LEASES: u32 = 5;
 /// Error on a host without a fleet.
 const ALONE: &str = "this host is alone: there are no members";
 
+/// A request that a leader has begun. It is lost with the term, and therefore repeated in the next one.
+pub(super) struct RosterChange {
+    member: MemberRecord,
+    kind: ChangeKind,
+    /// The term of the latest attempt.
+    term: Option<Term>,
+    until: Instant,
+}
+
+enum ChangeKind {
+    Drain(bool, ReplySender<v1::DrainReply>),
+    Remove(ReplySender<v1::RemoveReply>),
+}
+
+impl RosterChange {
+    fn new(member: MemberRecord, kind: ChangeKind, fleet: &Fleet) -> Self {
+        let until = Instant::now() + MAX_LEADER_WAIT.min(ROSTER_TIMEOUT + fleet.lease());
+        Self {
+            member,
+            kind,
+            term: None,
+            until,
+        }
+    }
+
+    /// Takes the next step. Returns the request while it has no reply.
+    fn step(mut self, fleet: &mut Fleet, elsewhere: Option<Leader>, now: Nanos) -> Option<Self> {
+        let node = self.member.node;
+        let is_drained = fleet
+            .members()
+            .iter()
+            .find(|member| member.node == node)
+            .map(|member| member.is_drained);
+        let term = fleet.leader().map(|leader| leader.term());
+        let is_late = Instant::now() >= self.until;
+        let reply_node = Some(to_node(&self.member));
+        // The client may have gone away, so errors of `send` are ignored.
+        match (self.kind, elsewhere) {
+            (ChangeKind::Drain(wanted, reply_to), _) if is_drained == Some(wanted) => {
+                drop(reply_to.send(Reply::Complete(v1::DrainReply {
+                    node: reply_node,
+                    was_drained: self.member.is_drained,
+                })));
+            }
+            (ChangeKind::Remove(reply_to), _) if is_drained.is_none() => {
+                drop(reply_to.send(Reply::Complete(v1::RemoveReply { node: reply_node })))
+            }
+            (ChangeKind::Drain(_, reply_to), Some(leader)) => {
+                drop(reply_to.send(Reply::NotLeader(leader)))
+            }
+            (ChangeKind::Remove(reply_to), Some(leader)) => {
+                drop(reply_to.send(Reply::NotLeader(leader)))
+            }
+            (ChangeKind::Drain(_, reply_to), None) if is_late => {
+                drop(reply_to.send(Reply::Refused(Status::unavailable(
+                    "the roster has not changed yet. Is ZooKeeper reachable?",
+                ))));
+            }
+            (ChangeKind::Remove(reply_to), None) if is_late => {
+                let hint = "it has not acknowledged yet that it gave its floors back, and the present leader removes it as soon \
+                            as it does; if it has no power, use `--powered-off`";
+                drop(reply_to.send(still_a_member(&self.member, hint)));
+            }
+            (kind, None) => {
+                if term.is_some() && term != self.term {
+                    match kind {
+                        ChangeKind::Drain(wanted, _) => fleet.drain(node, wanted, now),
+                        ChangeKind::Remove(_) => fleet.remove(node, now),
+                    }
+                }
+                (self.kind, self.term) = (kind, term);
+                return Some(self);
+            }
+        }
+        None
+    }
+}
+
 impl Daemon {
+    /// Begins, repeats and answers the requests that change the roster. Call it with each tick.
+    pub(super) fn follow_roster_changes(&mut self) {
+        for change in std::mem::take(&mut self.roster_changes) {
+            let (elsewhere, now) = (self.remote_leader(), self.clock.steady());
+            if let Coordination::Fleet(fleet) = &mut self.coordination {
+                self.roster_changes
+                    .extend(change.step(fleet, elsewhere, now));
+            }
+        }
+    }
+
     /// Tells a member to give its share back, or to take one again.
     pub(super) fn drain(
         &mut self,
         request: v1::DrainRequest,
         reply_to: ReplySender<v1::DrainReply>,
     ) {
-        let (elsewhere, now) = (self.remote_leader(), self.clock.steady());
+        let elsewhere = self.remote_leader();
         let (fleet, member) = match self.member(&request.node) {
             Ok(found) => found,
             Err(status) => {
@@ -41,26 +134,9 @@ impl Daemon {
             let _ = reply_to.send(not_leader(elsewhere));
             return;
         }
-        let wanted = !request.undo;
-        fleet.drain(member.node, wanted, now);
-        let members = fleet.watch_members();
-        tokio::spawn(async move {
-            let node = member.node;
-            let is_done = |members: &Vec<MemberRecord>| {
-                let mut members = members.iter();
-                members.any(|member| member.node == node && member.is_drained == wanted)
-            };
-            let _ = reply_to.send(if wait_for_roster(members, is_done).await {
-                Reply::Complete(v1::DrainReply {
-                    node: Some(to_node(&member)),
-                    was_drained: member.is_drained,
-                })
-            } else {
-                Reply::Refused(Status::unavailable(
-                    "the roster has not changed yet; Weir keeps trying. Is ZooKeeper reachable?",
-                ))
-            });
-        });
+        let change = RosterChange::new(member, ChangeKind::Drain(!request.undo, reply_to), fleet);
+        self.roster_changes.push(change);
+        self.follow_roster_changes();
     }
 
     /// Removes a member from the fleet.
@@ -69,7 +145,7 @@ impl Daemon {
         request: v1::RemoveRequest,
         reply_to: ReplySender<v1::RemoveReply>,
     ) {
-        let (elsewhere, now) = (self.remote_leader(), self.clock.steady());
+        let elsewhere = self.remote_leader();
         let (fleet, member) = match self.member(&request.node) {
             Ok(found) => found,
             Err(status) => {
@@ -86,7 +162,6 @@ impl Daemon {
             ))));
             return;
         }
-        let members = fleet.watch_members();
         if request.powered_off {
             if fleet.live().iter().any(|live| live.record.node == node) {
                 let _ = reply_to.send(Reply::Refused(Status::failed_precondition(format!(
@@ -97,17 +172,11 @@ impl Daemon {
                 return;
             }
             // A fleet without a majority of its voters has no leader that could remove the member.
-            let zookeeper = fleet.zookeeper().clone();
+            let (zookeeper, members) = (fleet.zookeeper().clone(), fleet.watch_members());
+            let patience = ROSTER_TIMEOUT + fleet.lease() * POWER_OFF_LEASES;
             tokio::spawn(async move {
                 let _ = reply_to.send(match zookeeper.power_off(node).await {
-                    Ok(()) => {
-                        wait_until_removed(
-                            members,
-                            &member,
-                            "it is removed as soon as there is a leader",
-                        )
-                        .await
-                    }
+                    Ok(()) => wait_until_removed(members, &member, patience).await,
                     Err(error) => Reply::Refused(roster_status(&error)),
                 });
             });
@@ -126,12 +195,9 @@ impl Daemon {
             ))));
             return;
         }
-        fleet.remove(node, now);
-        tokio::spawn(async move {
-            let hint = "it has not acknowledged yet that it gave its floors back, and is removed as soon \
-                        as it does; if it has no power, use `--powered-off`";
-            let _ = reply_to.send(wait_until_removed(members, &member, hint).await);
-        });
+        let change = RosterChange::new(member, ChangeKind::Remove(reply_to), fleet);
+        self.roster_changes.push(change);
+        self.follow_roster_changes();
     }
 
     /// Returns the fleet, and its member with this name or identity.
@@ -166,30 +232,25 @@ fn not_leader<T>(elsewhere: Option<Leader>) -> Reply<T> {
 }
 
 async fn wait_until_removed(
-    members: watch::Receiver<Vec<MemberRecord>>,
+    mut members: watch::Receiver<Vec<MemberRecord>>,
     member: &MemberRecord,
-    hint: &str,
+    patience: Duration,
 ) -> Reply<v1::RemoveReply> {
-    let node = member.node;
-    let is_gone = |members: &Vec<MemberRecord>| members.iter().all(|other| other.node != node);
-    if wait_for_roster(members, is_gone).await {
-        return Reply::Complete(v1::RemoveReply {
+    let is_gone =
+        |members: &Vec<MemberRecord>| members.iter().all(|other| other.node != member.node);
+    match timeout(patience, members.wait_for(is_gone)).await {
+        Ok(Ok(_)) => Reply::Complete(v1::RemoveReply {
             node: Some(to_node(member)),
-        });
+        }),
+        _ => still_a_member(member, "it is removed as soon as there is a leader"),
     }
-    let name = &member.name;
-    Reply::Refused(Status::failed_precondition(format!(
-        "{name} is still a member: {hint}"
-    )))
 }
 
-/// Waits for a state of the roster; false if it took too long.
-async fn wait_for_roster(
-    mut members: watch::Receiver<Vec<MemberRecord>>,
-    is_done: impl FnMut(&Vec<MemberRecord>) -> bool,
-) -> bool {
-    let reached = timeout(ROSTER_TIMEOUT, members.wait_for(is_done)).await;
-    matches!(reached, Ok(Ok(_)))
+fn still_a_member(member: &MemberRecord, hint: &str) -> Reply<v1::RemoveReply> {
+    Reply::Refused(Status::failed_precondition(format!(
+        "{} is still a member: {hint}",
+        member.name
+    )))
 }
 
 fn to_node(member: &MemberRecord) -> v1::Node {

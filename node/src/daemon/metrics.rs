@@ -151,8 +151,42 @@ impl Snapshot {
         self.fleet(&mut text);
         self.protocol(&mut text);
         self.hooks(&mut text);
+        self.health(&mut text);
         self.ticks.write(&mut text);
         text.into_text()
+    }
+
+    fn health(&self, text: &mut Exposition) {
+        weir_tls::write_certificate_ends(text);
+        let help = "Log lines that were lost because standard error took none.";
+        text.family("weir_log_lines_lost_total", Kind::Counter, help)
+            .sample(&[], weir_logs::lost_lines());
+        if self.leader.is_none() {
+            return;
+        }
+        let members = || {
+            self.status
+                .members
+                .iter()
+                .filter_map(|member| Some((member.node.as_ref()?.name.as_str(), member)))
+        };
+        let mut offsets = text.family(
+            "weir_clock_offset_seconds",
+            Kind::Gauge,
+            "Difference of a member's wall clock from the median, in seconds. Leader only, with three members or more.",
+        );
+        for (name, member) in members() {
+            if let Some(offset_ms) = member.clock_offset_ms {
+                offsets.sample(&[("member", name)], offset_ms as f64 / 1e3);
+            }
+        }
+        text.gauge(
+            "weir_sick_members",
+            "Members that are silent or work badly; `weir status` names them. Leader only.",
+            members()
+                .filter(|(_, member)| !member.ailments.is_empty())
+                .count(),
+        );
     }
 
     fn hooks(&self, text: &mut Exposition) {
@@ -288,6 +322,20 @@ impl Snapshot {
             };
             lease.sample(&[("limit", &limit.name)], left.as_secs_f64());
         }
+        let mut kept = text.family(
+            "weir_on_kept_share",
+            Kind::Gauge,
+            "1 while this node goes on with its kept share of a limit with `keep`.",
+        );
+        for limit in self.policy.limits.iter().filter(|limit| limit.is_kept()) {
+            if let Some(held) = self.held.get(&limit.id) {
+                let lacks_grant = held.expires <= self.at || held.expires == Nanos::NEVER;
+                kept.sample(
+                    &[("limit", &limit.name)],
+                    u8::from(lacks_grant && held.floor.rate > limit.floor.rate),
+                );
+            }
+        }
     }
 
     fn fleet(&self, text: &mut Exposition) {
@@ -326,6 +374,14 @@ impl Snapshot {
         );
         for (limit, status) in limits() {
             on_floor.sample(&[("limit", &limit.name)], status.nodes_on_floor);
+        }
+        let mut keeping = text.family(
+            "weir_nodes_on_kept_share",
+            Kind::Gauge,
+            "Members that go on with a kept share of a limit with `keep`. Leader only.",
+        );
+        for (limit, status) in limits().filter(|(limit, _)| limit.is_kept()) {
+            keeping.sample(&[("limit", &limit.name)], status.nodes_on_kept_share);
         }
     }
 

@@ -12,6 +12,7 @@ mod enforcement;
 mod experiments;
 mod explain;
 mod gateway_metrics;
+mod health;
 mod history;
 mod hot;
 mod known;
@@ -48,7 +49,7 @@ use weir_coord::{
 };
 use weir_coord_core::{member::HostUpdate, trial::Countdown};
 use weir_model::{
-    Incarnation, PolicyDocument, PolicyVersion,
+    Incarnation, Limit, PolicyDocument, PolicyVersion,
     ban::BANS_LEVEL,
     message::{FromNode, ToNode},
 };
@@ -57,6 +58,7 @@ use weir_proto::admin::v1;
 pub use coordination::Coordination;
 pub use enforcement::Enforcement;
 pub(crate) use lists::{file_stamp, read_list};
+pub(crate) use state_file::FILE as STATE_FILE;
 pub use state_file::{StateFile, StateFileError};
 pub use ticks::Ticks;
 pub use view::NodeInfo;
@@ -65,12 +67,15 @@ use crate::{
     attachment::{AttachmentError, Attachments},
     bans::Bans,
     experiments::Follower,
+    home::SavedHome,
     judging::{Judging, PendingTallies},
     requests::LocalCopy,
     serve::{DaemonRequest, Leader, Reply, gate::Leases},
 };
 use bans::BanWriter;
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
+use health::OwnHealth;
+use membership::RosterChange;
 use metrics::{Snapshot, TickTimes};
 use outages::OutageTracker;
 use thread_time::ThreadTime;
@@ -108,6 +113,29 @@ pub struct Daemon {
     judging: Option<Judging>,
     /// The counts of experiments, to which the daemon adds those of packets.
     tallies: PendingTallies,
+    health: OwnHealth,
+    /// `None` on a host alone.
+    belonging: Option<Belonging>,
+    /// True once ZooKeeper has turned out to have another fleet.
+    is_stranger: bool,
+    /// The requests of operators that wait for the roster.
+    roster_changes: Vec<RosterChange>,
+}
+
+/// The identity of the fleet, and the copies of its data beside the limits.
+struct Belonging {
+    home: SavedHome,
+    requests: LocalCopy,
+    bans: Bans,
+}
+
+/// The reason why a daemon has ended without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It was asked to stop.
+    Stopped,
+    /// Its saved state belongs to another fleet, and has to be set aside.
+    Stranger,
 }
 
 /// The sources of events.
@@ -147,6 +175,10 @@ impl Daemon {
         let ticks = TickTimes::default();
         let mut daemon = Self {
             bans: BanWriter::new(bans, enforcement.dataplane_mut()),
+            health: OwnHealth::new(&node_info.address),
+            belonging: None,
+            is_stranger: false,
+            roster_changes: Vec::new(),
             node_info,
             enforcement,
             coordination,
@@ -184,6 +216,52 @@ impl Daemon {
         self.experiments = Some(Follower::new(copy));
     }
 
+    /// Lets the ZooKeeper shell compare the fleet there with this host's data, and keeps that comparison current.
+    pub fn set_home(&mut self, home: SavedHome, requests: LocalCopy, bans: Bans) {
+        self.belonging = Some(Belonging {
+            home,
+            requests,
+            bans,
+        });
+        self.update_home();
+    }
+
+    fn update_home(&self) {
+        if let Some(Belonging {
+            home,
+            requests,
+            bans,
+        }) = &self.belonging
+        {
+            let has_documents =
+                self.enforcement.policy().is_some() || requests.has_any() || bans.has_any();
+            home.update(has_documents, self.enforcement.saved_memory());
+        }
+    }
+
+    /// Records in ZooKeeper that this daemon stops in order.
+    pub fn note_stop(&self) -> impl Future<Output = ()> + use<> {
+        let fleet = self
+            .coordination
+            .fleet()
+            .filter(|fleet| !fleet.is_removed());
+        let zookeeper = fleet.map(|fleet| fleet.zookeeper().clone());
+        let has_gate = self.gates.as_ref().is_some_and(Leases::has_had_gate);
+        async move {
+            if let Some(zookeeper) = zookeeper {
+                zookeeper.note_stop(has_gate).await;
+            }
+        }
+    }
+
+    /// Ends this daemon, and returns what only a privileged process could open again.
+    #[must_use]
+    pub fn into_kernel(self) -> (Option<weir_loader::Dataplane>, Attachments) {
+        // This closes the ZooKeeper session, so that another node can lead at once.
+        drop((self.coordination, self.belonging));
+        (self.enforcement.into_dataplane(), self.attachments)
+    }
+
     /// Adds the content of service registries to the metrics.
     pub fn set_discovered(&mut self, discovered: watch::Receiver<Discovered>) {
         self.discovered = discovered;
@@ -219,7 +297,7 @@ impl Daemon {
         &mut self,
         inputs: &mut Inputs,
         stop: impl Future<Output = ()>,
-    ) -> Result<(), AttachmentError> {
+    ) -> Result<End, AttachmentError> {
         tokio::pin!(stop);
         let mut is_stopping = false;
         while !(is_stopping && self.coordination.may_stop(self.clock.steady())) {
@@ -238,10 +316,17 @@ impl Daemon {
                 () = sleep(CLOCK_CHECK_PERIOD) => DaemonEvent::ClockCheck,
             };
             self.handle(event)?;
+            if self.is_stranger {
+                break;
+            }
         }
         self.save_memory();
         self.enforcement.stop_sampling();
-        Ok(())
+        Ok(if self.is_stranger && !is_stopping {
+            End::Stranger
+        } else {
+            End::Stopped
+        })
     }
 
     fn handle(&mut self, event: DaemonEvent) -> Result<(), AttachmentError> {
@@ -258,6 +343,8 @@ impl Daemon {
                     self.last_maintenance = Instant::now();
                     self.save_memory();
                     self.enforcement.retry_persisting();
+                    self.health.check(self.enforcement.has_bad_disk());
+                    self.confirm_home();
                     self.enforcement.tally_arms(&self.tallies);
                     self.attachments.check()?;
                 }
@@ -293,6 +380,38 @@ impl Daemon {
         Ok(())
     }
 
+    /// Records that ZooKeeper still has this host's fleet, if it is registered there.
+    fn confirm_home(&self) {
+        let is_registered = self.coordination.fleet().is_some_and(|fleet| {
+            fleet.connection().is_up
+                && fleet.obstacle().is_none()
+                && !fleet.lacks_leader(self.clock.steady())
+        });
+        if let Some(Belonging { home, .. }) = self.belonging.as_ref().filter(|_| is_registered)
+            && let Some(id) = home.id()
+        {
+            home.confirm(id);
+        }
+        self.update_home();
+    }
+
+    /// Passes the clock of the fleet, and the place of this host in it, to the tasks beside the loop.
+    fn share_surroundings(&self) {
+        let Some(fleet) = self.coordination.fleet() else {
+            return;
+        };
+        let now = self.clock.steady();
+        let clock = fleet.clock(now);
+        fleet
+            .zookeeper()
+            .set_clock(clock, Duration::from_nanos(weir_loader::now().0));
+        if let Some(gates) = &self.gates {
+            gates.set_removed(fleet.is_removed());
+            gates.set_clock(clock);
+            gates.set_cut_off(fleet.is_cut_off(now));
+        }
+    }
+
     fn tick(&mut self) {
         let start = Instant::now();
         // Policies first: a leader on this host would otherwise propose the previous one again.
@@ -308,12 +427,12 @@ impl Daemon {
             let leader = fleet.leader().map(|_| fleet.zookeeper());
             experiments.tick(leader, self.enforcement.policy());
         }
-        if let Some((gates, fleet)) = self.gates.as_ref().zip(self.coordination.fleet()) {
-            gates.set_removed(fleet.is_removed());
-        }
+        self.share_surroundings();
+        self.follow_roster_changes();
         if let Some(mut report) = self.enforcement.report() {
             if let FromNode::Report(report) = &mut report {
                 report.has_open_interface = self.attachments.has_open_interface();
+                report.health = self.health.read();
                 if let Some(gates) = &self.gates {
                     report.gates = gates.take_news();
                 }
@@ -359,7 +478,7 @@ impl Daemon {
 
     fn update_host(&mut self, update: HostUpdate) {
         // A term is saved with its voters before it is promised. The roster can wait for a second.
-        if !matches!(update, HostUpdate::Member(_)) {
+        if !matches!(update, HostUpdate::Member(_) | HostUpdate::RosterSize(_)) {
             self.save_memory();
         }
         self.enforcement.update(update);
@@ -374,6 +493,13 @@ impl Daemon {
     fn notice(&mut self, notice: Notice) {
         match notice {
             Notice::Host(update) => self.update_host(update),
+            Notice::Identity(id) => {
+                if let Some(belonging) = &self.belonging {
+                    belonging.home.confirm(id);
+                }
+                self.update_home();
+            }
+            Notice::Stranger => self.is_stranger = true,
             Notice::Policy { version, document } => {
                 info!(%version, "the fleet has activated another policy");
                 if let Some(active) = self.enforcement.parse(version, &document) {
@@ -435,7 +561,16 @@ impl Daemon {
             DaemonRequest::Drain(request, reply_to) => self.drain(request, reply_to),
             DaemonRequest::Remove(request, reply_to) => self.remove(request, reply_to),
             DaemonRequest::Status(reply_to) => {
+                let belonging = self.belonging.as_ref();
+                let requests = belonging.map(|belonging| belonging.requests.latest_version());
                 let status = v1::StatusReply {
+                    requests_version: requests.map(|(version, _)| version),
+                    has_unreadable_requests: requests
+                        .is_some_and(|(_, is_unreadable)| is_unreadable),
+                    fleet_id: belonging
+                        .and_then(|belonging| belonging.home.id())
+                        .map(|id| id.to_string())
+                        .unwrap_or_default(),
                     trial: self.trial(),
                     interfaces: self.interfaces(),
                     interface_problems: self.attachments.problems(),
@@ -549,6 +684,11 @@ impl Daemon {
                 "the program was removed from an interface; the next start attaches it again\n",
             );
         }
+        if self.coordination.fleet().is_some_and(Fleet::is_removed) {
+            return Err(
+                "the host is not a member of its fleet: it was removed; restart weir-node to join again\n",
+            );
+        }
         if let (None, Some(fleet)) = (self.enforcement.dataplane(), self.coordination.fleet()) {
             let mut members = fleet.members().iter();
             let is_member = members.any(|member| member.node == self.node_info.node);
@@ -562,8 +702,12 @@ impl Daemon {
         // After a boot the kernel has no grant at all.
         let needs_grants = self.coordination.fleet().is_some()
             && active.policy.limits.iter().any(|limit| limit.is_leased());
-        let has_grants = self.enforcement.has_grants(weir_loader::now());
-        match has_grants.unwrap_or(!needs_grants) {
+        let now = weir_loader::now();
+        let has_kept_shares = || {
+            active.policy.limits.iter().any(Limit::is_kept)
+                && self.enforcement.has_grants_or_kept_shares(now)
+        };
+        match self.enforcement.has_grants(now).unwrap_or(!needs_grants) || has_kept_shares() {
             true => Ok(()),
             false => Err("the host is on its floors: it has no grants from a leader\n"),
         }

@@ -55,12 +55,11 @@ impl View<'_> {
         if !request.node.is_empty() && member.record.name == request.node {
             return self.node_limits(member);
         }
-        let heard = member.report_age.unwrap_or_default();
         let shares = member.limits.iter();
         let named = shares.filter_map(|share| Some((self.policy().limit(share.limit)?, share)));
         named
             .filter(|(limit, _)| limit.name == request.limit)
-            .map(|(limit, share)| self.node_limit(limit, share, heard))
+            .map(|(limit, share)| self.node_limit(limit, member, share))
             .collect()
     }
 
@@ -117,7 +116,7 @@ fn overview_limit(
 ) -> v1::OverviewLimit {
     v1::OverviewLimit {
         row: Some(limit_row(limit, sums)),
-        promise_kept: !is_over_budget && sums.failing_open == 0,
+        promise_kept: !is_over_budget && sums.are_within_grants(),
         nodes_on_floor: sums.on_floor,
         nodes_failing_open: sums.failing_open,
         pending,

@@ -13,6 +13,8 @@
 //! A host may be removed while it has no power, so a reboot ends the saved membership. That is part of the write
 //! without which no daemon starts: a later write could fail, and the next start would continue as a member.
 
+mod writer;
+
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -26,8 +28,10 @@ use weir_coord_core::{host::SavedFloor, member::Memory, trial::Trial};
 use weir_model::{LimitId, Nanos, NodeId, Policy, PolicyVersion, Term, file::Scope};
 
 use super::lists::Lists;
+use writer::{Purpose, Writer};
 
-const FILE: &str = "node.json";
+/// The file's name in the state directory.
+pub(crate) const FILE: &str = "node.json";
 /// The kernel's random identity of this boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -36,6 +40,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 pub struct StateFile {
     path: PathBuf,
     state: PersistentState,
+    writer: Writer,
     /// True if the file may be older than `state`.
     is_outdated: bool,
     /// The prefix lists, whose copies are in the same directory.
@@ -74,6 +79,9 @@ struct PersistentState {
     /// True if the kernel may hold whole limits, as on a host alone.
     #[serde(default)]
     was_alone: bool,
+    /// The number of members, by which kept shares divide a budget; 0 if this host is none. It outlasts a reboot.
+    #[serde(default)]
+    members: u32,
 }
 
 impl PersistentState {
@@ -171,16 +179,18 @@ impl StateFile {
                 memory: None,
                 trial: None,
                 was_alone,
+                members: 0,
             });
         let boot_id = fs::read_to_string(BOOT_ID).ok();
         state.start_in_boot(boot_id.map(|id| id.trim().to_owned()));
-        let state_file = Self {
+        let mut state_file = Self {
+            writer: Writer::new(path.clone()),
             path,
             state,
             is_outdated: false,
             lists: Lists::new(directory),
         };
-        state_file.write().map_err(unusable)?;
+        state_file.write(Purpose::Decision).map_err(unusable)?;
         Ok(state_file)
     }
 
@@ -211,6 +221,7 @@ impl StateFile {
     pub fn leave_alone(&mut self) {
         self.state.was_alone = false;
         self.state.is_member = false;
+        self.state.members = 0;
         self.state.floors.clear();
         self.save();
     }
@@ -265,6 +276,34 @@ impl StateFile {
         self.save();
     }
 
+    /// Returns the saved number of members.
+    pub fn members(&self) -> u32 {
+        self.state.members
+    }
+
+    /// Saves the number of members.
+    pub fn set_members(&mut self, members: u32) {
+        self.state.members = members;
+        self.save();
+    }
+
+    /// Waits only briefly for each write from now on. Call it after the privileges are dropped.
+    pub const fn stop_waiting(&mut self) {
+        self.writer.detach();
+    }
+
+    /// Returns true if the file may be older than the state, since the latest write has failed or is overdue.
+    pub const fn is_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
+    /// Gives a slow disk the time to save the state, before the daemon ends.
+    pub fn flush(&mut self) {
+        self.writer.settle();
+        self.retry_persisting();
+        self.writer.settle();
+    }
+
     /// Saves the policy that is about to be enforced.
     ///
     /// # Errors
@@ -285,12 +324,13 @@ impl StateFile {
     /// # Errors
     ///
     /// The error of the file system: no space, or no write access.
-    pub fn reserve_space(&self, version: PolicyVersion, document: &str) -> io::Result<()> {
+    pub fn reserve_space(&mut self, version: PolicyVersion, document: &str) -> io::Result<()> {
         let state = PersistentState {
             policy: Some((version, document.to_owned())),
             ..self.state.clone()
         };
-        self.write_aside(&state).map(drop)
+        self.writer
+            .write(serde_json::to_vec_pretty(&state)?, Purpose::Reservation)
     }
 
     /// Returns the saved floors.
@@ -328,8 +368,8 @@ impl StateFile {
     }
 
     /// Returns the saved records of ZooKeeper.
-    pub fn memory(&self) -> Option<Memory> {
-        self.state.memory.clone()
+    pub const fn memory(&self) -> Option<&Memory> {
+        self.state.memory.as_ref()
     }
 
     /// Saves the newest records of ZooKeeper, if they have changed.
@@ -366,7 +406,7 @@ impl StateFile {
     fn change(&mut self, change: impl FnOnce(&mut PersistentState)) -> io::Result<()> {
         let before = self.state.clone();
         change(&mut self.state);
-        let written = self.write();
+        let written = self.write(Purpose::Decision);
         if written.is_err() {
             self.state = before;
         }
@@ -376,24 +416,16 @@ impl StateFile {
     }
 
     fn save(&mut self) {
-        let saved = self.write();
+        let saved = self.write(Purpose::Record);
         if let Err(error) = &saved {
             error!(%error, path = %self.path.display(), "could not save the state; will retry");
         }
         self.is_outdated = saved.is_err();
     }
 
-    /// Replaces the whole file, so that a crash leaves either the old or the new one.
-    fn write(&self) -> io::Result<()> {
-        weir_durable::put_in_place(&self.write_aside(&self.state)?, &self.path)
-    }
-
-    /// Writes the new file beside the old one. An existing file keeps its reserved space.
-    fn write_aside(&self, state: &PersistentState) -> io::Result<PathBuf> {
-        let bytes = serde_json::to_vec_pretty(state)?;
-        let next = self.path.with_extension("json.next");
-        weir_durable::write_aside(&next, &bytes)?;
-        Ok(next)
+    fn write(&mut self, purpose: Purpose) -> io::Result<()> {
+        self.writer
+            .write(serde_json::to_vec_pretty(&self.state)?, purpose)
     }
 }
 

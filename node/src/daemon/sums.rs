@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use weir_coord_core::leader::ShareView;
+use weir_coord_core::leader::{MemberView, ShareView};
 use weir_model::{
-    Limit,
+    Amount, Limit, UnitsPerSecond,
     policy::{Mode, OnExpiry},
 };
 use weir_proto::admin::v1;
@@ -12,6 +12,58 @@ use weir_proto::admin::v1;
 /// Returns true if the lease has no end: the node never had a grant, or the limit is local.
 pub(super) fn is_endless(lease_left: Duration) -> bool {
     lease_left > Duration::from_secs(86_400)
+}
+
+/// Maximum number of members on kept shares that a limit names.
+const MAX_NAMED_KEEPERS: usize = 8;
+
+/// Returns true if a member has no grant of a limit, by its latest report and the age of that.
+fn lacks_grant(member: &MemberView, share: &ShareView) -> bool {
+    let left = share.held.lease_left;
+    member.report_age.map_or(member.health.is_silent, |heard| {
+        left <= heard || is_endless(left)
+    })
+}
+
+/// Returns false if only the roster knows a member, and shows that it has no interfaces or has never had the limit.
+fn may_enforce(limit: &Limit, member: &MemberView) -> bool {
+    member.report_age.is_some()
+        || !limit.is_leased()
+        || limit.floor == Amount::ZERO
+        || member.record.floor(limit) != Amount::ZERO
+}
+
+/// Returns true if a member has fallen to its floor of a limit.
+pub(super) fn is_on_floor(limit: &Limit, member: &MemberView, share: &ShareView) -> bool {
+    limit.is_leased()
+        && !limit.is_kept()
+        && lacks_grant(member, share)
+        && may_enforce(limit, member)
+}
+
+/// Returns the largest rate that a member may have kept of a limit; `None` if it follows a leader.
+pub(super) fn kept_rate(
+    limit: &Limit,
+    member: &MemberView,
+    share: &ShareView,
+    members: usize,
+) -> Option<UnitsPerSecond> {
+    let is_apart = (member.health.is_silent && may_enforce(limit, member)) || member.health.is_deaf;
+    let has_had_grant =
+        member.report_age.is_some() && limit.is_leased() && !is_endless(share.held.lease_left);
+    match (limit.is_kept(), has_had_grant) {
+        (true, true) if lacks_grant(member, share) => {
+            let equal = limit.equal_part(u32::try_from(members).unwrap_or(u32::MAX));
+            // A host whose grant had ended before its report has reported its floor.
+            Some(if share.held.lease_left.is_zero() {
+                limit.budget.rate
+            } else {
+                equal.rate.max(share.held.amount.rate)
+            })
+        }
+        (true, false) if is_apart => Some(limit.budget.rate),
+        _ => None,
+    }
 }
 
 /// Rates over the fleet, in tokens per second.
@@ -23,21 +75,46 @@ pub(super) struct Sums {
     nodes: u32,
     pub(super) on_floor: u32,
     pub(super) failing_open: u32,
+    on_kept_share: u32,
+    keepers: Vec<String>,
+    /// The sum of the kept shares.
+    kept: f64,
 }
 
 impl Sums {
-    /// Adds a member's values, which are as old as `heard`.
-    pub(super) fn add(&mut self, limit: &Limit, share: &ShareView, heard: Duration) {
+    /// Adds the values of a member, with the rate that it may have kept.
+    pub(super) fn add(
+        &mut self,
+        limit: &Limit,
+        member: &MemberView,
+        share: &ShareView,
+        kept: Option<UnitsPerSecond>,
+    ) {
         let per_second = |rate| limit.scale.tokens_per_second(rate);
+        self.on_floor += u32::from(is_on_floor(limit, member, share));
+        if let Some(rate) = kept {
+            self.on_kept_share += 1;
+            self.kept += per_second(rate);
+            if self.keepers.len() < MAX_NAMED_KEEPERS {
+                self.keepers.push(member.record.name.clone());
+            }
+        }
+        let Some(heard) = member.report_age else {
+            return;
+        };
         self.offered += per_second(share.rates.offered);
         self.admitted += per_second(share.rates.admitted);
         self.dropped += per_second(share.rates.dropped);
         self.nodes += 1;
-        if limit.is_leased() {
-            let left = share.held.lease_left;
-            self.on_floor += u32::from(left.is_zero() || is_endless(left));
-            self.failing_open += u32::from(fails_open(limit, left.saturating_sub(heard)));
-        }
+        self.failing_open += u32::from(fails_open(
+            limit,
+            share.held.lease_left.saturating_sub(heard),
+        ));
+    }
+
+    /// Returns true if no member admits more than the leader has accounted for.
+    pub(super) const fn are_within_grants(&self) -> bool {
+        self.failing_open == 0 && self.on_kept_share == 0
     }
 }
 
@@ -73,7 +150,7 @@ pub(super) fn limit_status(limit: &Limit, sums: &Sums, is_over_budget: bool) -> 
         promise: v1::Promise::from(limit.promise).into(),
         unit: v1::Unit::from(limit.cost).into(),
         budget: limit.scale.tokens_per_second(limit.budget.rate),
-        promise_kept: !is_over_budget && sums.failing_open == 0,
+        promise_kept: !is_over_budget && sums.are_within_grants(),
         pending: Vec::new(),
         nodes_on_floor: sums.on_floor,
         offered_rate: sums.offered,
@@ -81,6 +158,9 @@ pub(super) fn limit_status(limit: &Limit, sums: &Sums, is_over_budget: bool) -> 
         per: limit.per.map(Into::into),
         block: Some(limit.is_block()),
         nodes_failing_open: sums.failing_open,
+        nodes_on_kept_share: sums.on_kept_share,
+        keepers: sums.keepers.clone(),
+        largest_excess: sums.kept,
         ..v1::LimitStatus::default()
     }
 }

@@ -5,13 +5,16 @@ use std::{
     time::Duration,
 };
 
+use weir_coord::{fleet::Fleet, zookeeper::Notes};
 use weir_coord_core::{
     follower::Grant,
-    leader::{Absence, GrantView, MemberView, ShareView},
+    leader::{Absence, GrantView, MemberHealth, MemberView, ShareView},
+    partitions::GateView,
     record::MemberRecord,
 };
 use weir_model::{
-    Limit, LimitId, Nanos, NodeId, Policy, Term, message::ListReport, prefix::Prefix, time::millis,
+    Limit, LimitId, Nanos, NodeId, Policy, Term, UnitsPerSecond, message::ListReport,
+    prefix::Prefix, time::millis,
 };
 use weir_proto::admin::v1;
 
@@ -20,8 +23,9 @@ use super::{
     clock::HostClock,
     coordination::{Coordination, LeaderView, MEMBER_REPORT_TIMEOUT},
     enforcement::Enforcement,
+    health::{ailments, certificate_end_s},
     observation::rates,
-    sums::{Sums, is_endless, limit_row, limit_status},
+    sums::{Sums, is_endless, is_on_floor, kept_rate, limit_row, limit_status},
     traffic_history::TrafficHistory,
 };
 use crate::config::ManagementEntry;
@@ -142,11 +146,33 @@ impl View<'_> {
                 limits: limits.collect(),
                 lists: self.enforcement.lists().report().to_vec(),
                 has_open_interface: false,
+                health: MemberHealth {
+                    is_deaf: self.lacks_leader(),
+                    ..MemberHealth::default()
+                },
                 absence: None,
             }],
             over_budget: Vec::new(),
             hot: Vec::new(),
         }
+    }
+
+    /// Returns true if no leader commits, or this node reaches none.
+    fn lacks_leader(&self) -> bool {
+        self.coordination
+            .fleet()
+            .is_some_and(|fleet| fleet.lacks_leader(self.clock.steady()))
+    }
+
+    /// Returns true if the host that holds the term is shown as the leader.
+    fn has_working_leader(&self) -> bool {
+        !self.lacks_leader() || self.is_cut_off()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.coordination
+            .fleet()
+            .is_some_and(|fleet| fleet.is_cut_off(self.clock.steady()))
     }
 
     /// Returns the leader, as far as this node knows it.
@@ -224,7 +250,7 @@ impl View<'_> {
         });
         v1::StatusReply {
             node: Some(self.this_node()),
-            leader: self.leader_node(),
+            leader: self.leader_node().filter(|_| self.has_working_leader()),
             term: self.term(),
             zookeeper,
             policy_version: self.enforcement.policy_version().0,
@@ -235,9 +261,32 @@ impl View<'_> {
             trial: None,
             interfaces: Vec::new(),
             interface_problems: Vec::new(),
-            lacks_leader: fleet.is_some_and(|fleet| fleet.lacks_leader(self.clock.steady())),
+            lacks_leader: self.lacks_leader(),
+            is_cut_off: self.is_cut_off(),
+            connection_failure: fleet
+                .and_then(Fleet::connection_failure)
+                .unwrap_or_default(),
             waiting: self.waiting(),
+            copies: self.copies(),
+            ..v1::StatusReply::default()
         }
+    }
+
+    /// Returns the hosts that wait for the identity of another one.
+    fn copies(&self) -> Vec<v1::Node> {
+        let copies = self
+            .coordination
+            .fleet()
+            .into_iter()
+            .flat_map(|fleet| &fleet.notes().copies);
+        let named = copies.filter_map(|(node, address)| {
+            Some(v1::Node::new(
+                *node,
+                self.live_name(*node)?,
+                address.clone(),
+            ))
+        });
+        named.collect()
     }
 
     /// Returns the hosts for which the roster has no place, if this node leads.
@@ -281,8 +330,17 @@ impl View<'_> {
         let mut members: Vec<v1::Member> = match (leader, self.coordination.fleet()) {
             (Some(leader), _) => {
                 let gates = leader.gate_states();
+                let mut views = BTreeMap::<NodeId, Vec<&GateView>>::new();
+                for view in &leader.gates {
+                    views.entry(view.gate.node).or_default().push(view);
+                }
                 let member = |member: &MemberView| {
-                    self.member(member, gates.get(&member.record.node).copied())
+                    let node = member.record.node;
+                    self.member(
+                        member,
+                        gates.get(&node).copied(),
+                        views.get(&node).map_or(&[], Vec::as_slice),
+                    )
                 };
                 leader.members.iter().map(member).collect()
             }
@@ -297,16 +355,30 @@ impl View<'_> {
         members
     }
 
-    fn member(&self, member: &MemberView, gate: Option<v1::GateState>) -> v1::Member {
-        let (node, heard) = (member.record.node, member.report_age.unwrap_or_default());
+    fn member(
+        &self,
+        member: &MemberView,
+        gate: Option<v1::GateState>,
+        gates: &[&GateView],
+    ) -> v1::Member {
+        let (node, no_notes) = (member.record.node, Notes::default());
+        let notes = self.coordination.fleet().map_or(&no_notes, Fleet::notes);
+        let has_fallen = |share: &ShareView| {
+            self.policy()
+                .limit(share.limit)
+                .is_some_and(|limit| is_on_floor(limit, member, share))
+        };
         v1::Member {
+            ailments: ailments(member, gates, notes)
+                .into_iter()
+                .map(Into::into)
+                .collect(),
+            clock_offset_ms: member.health.clock_offset_ms,
+            certificate_end_s: certificate_end_s(member, gates),
             node: Some(self.node_of(member)),
             live: self.is_live(node, member.report_age),
-            is_leader: node == self.node_info.node,
-            on_floor: member
-                .limits
-                .iter()
-                .any(|share| self.is_on_floor(share, heard)),
+            is_leader: node == self.node_info.node && self.has_working_leader(),
+            on_floor: member.limits.iter().any(has_fallen),
             last_report_ms: member.report_age.map(millis),
             policy_version: member.policy.unwrap_or_default().0,
             lists: self.lists(&member.lists),
@@ -324,6 +396,24 @@ impl View<'_> {
                 Some(Absence::ForgottenIn(_)) | None => "",
             }
             .to_owned(),
+            ..self.registration(node)
+        }
+    }
+
+    /// Returns the facts about a member that every node has from ZooKeeper.
+    fn registration(&self, node: NodeId) -> v1::Member {
+        let Some(fleet) = self.coordination.fleet() else {
+            return v1::Member::default();
+        };
+        let live = fleet.live().iter().find(|live| live.record.node == node);
+        let had_gate = fleet.notes().stopped.get(&node).filter(|_| live.is_none());
+        v1::Member {
+            zone: live
+                .and_then(|live| live.record.zone.clone())
+                .unwrap_or_default(),
+            is_stopped: had_gate.is_some(),
+            had_gate: had_gate == Some(&true),
+            ..v1::Member::default()
         }
     }
 
@@ -361,7 +451,8 @@ impl View<'_> {
                 self.address_of(member.node),
             )),
             live: self.is_live(member.node, None),
-            is_leader: leader == Some(member.node),
+            is_leader: leader == Some(member.node) && self.has_working_leader(),
+            certificate_end_s: is_this.then(weir_tls::earliest_certificate_end).flatten(),
             on_floor: is_this && self.limits_on_local_floor() > 0,
             last_report_ms: None,
             has_no_interfaces: self.has_no_interfaces(member.node),
@@ -379,6 +470,7 @@ impl View<'_> {
             } else {
                 Vec::new()
             },
+            ..self.registration(member.node)
         }
     }
 
@@ -407,13 +499,22 @@ impl View<'_> {
                 .is_some_and(|fleet| fleet.live().iter().any(|live| live.record.node == node))
     }
 
-    /// Returns true if the lease in a report that is as old as `heard` has ended.
-    fn is_on_floor(&self, share: &ShareView, heard: Duration) -> bool {
-        let strict = self
-            .policy()
-            .limit(share.limit)
-            .is_some_and(|limit| limit.is_leased());
-        strict && (share.held.lease_left <= heard || is_endless(share.held.lease_left))
+    /// Returns the largest rate that a member may have kept of a limit. For this host it is known.
+    fn kept_rate(
+        &self,
+        limit: &Limit,
+        member: &MemberView,
+        share: &ShareView,
+    ) -> Option<UnitsPerSecond> {
+        let members = self
+            .coordination
+            .fleet()
+            .map_or(1, |fleet| fleet.members().len());
+        let most = kept_rate(limit, member, share, members)?;
+        match member.record.node == self.node_info.node && limit.is_leased() {
+            true => Some(self.enforcement.held_of(limit).floor.rate).filter(|rate| rate.0 > 0),
+            false => Some(most),
+        }
     }
 
     /// Returns the number of strict limits for which this host is on its floor.
@@ -421,7 +522,7 @@ impl View<'_> {
         let now = weir_loader::now();
         self.enforced_limits()
             .iter()
-            .filter(|limit| limit.is_leased())
+            .filter(|limit| limit.is_leased() && !limit.is_kept())
             .filter(|limit| {
                 let held = self.enforcement.held_of(limit);
                 held.expires <= now || held.expires == Nanos::NEVER
@@ -447,12 +548,14 @@ impl View<'_> {
         let mut sums: HashMap<LimitId, Sums> = HashMap::new();
         let members = known.into_iter().flat_map(|known| &known.members);
         for member in members {
-            let Some(heard) = member.report_age else {
-                continue;
-            };
             for share in &member.limits {
                 if let Some(limit) = self.policy().limit(share.limit) {
-                    sums.entry(limit.id).or_default().add(limit, share, heard);
+                    sums.entry(limit.id).or_default().add(
+                        limit,
+                        member,
+                        share,
+                        self.kept_rate(limit, member, share),
+                    );
                 }
             }
         }
@@ -533,8 +636,7 @@ impl View<'_> {
     pub(super) fn nodes(&self) -> v1::NodesReply {
         let leads = self.leader();
         let fleet = self.coordination.fleet();
-        let lacks_leader = fleet.is_some_and(|fleet| fleet.lacks_leader(self.clock.steady()));
-        let is_leader = leads.is_some() && !lacks_leader;
+        let is_leader = leads.is_some();
         let leader = leads.unwrap_or_else(|| self.local_view());
         let nodes = self.node_rows(&leader, is_leader, |member| self.node_limits(member));
         let live = fleet.into_iter().flat_map(|fleet| fleet.live());
@@ -555,7 +657,9 @@ impl View<'_> {
         let row = |member: &MemberView| v1::NodeRow {
             node: Some(self.node_of(member)),
             live: self.is_live(member.record.node, member.report_age),
-            is_leader: is_leader && member.record.node == self.node_info.node,
+            is_leader: is_leader
+                && member.record.node == self.node_info.node
+                && self.has_working_leader(),
             limits: limits(member),
         };
         let mut nodes: Vec<v1::NodeRow> = leader.members.iter().map(row).collect();
@@ -566,22 +670,25 @@ impl View<'_> {
     pub(super) fn node_limits(&self, member: &MemberView) -> Vec<v1::NodeLimit> {
         let shares = member.limits.iter().map(|share| (share.limit, share));
         let shares: HashMap<LimitId, &ShareView> = shares.collect();
-        let heard = member.report_age.unwrap_or_default();
         let limits = self.policy().limits.iter();
         limits
-            .filter_map(|limit| Some(self.node_limit(limit, shares.get(&limit.id)?, heard)))
+            .filter_map(|limit| Some(self.node_limit(limit, member, shares.get(&limit.id)?)))
             .collect()
     }
 
     pub(super) fn node_limit(
         &self,
         limit: &Limit,
+        member: &MemberView,
         share: &ShareView,
-        heard: Duration,
     ) -> v1::NodeLimit {
         let is_leased = limit.is_leased();
-        let left = share.held.lease_left.saturating_sub(heard);
-        let on_floor = self.is_on_floor(share, heard);
+        let left = share
+            .held
+            .lease_left
+            .saturating_sub(member.report_age.unwrap_or_default());
+        let on_floor = is_on_floor(limit, member, share);
+        let kept = self.kept_rate(limit, member, share).filter(|_| is_leased);
         // Reports are of different moments, but the shares of one proposal add up. The remaining budget of other
         // limits follows from the policy.
         let held = match (is_leased, on_floor) {
@@ -594,7 +701,7 @@ impl View<'_> {
             limit: limit.name.clone(),
             unit: v1::Unit::from(limit.cost).into(),
             rate: per_second(limit.budget.rate),
-            share: per_second(held.rate),
+            share: per_second(kept.unwrap_or(held.rate)),
             floor: per_second(limit.floor.rate),
             offered: per_second(share.rates.offered),
             admitted: per_second(share.rates.admitted),

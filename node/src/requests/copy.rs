@@ -57,6 +57,8 @@ pub struct LocalCopy {
     pub(super) trials: watch::Receiver<Option<Trial>>,
     /// The last document that this version of Weir could read.
     pub(super) document: Latest<RequestsDocument>,
+    /// True if it could not read the text in force.
+    is_unreadable: watch::Receiver<bool>,
     pub(super) keys: Latest<KeySet>,
     table: Table<Override>,
     pub(super) overrides: watch::Receiver<Snapshot<Override>>,
@@ -81,7 +83,9 @@ impl LocalCopy {
         let (countdown_sender, countdown) = watch::channel(None);
         let (trial_sender, trials) = watch::channel(None);
         let (record_sender, experiments) = watch::channel(None);
+        let (unreadable_sender, is_unreadable) = watch::channel(false);
         let copy = Self {
+            is_unreadable,
             store: store.clone(),
             fleet: fleet.into(),
             texts: texts.clone(),
@@ -93,7 +97,7 @@ impl LocalCopy {
             experiments,
             countdown,
         };
-        tokio::spawn(parse_each(texts, document_sender));
+        tokio::spawn(parse_each(texts, document_sender, unreadable_sender));
         tokio::spawn(save_each(copy.clone(), file));
         tokio::spawn(async move {
             tokio::select! {
@@ -116,6 +120,23 @@ impl LocalCopy {
     #[must_use]
     pub fn experiments(&self) -> RecordsWatch {
         self.experiments.clone()
+    }
+
+    /// Returns the version of the text in force, which is 0 without one, and true if this node cannot read it.
+    pub(crate) fn latest_version(&self) -> (u64, bool) {
+        let version = self
+            .texts
+            .borrow()
+            .as_ref()
+            .map_or(0, |text| text.version.0);
+        (version, *self.is_unreadable.borrow())
+    }
+
+    /// Returns true if this host has a document, a key or an override.
+    pub(crate) fn has_any(&self) -> bool {
+        self.texts.borrow().is_some()
+            || self.known_keys().all().next().is_some()
+            || self.overrides.borrow().count() > 0
     }
 
     /// Returns the name of the fleet.
@@ -171,6 +192,7 @@ pub(super) async fn check(text: String) -> Outcome<Requests> {
 async fn parse_each(
     mut texts: Latest<StoredRequests>,
     documents: watch::Sender<Option<Arc<RequestsDocument>>>,
+    is_unreadable: watch::Sender<bool>,
 ) {
     texts.mark_changed();
     while texts.changed().await.is_ok() {
@@ -178,7 +200,9 @@ async fn parse_each(
             continue;
         };
         let version = stored.version;
-        match check(stored.text.clone()).await.into_result() {
+        let checked = check(stored.text.clone()).await.into_result();
+        is_unreadable.send_replace(checked.is_err());
+        match checked {
             Ok(requests) => {
                 info!(%version, routes = requests.routes.len(), "requests document in force");
                 documents.send_replace(Some(Arc::new(RequestsDocument { stored, requests })));

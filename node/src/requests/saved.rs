@@ -10,13 +10,11 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::error;
-use weir_coord::zookeeper::{
-    KeySet, Revision, StoredRequests,
-    table::{Snapshot, unix_ms},
-};
+use weir_coord::zookeeper::{KeySet, Revision, StoredRequests, table::Snapshot};
 use weir_model::requests::{ApiKey, Override};
 
-const FILE: &str = "requests.json";
+/// The file's name in the state directory.
+pub(crate) const FILE: &str = "requests.json";
 
 /// The state that is saved.
 #[derive(Clone)]
@@ -104,7 +102,8 @@ fn write(parts: Option<&(String, Saved)>, to: impl io::Write) -> io::Result<()> 
         document: &**document,
         keys: keys.all().collect(),
         keys_revision: keys.revision(),
-        overrides: overrides.rows(unix_ms()).collect(),
+        // This host's clock may be wrong, and its copy may have to restore the table.
+        overrides: overrides.rows(0).collect(),
         overrides_created_at_ms: overrides.created_at_ms,
     };
     Ok(serde_json::to_writer(to, &content)?)

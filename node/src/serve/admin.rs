@@ -44,6 +44,8 @@ const MAX_REQUESTS_PER_SECOND: u32 = 200;
 const LEADER_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time that a request waits for a leader. A new one is normally elected within a second or two.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a request follows from one leader to the next.
+const LEADER_CHANGES_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause between two checks of that.
 const LEADER_POLL_PERIOD: Duration = Duration::from_millis(100);
 /// The response to a forwarded request at a node that does not lead. Nothing was changed.
@@ -133,7 +135,8 @@ impl AdminService {
         let is_forwarded = is_forwarded(&request);
         let message = request.into_inner();
         let daemon_request = |reply_to| daemon_request(message.clone(), reply_to);
-        let by = Instant::now() + LEADER_WAIT_TIMEOUT;
+        let start = Instant::now();
+        let by = start + LEADER_WAIT_TIMEOUT;
         let (own, leader) = loop {
             let forwarded = match self
                 .find_reply_source(daemon_request, is_forwarded, by)
@@ -146,7 +149,10 @@ impl AdminService {
                 ReplySource::Merged(own, leader) => break (own, leader),
             };
             match forwarded {
-                Err(status) if status.message() == LEADER_IS_CHANGING && Instant::now() < by => {
+                Err(status)
+                    if status.message() == LEADER_IS_CHANGING
+                        && start.elapsed() < LEADER_CHANGES_TIMEOUT =>
+                {
                     sleep(LEADER_POLL_PERIOD).await;
                 }
                 forwarded => return forwarded,
@@ -232,6 +238,7 @@ pub(crate) async fn channel_to(
 ) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(LEADER_CONNECT_TIMEOUT)
+        .initial_connection_window_size(weir_proto::tunnel::CONNECTION_WINDOW_BYTES)
         .timeout(LEADER_CONNECT_TIMEOUT * 5);
     weir_tls::connect(&endpoint, security, Expected::Node(node)).await
 }

@@ -16,15 +16,19 @@ use super::admin::{AdminService, forwarded_request, questions_of};
 
 /// Maximum number of nodes that are asked. The others are counted.
 const MAX_ASKED: usize = 128;
-/// Time limit for a node's reply. Then its host is missing in the sums.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for a node's reply, which takes three round trips with TLS. Then its host is missing in the sums.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The limit for the refusals of a live member, which are lost with a late reply.
 const TAIL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the members that may have a gate. Those whose gates have a problem come first.
 pub(super) async fn members_with_gates(admin: &AdminService) -> Result<Vec<v1::Member>, Status> {
     let status = admin.status(Request::new(v1::StatusRequest {})).await?;
-    let mut members = status.into_inner().members;
+    Ok(with_gates(status.into_inner().members))
+}
+
+/// Selects the result of [`members_with_gates`] from all members.
+pub(super) fn with_gates(mut members: Vec<v1::Member>) -> Vec<v1::Member> {
     // Only a leader has the gates of all members.
     let is_from_leader = members.iter().any(|one| one.last_report_ms.is_some());
     members.retain(|member| member.gate.is_some() || member.live && !is_from_leader);
@@ -35,7 +39,7 @@ pub(super) async fn members_with_gates(admin: &AdminService) -> Result<Vec<v1::M
             .and_then(v1::GateState::problem)
             .is_none()
     });
-    Ok(members)
+    members
 }
 
 /// The replies of members, still as JSON.

@@ -1,17 +1,20 @@
 //! Collects the figures of the fleet's gates from the nodes beside them.
 
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 use weir_console::in_background;
 use weir_proto::{
-    admin::v1,
+    admin::v1::{self, admin_server::Admin as _},
     gate::v1::{FiguresQuestion, gate_question::Kind},
 };
 use weir_traffic::figures::{Figures, Gate};
 
 use super::{
     admin::AdminService,
-    fan_out::{Replies, members_with_gates},
+    fan_out::{Replies, with_gates},
 };
+
+/// The state of a gate whose node was stopped in order.
+const STOPPED: &str = "stopped";
 
 /// Returns the sums of all gates.
 pub(crate) async fn of_fleet(
@@ -19,13 +22,20 @@ pub(crate) async fn of_fleet(
     question: FiguresQuestion,
 ) -> Result<Figures, Status> {
     let top = question.top as usize;
-    let replies = Replies::ask(
-        admin,
-        members_with_gates(admin).await?,
-        Kind::Figures(question),
-    )
-    .await;
+    let members = admin
+        .status(Request::new(v1::StatusRequest {}))
+        .await?
+        .into_inner()
+        .members;
+    let stopped = Vec::from_iter(
+        members
+            .iter()
+            .filter(|member| member.had_gate && member.gate.is_none())
+            .map(stopped_gate),
+    );
+    let replies = Replies::ask(admin, with_gates(members), Kind::Figures(question)).await;
     let none = Figures {
+        gates: stopped,
         gates_left_out: replies.left_out,
         ..Figures::default()
     };
@@ -37,6 +47,18 @@ pub(crate) async fn of_fleet(
         sum
     })
     .await)
+}
+
+fn stopped_gate(member: &v1::Member) -> Gate {
+    Gate {
+        node: member
+            .node
+            .as_ref()
+            .map(|node| node.name.clone())
+            .unwrap_or_default(),
+        problem: Some(STOPPED.to_owned()),
+        ..Gate::default()
+    }
 }
 
 fn of_member(member: v1::Member, reply: Result<Figures, Status>) -> Figures {

@@ -35,6 +35,11 @@ impl MergeLocal for v1::StatusReply {
             daemon_version: own.daemon_version,
             interfaces: own.interfaces,
             interface_problems: own.interface_problems,
+            requests_version: own.requests_version,
+            has_unreadable_requests: own.has_unreadable_requests,
+            connection_failure: own.connection_failure,
+            fleet_id: own.fleet_id,
+            is_cut_off: own.is_cut_off,
             ..self
         }
     }

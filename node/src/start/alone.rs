@@ -278,7 +278,7 @@ async fn enforce(
         info!("attaching to {name}");
         return Ok(ExitCode::from(START_AGAIN));
     }
-    ended.map(|()| Ok(ExitCode::SUCCESS))?
+    ended.map(|_| Ok(ExitCode::SUCCESS))?
 }
 
 /// Prints every limit once in each period, until the daemon has ended.

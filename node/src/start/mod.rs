@@ -19,18 +19,18 @@ use tracing::{info, warn};
 use weir_console::Recorder;
 use weir_coord::{
     fleet::{Fleet, Host},
-    grpc::Streams,
+    grpc::{Security, Streams},
     locks::{expire_kept_locks, keep_fences_growing},
     zookeeper,
 };
 use weir_coord_core::{record::LiveRecord, timing::Timing};
-use weir_loader::Interfaces;
-use weir_model::{Nanos, file};
+use weir_loader::{Dataplane, Interfaces, Preload};
+use weir_model::{Nanos, Policy, PolicyVersion, file};
 
 pub use alone::{Alone, alone};
 pub use limits_file::LimitsFile;
 pub use plan::print_plan;
-use resources::OpenedResources;
+use resources::{OpenedResources, Sockets};
 use services::{
     runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks, serve_registries,
 };
@@ -42,14 +42,15 @@ use crate::{
     attachment::Attachments,
     bans::{BanHost, Bans},
     config::{Coordinator, GrpcSettings, NodeConfig},
-    daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, Ticks},
+    daemon::{Coordination, Daemon, End, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
+    home::{self, SavedHome},
     judging::{Judging, PendingTallies},
     privileges::Unprivileged,
     requests::{LocalCopy, follow_strict_since},
     serve::{
         MAX_WAITING_REQUESTS,
         gate::{GateRelay, Leases, Tunnels},
-        http::Stores,
+        http::{AccessSettings, Stores},
         locks::{LockHost, LocksService, keep_highest_fence},
         traffic,
     },
@@ -60,6 +61,8 @@ use crate::{
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// Maximum time that a stopping daemon waits for ZooKeeper to end its session.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
+/// Maximum time that it waits for writes to the state directory.
+const WRITES_GRACE: Duration = Duration::from_secs(5);
 
 /// Attaches the programs, drops the privileges, and runs until a signal arrives. The kernel continues to
 /// enforce the limits afterwards.
@@ -83,10 +86,114 @@ pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
     } else {
         user.drop_capabilities()?;
     }
-    let daemon = run(config.clone(), resources, commit);
-    // The daemon gets its own task, because waking the runtime's main future takes a system call each time.
-    let ended = runtime()?.block_on(async { tokio::spawn(daemon).await });
-    ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+    let _log = weir_logs::detach();
+    let OpenedResources {
+        state_file,
+        ensemble,
+        security,
+        guard,
+        sockets,
+        unlink: _unlink,
+        mut dataplane,
+    } = resources;
+    let attachments = Attachments::new(dataplane.as_mut());
+    let mut host = LocalState {
+        state_file,
+        dataplane,
+        attachments,
+        has_foreign_bans: false,
+    };
+    loop {
+        let access = Access {
+            ensemble: ensemble.clone(),
+            security: security.clone(),
+            guard: guard.clone(),
+            sockets: sockets
+                .try_clone()
+                .context("no descriptors for the sockets")?,
+        };
+        let daemon = run(config.clone(), access, host, commit);
+        // The daemon gets its own task, because waking the runtime's main future takes a system call each time.
+        let runtime = runtime()?;
+        let ended = runtime.block_on(async { tokio::spawn(daemon).await });
+        let ended = ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+        // This ends all tasks that write to the state directory, unless the disk hangs.
+        runtime.shutdown_timeout(WRITES_GRACE);
+        match ended? {
+            Some(kernel) => host = begin_anew(config, kernel)?,
+            None => return Ok(()),
+        }
+    }
+}
+
+/// The connections of a daemon to the outside.
+struct Access {
+    ensemble: Option<zookeeper::Settings>,
+    security: Security,
+    guard: AccessSettings,
+    sockets: Sockets,
+}
+
+/// The state that a daemon finds on its host.
+struct LocalState {
+    state_file: StateFile,
+    dataplane: Option<Dataplane>,
+    attachments: Attachments,
+    /// True if the bans in the kernel are those of another fleet.
+    has_foreign_bans: bool,
+}
+
+type Kernel = (Option<Dataplane>, Attachments);
+
+/// Sets the state of another fleet aside, and returns that of a new host.
+fn begin_anew(
+    config: &NodeConfig,
+    (mut dataplane, attachments): Kernel,
+) -> anyhow::Result<LocalState> {
+    let directory = &config.state_dir;
+    let aside = home::set_aside(directory).with_context(|| {
+        format!(
+            "cannot set the files of another fleet in {} aside",
+            directory.display()
+        )
+    })?;
+    warn!(
+        kept_in = %aside.display(),
+        "the state directory belonged to another fleet of the same name; its files are set aside, and this host joins as a new one"
+    );
+    if let Some(maps) = &mut dataplane {
+        maps.activate(&Policy::default(), PolicyVersion(0))
+            .context("cannot remove the limits of the other fleet")?;
+    }
+    let state_file = StateFile::open(directory, config.node.id, &config.fleet)?;
+    Ok(LocalState {
+        state_file,
+        dataplane,
+        attachments,
+        has_foreign_bans: true,
+    })
+}
+
+/// Has the kernel verify this version's programs while another daemon runs, so that the next start need not.
+///
+/// # Errors
+///
+/// If the kernel refuses them.
+pub fn preload(config: &NodeConfig) -> anyhow::Result<()> {
+    if config.interfaces.is_empty() {
+        info!("nothing to load: this host limits no packets");
+        return Ok(());
+    }
+    match weir_loader::preload(&options::load_options(config, None, Nanos::NEVER))? {
+        Preload::Done => info!("the programs are ready for the next start"),
+        Preload::Needless => {
+            info!("the kernel has these programs already; the next start reuses them")
+        }
+        Preload::Impossible => info!(
+            "nothing was loaded: the kernel has no maps of this version's layout, so the next start verifies the programs"
+        ),
+    }
+    Ok(())
 }
 
 /// Removes the program from the interfaces, and deletes its pins.
@@ -125,7 +232,13 @@ fn log_detached(interfaces: &[String]) {
     }
 }
 
-async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> anyhow::Result<()> {
+/// Runs a daemon. Returns the kernel's state if the daemon has ended because its files belong to another fleet.
+async fn run(
+    config: NodeConfig,
+    access: Access,
+    state: LocalState,
+    commit: Commit,
+) -> anyhow::Result<Option<Kernel>> {
     let config = &config;
     let stop = signals::stop(signals::Hangup::Stops)?;
     #[cfg(feature = "otlp")]
@@ -133,30 +246,41 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         Some(settings) => Some(Exporter::start(config, settings)?),
         None => None,
     };
-    let OpenedResources {
-        state_file,
+    let Access {
         ensemble,
         security,
         guard,
         sockets,
-        unlink: _unlink,
-        mut dataplane,
-    } = resources;
-    let attachments = Attachments::new(dataplane.as_mut());
+    } = access;
+    let LocalState {
+        state_file,
+        dataplane,
+        attachments,
+        has_foreign_bans,
+    } = state;
     let known_term = state_file.term();
-    let memory = state_file.memory();
+    let memory = state_file.memory().cloned();
     let start = match config.coordinator {
         Coordinator::ZooKeeper(_) => Enforcement::new,
         Coordinator::Embedded => Enforcement::alone,
     };
-    let enforcement = start(config.node.id, dataplane, state_file);
+    let mut enforcement = start(config.node.id, dataplane, state_file);
+    let home = ensemble
+        .is_some()
+        .then(|| SavedHome::open(&config.state_dir, &config.fleet));
+    if ensemble.is_some() {
+        enforcement.stop_waiting_for_disk();
+    }
 
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);
-    let session = match (&config.coordinator, &ensemble) {
-        (Coordinator::ZooKeeper(settings), Some(ensemble)) => Some(zookeeper::spawn(
-            ensemble.clone(),
-            live(config, &settings.grpc, commit),
-        )),
+    let session = match (&config.coordinator, &ensemble, &home) {
+        (Coordinator::ZooKeeper(settings), Some(ensemble), Some(home)) => {
+            Some(zookeeper::spawn_at_home(
+                ensemble.clone(),
+                live(config, &settings.grpc, commit),
+                home.subscribe(),
+            ))
+        }
         _ => None,
     };
     weir_durable::remove_leftovers(&config.state_dir);
@@ -167,7 +291,11 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         state_dir: &config.state_dir,
         management: &config.management,
     };
-    let bans = Bans::start(host, store.clone(), enforcement.inherited_bans()).await;
+    let mut inherited = enforcement.inherited_bans();
+    if let Some(held) = inherited.held.as_mut().filter(|_| has_foreign_bans) {
+        held.clear();
+    }
+    let bans = Bans::start(host, store.clone(), inherited).await;
     let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
     let relay = GateRelay::default();
     let recorder = Recorder::default();
@@ -251,6 +379,7 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
                 security,
             };
             let mut fleet = Fleet::new(host, zookeeper, streams);
+            tokio::spawn(fleet.zookeeper().sweep(config.locks.max_once_names));
             let keepers = fleet.lock_keepers();
             tokio::spawn(expire_kept_locks(
                 fleet.zookeeper(),
@@ -287,6 +416,9 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
         daemon.set_judging(judging);
     }
     daemon.set_tallies(tallies);
+    if let Some((home, copy)) = home.zip(copy.clone()) {
+        daemon.set_home(home, copy, bans.clone());
+    }
     if let (Some(ensemble), Some(copy), Some(counts)) = (ensemble, copy, counts) {
         let discovered = serve_registries(sockets.services, ensemble, &copy, &advertise)?;
         daemon.follow_experiments(&copy);
@@ -321,8 +453,10 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     }
     systemd::notify_ready();
     let ended = daemon.run(&mut inputs, stop).await;
-    // Dropping the last handle closes the ZooKeeper session, so that another node can lead at once.
-    drop(daemon);
+    if ended == Ok(End::Stopped) {
+        let _ = tokio::time::timeout(SHUTDOWN_GRACE, daemon.note_stop()).await;
+    }
+    let kernel = daemon.into_kernel();
     if let Some(events) = &mut inputs.events {
         let closed = async { while events.next().await.is_some() {} };
         let _ = tokio::time::timeout(SHUTDOWN_GRACE, closed).await;
@@ -331,14 +465,18 @@ async fn run(config: NodeConfig, resources: OpenedResources, commit: Commit) -> 
     if let Some(traces) = traces {
         traces.stop().await;
     }
+    if ended == Ok(End::Stranger) {
+        return Ok(Some(kernel));
+    }
     if config.interfaces.is_empty() {
         info!("stopped");
     } else {
         info!(
-            "stopped; the kernel continues with the last grants, then with floors (a host alone: with its limits)"
+            "stopped; the kernel continues with the last grants, then with floors or kept shares (a host alone: with its limits)"
         );
     }
-    Ok(ended?)
+    ended?;
+    Ok(None)
 }
 
 fn node_info(config: &NodeConfig, address: &str, zookeeper_servers: &str) -> NodeInfo {
@@ -384,5 +522,6 @@ fn live(config: &NodeConfig, grpc: &GrpcSettings, commit: Commit) -> LiveRecord 
             .trim()
             .to_owned(),
         reads: file::LANGUAGE_LEVEL,
+        zone: config.node.zone.clone(),
     }
 }

@@ -123,6 +123,27 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
+    /// Returns further handles of the same sockets.
+    pub(super) fn try_clone(&self) -> std::io::Result<Self> {
+        let unix = |listener: &Option<UnixListener>| {
+            listener.as_ref().map(UnixListener::try_clone).transpose()
+        };
+        let tcp = |listener: &Option<TcpListener>| {
+            listener.as_ref().map(TcpListener::try_clone).transpose()
+        };
+        Ok(Self {
+            local: self.local.try_clone()?,
+            locks: unix(&self.locks)?,
+            gates: match &self.gates {
+                Some((listener, locks)) => Some((listener.try_clone()?, locks.try_clone()?)),
+                None => None,
+            },
+            services: unix(&self.services)?,
+            http: tcp(&self.http)?,
+            fleet: tcp(&self.fleet)?,
+        })
+    }
+
     fn bind(config: &NodeConfig, user: &Unprivileged) -> Result<Self, SocketError> {
         let http = match &config.http {
             Some(http) => Some(sockets::tcp("http.listen", http.listen)?),
@@ -174,7 +195,7 @@ fn ensemble_settings(
     if let Some(files) = &ensemble.tls {
         let tls = NamedServers::load(files.clone()).context("[zookeeper] tls")?;
         warn_about_unreadable_files(user, || tls.unreadable())?;
-        settings = settings.with_tls(tls);
+        settings = settings.with_tls(tls.announced_as("zookeeper"));
     }
     if let Some(auth) = &ensemble.auth {
         let password = SecretFile::load(auth.password_file.clone(), 1);
@@ -210,7 +231,7 @@ fn security(config: &NodeConfig, user: &Unprivileged) -> anyhow::Result<Security
         );
     }
     warn_about_unreadable_files(user, || credentials.unreadable())?;
-    Ok(Security::Tls(credentials))
+    Ok(Security::Tls(credentials.announced_as("grpc")))
 }
 
 /// Returns the access settings for HTTP.
@@ -222,7 +243,7 @@ fn guard(config: &NodeConfig, user: &Unprivileged) -> anyhow::Result<AccessSetti
         Some(files) => {
             let credentials = Credentials::load(files.clone()).context("[http] tls")?;
             warn_about_unreadable_files(user, || credentials.unreadable())?;
-            Security::Tls(credentials)
+            Security::Tls(credentials.announced_as("http"))
         }
         None => Security::Plain,
     };

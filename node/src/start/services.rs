@@ -13,6 +13,7 @@ use weir_coord::{
     registry::{Discovered, Registrar, follow_registries},
     zookeeper::{self, PlainSession},
 };
+use weir_proto::tunnel::CONNECTION_WINDOW_BYTES;
 
 use crate::{
     backup::BackupsService,
@@ -109,6 +110,7 @@ pub(super) fn serve_gates(
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let services = Server::builder()
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .add_service(leases.server())
         .add_service(leases.tunnels().entrance())
         .add_service(relay.server())
@@ -177,6 +179,7 @@ pub(super) fn serve_fleet(
     let (coordination, inbound) = AttachService::new(streams);
     tokio::spawn(async move {
         let router = Server::builder()
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))

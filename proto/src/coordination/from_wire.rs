@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use prost::Message as _;
 use weir_model::{
     Amount, Generation, Incarnation, LimitId, Nanos, PolicyVersion, Term, Units, UnitsPerSecond,
+    health::{HostHealth, ProcessHealth},
     message, register,
 };
 
@@ -87,6 +88,7 @@ impl TryFrom<v1::Report> for message::Report {
             period: wire.period_ns.map(Duration::from_nanos),
             lists: wire.lists.into_iter().map(list).collect(),
             has_open_interface: wire.has_open_interface,
+            health: wire.health.map(Into::into).unwrap_or_default(),
             gates: decode_gates(wire.gates.as_ref())?,
             limits: wire
                 .limits
@@ -220,6 +222,7 @@ impl TryFrom<v1::Commit> for message::Commit {
         Ok(Self {
             position: position(required("commit.position", wire.position)?),
             may_stop: wire.may_stop,
+            boot_unix_ms: wire.boot_unix_ms,
         })
     }
 }
@@ -295,4 +298,18 @@ fn check_rows(
         }
     }
     Ok(())
+}
+
+impl From<v1::HostHealth> for HostHealth {
+    fn from(wire: v1::HostHealth) -> Self {
+        Self {
+            boot_unix_ms: wire.boot_unix_ms,
+            machine: wire.machine,
+            has_bad_disk: wire.has_bad_disk,
+            process: ProcessHealth {
+                has_blocked_log: wire.has_blocked_log,
+                certificate_end_s: wire.certificate_end_s,
+            },
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Conversions from domain types to wire messages.
 
 use prost::Message as _;
-use weir_model::{Amount, NodeId, message, register, time::nanos_of};
+use weir_model::{Amount, NodeId, health::HostHealth, message, register, time::nanos_of};
 
 use super::{envelopes::to_columns, v1};
 use crate::partitions::{encode_gates, encode_version};
@@ -55,6 +55,7 @@ impl From<message::Report> for v1::Report {
             prepared: report.prepared.0,
             heavy: report.heavy.into_iter().map(Into::into).collect(),
             has_open_interface: report.has_open_interface,
+            health: (report.health != HostHealth::default()).then(|| report.health.into()),
             lists: report.lists.into_iter().map(Into::into).collect(),
             gates: encode_gates(&report.gates),
         }
@@ -201,6 +202,7 @@ impl From<message::Commit> for v1::Commit {
         Self {
             position: Some(commit.position.into()),
             may_stop: commit.may_stop,
+            boot_unix_ms: commit.boot_unix_ms,
         }
     }
 }
@@ -228,6 +230,18 @@ impl From<Amount> for v1::Amount {
         Self {
             rate: amount.rate.0,
             burst: amount.burst.0,
+        }
+    }
+}
+
+impl From<HostHealth> for v1::HostHealth {
+    fn from(health: HostHealth) -> Self {
+        Self {
+            boot_unix_ms: health.boot_unix_ms,
+            machine: health.machine,
+            has_bad_disk: health.has_bad_disk,
+            has_blocked_log: health.process.has_blocked_log,
+            certificate_end_s: health.process.certificate_end_s,
         }
     }
 }

@@ -21,15 +21,16 @@ weir-experiment: weir-model
 weir-proto: weir-experiment weir-model
 weir-tls: weir-model
 weir-durable:
+weir-logs:
 weir-traffic:
 weir-console: weir-experiment weir-model weir-proto weir-tls weir-traffic
 weir-experiment-host: weir-console weir-durable weir-experiment weir-model weir-proto
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
-weir-gate: weir-console weir-durable weir-experiment weir-experiment-host weir-gate-core weir-model weir-proto weir-tls weir-traffic
+weir-gate: weir-console weir-durable weir-experiment weir-experiment-host weir-gate-core weir-logs weir-model weir-proto weir-tls weir-traffic
 weir-known: weir-bucket weir-model
-weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-durable weir-experiment weir-experiment-host weir-known weir-loader weir-model weir-proto weir-tls weir-traffic
+weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-durable weir-experiment weir-experiment-host weir-known weir-loader weir-logs weir-model weir-proto weir-tls weir-traffic
 weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls weir-traffic
 weir-reference:
 weir-chaos-arguments:

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use weir_model::{
     Nanos, NodeId,
+    health::GateHealth,
     partition::{
         Gate, GateId, GateLease, GatePhase, GateReport, HostGates, RowEvent, RowEventKind, StoreId,
         Version,
@@ -33,6 +34,7 @@ impl SimulatedGate {
             requests: 0,
             phase: GatePhase::Serving,
             has_disk: true,
+            health: GateHealth::default(),
             events: Vec::new(),
             last_table: None,
             unreached: Vec::new(),

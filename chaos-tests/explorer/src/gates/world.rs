@@ -262,7 +262,7 @@ impl World {
                 reports: vec![step.report.clone()],
                 ended: self.ended[host].into_iter().collect(),
             };
-            leader.record(node(host), false, &gates, TIMING, now);
+            leader.record(node(host), Default::default(), &gates, TIMING, now);
         }
         leader.update(|_| true, TIMING, now);
         leader.propose(TIMING, now);

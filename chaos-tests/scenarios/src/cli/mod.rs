@@ -23,7 +23,7 @@ use weir_chaos_arguments::{
 
 use crate::{
     deployment::{bans, compose, kubernetes, systemd},
-    interrupt,
+    interrupt, soak,
 };
 
 /// Fleets of real hosts on one machine: network namespaces, XDP, ZooKeeper, traffic and faults
@@ -72,6 +72,9 @@ fn run(command: Command) -> Result<bool> {
         Command::Bans(Bans::Test(test)) => {
             deployment::run(test.json, |findings| bans::test(test.rival, findings))
         }
+        Command::Soak(arguments) => deployment::run(arguments.json, |findings| {
+            soak::run(arguments.minutes, findings)
+        }),
         Command::Hosts(Hosts::Test(test)) => hosts::run(&test),
         Command::Documents(arguments) => documents::run(&arguments),
     }

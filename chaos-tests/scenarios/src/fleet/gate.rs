@@ -61,6 +61,11 @@ socket = "{socket}"
         self.directory.join("gate-state")
     }
 
+    /// Returns the process number while the gate runs.
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
+    }
+
     /// Returns the log file, which all runs of the gate share.
     pub(super) fn log(&self) -> PathBuf {
         self.directory.join("gate.log")

@@ -1,6 +1,6 @@
 //! Faults of a host, besides killing and pausing its daemon.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
@@ -30,6 +30,55 @@ impl Fleet {
             text.replacen(LIST, &format!("{LIST}{{ ports = [{port}] }}, "), 1),
         )?;
         self.restart(host)
+    }
+
+    /// Restarts a host's daemon with further tables in its node file.
+    pub(crate) fn add_to_node_file(&mut self, host: usize, tables: &str) -> Result<()> {
+        let path = self.daemons[host].configuration();
+        fs::write(&path, fs::read_to_string(&path)? + tables)?;
+        self.restart(host)
+    }
+
+    /// Restarts a host's daemon as the package does in an upgrade to other kernel programs of the same layout.
+    pub(crate) fn upgrade_programs(&mut self, host: usize) -> Result<()> {
+        // Without their description, the pinned programs are those of another version.
+        let pins = self.footprint.bpffs().join(&self.plan.hosts[host].name);
+        command::run(
+            Command::new("find")
+                .arg(pins)
+                .args(["-name", "loaded", "-delete"]),
+        )?;
+        let mut preload = self.plan.hosts[host].namespace.command(&self.program);
+        command::run(
+            preload
+                .arg("--config")
+                .arg(self.daemons[host].configuration())
+                .arg("--preload"),
+        )?;
+        self.restart(host)
+    }
+
+    /// Kills a host's daemon and gate, and starts them again.
+    pub(crate) fn crash(&mut self, host: usize) -> Result<()> {
+        self.end_gate(host, Signal::SIGKILL)?;
+        self.kill(host)?;
+        self.start(host)?;
+        self.start_gate(host)
+    }
+
+    /// Returns the process numbers and the state directories of a host's daemon and gate, which must run.
+    pub(crate) fn programs_of(&self, host: usize) -> Result<[(u32, PathBuf); 2]> {
+        let (daemon, gate) = (
+            &self.daemons[host],
+            self.gates.get(host).context("the host has no gate")?,
+        );
+        Ok([
+            (
+                daemon.pid().context("the daemon does not run")?,
+                daemon.state(),
+            ),
+            (gate.pid().context("the gate does not run")?, gate.state()),
+        ])
     }
 
     /// Restarts a host's daemon and gate with the programs of this build.

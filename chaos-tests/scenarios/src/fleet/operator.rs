@@ -30,7 +30,7 @@ pub(crate) struct Operator {
 }
 
 /// Used fields of `weir status --json`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct FleetStatus {
     /// Leader, if the node knows it.
@@ -56,7 +56,7 @@ pub(crate) struct Member {
 }
 
 /// Fleet-wide status of a limit.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct LimitStatus {
     /// Name.
@@ -65,6 +65,8 @@ pub(crate) struct LimitStatus {
     pub promise_kept: bool,
     /// Members that do not enforce its current version yet.
     pub pending: Vec<String>,
+    /// The most by which kept shares can exceed the budget.
+    pub largest_excess: f64,
 }
 
 impl FleetStatus {

@@ -198,6 +198,19 @@ impl Ensemble {
         self.servers[server].mode().is_some()
     }
 
+    /// Returns the number of znodes on the first server.
+    pub(crate) fn count_znodes(&self) -> Result<u64> {
+        let server = &self.servers[0];
+        let answer = server.namespace.inside(|| ask(server.address))??;
+        let count = answer
+            .lines()
+            .find_map(|line| line.strip_prefix("Node count: "));
+        Ok(count
+            .with_context(|| format!("no count in: {answer}"))?
+            .trim()
+            .parse()?)
+    }
+
     /// Returns a probe for each server, for use in other threads.
     pub(crate) fn probes(&self) -> Vec<Probe> {
         let probe = |server: &Server| Probe {
@@ -259,16 +272,18 @@ fn configuration(plan: &Plan, address: Ipv4Addr, data: &Path) -> String {
 
 /// Returns the mode that a server reports; `None` without a quorum or an answer.
 fn mode(address: Ipv4Addr) -> Option<String> {
-    let ask = || -> std::io::Result<String> {
-        let server = SocketAddr::from((address, ZOOKEEPER_PORT));
-        let mut stream = TcpStream::connect_timeout(&server, ANSWER_WITHIN)?;
-        stream.set_read_timeout(Some(ANSWER_WITHIN))?;
-        stream.write_all(b"srvr")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
-    };
-    mode_of(&ask().ok()?)
+    mode_of(&ask(address).ok()?)
+}
+
+/// Returns a server's answer to `srvr`.
+fn ask(address: Ipv4Addr) -> std::io::Result<String> {
+    let server = SocketAddr::from((address, ZOOKEEPER_PORT));
+    let mut stream = TcpStream::connect_timeout(&server, ANSWER_WITHIN)?;
+    stream.set_read_timeout(Some(ANSWER_WITHIN))?;
+    stream.write_all(b"srvr")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    Ok(answer)
 }
 
 fn mode_of(answer: &str) -> Option<String> {

@@ -2,17 +2,17 @@
 //!
 //! One host has most clients. They send more than a third of the budget, so an even division would not do.
 
-use std::{fs, ops::Range, path::Path, thread, time::Duration};
+use std::{fs, ops::Range, path::Path, time::Duration};
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 
-use super::options::Options;
+use super::{options::Options, reading::while_reading};
 use crate::{
     clock,
     finding::{Finding, MORE, figure},
     fleet::{Fleet, Timing, plan::INTERFACE},
     floods::Limits,
-    interrupt::{self, Flag},
+    interrupt,
     oracle::{Budget, over_admission},
     progress,
     series::{Bin, Series},
@@ -41,8 +41,6 @@ const CALM: Bin = 4_000;
 const ONSET: Bin = 1_000;
 /// Length of each interval in which clients are judged.
 const WINDOW: Bin = 1_500;
-/// Interval between two readings of the receivers.
-const READ_EVERY: Duration = Duration::from_millis(250);
 /// Minimum per cent of the established clients' packets that pass on each host.
 const MIN_ESTABLISHED: f64 = 95.0;
 /// Minimum per cent of the newcomers' packets that pass, once they have sent for some seconds.
@@ -81,7 +79,7 @@ pub(super) fn run(fleet: &mut Fleet, _: &Path, options: &Options) -> Result<Vec<
         mix.set_rates(&Vec::from_iter(streams.iter().zip(&rates).map(rate)));
     };
     let begun = clock::boot_time();
-    let windows = while_reading(&mut receivers, || play(fleet, busy, &mix, send))?;
+    let windows = while_reading(|| receivers.read(), || play(fleet, busy, &mix, send))?;
     let pace = 1.0
         - mix
             .sent()
@@ -110,38 +108,6 @@ fn streams(fleet: &Fleet, busy: usize) -> Vec<(Stream, f64)> {
         }
     }
     streams
-}
-
-/// Reads the receivers on another thread while `act` runs, since a fault may outlast their memory.
-fn while_reading<T>(receivers: &mut ClassReceivers, act: impl FnOnce() -> Result<T>) -> Result<T> {
-    /// Ends the reader, also after a panic.
-    struct Stop(Flag);
-    impl Drop for Stop {
-        fn drop(&mut self) {
-            self.0.raise();
-        }
-    }
-    let is_over = Flag::default();
-    thread::scope(|scope| {
-        let stop = Stop(is_over.clone());
-        let reader = scope.spawn(|| -> Result<()> {
-            loop {
-                let is_last = is_over.is_raised();
-                // Even the last reading waits, since the newest bins may still change.
-                thread::sleep(READ_EVERY);
-                receivers.read()?;
-                if is_last {
-                    return Ok(());
-                }
-            }
-        });
-        let result = act();
-        drop(stop);
-        reader
-            .join()
-            .map_err(|_| anyhow!("the reader panicked"))??;
-        result
-    })
 }
 
 /// Plays the scenario. `send` starts the established clients alone, or all senders.

@@ -256,8 +256,10 @@ impl World {
         let troubled_until = process
             .stopped_until
             .max(host.disk_fails_until)
-            .max(host.disk_stalls_until);
+            .max(host.disk_stalls_until)
+            .max(host.slow_writes.1);
         troubled_until <= self.now
+            && !self.network.is_lossy(process.host, self.now)
             && self.now - process.leased_at <= MAX_LEASE_AGE
             && process.engine.has_lease(self.gate_time(process.host))
     }

@@ -82,18 +82,34 @@ impl World {
         }
     }
 
+    /// Tests a disk that has been idle for long enough.
+    pub(super) fn probe_disk(&mut self, gate: GateId) {
+        let process = &self.gates.processes[&gate];
+        if process.writes.is_empty()
+            && self.now - process.written_at >= process.engine.probe_pause()
+        {
+            self.begin_write(gate, Vec::new(), false);
+        }
+    }
+
     fn schedule_write(&mut self, gate: GateId) {
+        let now = self.gate_time(self.gates.processes[&gate].host);
+        self.gates.process(gate).engine.begin_write(now);
         let host = self.gates.hosts[self.gates.processes[&gate].host];
         let most_ms = if self.settings.faults { 20 } else { 3 };
-        let latency = (host.disk_stalls_until - self.now) + self.gates.rng.up_to_ms(most_ms);
+        let slowness = host.slow_writes.0.min(host.slow_writes.1 - self.now);
+        let latency =
+            slowness + (host.disk_stalls_until - self.now) + self.gates.rng.up_to_ms(most_ms);
         self.schedule_gate(latency, gate, GateEvent::Write);
     }
 
     pub(super) fn finish_write(&mut self, gate: GateId) {
         let has_disk = self.apply_write(gate);
-        if has_disk != self.gates.process(gate).engine.has_disk() {
-            self.with_engine(gate, |engine, now| engine.set_has_disk(has_disk, now));
-        }
+        self.gates.process(gate).written_at = self.now;
+        self.with_engine(gate, |engine, now| {
+            engine.set_has_disk(has_disk, now);
+            engine.end_write(now);
+        });
         if !has_disk {
             return self.schedule_gate(RETRY_PAUSE, gate, GateEvent::Write);
         }

@@ -82,6 +82,8 @@ impl World {
             host.starts_at = host.starts_at.min(now);
             host.disk_fails_until = host.disk_fails_until.min(now);
             host.disk_stalls_until = host.disk_stalls_until.min(now);
+            host.slow_writes.1 = host.slow_writes.1.min(now);
+            host.clock_jump.1 = host.clock_jump.1.min(now);
         }
         let mut stopped = BTreeMap::new();
         for (&gate, process) in &mut self.gates.processes {

@@ -8,7 +8,7 @@ use std::{
 use weir_gate_core::{Engine, GateId, Message};
 
 use super::state::{GateEvent, Link, Stage};
-use crate::world::World;
+use crate::{network::Stream, world::World};
 
 /// The time without a message after which a gate closes a link.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
@@ -49,7 +49,13 @@ impl World {
 
     /// Sends a message, or with `None` the end of the connection.
     pub(super) fn transmit(&mut self, from: GateId, to: GateId, message: Option<Message>) {
-        let latency = self.latency();
+        let mut latency = self.latency();
+        if let Some(peer) = self.gates.processes.get(&to) {
+            let stream = (Stream::OfGates, self.gates.processes[&from].host, peer.host);
+            latency += self
+                .network
+                .retransmissions(stream, &mut self.sickness_rng, self.now);
+        }
         let number = self.gates.processes[&from]
             .links
             .get(&to)
@@ -131,6 +137,14 @@ impl World {
             .map(|other| self.index_of_node[&other.node])
             .collect();
         for host in hosts {
+            let own = self.gates.processes[&gate].host;
+            let is_lossy = [own, host]
+                .iter()
+                .any(|end| self.network.is_lossy(*end, self.now));
+            // A handshake needs three packets to arrive.
+            if is_lossy && !self.sickness_rng.one_in(8) {
+                continue;
+            }
             let handshake = self.latency() * 3;
             self.schedule_gate(handshake, gate, GateEvent::Dial(host));
         }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use weir_gate_core::{Engine, GateId, Output, Phase, TICK, Time};
-use weir_model::{Nanos, partition::GateLease};
+use weir_model::{Nanos, health::FleetClock, partition::GateLease};
 
 use super::{
     limits::DAY_S,
@@ -35,13 +35,30 @@ pub(super) fn true_unix(now: Nanos) -> Duration {
 }
 
 impl World {
-    /// Returns both clocks of a host.
+    /// Returns both clocks of a host, as its gates use them.
     #[must_use]
     pub fn gate_time(&self, host: usize) -> Time {
+        let monotonic = Duration::from_nanos(self.local(host).0);
+        let (own, state) = (self.wall_clock(host), &self.gates.hosts[host]);
+        // The skews of a run reach the allowed bound, which the drift of a boot clock would exceed.
+        let clock = if self.now < state.clock_jump.1 {
+            state.fleet_clock
+        } else {
+            FleetClock::Own
+        };
         Time {
-            monotonic: Duration::from_nanos(self.local(host).0),
-            unix: true_unix(self.now) + self.gates.hosts[host].skew,
+            monotonic,
+            unix: clock.corrected(own, monotonic),
         }
+    }
+
+    /// Returns the wall clock of a host.
+    pub(crate) fn wall_clock(&self, host: usize) -> Duration {
+        let error = self.gates.hosts.get(host).map(|host| {
+            let (jump, until) = host.clock_jump;
+            host.skew + jump * u32::from(self.now < until)
+        });
+        true_unix(self.now) + error.unwrap_or_default()
     }
 
     /// Starts a gate. An earlier one on the host leaves once this one is ready.
@@ -65,6 +82,7 @@ impl World {
             leases: Vec::new(),
             links: BTreeMap::new(),
             writes: VecDeque::new(),
+            written_at: self.now,
             waiting: BTreeMap::new(),
             slots: Vec::new(),
         };
@@ -97,6 +115,10 @@ impl World {
 
     /// Ends the gates of a host that loses power. Other hosts receive no sign of it.
     pub(crate) fn cut_power_of_gates(&mut self, host: usize, back_after: Duration) {
+        if let Some(state) = self.gates.hosts.get_mut(host) {
+            // A time service sets the clock at the boot.
+            (state.fleet_clock, state.clock_jump.1) = (FleetClock::Unknown, Nanos::ZERO);
+        }
         for gate in self.gates.on(host) {
             self.gates.oracle.is_undisturbed = false;
             self.gates.hosts[host].starts_at = self.now + back_after;
@@ -180,7 +202,13 @@ impl World {
 
     fn accept_leases(&mut self, gate: GateId) {
         for lease in mem::take(&mut self.gates.process(gate).leases) {
-            self.gates.process(gate).leased_at = self.now;
+            if !lease.lease.is_zero() {
+                self.gates.process(gate).leased_at = self.now;
+            }
+            if let Some(median) = lease.boot_unix_ms {
+                let host = self.gates.process(gate).host;
+                self.gates.hosts[host].fleet_clock = FleetClock::Median(median);
+            }
             self.with_engine(gate, |engine, now| engine.accept_lease(&lease, now));
             if lease.changes.is_some() {
                 self.dial_named(gate);
@@ -196,6 +224,7 @@ impl World {
         self.keep_links(gate);
         if is_tick {
             self.with_engine(gate, Engine::tick);
+            self.probe_disk(gate);
             self.dial_named(gate);
         }
         self.report_gate(gate);

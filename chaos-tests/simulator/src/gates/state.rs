@@ -10,6 +10,7 @@ use weir_gate_core::{
 };
 use weir_model::{
     Nanos,
+    health::FleetClock,
     message::Shared,
     partition::{GateLease, StoreId, Table},
 };
@@ -89,6 +90,8 @@ pub struct Process {
     pub(super) links: BTreeMap<GateId, Link>,
     /// Unfinished writes, and for each whether the engine waits for it.
     pub(super) writes: VecDeque<(Vec<Record>, bool)>,
+    /// The end of its latest write.
+    pub(super) written_at: Nanos,
     pub(super) waiting: BTreeMap<Ticket, Request>,
     /// The slots that owners have granted to its requests, with the times of these.
     pub(super) slots: Vec<(Customer, Nanos)>,
@@ -127,6 +130,12 @@ pub(crate) struct GateHost {
     pub(crate) starts_at: Nanos,
     pub(super) disk_fails_until: Nanos,
     pub(crate) disk_stalls_until: Nanos,
+    /// The further time that each write takes, and the end of that.
+    pub(crate) slow_writes: (Duration, Nanos),
+    /// The further lead of its wall clock, and the end of that.
+    pub(crate) clock_jump: (Duration, Nanos),
+    /// The median clock that its gates have received since the boot.
+    pub(crate) fleet_clock: FleetClock,
 }
 
 /// All gates of a run.
@@ -142,6 +151,10 @@ pub struct Gates {
     pub entrance: Option<usize>,
     /// True if gates are reloaded and restarted at random, and their numbers change.
     pub is_operated: bool,
+    /// The time for which clients wait for an owner; `None` for a short one that fits the faults of the run.
+    pub patience: Option<Duration>,
+    /// For each host, the arrival of the latest request that its gate refused although it was within its limit.
+    pub refused_at: BTreeMap<usize, Nanos>,
     /// The oracle.
     pub oracle: RequestOracle,
     /// The customer that sends most requests for now.
@@ -172,6 +185,8 @@ impl Gates {
             requests_per_step: 2,
             entrance: None,
             is_operated: true,
+            patience: None,
+            refused_at: BTreeMap::new(),
             oracle: RequestOracle::new(settings),
             busiest: Customer {
                 limit: 0,

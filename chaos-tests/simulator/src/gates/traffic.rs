@@ -85,7 +85,11 @@ impl World {
                 } else {
                     PATIENCE
                 };
-                self.schedule_gate(patience, gate, GateEvent::Deadline(ticket));
+                self.schedule_gate(
+                    self.gates.patience.unwrap_or(patience),
+                    gate,
+                    GateEvent::Deadline(ticket),
+                );
             }
         }
         self.flush_gate(gate);
@@ -115,6 +119,13 @@ impl World {
             gates: process.engine.table().map_or(1, |table| table.gates),
             unix: self.gate_time(process.host).unix,
         };
+        let limit = request.customer.limit();
+        if outcome.verdict == Verdict::Unavailable
+            || (limit.is_roomy && outcome.verdict != Verdict::Within)
+        {
+            let latest = self.gates.refused_at.entry(process.host).or_default();
+            *latest = request.at.max(*latest);
+        }
         if let Err((what, details)) = self.gates.oracle.judge(&answer) {
             let name = request.customer.limit().name;
             self.oracle

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use weir_model::{
     Amount, Nanos,
+    health::HostHealth,
     message::{LimitReport, Report, Timestamp},
     partition::HostGates,
 };
@@ -46,6 +47,7 @@ impl Follower {
             heavy: Vec::new(),
             lists: Vec::new(),
             has_open_interface: false,
+            health: HostHealth::default(),
             gates: HostGates::default(),
         }
     }

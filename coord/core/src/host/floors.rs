@@ -34,7 +34,11 @@ impl HostLimits {
             self.set_membership_end(Nanos::ZERO, host);
         }
         self.reserved = member;
+        if !is_member {
+            self.set_members(0, host, now);
+        }
         self.change_membership(is_member, host, now);
+        self.sync_kept_shares(host, now);
     }
 
     /// Changes the end in the kernel, and then on disk. A shorter lease makes neither of them later.
@@ -51,6 +55,7 @@ impl HostLimits {
 
     /// Makes a host alone the owner of its floors.
     pub fn set_alone(&mut self, host: &mut impl Host, now: Nanos) {
+        self.set_members(0, host, now);
         self.change_membership(true, host, now);
     }
 
@@ -120,7 +125,7 @@ impl HostLimits {
             let floor = SavedFloor {
                 cost: limit.cost,
                 scale: limit.scale,
-                amount: host.held(limit).floor,
+                amount: Self::held_of(limit, host).floor,
             };
             (limit.id, floor)
         });
@@ -175,7 +180,7 @@ impl HostLimits {
             let limits = self.hot_limits(host);
             let grants: Vec<Grant> = limits
                 .iter()
-                .filter_map(|limit| lower_floor(&host.held(limit), limit, now))
+                .filter_map(|limit| lower_floor(&Self::held_of(limit, host), limit, now))
                 .collect();
             let installed = host.install(&grants).unwrap_or_default();
             self.are_hot_floors_lowered = installed.len() == grants.len();

@@ -90,6 +90,13 @@ pub trait Host {
     /// Saves whether this host is a member. A reboot resets the saved value, even if this call then fails.
     fn save_membership(&mut self, is_member: bool);
 
+    /// Returns the saved number of members, by which kept shares divide a budget; 0 if this host is no member. A
+    /// reboot does not reset it.
+    fn saved_members(&self) -> u32;
+
+    /// Saves that number.
+    fn save_members(&mut self, members: u32, active: Option<&PolicyDocument>);
+
     /// Returns the saved end of the membership lease. A reboot ends the lease, unless its end is [`Nanos::NEVER`].
     fn saved_membership_end(&self) -> Nanos;
 

@@ -10,6 +10,7 @@ use weir_model::{
 
 use super::{
     interface::Host,
+    kept::KeptShares,
     rollout::{PolicyRollout, RETRY_PAUSE},
     share_state::UnleasedShare,
 };
@@ -48,6 +49,7 @@ pub struct HostLimits {
     /// alone.
     pub(super) reserved: Option<MemberRecord>,
     pub(super) unleased_share: UnleasedShare,
+    pub(super) kept: KeptShares,
     /// The requested hot keys, until the kernel has them.
     pub(super) requested_hot_keys: Option<Vec<HotKey>>,
     /// True if no hot key has a larger floor than the active policy allows.
@@ -72,6 +74,7 @@ impl HostLimits {
             is_member: false,
             reserved: None,
             unleased_share: UnleasedShare::new(config.continues_as_member),
+            kept: KeptShares::default(),
             requested_hot_keys: None,
             are_hot_floors_lowered: true,
             has_unwritten_lower_floor: false,
@@ -166,6 +169,10 @@ impl HostLimits {
                 self.follower = None;
             }
             HostUpdate::Member(member) => self.set_member(member, host, now),
+            HostUpdate::RosterSize(members) if self.is_member || members == 0 => {
+                self.set_members(members, host, now)
+            }
+            HostUpdate::RosterSize(_) => {}
         }
     }
 
@@ -246,7 +253,7 @@ impl HostLimits {
         let has_keys = self.set_hot_keys(host);
         let has_settled = self.sync_unleased_share(host);
         let has_lowered = self.lower_hot_floors(host, now);
-        let Some(installed) = host.install(grants) else {
+        let Some(installed) = self.write_grants(grants, acknowledge.is_none(), host, now) else {
             return self.reset_follower(host);
         };
         if let Some(follower) = &mut self.follower {
@@ -260,7 +267,7 @@ impl HostLimits {
         let Some(position) = acknowledge.filter(|_| is_all) else {
             return;
         };
-        let is_saved = self.save_lower_floors(host);
+        let is_saved = self.sync_kept_shares(host, now) && self.save_lower_floors(host);
         match &mut self.follower {
             Some(follower) if is_saved => follower.installed(&[], Some(position), now),
             // One full disk must not stop the commits of other hosts.
@@ -322,6 +329,6 @@ impl HostLimits {
     pub(super) fn held(&self, host: &impl Host) -> Vec<Grant> {
         let hot = self.hot_limits(host);
         let limits = self.leased_limits().chain(&hot);
-        limits.map(|limit| host.held(limit)).collect()
+        limits.map(|limit| Self::held_of(limit, host)).collect()
     }
 }

@@ -7,6 +7,7 @@
 mod floors;
 mod gates;
 mod interface;
+mod kept;
 mod limits;
 mod policies;
 mod rollout;

@@ -156,6 +156,7 @@ impl HostLimits {
         now: Nanos,
     ) -> bool {
         let left = self.remaining_leases(&next.policy, host, now);
+        let carried = self.carried_shares(&next.policy, host, now);
         if !host.activate(next) {
             return false;
         }
@@ -166,6 +167,7 @@ impl HostLimits {
         );
         self.set_hot_keys(host);
         self.rollout.active = Some(next.clone());
+        self.follow_kept_limits(carried, now);
         // Restore the floors first. They are derived from what the buckets hold as soon as anything is
         // installed, and new buckets hold nothing.
         if self.is_member {
@@ -174,6 +176,7 @@ impl HostLimits {
         self.are_hot_floors_lowered = false;
         self.install_outside_protocol(&left, host, now);
         self.lower_hot_floors(host, now);
+        self.sync_kept_shares(host, now);
         true
     }
 
@@ -185,7 +188,8 @@ impl HostLimits {
         });
         changed
             .filter_map(|(before, after)| {
-                let left = rescale_lease(&host.held(before), before, after, now, self.rules)?;
+                let left =
+                    rescale_lease(&Self::held_of(before, host), before, after, now, self.rules)?;
                 let floor = left.floor.min(self.reserved_floor(after, host));
                 Some(Grant { floor, ..left })
             })

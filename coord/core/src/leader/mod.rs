@@ -9,7 +9,7 @@
 //! - **Take-over** (6), its second half: see `takeover`.
 //! - **Members** (10): see `roster`, `departure` and `voter_change`. **Cut** (11) and **policy** (12): see `policy`.
 //! - **One owner** (13) and **copies** (14): see [`crate::partitions`].
-//! - **Forget** (21): see `forgetting`.
+//! - **Forget** (21): see `forgetting`. **Health** (24): see `health`.
 //! - **Step-down** (9): the leader stops on a refusal by a newer term, on a fenced write, or without a commit
 //!   for L/2. Losing ZooKeeper is no reason to stop. Safety depends on the fence and the quorum, not on this rule.
 
@@ -18,6 +18,7 @@ mod demands;
 mod departure;
 mod forgetting;
 mod gates;
+mod health;
 mod hot;
 mod parts;
 mod plan;
@@ -30,6 +31,7 @@ mod view;
 mod voter_change;
 
 pub use forgetting::Absence;
+pub use health::MemberHealth;
 pub use parts::member::GrantView;
 pub use state::{Command, Input, Leader, StepDown, TermStart};
 pub use view::{MemberView, ShareView};

@@ -53,6 +53,7 @@ impl Leader {
         for (part, changes) in plan.parts.iter().zip(changes) {
             if let Some(member) = self.roster.members.get_mut(&part.node) {
                 member.unanswered_since.get_or_insert(now);
+                member.condition.0.record_proposal(now);
                 if let Some(rows) = &mut member.rows.0 {
                     let index_of = |limit| {
                         let index = self.planner.cache.0.index_of(limit);

@@ -9,6 +9,7 @@ use weir_model::{
     partition::{Table, Version},
 };
 
+use super::health::Comparison;
 use super::parts::{
     campaign::{Campaign, VoterChange},
     debts::Debts,
@@ -26,6 +27,7 @@ use crate::{
     partitions::Partitions,
     record::{EnvelopeRecord, MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
     rules::Rules,
+    slots::Cached,
     timing::Timing,
 };
 
@@ -118,6 +120,8 @@ pub enum StepDown {
     Fenced,
     /// For too long there was no commit, or no majority of promises.
     Idle,
+    /// Most members respond late, so the link of this host may be bad. The leader can go on if it must.
+    Isolated,
 }
 
 /// The initial data of a term.
@@ -156,6 +160,7 @@ pub struct Leader {
     pub(super) hot: HotKeys,
     pub(super) debts: Debts,
     pub(super) partitions: Partitions,
+    pub(super) comparison: Cached<Comparison>,
     /// The partition table in the latest [`Command::StorePartitions`].
     pub(super) stored_partitions: Version,
     /// Set until a majority of each voter set has promised this term.
@@ -196,6 +201,7 @@ impl Leader {
             hot: HotKeys::default(),
             debts: Debts::default(),
             partitions: Partitions::new(record.term, rules),
+            comparison: Cached(Comparison::default()),
             stored_partitions: Version::default(),
             campaign: None,
             voter_change: None,
@@ -231,7 +237,7 @@ impl Leader {
         match input {
             Input::FromNode(FromNode::Report(report)) => self.report(&report, now),
             Input::FromNode(FromNode::Ack(ack)) => self.acknowledge(&ack, now),
-            Input::FromNode(FromNode::Refuse(refuse)) => self.refused(&refuse),
+            Input::FromNode(FromNode::Refuse(refuse)) => self.refused(&refuse, now),
             Input::FromNode(FromNode::Promise(promise)) => self.promised(promise, now),
             Input::Tick(work) => self.tick(work, now),
             Input::Join(record) => self.join(record, now),
@@ -273,6 +279,9 @@ impl Leader {
         let Some(member) = self.roster.members.get_mut(&report.node) else {
             return;
         };
+        if member.is_held_elsewhere(report, self.timing, now) {
+            return;
+        }
         let incarnation = report.timestamp.incarnation;
         if let Some(last) = member.last_report {
             if is_superseded(incarnation, (last.timestamp, last.at), self.timing, now) {
@@ -292,11 +301,19 @@ impl Leader {
         member.heard_at = now;
         member.lists.clone_from(&report.lists);
         member.has_open_interface = report.has_open_interface;
-        let is_drained = member.record.is_drained;
+        member.condition.0.record_report(report, now);
         if report.policy == self.policies.version {
             self.count(previous_report, report, now);
         }
-        if (self.partitions).record(report.node, is_drained, &report.gates, self.timing, now) {
+        let member = self
+            .roster
+            .members
+            .get(&report.node)
+            .filter(|_| !report.gates.reports.is_empty());
+        let facts = member
+            .map(|member| self.facts_of(member, now))
+            .unwrap_or_default();
+        if (self.partitions).record(report.node, facts, &report.gates, self.timing, now) {
             self.update_partitions(now);
             if self.partitions.has_news() {
                 self.advance_if_answered(now);
@@ -311,6 +328,7 @@ impl Leader {
         if ack.position.term != self.term || generation > self.proposals.latest {
             return;
         }
+        self.record_response(ack.node, now);
         if ack.votes && self.voters.record_vote(ack) {
             self.commit(now);
             self.commit_partitions();
@@ -344,7 +362,8 @@ impl Leader {
         self.commit_to(ack.node);
     }
 
-    fn refused(&mut self, refuse: &Refuse) {
+    fn refused(&mut self, refuse: &Refuse, now: Nanos) {
+        self.record_response(refuse.node, now);
         let other_leader =
             refuse.promised == self.term && refuse.leader.is_some_and(|leader| leader != self.node);
         if refuse.promised > self.term || other_leader {
@@ -392,8 +411,12 @@ impl Leader {
             term: self.term,
             generation: self.proposals.committed,
         };
-        let may_stop = self.roster.members.get(&to).is_some_and(|one| one.may_stop);
-        let message = ToNode::Commit(Commit { position, may_stop });
+        let member = self.roster.members.get(&to);
+        let message = ToNode::Commit(Commit {
+            position,
+            may_stop: member.is_some_and(|one| one.may_stop),
+            boot_unix_ms: member.and_then(|one| self.median_for(one)),
+        });
         self.commands.push_back(Command::Send { to, message });
     }
 
@@ -406,6 +429,7 @@ impl Leader {
         if is_idle && !self.voters.is_empty() {
             return self.step_down(StepDown::Idle);
         }
+        self.compare_members(now);
         self.period.record(work, now);
         self.timing.tick = self.period.length();
         self.update_partitions(now);

@@ -7,6 +7,7 @@ use weir_model::{Amount, Limit, LimitId, Nanos, PolicyVersion, Scale, Term, mess
 
 use super::{
     forgetting::Absence,
+    health::MemberHealth,
     parts::member::{GrantView, Member},
     state::Leader,
 };
@@ -66,6 +67,7 @@ impl Leader {
                 limits: self.shares(member, now),
                 lists: member.lists.clone(),
                 has_open_interface: member.has_open_interface,
+                health: self.health_of(member, now),
                 absence: self.absence(member, now),
             })
             .collect()
@@ -116,6 +118,8 @@ pub struct MemberView {
     pub lists: Vec<ListReport>,
     /// True if the member has reported an interface that should have limits, and has none.
     pub has_open_interface: bool,
+    /// Its condition.
+    pub health: MemberHealth,
     /// Its future, if it is silent in a fleet with `forget_after`.
     pub absence: Option<Absence>,
 }

@@ -9,7 +9,7 @@ use super::{
     parts::{campaign::VoterChange, member::Member},
     state::{Command, Leader},
 };
-use crate::voters::choose_voters;
+use crate::voters::choose_voters_in_zones;
 
 impl Leader {
     /// Requests a change of voters if they have differed from the best choice for long enough, and otherwise
@@ -52,7 +52,7 @@ impl Leader {
         let has_leaver = voters
             .iter()
             .any(|one| is_removed(one) || (self.leaves(*one) && !is_dismissed(one)));
-        let mut wanted = choose_voters(&ready, &kept);
+        let mut wanted = choose_voters_in_zones(&ready, &kept, &self.roster.zones);
         if wanted.len() == 1 && voters.len() > 1 {
             // Another member may have died since its answer, and the fleet would not survive that choice.
             let answer =

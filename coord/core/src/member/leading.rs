@@ -14,9 +14,8 @@ use crate::{
     record::{MemberRecord, StoreOutcome, TermRecord},
 };
 
-/// Period during which a requested removal or drain is repeated. One that is still open is lost when a
-/// change of voters starts a new term. Callers wait for less than this.
-const ROSTER_RETRY_PERIOD: Duration = Duration::from_secs(10);
+/// The time between two resignations for a bad link. If all links are bad, no other leader does better.
+const RESIGNATION_PAUSE: Duration = Duration::from_secs(60);
 
 impl Member {
     /// Starts to lead the term of `record`, which ZooKeeper has confirmed. Does nothing if this node has lost its
@@ -157,13 +156,20 @@ impl Member {
                 self.resign("a node promised a newer term");
             }
             StepDown::Fenced => self.resign("another node leads a newer term"),
-            StepDown::Idle => {
-                self.resign("no commit succeeded in time");
-                // Another node may reach more voters, so it gets a turn.
-                self.request(Request::Resign);
-                self.retry.wait(self.config.timing.lease, now);
+            StepDown::Idle => self.let_another_lead("no commit succeeded in time", now),
+            StepDown::Isolated if now >= self.leads_anyway_until => {
+                self.leads_anyway_until = now + RESIGNATION_PAUSE;
+                self.let_another_lead("most members respond late", now);
             }
+            StepDown::Isolated => {}
         }
+    }
+
+    /// Resigns and goes to the end of the queue, since another node may reach the voters better.
+    fn let_another_lead(&mut self, reason: &'static str, now: Nanos) {
+        self.resign(reason);
+        self.request(Request::Resign);
+        self.retry.wait(self.config.timing.lease, now);
     }
 
     pub(super) fn resign(&mut self, reason: &'static str) {
@@ -204,43 +210,14 @@ impl Member {
         }
     }
 
-    /// Sets whether a member is drained, which means that it receives no share. Has no effect
-    /// unless this node leads.
+    /// Sets whether a member is drained, which means that it receives no share. Has no effect unless this node
+    /// leads. A new term loses the request, so repeat it until the roster shows the change.
     pub fn drain(&mut self, node: NodeId, is_drained: bool, now: Nanos) {
-        self.drains
-            .insert(node, (is_drained, now + ROSTER_RETRY_PERIOD));
         self.drive_leader(Input::Drain { node, is_drained }, now);
     }
 
-    pub(super) fn repeat_drains(&mut self, now: Nanos) {
-        self.drains.retain(|&node, &mut (is_drained, until)| {
-            let is_open =
-                |member: &MemberRecord| member.node == node && member.is_drained != is_drained;
-            now < until && self.roster.members.iter().any(is_open)
-        });
-        for (node, (is_drained, _)) in self.drains.clone() {
-            self.drive_leader(Input::Drain { node, is_drained }, now);
-        }
-    }
-
-    /// Removes a member: it returns its whole share. Has no effect unless this node leads.
+    /// Removes a member: it returns its whole share. Repeat it like [`Self::drain`].
     pub fn remove(&mut self, node: NodeId, now: Nanos) {
-        self.removals.insert(node, now + ROSTER_RETRY_PERIOD);
-        self.request_removal(node, now);
-    }
-
-    pub(super) fn repeat_removals(&mut self, now: Nanos) {
-        let members = &self.roster.members;
-        let is_member = |node: NodeId| members.iter().any(|member| member.node == node);
-        self.removals
-            .retain(|node, until| now < *until && is_member(*node));
-        let nodes: Vec<NodeId> = self.removals.keys().copied().collect();
-        for node in nodes {
-            self.request_removal(node, now);
-        }
-    }
-
-    fn request_removal(&mut self, node: NodeId, now: Nanos) {
         let removal = Input::Remove {
             node,
             is_powered_off: false,

@@ -16,6 +16,7 @@ mod policies;
 mod repair;
 mod state;
 mod stopping;
+mod surroundings;
 mod take_over;
 mod term_claims;
 

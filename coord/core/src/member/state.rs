@@ -1,7 +1,7 @@
 //! The state of a member, and what it reads from ZooKeeper.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     string::String,
     vec::Vec,
 };
@@ -81,10 +81,12 @@ pub struct Member {
     /// The period of reports and plans, if the latest leader has lengthened it.
     pub(super) period: Option<Duration>,
     pub(super) term_claims: TermClaims,
-    /// Members to remove, and the time until which the leader of a new term is asked again.
-    pub(super) removals: BTreeMap<NodeId, Nanos>,
-    /// The requested values of `is_drained` that the roster lacks, each with such a time.
-    pub(super) drains: BTreeMap<NodeId, (bool, Nanos)>,
+    /// The time before which this node does not give up a term for its bad link again.
+    pub(super) leads_anyway_until: Nanos,
+    /// The median clock of the latest commit that had one, and the time of its arrival.
+    pub(super) median: Option<(i64, Nanos)>,
+    /// The number in the latest [`HostUpdate::RosterSize`]; 0 while this node is no member.
+    roster_size: u32,
     pub(super) is_fullness_logged: bool,
     is_wait_logged: bool,
     /// The hosts that keep slots of locks.
@@ -124,8 +126,9 @@ impl Member {
             leader: None,
             period: None,
             term_claims: TermClaims::default(),
-            removals: BTreeMap::new(),
-            drains: BTreeMap::new(),
+            leads_anyway_until: Nanos::ZERO,
+            median: None,
+            roster_size: 0,
             is_fullness_logged: false,
             is_wait_logged: false,
             lock_keepers: Some(BTreeSet::new()),
@@ -154,8 +157,6 @@ impl Member {
         self.search(now);
         self.repair(now);
         self.campaign(now);
-        self.repeat_removals(now);
-        self.repeat_drains(now);
         if let Some(leader) = &mut self.leader {
             leader.set_lock_keepers(self.lock_keepers.as_ref().filter(|_| self.is_connected));
             leader.set_strict_since(self.strict_since);
@@ -163,6 +164,7 @@ impl Member {
         self.drive_leader(Input::Tick(work), now);
         self.advance_trial(now);
         self.log_if_waiting();
+        self.announce_roster_size();
         self.follow();
     }
 
@@ -188,7 +190,15 @@ impl Member {
         self.request(Request::Resign);
         self.membership = Membership::Candidate;
         self.follow();
+        self.roster_size = 0;
         Some(HostUpdate::Member(None))
+    }
+
+    /// Returns the update for a host that has never registered, since a host at `address` has its identity. It is a copy
+    /// of that one, unless that is its own address before a reboot.
+    #[must_use]
+    pub fn wait_for_identity(&self, address: &str) -> Option<HostUpdate> {
+        (address != self.config.address).then_some(HostUpdate::RosterSize(0))
     }
 
     /// Handles the content of `term`.
@@ -267,7 +277,21 @@ impl Member {
             }
             (None, membership) => membership,
         };
+        if own.is_none() {
+            self.roster_size = 0;
+        }
         Some(HostUpdate::Member(own))
+    }
+
+    /// Tells the host the number of members, if that has changed. The tick does this, so that it follows the update
+    /// which has made the host a member.
+    fn announce_roster_size(&mut self) {
+        let is_member = self.membership == Membership::Member;
+        let size = self.roster.members.len() as u32 * u32::from(is_member);
+        if core::mem::replace(&mut self.roster_size, size) != size && is_member {
+            self.outputs
+                .push_back(Output::UpdateHost(HostUpdate::RosterSize(size)));
+        }
     }
 
     /// Sets the registered daemons.
@@ -326,6 +350,10 @@ impl Member {
                     self.last_commit = Some(now);
                     self.candidacy.record_commit();
                 }
+                self.median = commit
+                    .boot_unix_ms
+                    .map(|median| (median, now))
+                    .or(self.median);
                 if commit.may_stop {
                     self.dismissed_in = self.dismissed_in.max(Some(commit.position.term));
                 }

@@ -5,12 +5,15 @@ use core::time::Duration;
 
 use weir_model::{
     Nanos, NodeId,
-    partition::{Gate, GateId, GatePhase, GateReport, Version},
+    health::GateHealth,
+    partition::{Gate, GateId, GatePhase, GateReport, HostVerdict, Row, Table, Version},
 };
 
+use super::accusations::Accusations;
 use crate::{
     rules::{Mutation, Rules},
     timing::Timing,
+    voters::Zone,
 };
 
 /// Maximum number of gates, ended ones included. Further ones get no lease.
@@ -36,6 +39,19 @@ pub(super) struct Gates {
     pub(super) rules: Rules,
 }
 
+/// The facts about a gate's host that decide about its partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct HostFacts {
+    /// True if the host is drained.
+    pub is_drained: bool,
+    /// Its zone, if it has one.
+    pub zone: Option<Zone>,
+    /// The result of its comparison with other hosts.
+    pub verdict: HostVerdict,
+    /// True if more of its responses were late than chance explains, but too few for a verdict.
+    pub is_suspect: bool,
+}
+
 /// The leader's state of one gate.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct GateState {
@@ -48,8 +64,12 @@ pub(super) struct GateState {
     pub(super) table: Version,
     pub(super) phase: GatePhase,
     pub(super) has_disk: bool,
-    /// True if its host was drained at the latest report.
-    pub(super) is_drained: bool,
+    health: GateHealth,
+    /// The facts about its host at the latest report.
+    pub(super) host: HostFacts,
+    pub(super) accusations: Accusations,
+    /// True if it gets no lease until its backups have its partitions. A hand-over would stall on its lossy links.
+    is_evicted: bool,
     /// The gates to which it has no direct link.
     pub(super) unreached: Vec<GateId>,
     /// True if it is outside the largest group of gates that reach each other.
@@ -77,7 +97,10 @@ pub(super) struct GateState {
 pub(super) struct Standing {
     pub(super) phase: GatePhase,
     pub(super) has_disk: bool,
+    pub(super) is_sick: bool,
+    pub(super) is_recovering: bool,
     pub(super) is_drained: bool,
+    pub(super) zone: Option<Zone>,
 }
 
 /// The result of a tick.
@@ -102,6 +125,8 @@ pub struct GateView {
     pub is_live: bool,
     /// False while it cannot write its state directory.
     pub has_disk: bool,
+    /// Its further condition.
+    pub health: GateHealth,
     /// True if it is outside the largest group of gates that reach each other, so that its partitions move there.
     pub is_cut_off: bool,
     /// The number of partitions that it counts.
@@ -114,12 +139,13 @@ pub struct GateView {
 
 impl GateView {
     /// Returns the view of a gate that does not report, without partitions.
-    pub(super) const fn silent(gate: Gate) -> Self {
+    pub(super) fn silent(gate: Gate) -> Self {
         Self {
             gate,
             phase: GatePhase::Serving,
             is_live: false,
             has_disk: true,
+            health: GateHealth::default(),
             is_cut_off: false,
             partitions: 0,
             backups: 0,
@@ -140,7 +166,7 @@ impl Gates {
     pub(super) fn record(
         &mut self,
         report: &GateReport,
-        is_drained: bool,
+        host: HostFacts,
         timing: Timing,
         now: Nanos,
     ) -> bool {
@@ -164,7 +190,9 @@ impl Gates {
         state.table = report.table;
         state.phase = report.phase;
         state.has_disk = report.has_disk;
-        state.is_drained = is_drained;
+        state.health = report.health;
+        state.host = host;
+        state.accusations.record(report);
         if state.unreached != report.unreached {
             state.unreached.clone_from(&report.unreached);
             self.has_new_reach = true;
@@ -227,6 +255,23 @@ impl Gates {
         })
     }
 
+    /// Ends the leases of the gates on lossy hosts while they may count a partition, if a healthy gate can take it.
+    pub(super) fn evict_lossy(&mut self, table: &Table, timing: Timing, now: Nanos) {
+        let can_take = |state: &GateState| {
+            state.is_live(timing, now) && !state.is_sick() && state.phase == GatePhase::Serving
+        };
+        let has_successor = self.all.values().any(can_take);
+        for (gate, state) in &mut self.all {
+            let counts = |row: &Row| {
+                row.owner.id == *gate
+                    || (row.is_moving && row.backup.is_some_and(|one| one.gate.id == *gate))
+            };
+            state.is_evicted = state.host.verdict.is_lossy
+                && has_successor
+                && table.rows.iter().any(|(_, row)| counts(row));
+        }
+    }
+
     /// Removes gates that have been silent for longer than any lease, and renews standings and loads.
     pub(super) fn tick(&mut self, timing: Timing, now: Nanos) -> Census {
         let kept = timing.lease_expiry_wait() * 2;
@@ -238,7 +283,10 @@ impl Gates {
             let standing = state.is_live(timing, now).then_some(Standing {
                 phase: state.phase,
                 has_disk: state.has_disk,
-                is_drained: state.is_drained,
+                is_sick: state.is_sick(),
+                is_recovering: state.health.is_recovering,
+                is_drained: state.host.is_drained,
+                zone: state.host.zone,
             });
             census.running += u32::from(state.runs(timing, now));
             census.has_successor |= standing.is_some() && state.phase == GatePhase::Serving;
@@ -257,7 +305,7 @@ impl Gates {
 }
 
 impl GateState {
-    const fn new(report: &GateReport, now: Nanos) -> Self {
+    fn new(report: &GateReport, now: Nanos) -> Self {
         Self {
             gate: report.gate,
             at: report.at,
@@ -267,7 +315,10 @@ impl GateState {
             table: report.table,
             phase: report.phase,
             has_disk: report.has_disk,
-            is_drained: false,
+            health: report.health,
+            host: HostFacts::default(),
+            accusations: Accusations::default(),
+            is_evicted: false,
             unreached: Vec::new(),
             is_cut_off: false,
             is_reached: false,
@@ -287,7 +338,13 @@ impl GateState {
     }
 
     pub(super) fn is_live(&self, timing: Timing, now: Nanos) -> bool {
-        self.is_reporting(timing, now) && self.is_reached && !self.has_stopped()
+        self.is_reporting(timing, now) && self.is_reached && !self.is_evicted && !self.has_stopped()
+    }
+
+    /// Returns true if its partitions would serve worse than those of other gates.
+    pub(super) const fn is_sick(&self) -> bool {
+        let verdict = self.host.verdict;
+        !self.has_disk || self.health.has_slow_disk || verdict.is_lossy || verdict.has_wrong_clock
     }
 
     /// Returns true if it reports, and has not had the time to confirm a message.
@@ -306,6 +363,7 @@ impl GateState {
             phase: self.phase,
             is_live: self.is_live(timing, now),
             has_disk: self.has_disk,
+            health: self.health,
             is_cut_off: self.is_cut_off,
             ..GateView::silent(self.gate)
         }

@@ -34,7 +34,12 @@ fn outside_of_group(gates: &[&GateState], table: &Table) -> Vec<GateId> {
     // Between equal groups the present one stays, so that partitions do not move back and forth.
     let rank = |state: &&GateState| {
         let owned = owned.get(&state.gate.id).copied();
-        (state.is_drained, state.is_cut_off, Reverse(owned))
+        (
+            state.is_sick(),
+            state.host.is_drained,
+            state.is_cut_off,
+            Reverse(owned),
+        )
     };
     let ranks: Vec<_> = gates.iter().map(rank).collect();
     let mut conflicts: Vec<usize> = apart.iter().map(Vec::len).collect();

@@ -11,12 +11,13 @@ use weir_model::{
     message::Shared,
     partition::{
         Gap, GateLease, GatePhase, GateReport, Heritage, HostGates, PARTITIONS, Partition, Row,
-        Table, Version,
+        RowEventKind, Table, Version,
     },
 };
 
 use super::{
-    gates::{GateState, GateView, Gates},
+    accusations,
+    gates::{GateState, GateView, Gates, HostFacts},
     groups,
     heritage::{self, Offers},
     placement::Placement,
@@ -95,7 +96,7 @@ impl Partitions {
     pub fn record(
         &mut self,
         node: NodeId,
-        is_drained: bool,
+        facts: HostFacts,
         host: &HostGates,
         timing: Timing,
         now: Nanos,
@@ -105,7 +106,7 @@ impl Partitions {
             has_news |= self.gates.record_end(node, gate, now);
         }
         for report in host.reports.iter().filter(|one| one.gate.node == node) {
-            if !self.catch_up(report) || !self.gates.record(report, is_drained, timing, now) {
+            if !self.catch_up(report) || !self.gates.record(report, facts, timing, now) {
                 continue;
             }
             self.record_last_table(report);
@@ -118,6 +119,14 @@ impl Partitions {
             for event in &report.events {
                 if let Some((_, row)) = table.rows.get_mut(event.partition.index())
                     && row.version == event.version
+                    && match event.kind {
+                        RowEventKind::Silent(gate)
+                            if row.backup.is_some_and(|one| one.gate.id == gate) =>
+                        {
+                            accusations::is_upheld(&self.gates, report, gate, timing, now)
+                        }
+                        _ => true,
+                    }
                     && let Some(next) = rows::after_event(row, report.gate.id, event.kind)
                 {
                     table.version.change += 1;
@@ -192,6 +201,9 @@ impl Partitions {
 
     /// Replaces failed owners, and improves the placement. `is_member` is true for the hosts of the roster.
     pub fn update(&mut self, is_member: impl Fn(NodeId) -> bool, timing: Timing, now: Nanos) {
+        if let Some(table) = &self.table {
+            self.gates.evict_lossy(table, timing, now);
+        }
         let census = self.gates.tick(timing, now);
         if self.table.is_none() {
             self.table = self.first_table(timing, now);
@@ -344,6 +356,8 @@ impl Partitions {
                 base,
                 changes,
                 is_cut_off: state.is_cut_off,
+                verdict: state.host.verdict,
+                boot_unix_ms: None,
             };
             send(state.gate.node, lease);
         }

@@ -8,9 +8,12 @@
 //!   only on the owner's report or for a complete replacement (`rows.rs`).
 //! - **New fleets** (18): a leader without a table continues the one in the gates' files (`heritage.rs`).
 //!
+//! - **Health** (24): a sick gate loses its partitions, and cannot drop a healthy backup (`accusations.rs`).
+//!
 //! `placement.rs` chooses the gates, within the group that `groups.rs` finds (rule 19). Safety does not depend on
 //! their choices.
 
+mod accusations;
 mod gates;
 mod groups;
 mod heritage;
@@ -19,6 +22,6 @@ mod placement;
 mod rows;
 mod strict_since;
 
-pub use gates::GateView;
+pub use gates::{GateView, HostFacts};
 pub use leading::Partitions;
 pub use strict_since::StrictSince;

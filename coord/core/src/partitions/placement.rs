@@ -3,12 +3,12 @@
 //! A partition moves in three steps, each with a commit: its destination becomes the next backup, then the backup,
 //! then the owner. So a partition keeps a complete copy all the way.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use weir_model::partition::{Gate, GateId, GatePhase, Replica, Row, Table, Version};
 
 use super::gates::{GateState, Gates};
-use crate::rules::Mutation;
+use crate::{rules::Mutation, voters::Zone};
 
 /// The fractions of a partition in which parts are computed.
 const WHOLE: i64 = 1 << 16;
@@ -18,14 +18,29 @@ const EXCESS_DIVISOR: i64 = 4;
 /// stopping gate are not limited here; each gate sends one after the other.
 const MAX_BALANCING_COPIES: usize = 64;
 
+/// The number of healthy hosts beside which a gate that was sick waits for a healthy minute. With fewer, partitions
+/// would lack a backup meanwhile.
+const HOSTS_WITHOUT_RECOVERING: usize = 2;
+
+/// The risk that two gates fail together, from the highest to the lowest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Distance {
+    SameHost,
+    SameZone,
+    Apart,
+}
+
 /// A live gate.
 #[derive(Clone, Copy)]
 struct Candidate {
     gate: Gate,
     is_leaving: bool,
-    /// Its rank for placement: a disk counts first, then links to the other gates, then a host in service; `None` if
-    /// it stops.
-    rank: Option<(bool, bool, bool)>,
+    zone: Option<Zone>,
+    /// Its rank for placement: a disk counts first, then links to the other gates, then health, then a host in
+    /// service; `None` if it stops.
+    rank: Option<(bool, bool, bool, bool)>,
+    /// The number of partitions of which it is the backup, or about to be.
+    backups: usize,
     load: u32,
     /// True if it should have partitions and copies.
     is_wanted: bool,
@@ -37,19 +52,37 @@ struct Candidate {
 
 impl Candidate {
     /// Returns `None` unless the gate is live.
-    fn new(state: &GateState) -> Option<Self> {
+    fn new(state: &GateState, needs_recovering: bool) -> Option<Self> {
         let standing = state.standing?;
-        let rank = (standing.has_disk, !state.is_cut_off, !standing.is_drained);
+        let is_well = !standing.is_sick && (needs_recovering || !standing.is_recovering);
+        let rank = (
+            standing.has_disk,
+            !state.is_cut_off,
+            is_well,
+            !standing.is_drained,
+        );
         Some(Self {
             gate: state.gate,
             is_leaving: standing.phase == GatePhase::Leaving,
             rank: (standing.phase == GatePhase::Serving).then_some(rank),
+            zone: standing.zone,
+            backups: 0,
             load: state.load,
             is_wanted: false,
             part: 0,
             owned: 0,
             is_shedding: state.is_shedding,
         })
+    }
+
+    fn distance(&self, other: &Self) -> Distance {
+        if self.gate.node == other.gate.node {
+            Distance::SameHost
+        } else if self.zone.is_some() && self.zone == other.zone {
+            Distance::SameZone
+        } else {
+            Distance::Apart
+        }
     }
 
     const fn lacks(&self) -> i64 {
@@ -65,11 +98,17 @@ impl Candidate {
 pub(super) struct Placement(Vec<Candidate>);
 
 impl Placement {
-    /// Divides the partitions between the gates that serve. Drained hosts, and gates that are cut off or have no
-    /// disk, get some only if there are no others.
+    /// Divides the partitions between the gates that serve. Drained hosts, and gates that are cut off, sick or
+    /// without a disk, get some only if there are no others.
     pub(super) fn new(table: &Table, gates: &Gates) -> Self {
         let mut candidates = Vec::with_capacity(gates.all.len());
-        candidates.extend(gates.all.values().filter_map(Candidate::new));
+        let needs_recovering = !has_healthy_hosts(gates);
+        candidates.extend(
+            gates
+                .all
+                .values()
+                .filter_map(|state| Candidate::new(state, needs_recovering)),
+        );
         let best = candidates.iter().filter_map(|one| one.rank).max();
         let (mut wanted, mut load) = (0, 0);
         for candidate in &mut candidates {
@@ -88,6 +127,11 @@ impl Placement {
             let owner = backup.map_or(row.owner, |backup| backup.gate);
             if let Some(index) = placement.index(owner.id) {
                 placement.0[index].owned += WHOLE;
+            }
+            let copy = row.next_backup.or(row.backup).map(|replica| replica.gate);
+            let copy = backup.map_or(copy, |_| Some(row.owner));
+            if let Some(index) = copy.and_then(|gate| placement.index(gate.id)) {
+                placement.0[index].backups += 1;
             }
         }
         placement
@@ -118,10 +162,19 @@ impl Placement {
                 state.is_shedding = candidate.is_shedding;
             }
         }
+        // A move leaves the old owner as the backup, so backups are spread once no partition has to move.
+        let is_calm = !self.0.iter().any(Candidate::sheds);
+        let wanted = self.0.iter().filter(|one| one.is_wanted);
+        let fewest = wanted
+            .clone()
+            .map(|one| one.backups)
+            .min()
+            .unwrap_or_default();
+        let tolerance = 1 + table.rows.len() / wanted.count().max(1) / EXCESS_DIVISOR as usize;
         let mut copies = 0;
         for (_, row) in &table.rows {
             if let Some(next_backup) = row.next_backup {
-                copies += usize::from(self.transfer(row.owner, next_backup.gate));
+                copies += usize::from(self.transfer(row.owner, next_backup.gate) || is_calm);
             }
         }
         let is_idle = |row: &&mut Row| !row.is_moving && row.next_backup.is_none();
@@ -142,7 +195,12 @@ impl Placement {
             let destination = may_move.then(|| self.destination(row)).flatten();
             copies += usize::from(destination.is_some());
             let spread = index.wrapping_add(next.change as usize);
-            if let Some(gate) = destination.or_else(|| self.better_backup(row, spread)) {
+            let mut next_backup = destination.or_else(|| self.better_backup(row, &owner, spread));
+            if next_backup.is_none() && is_calm && copies < MAX_BALANCING_COPIES {
+                next_backup = self.less_loaded_backup(row, &owner, fewest, tolerance);
+                copies += usize::from(next_backup.is_some());
+            }
+            if let Some(gate) = next_backup {
                 row.next_backup = Some(Replica { gate, since: next });
                 if gates.rules.breaks(Mutation::IncompleteBackupNamed) {
                     row.backup = row.next_backup.take();
@@ -195,20 +253,73 @@ impl Placement {
 
     /// Returns a gate that is a better backup than the present one. The search begins at `spread`, so that
     /// copies lie on many gates, and another gate is tried after a failure.
-    fn better_backup(&self, row: &Row, spread: usize) -> Option<Gate> {
-        let is_apart = |gate: Gate| gate.node != row.owner.node;
+    fn better_backup(&mut self, row: &Row, owner: &Candidate, spread: usize) -> Option<Gate> {
+        let mut present = Distance::SameHost;
         if let Some(backup) = row.backup {
             // The owner reports a backup that has failed.
-            let present = self.0[self.index(backup.gate.id)?];
-            if present.is_wanted && is_apart(present.gate) {
-                return None;
+            let backup = self.0[self.index(backup.gate.id)?];
+            if backup.is_wanted {
+                present = backup.distance(owner);
             }
         }
         let (before, from) = self.0.split_at(spread % self.0.len());
-        let mut able = from.iter().chain(before);
-        let found = able.find(|one| can_copy(one, row) && is_apart(one.gate));
-        found.map(|candidate| candidate.gate)
+        let at = |distance| {
+            from.iter()
+                .chain(before)
+                .find(|one| one.distance(owner) == distance && can_copy(one, row))
+        };
+        let better = [Distance::Apart, Distance::SameZone].into_iter();
+        let gate = better
+            .filter(|distance| *distance > present)
+            .find_map(at)?
+            .gate;
+        self.count_backup(row, gate)
     }
+
+    /// Returns a gate that has far fewer backups than the present one, and is as far from the owner. No gate has
+    /// fewer than `fewest`.
+    fn less_loaded_backup(
+        &mut self,
+        row: &Row,
+        owner: &Candidate,
+        fewest: usize,
+        tolerance: usize,
+    ) -> Option<Gate> {
+        let present = self.0[self.index(row.backup?.gate.id)?];
+        let most = present
+            .backups
+            .checked_sub(tolerance + 1)
+            .filter(|most| *most >= fewest)?;
+        let least_distance = present.distance(owner).max(Distance::SameZone);
+        let able = self.0.iter().filter(|one| {
+            one.backups <= most && one.distance(owner) >= least_distance && can_copy(one, row)
+        });
+        let gate = able.min_by_key(|one| one.backups)?.gate;
+        self.count_backup(row, gate)
+    }
+
+    /// Counts a row's backup for the gate that will replace the present one, and returns that gate.
+    fn count_backup(&mut self, row: &Row, next: Gate) -> Option<Gate> {
+        if let Some(present) = row.backup.and_then(|backup| self.index(backup.gate.id)) {
+            self.0[present].backups -= 1;
+        }
+        let index = self.index(next.id)?;
+        self.0[index].backups += 1;
+        Some(next)
+    }
+}
+
+/// Returns true if enough hosts have a serving gate that has been healthy for a minute.
+fn has_healthy_hosts(gates: &Gates) -> bool {
+    let is_healthy = |state: &&GateState| {
+        let standing = state.standing.filter(|_| !state.is_cut_off);
+        standing.is_some_and(|one| {
+            one.phase == GatePhase::Serving && !(one.is_sick || one.is_recovering || one.is_drained)
+        })
+    };
+    let mut hosts = BTreeSet::new();
+    let mut healthy = gates.all.values().filter(is_healthy);
+    healthy.any(|state| hosts.insert(state.gate.node) && hosts.len() >= HOSTS_WITHOUT_RECOVERING)
 }
 
 /// Returns true if a gate can become the next backup. A copy would overwrite the counters of a gap.

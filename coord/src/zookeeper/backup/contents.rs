@@ -98,6 +98,10 @@ impl Contents {
         for znode in znodes {
             let path = znode.path.as_str();
             let (parent, name) = path.rsplit_once('/').unwrap_or_default();
+            // Older releases have copied them.
+            if path.split('/').nth(1) == Some(&path::NOTES[1..]) {
+                continue;
+            }
             if !is_name(name) || path.len() > MAX_PATH_BYTES || is_left_out(path) {
                 return Err(format!("{:?} has no place in a backup", shortened(path)));
             }
@@ -120,7 +124,8 @@ impl Contents {
     fn add(&mut self, znode: &Znode, parent: &str, name: &str) -> Option<()> {
         let data = &znode.data;
         match (znode.path.as_str(), parent) {
-            (path::POLICY | path::EXPERIMENT_RESULTS, _) => {}
+            // Only a fleet without documents takes the identity, before any other change.
+            (path::POLICY | path::EXPERIMENT_RESULTS | path::IDENTITY, _) => {}
             (path::POLICY_CURRENT, _) => {
                 let active = ActivePolicy::parse(data).ok()?;
                 (self.limits.in_force, self.limits.before) = (active.version, active.before);

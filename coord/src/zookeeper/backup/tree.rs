@@ -20,11 +20,12 @@ use crate::{
 
 /// The znodes that describe running hosts. An old copy of them would mislead the fleet. Ephemeral znodes and the
 /// holders of users' locks are left out too.
-const LEFT_OUT: [&str; 6] = [
+const LEFT_OUT: [&str; 7] = [
     path::ELECTION,
     path::ENVELOPE,
     path::LIVE,
     path::LOCKS,
+    path::NOTES,
     path::ROSTER,
     path::TERM,
 ];

@@ -16,14 +16,16 @@ use crate::zookeeper::{
     link::RETRY_PAUSE,
     path,
     policy::{PolicyError, fleet_missing, unread},
+    table::RowClock,
 };
 
-/// The states that this host has.
+/// The states that this host has, and the time of its fleet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Known {
+pub(in crate::zookeeper) struct Known {
     pub(super) document: PolicyVersion,
     pub(super) keys: Revision,
     pub(super) experiments: Revision,
+    pub(in crate::zookeeper) clock: RowClock,
 }
 
 /// The [`Known`] of one node, which its mirrors update.
@@ -36,12 +38,13 @@ impl Default for Copies {
             document: PolicyVersion(0),
             keys: Revision::MISSING,
             experiments: Revision::MISSING,
+            clock: RowClock::Own,
         })))
     }
 }
 
 impl Copies {
-    pub(super) fn with<T>(&self, action: impl FnOnce(&mut Known) -> T) -> T {
+    pub(in crate::zookeeper) fn with<T>(&self, action: impl FnOnce(&mut Known) -> T) -> T {
         action(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

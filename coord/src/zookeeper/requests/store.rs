@@ -118,6 +118,15 @@ impl RequestsStore {
         self.access().read(next).await.map_err(unread)
     }
 
+    pub(in crate::zookeeper) const fn acls(&self) -> Acls<'static> {
+        self.acls
+    }
+
+    /// Returns the clock by which rows of tables end.
+    pub(in crate::zookeeper) fn row_clock(&self) -> crate::zookeeper::table::RowClock {
+        self.copies.with(|known| known.clock)
+    }
+
     pub(in crate::zookeeper) fn persistent(&self) -> CreateOptions<'static> {
         CreateMode::Persistent.with_acls(self.acls)
     }

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use zookeeper_client::{Error, MultiWriteResult};
 
 use super::{
-    in_background,
+    RowClock, in_background,
     replica::{Replica, SHARDS_PER_ROUND, State, Znode},
     rows::{Change, Outcome, Row, Shard, shard_path},
     unix_ms,
@@ -77,9 +77,11 @@ struct Edit<R> {
 type EditInput<R> = (Arc<Shard<R>>, Vec<Arc<[Change<R>]>>, bool);
 
 impl<R: Row> Edit<R> {
-    fn new((before, calls, is_malformed): EditInput<R>) -> Self {
+    fn new((before, calls, is_malformed): EditInput<R>, clock: RowClock) -> Self {
         let mut shard = Shard::clone(&before);
-        let now_ms = unix_ms();
+        let changes: usize = calls.iter().map(|changes| changes.len()).sum();
+        let now_ms =
+            clock.ended_until_ms(unix_ms(), shard.rows().len() + changes > R::MAX_PER_SHARD);
         let outcomes = Vec::from_iter(calls.iter().map(|changes| shard.apply(changes, now_ms)));
         Self {
             data: (is_malformed || shard != *before).then(|| shard.encode()),
@@ -166,8 +168,12 @@ async fn write_round<R: Row>(
         (replica.shard(*index), changes, is_malformed)
     };
     let inputs = Vec::from_iter(round.iter().map(input));
+    let clock = replica.store.row_clock();
     // One thread for the whole round leaves a core to the daemon's loop.
-    let edits = in_background(|| Vec::from_iter(inputs.into_iter().map(Edit::new))).await;
+    let edits = in_background(move || {
+        Vec::from_iter(inputs.into_iter().map(|input| Edit::new(input, clock)))
+    })
+    .await;
     let attempts = round.keys().zip(edits);
     let attempts = join_all(attempts.map(|(index, edit)| write_shard(replica, *index, edit))).await;
     for (calls, attempt) in round.into_values().zip(attempts) {

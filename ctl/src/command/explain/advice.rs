@@ -48,6 +48,11 @@ fn line(limit: &ExplainedLimit) -> String {
             "{name} admits nothing here since its lease expired: `weir status` shows the leader, \
              and this node's last report"
         ),
+        (Some("keep"), None) => format!(
+            "{name} is on its kept share here, {} {unit}/s, since its lease expired: `weir status` \
+             shows the leader, and this node's last report",
+            short(*rate)
+        ),
         (Some(_), None) => format!(
             "{name} is on its floor here, {} {unit}/s, since its lease expired: `weir status` \
              shows the leader, and this node's last report",

@@ -96,6 +96,11 @@ pub(in crate::top) fn fleet() -> Overview {
         has_no_interfaces: false,
         last_report_ms: (number != 3).then_some(80),
         policy_version: 3,
+        ailments: Vec::new(),
+        is_stopped: false,
+        zone: String::new(),
+        clock_offset_ms: None,
+        certificate_end_s: None,
     };
     let row = |number: usize| NodeLimits {
         version: None,

@@ -15,6 +15,7 @@ const CAPACITY: Capacity = Capacity {
     key_seed: 1,
     has_unleased_share: true,
     cpus: 2,
+    keeps_key_shares: false,
 };
 
 fn limit(name: &str, to: Vec<Prefix>, from: Vec<Prefix>) -> Limit {

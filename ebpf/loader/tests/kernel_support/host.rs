@@ -233,7 +233,7 @@ fn rule(index: usize, limit: &policy::Limit) -> Rule {
         fragments_only: u8::from(limit.matches.fragments == Fragments::Only),
         tcp_flags: [limit.matches.tcp_flags.mask, limit.matches.tcp_flags.value],
         on_expiry: match limit.on_expiry {
-            policy::OnExpiry::Floor => OnExpiry::Floor,
+            policy::OnExpiry::Floor | policy::OnExpiry::Keep => OnExpiry::Floor,
             policy::OnExpiry::Closed => OnExpiry::Closed,
             policy::OnExpiry::Open => OnExpiry::Open,
         } as u8,

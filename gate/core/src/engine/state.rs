@@ -314,6 +314,25 @@ impl Engine {
             && !Partition::all().any(has_debt)
     }
 
+    /// Returns the number of partitions that this server counts, plus those whose row in a fleet names it. It falls
+    /// while a leaving server makes progress.
+    #[must_use]
+    pub fn roles(&self, now: Time) -> usize {
+        let rows = self.table().into_iter().flat_map(|table| &table.rows);
+        let named = rows.filter(|(_, row)| row.gates().any(|gate| gate.id == self.links.me));
+        named.count()
+            + Partition::all()
+                .filter(|&partition| self.owns(partition, now))
+                .count()
+    }
+
+    /// Returns true if a partition is on its way from one running gate of a fleet to another.
+    #[must_use]
+    pub fn is_moving(&self, partition: Partition) -> bool {
+        let row = self.table().and_then(|table| table.row(partition));
+        row.is_some_and(|row| row.is_moving || row.next_backup.is_some())
+    }
+
     /// Does the periodic work. Call it with each [`TICK`](crate::TICK).
     pub fn tick(&mut self, now: Time) {
         self.notice_pause(now);
@@ -563,6 +582,7 @@ impl Engine {
             return;
         };
         self.readiness.is_cut_off = lease.is_cut_off;
+        self.readiness.is_lossy = lease.verdict.is_lossy;
         if fleet.table().is_none() {
             // Keys of the time before have another seed.
             Partition::all().for_each(|partition| self.counts.debts.clear(partition));
@@ -612,6 +632,36 @@ impl Engine {
         }
     }
 
+    /// Records the start of a write, or of a test of the disk. One that lasts too long counts as a missing disk.
+    pub fn begin_write(&mut self, now: Time) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.begin_write(now.monotonic);
+        }
+    }
+
+    /// Records the end of that write or test, whatever its result.
+    pub fn end_write(&mut self, now: Time) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.end_write(EngineState::new(&mut self.counts, &mut self.links, now));
+            self.complete_released(now);
+        }
+    }
+
+    /// Returns the time without a write after which the disk should be tested with a sync.
+    #[must_use]
+    pub fn probe_pause(&self) -> Duration {
+        self.ownership
+            .fleet()
+            .map_or(Duration::MAX, Fleet::probe_pause)
+    }
+
+    /// Records that the connection to the node has ended.
+    pub fn note_lost_node(&mut self) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.note_lost_node();
+        }
+    }
+
     /// Passes the counters of one partition in an earlier gate's file to the owner, which lacks them.
     pub fn close_gap(
         &mut self,
@@ -658,7 +708,7 @@ impl Engine {
         self.readiness.handicap(self.has_lease(now), now.monotonic)
     }
 
-    /// Returns false while writes fail.
+    /// Returns false while writes fail or hang.
     #[must_use]
     pub fn has_disk(&self) -> bool {
         self.ownership.fleet().is_none_or(Fleet::has_disk)

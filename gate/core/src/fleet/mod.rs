@@ -9,6 +9,7 @@
 //! | `recovery.rs` | counters that return after owner and backup have failed together |
 //! | `journal.rs` | records on their way to the disk |
 
+mod condition;
 mod context;
 mod journal;
 mod lease;

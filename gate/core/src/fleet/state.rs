@@ -7,12 +7,13 @@ use weir_model::{
     Nanos, NodeId,
     message::Shared,
     partition::{
-        Gate, GateId, GateLease, GatePhase, GateReport, Partition, Row, RowEvent, StoreId, Table,
-        Version,
+        Gate, GateId, GateLease, GatePhase, GateReport, HostVerdict, Partition, Row, RowEvent,
+        StoreId, Table, Version,
     },
 };
 
 use super::{
+    condition::Condition,
     context::{Common, Context, Released},
     journal::Journal,
     lease::Lease,
@@ -52,6 +53,7 @@ pub(crate) struct Fleet {
     /// The table in the file, until the leader has sent one.
     pub(crate) saved_table: Option<Shared<Table>>,
     roles: Vec<Role>,
+    condition: Condition,
     common: Common,
 }
 
@@ -63,6 +65,7 @@ impl Fleet {
             lease: Lease::default(),
             saved_table: None,
             roles: Vec::new(),
+            condition: Condition::default(),
             common: Common {
                 journal: Journal::default(),
                 sequence: 0,
@@ -153,7 +156,26 @@ impl Fleet {
         EngineState { counts, links, now }: EngineState<'_>,
     ) {
         let is_first = self.lease.anchor.is_none();
+        let rows = self
+            .lease
+            .table
+            .rows
+            .iter()
+            .filter(|_| lease.changes.is_some());
+        let owned = rows.filter(|(_, row)| row.owner.id == links.me);
+        let owned: Vec<_> = owned
+            .map(|(partition, row)| (*partition, row.epoch))
+            .collect();
         let changed = self.lease.accept(lease);
+        let is_replaced = |&(partition, epoch): &(Partition, u64)| {
+            let row = self.lease.table.row(partition);
+            row.is_some_and(|row| row.epoch != epoch && row.owner.id != links.me)
+        };
+        let was_replaced = !self.condition.has_lost_node && owned.iter().any(is_replaced);
+        if was_replaced || lease.verdict != HostVerdict::default() {
+            self.condition.note_sickness(now.monotonic);
+        }
+        self.condition.has_lost_node &= lease.lease.is_zero();
         if !changed.is_empty() {
             self.saved_table = None;
             self.common.journal.note_new_rows();
@@ -260,11 +282,39 @@ impl Fleet {
     }
 
     pub(crate) fn set_has_disk(&mut self, has_disk: bool, parts: EngineState<'_>) {
-        self.common.journal.is_failing = !has_disk;
-        self.with_all(parts, |role, _, cx| role.note_write(cx));
+        self.condition.set_write_error(!has_disk);
+        self.follow_disk(parts);
+    }
+
+    pub(crate) const fn begin_write(&mut self, now: Duration) {
+        self.condition.begin_write(now);
+    }
+
+    pub(crate) fn end_write(&mut self, parts: EngineState<'_>) {
+        self.condition.end_write(parts.now.monotonic);
+        self.follow_disk(parts);
+    }
+
+    pub(crate) const fn probe_pause(&self) -> Duration {
+        self.condition.probe_pause()
+    }
+
+    pub(crate) const fn note_lost_node(&mut self) {
+        self.condition.has_lost_node = true;
+    }
+
+    /// Refuses strict requests while the disk fails or hangs.
+    fn follow_disk(&mut self, parts: EngineState<'_>) {
+        if self.condition.has_disk() != self.has_disk() {
+            self.common.journal.is_failing = !self.condition.has_disk();
+            self.with_all(parts, |role, _, cx| role.note_write(cx));
+        }
     }
 
     pub(crate) fn tick(&mut self, parts: EngineState<'_>) {
+        self.condition
+            .tick(self.phase == GatePhase::Retired, parts.now.monotonic);
+        self.follow_disk(EngineState::new(parts.counts, parts.links, parts.now));
         self.common.copy_budget = COPY_BUDGET;
         let store = self.store;
         self.with_all(parts, |role, row, cx| role.tick(row, store, cx));
@@ -312,6 +362,7 @@ impl Fleet {
             requests,
             phase: self.phase,
             has_disk: self.has_disk(),
+            health: self.condition.health(now.monotonic),
             events,
             last_table: self.last_table(now.monotonic),
             unreached,

@@ -78,6 +78,8 @@ impl Owner {
             base: Version::default(),
             changes: Some(Shared::new(table)),
             is_cut_off: false,
+            boot_unix_ms: None,
+            verdict: Default::default(),
         };
         self.engine.accept_lease(&lease, now);
     }

@@ -6,7 +6,7 @@ use weir_model::requests::push_attribute;
 
 use super::reply::Reply;
 use crate::{
-    admission::{ELASTIC_PATIENCE, KEY_SPACE, Quoted, whole_seconds},
+    admission::{KEY_SPACE, Quoted, whole_seconds},
     counting::{Charge, Counting, Limit, Outcome, Verdict},
 };
 
@@ -47,7 +47,9 @@ impl Throttle {
     }
 
     pub(super) async fn run(self, counting: &Counting) -> Reply {
-        let outcomes = counting.charge_all(&[self.0], ELASTIC_PATIENCE).await;
+        let outcomes = counting
+            .charge_all(&[self.0], counting.elastic_patience())
+            .await;
         Reply::Throttled(self.numbers(outcomes[0]))
     }
 

@@ -3,14 +3,7 @@
 
 mod check;
 
-use std::{
-    env,
-    ffi::OsStr,
-    fmt::Display,
-    io::{self, Write as _},
-    path::Path,
-    process::ExitCode,
-};
+use std::{env, ffi::OsStr, fmt::Display, io::Write as _, path::Path, process::ExitCode};
 
 use tracing::warn;
 use weir_gate::{
@@ -40,7 +33,7 @@ fn main() -> ExitCode {
         Ok(environment) => environment,
         Err(error) => return fail(WRONG_USAGE, error),
     };
-    environment.logs.start();
+    let _log = environment.logs.start();
     if !arguments.is_empty() {
         warn!(
             "these arguments are ignored: {arguments:?}; settings come from variables, and \
@@ -75,6 +68,6 @@ fn without_value(argument: &OsStr) -> String {
 
 fn fail(status: u8, message: impl Display) -> ExitCode {
     // The status must be right even if the reader of the message has gone.
-    let _ = writeln!(io::stderr(), "{message}");
+    let _ = weir_logs::Stderr.write_all(format!("{message}\n").as_bytes());
     ExitCode::from(status)
 }

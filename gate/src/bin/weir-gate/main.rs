@@ -103,7 +103,7 @@ fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    environment.logs.start();
+    let _log = environment.logs.start();
     let arguments = Arguments {
         config: cli.config,
         requests: cli.requests,
@@ -155,7 +155,7 @@ fn announce(addresses: &Addresses, is_json: bool) {
 }
 
 fn report(problem: &str) {
-    let _ = io::stderr().write_all(format!("{problem}\n").as_bytes());
+    let _ = weir_logs::Stderr.write_all(format!("{problem}\n").as_bytes());
 }
 
 /// Parses an address with a port. A port alone is on loopback, and `:PORT` on all addresses.

@@ -176,6 +176,11 @@ impl Store {
         Ok(())
     }
 
+    /// Syncs the file without changing it.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.as_ref().map_or(Ok(()), File::sync_data)
+    }
+
     /// Returns the file without a write that has not finished. It is opened for each write, so that a deleted or
     /// protected file shows.
     fn open_at_length(&mut self, unix: Duration) -> io::Result<File> {

@@ -2,13 +2,16 @@
 
 use std::{
     io,
-    sync::{Arc, Weak, mpsc::Receiver},
+    sync::{
+        Arc, Weak,
+        mpsc::{Receiver, RecvTimeoutError},
+    },
     thread::sleep,
     time::Duration,
 };
 
 use tracing::{error, info};
-use weir_gate_core::Record;
+use weir_gate_core::{Engine, Record};
 
 use super::store::Store;
 use crate::counting::peers::hub::{Hub, now};
@@ -17,6 +20,7 @@ use crate::counting::peers::hub::{Hub, now};
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Carries out the engine's writes until the hub is gone. Without a disk it tries an empty write first.
+/// It tests an idle disk with a sync, so that one which hangs is found before a request waits for it.
 pub(crate) fn run(
     mut store: Store,
     has_disk: bool,
@@ -29,7 +33,16 @@ pub(crate) fn run(
             .with_engine(|engine, now| engine.set_has_disk(true, now));
     }
     loop {
-        let mut records = writes.recv().ok()?;
+        let pause = hub.upgrade()?.with_engine(|engine, _| engine.probe_pause());
+        let mut records = match writes.recv_timeout(pause) {
+            Ok(records) => records,
+            Err(RecvTimeoutError::Timeout) => {
+                // An error shows at the next write.
+                let _ = timed(&*hub.upgrade()?, || store.sync());
+                continue;
+            }
+            Err(RecvTimeoutError::Disconnected) => return None,
+        };
         Record::keep_latest(&mut records);
         hub.upgrade()?
             .with_engine(|engine, _| engine.table().map(|table| store.set_table(table)));
@@ -62,6 +75,16 @@ fn write(store: &mut Store, records: &[Record], hub: &Weak<Hub>) -> Option<()> {
 
 fn try_write(store: &mut Store, records: &[Record], hub: Arc<Hub>) -> io::Result<()> {
     let elastic = |partition| hub.with_engine(|engine, now| engine.records_of(partition, now));
-    store.compact(elastic, now().unix)?;
-    store.append(records, now().unix)
+    timed(&hub, || {
+        store.compact(elastic, now().unix)?;
+        store.append(records, now().unix)
+    })
+}
+
+/// Lets the engine watch the duration of a write.
+fn timed(hub: &Hub, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    hub.with_engine(Engine::begin_write);
+    let written = write();
+    hub.with_engine(Engine::end_write);
+    written
 }

@@ -5,12 +5,11 @@ use std::{
     net::SocketAddr,
     sync::{
         self, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
-use nix::time::ClockId;
 use tokio::{
     sync::{Notify, mpsc, oneshot},
     time::{sleep, timeout},
@@ -22,8 +21,9 @@ use weir_gate_core::{
 };
 use weir_proto::gate::v1::{Frame, Level, Levels, Members, frame::Kind};
 
-use super::{partitions::Partitions, wire};
+use super::{partitions::Partitions, round_trip::RoundTrip, wire};
 use crate::counting::PerLimit;
+pub(crate) use crate::counting::clock::now;
 
 /// The time after which the levels of a silent server no longer count.
 const MAX_LEVEL_AGE: Duration = Duration::from_secs(1);
@@ -61,6 +61,8 @@ pub(crate) struct Hub {
     partitions: Partitions,
     /// A copy of [`Engine::has_ample_room`].
     has_ample_room: AtomicBool,
+    /// The longest round trip of a link, in microseconds.
+    longest_round_trip_us: AtomicU64,
     /// Wakes the task that reports to the node.
     pub(crate) report: Notify,
     /// Wakes the task that opens links, when one has ended or another server has named its members.
@@ -88,15 +90,7 @@ struct Link {
     members: Vec<(GateId, SocketAddr)>,
     /// The server's latest levels, and the time of their arrival.
     levels: (Vec<Level>, Duration),
-}
-
-/// Reads both clocks. The boot clock includes suspended time, so no lease outlives a suspend.
-pub(crate) fn now() -> Time {
-    let boot = ClockId::CLOCK_BOOTTIME.now();
-    Time {
-        monotonic: boot.expect("Linux has a boot clock").into(),
-        unix: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
-    }
+    round_trip: RoundTrip,
 }
 
 impl Hub {
@@ -119,6 +113,7 @@ impl Hub {
             state,
             partitions: Partitions::new(),
             has_ample_room: AtomicBool::new(false),
+            longest_round_trip_us: AtomicU64::new(0),
             report: Notify::new(),
             redial: Notify::new(),
         }
@@ -252,6 +247,31 @@ impl Hub {
         }
     }
 
+    /// Measures the round trip of a link by a status that has arrived on it.
+    pub(super) fn receive_status(&self, link: LinkId, status: &weir_proto::gate::v1::Status) {
+        let mut state = self.lock();
+        if let Some(link) = state.links.get_mut(&link.member) {
+            link.round_trip.record(status, now().monotonic);
+        }
+        let longest = state
+            .links
+            .values()
+            .map(|link| link.round_trip.micros())
+            .max();
+        self.longest_round_trip_us.store(
+            longest.unwrap_or_default(),
+            std::sync::atomic::Ordering::Relaxed,
+        );
+    }
+
+    /// Returns the longest round trip to another server.
+    pub(crate) fn longest_round_trip(&self) -> Duration {
+        Duration::from_micros(
+            self.longest_round_trip_us
+                .load(std::sync::atomic::Ordering::Relaxed),
+        )
+    }
+
     pub(super) fn receive_levels(&self, link: LinkId, levels: Vec<Level>) {
         if let Some(link) = self.lock().links.get_mut(&link.member) {
             link.levels = (levels, now().monotonic);
@@ -315,6 +335,7 @@ impl Hub {
                     frames,
                     members: Vec::new(),
                     levels,
+                    round_trip: RoundTrip::default(),
                 },
             );
             // A starting server waits for the rows, so it has the members by then.
@@ -469,7 +490,9 @@ impl State {
                 Output::Report => is_report_due = true,
                 Output::Send(to, message) => {
                     if let Some(link) = self.links.get(&to)
-                        && let Err(error) = link.frames.try_send(wire::encode(message))
+                        && let Err(error) = link
+                            .frames
+                            .try_send(link.round_trip.stamp(wire::encode(message)))
                     {
                         if matches!(error, mpsc::error::TrySendError::Full(_)) {
                             warn!("closing the link to a server that does not read its messages");

@@ -361,6 +361,9 @@ impl Links {
                         Some(Kind::Levels(list)) => self.hub.receive_levels(link, list.levels),
                         Some(Kind::Members(list)) => self.hub.receive_members(link, list),
                         _ => {
+                            if let Some(Kind::Status(status)) = &frame.kind {
+                                self.hub.receive_status(link, status);
+                            }
                             let message = wire::decode(frame).map_err(|error| error.to_string())?;
                             if message.is_some_and(|message| !self.hub.receive(link, message)) {
                                 return Ok(());

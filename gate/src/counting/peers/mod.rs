@@ -9,5 +9,6 @@ pub(crate) mod listed;
 pub(crate) mod local;
 pub(crate) mod named;
 mod partitions;
+mod round_trip;
 mod tunnel;
 mod wire;

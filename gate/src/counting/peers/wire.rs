@@ -35,6 +35,7 @@ pub(super) fn encode(message: Message) -> Frame {
             }
             .into(),
             rows: rows.into_iter().map(encode_row).collect(),
+            ..v1::Status::default()
         }),
         Message::Ask { id, ask } => Kind::Ask(v1::Ask {
             id,

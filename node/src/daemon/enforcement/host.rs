@@ -45,6 +45,11 @@ fn kernel_expiry(expires: Nanos) -> Nanos {
     }
 }
 
+/// Returns true if keys of limits with `keep` get their share before this host has read the roster, as after a reboot.
+fn keeps_key_shares(state_file: &StateFile, policy: &Policy) -> bool {
+    state_file.members() > 0 && !state_file.has_given_up() && policy.fleet.forget_after.is_none()
+}
+
 impl LocalHost {
     pub(super) fn new(node: NodeId, dataplane: Option<Dataplane>, state_file: StateFile) -> Self {
         Self {
@@ -100,6 +105,7 @@ impl LocalHost {
         let Some(dataplane) = &mut self.dataplane else {
             return Ok(());
         };
+        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, &document.policy));
         let lists = &mut self.state_file.lists;
         lists.load_policy(&document.policy, |whole| {
             dataplane.activate(whole, document.version)
@@ -237,6 +243,7 @@ impl Host for LocalHost {
         let Some(dataplane) = &mut self.dataplane else {
             return Preparation::Done;
         };
+        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, policy));
         let lists = &mut self.state_file.lists;
         let prepared = lists.load_policy(policy, |whole| dataplane.prepare(whole, *version));
         drop(preparing);
@@ -319,6 +326,31 @@ impl Host for LocalHost {
         if is_member != self.state_file.is_member() {
             info!(is_member, "membership changed");
             self.state_file.set_member(is_member);
+        }
+    }
+
+    fn saved_members(&self) -> u32 {
+        self.state_file.members()
+    }
+
+    fn save_members(&mut self, members: u32, active: Option<&PolicyDocument>) {
+        let has_ended = members == 0;
+        self.state_file.set_members(members);
+        let has_kept_keys = |active: &&PolicyDocument| {
+            active
+                .policy
+                .limits
+                .iter()
+                .any(|limit| limit.per.is_some() && limit.is_kept())
+        };
+        if has_ended {
+            // It was compiled for a member.
+            self.prepared = None;
+        }
+        if let Some(active) = active.filter(|_| has_ended).filter(has_kept_keys)
+            && let Err(error) = self.load(active)
+        {
+            error!(%error, "could not end this host's kept share of keyed limits");
         }
     }
 

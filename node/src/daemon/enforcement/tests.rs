@@ -260,6 +260,7 @@ fn non_members_enforce_no_unleased_share() {
             ToNode::Commit(Commit {
                 may_stop: false,
                 position: position(2),
+                boot_unix_ms: None,
             }),
             |_| {},
         );
@@ -327,6 +328,7 @@ fn the_kernel_ends_a_membership_lease_that_no_commit_renews() {
         let commit = Commit {
             may_stop: false,
             position: position(3),
+            boot_unix_ms: None,
         };
         enforcement.receive(ToNode::Commit(commit), |_| {});
         assert!(passes(&enforcement, 1));

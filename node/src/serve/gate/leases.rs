@@ -19,6 +19,7 @@ use uuid::Uuid;
 use weir_coord_core::host::GateNews;
 use weir_model::{
     NodeId,
+    health::FleetClock,
     partition::{GateId, GateLease, GateReport, HostGates, MAX_GATES_PER_HOST},
 };
 use weir_proto::{
@@ -62,6 +63,9 @@ struct State {
     /// The foreign identity that was logged last.
     refused: Option<Vec<u8>>,
     is_removed: bool,
+    has_had_gate: bool,
+    is_cut_off: bool,
+    clock: FleetClock,
 }
 
 impl Leases {
@@ -100,9 +104,34 @@ impl Leases {
         self.lock().is_removed = is_removed;
     }
 
+    /// Sets the clock by which the gates end windows.
+    pub fn set_clock(&self, clock: FleetClock) {
+        self.lock().clock = clock;
+    }
+
+    /// Tells the gates for as long as this host is cut off from a working leader, and once when that has ended.
+    pub fn set_cut_off(&self, is_cut_off: bool) {
+        let mut state = self.lock();
+        if std::mem::replace(&mut state.is_cut_off, is_cut_off) || is_cut_off {
+            for (gate, outbox) in &state.streams {
+                let _ = outbox.try_send(Ok(GateLease::notice(*gate, is_cut_off).into()));
+            }
+        }
+    }
+
+    /// Returns true if a gate has attached since this node started.
+    #[must_use]
+    pub fn has_had_gate(&self) -> bool {
+        self.lock().has_had_gate
+    }
+
     /// Sends a lease to its gate, if that is attached and reads its stream.
-    pub fn deliver(&self, lease: GateLease) {
-        if let Some(outbox) = self.lock().streams.get(&lease.gate) {
+    pub fn deliver(&self, mut lease: GateLease) {
+        let state = self.lock();
+        if let FleetClock::Median(boot_unix_ms) = state.clock {
+            lease.boot_unix_ms = Some(boot_unix_ms);
+        }
+        if let Some(outbox) = state.streams.get(&lease.gate) {
             let _ = outbox.try_send(Ok(lease.into()));
         }
     }
@@ -150,6 +179,7 @@ impl Leases {
             return Err(Status::resource_exhausted(reason));
         }
         state.streams.insert(first.gate.id, outbox.clone());
+        state.has_had_gate = true;
         state.news.record(first);
         Ok(())
     }
@@ -195,7 +225,12 @@ impl leases_server::Leases for Leases {
         }
         let (own, shown) = (self.0.node, request.into_inner().certified_host);
         if shown.is_empty() || shown == own.0.as_bytes() {
+            let median = self
+                .lock()
+                .clock
+                .median_at(Duration::from_nanos(weir_loader::now().0));
             return Ok(Response::new(Host {
+                median_unix_ms: median.map(weir_model::time::millis),
                 node: own.0.into_bytes().to_vec(),
                 advertise: self.0.advertise.clone(),
             }));

@@ -131,6 +131,7 @@ impl StreamState {
             && report.is_stopping == before.is_stopping
             && report.period == before.period
             && report.has_open_interface == before.has_open_interface
+            && report.health == before.health
             && report.lists == before.lists;
         if !is_alike {
             return None;

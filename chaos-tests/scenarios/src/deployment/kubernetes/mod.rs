@@ -119,6 +119,18 @@ fn chart(
         terminal.run(&format!("{UPGRADE} --set-file requests=secret.toml"))?;
         terminal.until("curl -sS 192.0.2.11:8080", "accepted in-cluster")
     })?;
+    progress::step("zones", || {
+        terminal.run("for zone in 1 2 3; do kubectl label node edge-$zone topology.kubernetes.io/zone=zone-$zone; done")?;
+        findings.push(pings_lost(terminal, |terminal| {
+            CHART.follow("Zones", terminal).map(drop)
+        })?);
+        terminal
+            .until(
+                &format!("{WEIR} status | grep -c 'live.* zone-[123]$'"),
+                "3",
+            )
+            .map(drop)
+    })?;
     progress::step("applications", || serves_applications(terminal))?;
     progress::step("uninstall", || {
         CHART.follow("Take a host out", terminal)?;
@@ -239,6 +251,30 @@ fn pings(files: &str, terminal: &mut Terminal) -> Result<Finding> {
         used,
         (0.5, 1.0),
         "of 1",
+    ))
+}
+
+/// Pings each node within its kept share while its pod is replaced, and returns the pings that were lost.
+fn pings_lost(
+    terminal: &mut Terminal,
+    replace: impl FnOnce(&mut Terminal) -> Result<()>,
+) -> Result<Finding> {
+    terminal
+        .run("for host in 1 2 3; do (ping -n -i 0.1 -w 600 192.0.2.1$host >pings-$host &); done")?;
+    replace(terminal)?;
+    terminal.run("pkill -INT -f '^ping -n -i 0.1 -w 600 '; sleep 1")?;
+    // A number that is missing before the last reply was lost.
+    let count = r#"for host in 1 2 3; do awk -F 'icmp_seq=' '/bytes from/ { n++; last = $2 + 0 } END { print n ? last - n : 1 }' pings-$host; done"#;
+    let lost = terminal
+        .run(count)?
+        .lines()
+        .map(|line| line.trim().parse::<f64>())
+        .sum::<Result<f64, _>>()?;
+    Ok(Finding::new(
+        "pings lost while pods are replaced",
+        lost,
+        (0.0, 0.0),
+        "packets",
     ))
 }
 

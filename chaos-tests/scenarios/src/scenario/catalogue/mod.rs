@@ -16,7 +16,7 @@ use super::{
     bans,
     declared::Declared,
     expect::Expect,
-    experiment, floods, locks, operations,
+    experiment, floods, locks, operations, outages,
     runner::{Kind, Scenario},
     take_over,
     testbed::{Needs, RATE, even, ms},
@@ -41,7 +41,37 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
     scripts.into_iter().flatten().chain(&PROCEDURES)
 }
 
-const PROCEDURES: [Scenario; 10] = [
+const PROCEDURES: [Scenario; 13] = [
+    Scenario {
+        name: "kept-shares",
+        story: "All daemons and ZooKeeper die under `keep`, and clients lose nothing.",
+        is_short: true,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 1,
+            run: outages::short,
+        },
+    },
+    Scenario {
+        name: "kept-shares-for-minutes",
+        story: "A follower, the leader with ZooKeeper, and then everything die for a minute each under `keep`.",
+        is_short: false,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 3,
+            run: outages::minutes,
+        },
+    },
+    Scenario {
+        name: "no-planned-gap",
+        story: "Each host gets other kernel programs and another `management` beside busy processors.",
+        is_short: false,
+        kind: Kind::Procedure {
+            hosts: 3,
+            servers: 1,
+            run: outages::planned,
+        },
+    },
     Scenario {
         name: "lock-cut-off",
         story: "The ZooKeeper server of a lock's holder is cut off, and still answers reads.",

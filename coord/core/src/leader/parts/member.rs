@@ -8,7 +8,7 @@ use weir_model::{
     message::{LimitReport, ListReport, Report, Timestamp},
 };
 
-use super::rows::LatestRows;
+use super::{condition::Condition, rows::LatestRows};
 use crate::{
     book::{LimitSlot, NodeSlot},
     demand::Meter,
@@ -31,6 +31,8 @@ pub(crate) struct Member {
     pub(crate) lists: Vec<ListReport>,
     /// See [`Report::has_open_interface`].
     pub(crate) has_open_interface: bool,
+    /// The delay of its responses, and its clock.
+    pub(crate) condition: Cached<Condition>,
     /// The latest proposal that this incarnation acknowledged, and the time of the acknowledgement.
     pub(crate) acknowledged: Option<(Generation, Nanos)>,
     pub(crate) committed: Generation,
@@ -157,6 +159,7 @@ impl Member {
             last_report: None,
             lists: Vec::new(),
             has_open_interface: false,
+            condition: Cached(Condition::default()),
             acknowledged: None,
             committed: Generation(0),
             may_stop: false,
@@ -210,6 +213,16 @@ impl Member {
         })
     }
 
+    /// Returns true if a report is of another machine with this identity, while the earlier one may hold grants. Both
+    /// would spend one share.
+    pub(crate) fn is_held_elsewhere(&self, report: &Report, timing: Timing, now: Nanos) -> bool {
+        let (known, reported) = (self.condition.0.health.machine, report.health.machine);
+        known != reported
+            && known != 0
+            && reported != 0
+            && now - self.heard_at < timing.lease_expiry_wait()
+    }
+
     /// Resets the state for a new incarnation, which may have lost what the earlier one
     /// acknowledged.
     pub(crate) fn start_incarnation(&mut self) {
@@ -218,6 +231,7 @@ impl Member {
         self.may_stop = false;
         self.anchor = None;
         self.unanswered_since = None;
+        self.condition.0 = Condition::default();
     }
 }
 

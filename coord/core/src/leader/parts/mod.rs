@@ -1,6 +1,7 @@
 //! The parts of a leader. Each owns its fields, and none knows the leader.
 
 pub(super) mod campaign;
+pub(super) mod condition;
 pub(super) mod debts;
 pub(super) mod demands;
 pub(super) mod hot_keys;

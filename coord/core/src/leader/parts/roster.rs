@@ -9,6 +9,7 @@ use super::member::Member;
 use crate::{
     partitions::StrictSince,
     record::{LiveNode, MemberRecord},
+    voters::Zone,
 };
 
 /// A member that is being removed.
@@ -72,6 +73,8 @@ pub(crate) struct Roster {
     pub(crate) without_interfaces: BTreeSet<NodeId>,
     /// Members whose latest registration in this term was of a release without `forget_after`.
     pub(crate) too_old_to_forget: BTreeSet<NodeId>,
+    /// The zones in the latest registrations of this term.
+    pub(crate) zones: BTreeMap<NodeId, Zone>,
     /// The hosts that keep slots of locks; `None` while they are unknown.
     pub(crate) lock_keepers: Option<BTreeSet<NodeId>>,
     /// The time since which strict limits need their counters.
@@ -79,14 +82,19 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// Records which of the registered nodes have interfaces.
+    /// Records the zones of the registered nodes, and which of them have interfaces.
     pub(crate) fn set_live(&mut self, live: &[LiveNode]) {
         let members = &mut self.members;
         self.without_interfaces
             .retain(|node| members.contains_key(node));
         self.too_old_to_forget
             .retain(|node| members.contains_key(node));
+        self.zones.retain(|node, _| members.contains_key(node));
         for LiveNode { record, .. } in live {
+            match &record.zone {
+                Some(name) => self.zones.insert(record.node, Zone::of(name)),
+                None => self.zones.remove(&record.node),
+            };
             match record.reads < FORGETTING_LEVEL {
                 true => self.too_old_to_forget.insert(record.node),
                 false => self.too_old_to_forget.remove(&record.node),

@@ -1,0 +1,149 @@
+//! Rule 24, *health*: the leader compares its members, to find a host that works badly without failing.
+//!
+//! Safety does not depend on any verdict. They decide which gates own partitions, and what `weir status` shows.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use weir_model::{
+    Nanos, NodeId,
+    health::{HostHealth, MAX_CLOCK_SKEW, MIN_COMPARED_CLOCKS},
+    partition::HostVerdict,
+};
+
+use super::{
+    parts::{condition::CHANCE_DELAYS, member::Member},
+    state::{Leader, StepDown},
+};
+use crate::partitions::HostFacts;
+
+/// The time for which a late response counts, in leases. Proposals come ten times in a lease.
+const LATE_FOR_LEASES: u32 = 4;
+/// The delay of the leader's own tick from which it blames no member for a late response.
+const MAX_TICK_DELAY: Duration = Duration::from_millis(100);
+/// The error with which the leader measures a clock. A host within [`MAX_CLOCK_SKEW`] is never named.
+const CLOCK_ERROR: Duration = Duration::from_millis(200);
+
+/// The result of the latest comparison.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Comparison {
+    at: Nanos,
+    /// The median of the wall clocks at the zero of the leader's clock, in milliseconds since 1970.
+    median_ms: Option<i64>,
+    /// True if most other members respond in time, so that the leader's own link is not the cause of late responses.
+    is_own_link_sound: bool,
+}
+
+/// The condition of a member, for operators.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemberHealth {
+    /// The facts in its latest report.
+    pub reported: HostHealth,
+    /// The time since that report, or since which this leader waits for one.
+    pub silence: Duration,
+    /// True if that time is longer than a lease.
+    pub is_silent: bool,
+    /// True if its latest report said that its daemon is stopping.
+    pub is_stopping: bool,
+    /// True if it has not responded to proposals for a lease.
+    pub is_deaf: bool,
+    /// The result of its comparison with other members.
+    pub verdict: HostVerdict,
+    /// The difference of its wall clock from the median, in milliseconds.
+    pub clock_offset_ms: Option<i64>,
+}
+
+impl Leader {
+    /// Counts overdue responses and finds the median clock. Steps down if most members respond late, since another
+    /// host may have a better link to them.
+    pub(super) fn compare_members(&mut self, now: Nanos) {
+        let before = core::mem::replace(&mut self.comparison.0.at, now);
+        let is_excused = self.period.is_long() || now - before > self.timing.tick + MAX_TICK_DELAY;
+        let (lease, within) = (self.timing.lease, self.timing.lease * LATE_FOR_LEASES);
+        let (mut others, mut punctual, mut lossy) = (0, 0, 0);
+        let mut clocks = Vec::new();
+        for (node, member) in &mut self.roster.members {
+            let condition = &mut member.condition.0;
+            condition.check_response(is_excused, now);
+            let late = condition.judge(within, now);
+            if member.last_report.is_none_or(|last| now - last.at > lease) {
+                continue;
+            }
+            clocks.extend(condition.wall_clock_ms());
+            if *node != self.node {
+                others += 1;
+                punctual += usize::from(late <= CHANCE_DELAYS);
+                lossy += usize::from(condition.is_often_late);
+            }
+        }
+        let middle = clocks.len() / 2;
+        self.comparison.0.median_ms =
+            (clocks.len() >= MIN_COMPARED_CLOCKS).then(|| *clocks.select_nth_unstable(middle).1);
+        self.comparison.0.is_own_link_sound = punctual > 0 && 2 * punctual >= others;
+        if lossy > 1 && 2 * lossy > others {
+            self.step_down(StepDown::Isolated);
+        }
+    }
+
+    /// Records that a member has responded to a proposal.
+    pub(super) fn record_response(&mut self, node: NodeId, now: Nanos) {
+        if let Some(member) = self.roster.members.get_mut(&node) {
+            member.condition.0.record_response(now);
+        }
+    }
+
+    /// Returns the median of the wall clocks at the zero of a member's boot clock.
+    pub(super) fn median_for(&self, member: &Member) -> Option<i64> {
+        Some(
+            self.comparison
+                .0
+                .median_ms?
+                .saturating_add(member.condition.0.lag_ms()?),
+        )
+    }
+
+    pub(super) fn health_of(&self, member: &Member, now: Nanos) -> MemberHealth {
+        let condition = &member.condition.0;
+        let silence = now - member.heard_at;
+        let is_silent = silence > self.timing.lease;
+        let clocks = condition
+            .wall_clock_ms()
+            .zip(self.comparison.0.median_ms)
+            .filter(|_| !is_silent);
+        let clock_offset_ms = clocks.map(|(own, median)| own.saturating_sub(median));
+        let is_wrong = |offset: i64| {
+            Duration::from_millis(offset.unsigned_abs()) > MAX_CLOCK_SKEW + CLOCK_ERROR
+        };
+        MemberHealth {
+            reported: condition.health,
+            silence,
+            is_silent,
+            is_stopping: member.last_report.is_some_and(|last| last.is_stopping),
+            is_deaf: !is_silent && condition.wait(now) > self.timing.lease + silence,
+            verdict: HostVerdict {
+                is_lossy: self.comparison.0.is_own_link_sound
+                    && condition.is_often_late
+                    && member.record.node != self.node,
+                has_wrong_clock: clock_offset_ms.is_some_and(is_wrong),
+            },
+            clock_offset_ms,
+        }
+    }
+
+    /// Returns the facts that decide about the partitions of a member's gates.
+    pub(super) fn facts_of(&self, member: &Member, now: Nanos) -> HostFacts {
+        HostFacts {
+            is_drained: member.record.is_drained,
+            zone: self.roster.zones.get(&member.record.node).copied(),
+            verdict: self.health_of(member, now).verdict,
+            is_suspect: self.late_responses(member, now) > CHANCE_DELAYS,
+        }
+    }
+
+    fn late_responses(&self, member: &Member, now: Nanos) -> usize {
+        member
+            .condition
+            .0
+            .late_responses(self.timing.lease * LATE_FOR_LEASES, now)
+    }
+}

@@ -1,0 +1,158 @@
+//! The fleet to which the state directory belongs (rule 23).
+//!
+//! Its identity has a file of its own, which an older release leaves alone.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tracing::error;
+use weir_coord::zookeeper::table::unix_ms;
+use weir_coord_core::{identity::Home, member::Memory};
+use weir_model::FleetId;
+
+const FILE: &str = "fleet.json";
+/// The version of the file's format.
+const VERSION: u32 = 1;
+/// The pause between two records of the time at which ZooKeeper had the identity, in milliseconds.
+const CONFIRMATION_PERIOD_MS: u64 = 3_600_000;
+/// The files with data of a fleet. The identity comes last, so that a crash leaves none of the others without it.
+const FILES_OF_A_FLEET: [&str; 4] = [
+    crate::requests::FILE,
+    crate::bans::FILE,
+    crate::daemon::STATE_FILE,
+    FILE,
+];
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Content {
+    version: u32,
+    fleet: String,
+    id: FleetId,
+    confirmed_at_ms: u64,
+}
+
+/// The saved identity, and the facts about this host that the ZooKeeper shell compares with the fleet there.
+#[derive(Debug)]
+pub struct SavedHome {
+    fleet: String,
+    content: watch::Sender<Option<Content>>,
+    home: watch::Sender<Option<Home>>,
+}
+
+impl SavedHome {
+    /// Reads the identity of the fleet with this name. Call it in the event loop.
+    #[must_use]
+    pub fn open(state_dir: &Path, fleet: &str) -> Self {
+        let path = state_dir.join(FILE);
+        let saved = match read(&path) {
+            Ok(content) => Some(content).filter(|content| content.fleet == fleet),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => {
+                error!(%error, path = %path.display(), "ignoring the file; the saved members identify the fleet");
+                None
+            }
+        };
+        let (content, contents) = watch::channel(saved);
+        let encode = |content: &Option<Content>| Ok(serde_json::to_vec_pretty(content)?);
+        tokio::spawn(weir_durable::save_each(
+            contents,
+            encode,
+            path,
+            "the identity of the fleet",
+        ));
+        Self {
+            fleet: fleet.to_owned(),
+            content,
+            home: watch::Sender::new(None),
+        }
+    }
+
+    /// Returns the facts for the ZooKeeper shell, which waits for the first [`Self::update`].
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<Option<Home>> {
+        self.home.subscribe()
+    }
+
+    /// Returns the identity; `None` until ZooKeeper has had one.
+    #[must_use]
+    pub fn id(&self) -> Option<FleetId> {
+        self.content.borrow().as_ref().map(|content| content.id)
+    }
+
+    /// Records that ZooKeeper has this identity now.
+    pub fn confirm(&self, id: FleetId) {
+        let confirmed_at_ms = unix_ms();
+        let is_recent = |saved: &Content| {
+            saved.id == id
+                && saved.confirmed_at_ms.abs_diff(confirmed_at_ms) < CONFIRMATION_PERIOD_MS
+        };
+        if !self.content.borrow().as_ref().is_some_and(is_recent) {
+            self.content.send_replace(Some(Content {
+                version: VERSION,
+                fleet: self.fleet.clone(),
+                id,
+                confirmed_at_ms,
+            }));
+        }
+    }
+
+    /// Passes the present state of this host to the shell.
+    pub fn update(&self, has_documents: bool, memory: Option<&Memory>) {
+        let members = memory.and_then(Memory::roster).map(|roster| roster.members);
+        self.home.send_replace(Some(Home {
+            id: self.id(),
+            confirmed_at_ms: self
+                .content
+                .borrow()
+                .as_ref()
+                .map_or(0, |content| content.confirmed_at_ms),
+            has_documents,
+            voters: memory
+                .map(|memory| memory.term.voters.clone())
+                .unwrap_or_default(),
+            members: members
+                .into_iter()
+                .flatten()
+                .map(|member| member.node)
+                .collect(),
+        }));
+    }
+}
+
+fn read(path: &Path) -> io::Result<Content> {
+    let content: Content = serde_json::from_slice(&fs::read(path)?)?;
+    match content.version {
+        VERSION => Ok(content),
+        other => Err(io::Error::other(format!(
+            "it has version {other}, expected {VERSION}"
+        ))),
+    }
+}
+
+/// Moves the files of a fleet to a new directory within the state directory, and returns that.
+///
+/// # Errors
+///
+/// The error of the file system. Some files may have moved.
+pub fn set_aside(state_dir: &Path) -> io::Result<PathBuf> {
+    let aside = state_dir.join(format!("other-fleet-{}", unix_ms()));
+    weir_durable::create_private_directory(&aside)?;
+    let names = fs::read_dir(state_dir)?
+        .map(|entry| Ok(entry?.file_name()))
+        .collect::<io::Result<Vec<_>>>()?;
+    let rows = names
+        .iter()
+        .filter_map(|name| name.to_str())
+        .filter(|name| name.ends_with(weir_experiment_host::ROWS_SUFFIX));
+    for name in rows.chain(FILES_OF_A_FLEET) {
+        match weir_durable::put_in_place(&state_dir.join(name), &aside.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(aside)
+}
