@@ -42,6 +42,8 @@ node:
   interfaces: [eth0]
   # With auto, each interface gets native XDP where that works, and the tc hook otherwise. The others are native, tc and generic.
   xdpMode: auto
+  # Takes each host's zone from the label topology.kubernetes.io/zone, with a ClusterRole that may get nodes.
+  zoneFromLabel: false
   # This traffic passes before any limit. It must include all by which the host is managed, such as SSH, the API server,
   # etcd, the kubelet and the CNI, besides ZooKeeper and Weir itself. ZooKeeper's pods respond from the pods' network.
   management:

@@ -248,6 +248,8 @@ tests:
       - { series: 'weir_lease_remaining_seconds{limit="web",fleet="eu",instance="a"}', values: "2x5 0x30" }
       - { series: 'weir_lease_remaining_seconds{limit="dns",fleet="eu",instance="a"}', values: "2x5 0x30" }
       - { series: 'weir_lease_remaining_seconds{limit="ntp",fleet="eu",instance="a"}', values: "1.8x35" }
+      - { series: 'weir_lease_remaining_seconds{limit="kept",fleet="eu",instance="a"}', values: "2x5 0x30" }
+      - { series: 'weir_on_kept_share{limit="kept",fleet="eu",instance="a"}', values: "0x5 1x30" }
       - { series: 'weir_lease_remaining_seconds{limit="web",fleet="eu",instance="b"}', values: "1.8x35" }
     alert_rule_test:
       - { eval_time: 50s, alertname: WeirHostOnFloor, exp_alerts: [] }
@@ -278,6 +280,69 @@ tests:
               summary: "eu: 2 members have no more than their floor of web"
               description: "The leader says so, also of members that are dead or not scraped. The others share the budget, less these floors."
               runbook: "docs/runbook.md#a-host-is-on-its-floor-share-floor"
+
+  - name: "WeirKeptShares: the leader misses a host"
+    interval: 10s
+    input_series:
+      - { series: 'weir_nodes_on_kept_share{limit="web",fleet="eu",instance="a"}', values: "0x5 1x30" }
+      - { series: 'weir_on_kept_share{limit="web",fleet="eu",instance="a"}', values: "0x35" }
+    alert_rule_test:
+      - { eval_time: 1m50s, alertname: WeirKeptShares, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: WeirKeptShares
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, limit: web }
+            exp_annotations:
+              summary: "eu: 1 hosts are on kept shares of web"
+              description: "These hosts have no grant, and go on with their last shares. Their clients lose nothing within these shares, but the fleet can exceed the budget by their sum, and the shares do not follow the traffic."
+              runbook: "docs/runbook.md#a-host-is-on-its-kept-share-share-kept"
+
+  - name: "WeirKeptShares: nobody leads"
+    interval: 10s
+    input_series:
+      - { series: 'weir_on_kept_share{limit="web",fleet="eu",instance="a"}', values: "0x5 1x30" }
+      - { series: 'weir_on_kept_share{limit="web",fleet="eu",instance="b"}', values: "0x5 1x30" }
+    alert_rule_test:
+      - { eval_time: 1m50s, alertname: WeirKeptShares, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: WeirKeptShares
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, limit: web }
+            exp_annotations:
+              summary: "eu: 2 hosts are on kept shares of web"
+              description: "These hosts have no grant, and go on with their last shares. Their clients lose nothing within these shares, but the fleet can exceed the budget by their sum, and the shares do not follow the traffic."
+              runbook: "docs/runbook.md#a-host-is-on-its-kept-share-share-kept"
+
+  - name: "WeirSickHost: one member stays sick"
+    interval: 10s
+    input_series:
+      - { series: 'weir_sick_members{fleet="eu",instance="a"}', values: "0x5 1x30" }
+    alert_rule_test:
+      - { eval_time: 2m50s, alertname: WeirSickHost, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: WeirSickHost
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu }
+            exp_annotations:
+              summary: "eu: 1 members work badly"
+              description: "The other hosts go on without it. `weir status` names the host, and the cause if it is known: silent, deaf, lossy, a bad disk, a blocked log or a wrong clock."
+              runbook: "docs/runbook.md#a-host-is-sick"
+
+  - name: "WeirCertificateEnds: 30 days are left after a minute"
+    interval: 10s
+    input_series:
+      - { series: 'weir_certificate_end_timestamp_seconds{use="grpc",fleet="eu",instance="a"}', values: "2592055x35" }
+      - { series: 'weir_certificate_end_timestamp_seconds{use="http",fleet="eu",instance="a"}', values: "31536000x35" }
+    alert_rule_test:
+      - { eval_time: 1m50s, alertname: WeirCertificateEnds, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: WeirCertificateEnds
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, instance: a, use: grpc }
+            exp_annotations:
+              summary: "eu: the certificate for grpc on a ends within 30 days"
+              description: "Open connections outlast the end, so nothing fails until a process starts or reconnects. Replace the files; that needs no restart."
+              runbook: "docs/runbook.md#a-certificate-ends"
 
   - name: "WeirFloorFalls: one fall in a quarter of an hour is not told, two are"
     interval: 10s

@@ -43,7 +43,7 @@ groups:
           description: "No host has a grant any more: the fleet admits its floors only, by default at most 1 % of each rate, and drops the rest. Limits with on_expiry = \"closed\" admit nothing, with \"open\" everything."
           runbook: "docs/runbook.md#nobody-leads-leader-none"
       - alert: WeirHostOnFloor
-        expr: count by (fleet, instance) (weir_lease_remaining_seconds == 0)
+        expr: count by (fleet, instance) (weir_lease_remaining_seconds == 0 unless weir_on_kept_share == 1)
         for: 30s
         labels: { severity: page }
         annotations:
@@ -58,6 +58,31 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $value }} members have no more than their floor of {{ $labels.limit }}"
           description: "The leader says so, also of members that are dead or not scraped. The others share the budget, less these floors."
           runbook: "docs/runbook.md#a-host-is-on-its-floor-share-floor"
+      # The leader also counts hosts that are dead, and the hosts report without a leader.
+      - alert: WeirKeptShares
+        expr: max by (fleet, limit) (weir_nodes_on_kept_share) > 0 or sum by (fleet, limit) (weir_on_kept_share) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $value }} hosts are on kept shares of {{ $labels.limit }}"
+          description: "These hosts have no grant, and go on with their last shares. Their clients lose nothing within these shares, but the fleet can exceed the budget by their sum, and the shares do not follow the traffic."
+          runbook: "docs/runbook.md#a-host-is-on-its-kept-share-share-kept"
+      - alert: WeirSickHost
+        expr: max by (fleet) (weir_sick_members) > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $value }} members work badly"
+          description: "The other hosts go on without it. `weir status` names the host, and the cause if it is known: silent, deaf, lossy, a bad disk, a blocked log or a wrong clock."
+          runbook: "docs/runbook.md#a-host-is-sick"
+      - alert: WeirCertificateEnds
+        expr: min by (fleet, instance, use) (weir_certificate_end_timestamp_seconds) - time() < 30 * 86400
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the certificate for {{ $labels.use }} on {{ $labels.instance }} ends within 30 days"
+          description: "Open connections outlast the end, so nothing fails until a process starts or reconnects. Replace the files; that needs no restart."
+          runbook: "docs/runbook.md#a-certificate-ends"
       - alert: WeirFloorFalls
         expr: sum by (fleet, instance) (increase(weir_floor_falls_total[15m])) >= 2
         labels: { severity: ticket }

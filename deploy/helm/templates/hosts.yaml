@@ -2,7 +2,25 @@
 {{- $gate := .Values.gate }}
 {{- $node := .Values.node }}
 {{- $apiSecret := include "weir.apiSecret" . }}
+{{- if $node.zoneFromLabel }}
+{{- $role := print "weir-zones-" .Release.Namespace }}
+# Only the container `read-zone` has a token of the account.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: { name: {{ $role }}, labels: { app.kubernetes.io/part-of: weir } }
+rules:
+  - { apiGroups: [""], resources: [nodes], verbs: [get] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: { name: {{ $role }}, labels: { app.kubernetes.io/part-of: weir } }
+subjects:
+  - { kind: ServiceAccount, name: weir-node, namespace: {{ quote .Release.Namespace }} }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role }} }
+---
+{{- else }}
 # The daemon asks the API for nothing, and this account may do nothing.
+{{- end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "weir.metadata" (list . "weir-node") | nindent 2 }}
@@ -43,8 +61,20 @@ spec:
       {{- else }}
       terminationGracePeriodSeconds: 10
       {{- end }}
-      {{- if or $gate.enabled (not $node.interfaces) }}
+      {{- if or $gate.enabled (not $node.interfaces) $node.zoneFromLabel }}
       initContainers:
+      {{- end }}
+      {{- if $node.zoneFromLabel }}
+        - name: read-zone
+          {{- include "weir.image" (list . .Values.image) | nindent 10 }}
+          command: [bash, -c, {{ .Files.Get "scripts/read-zone.sh" | toJson }}, read-zone, /zone/name]
+          env:
+            - name: NODE_NAME
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+          securityContext: {{- include "weir.unprivileged" 65534 | nindent 12 }}
+          volumeMounts:
+            - { name: zone, mountPath: /zone }
+            - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
       {{- end }}
       {{- if not $node.interfaces }}
         {{- /* The leader gives the floors of such a host to others, so an earlier program must not go on. */}}
@@ -65,6 +95,9 @@ spec:
           {{- if $gate.enabled }}
           # As a sidecar it stops after the gate, which needs it to hand its counters over.
           restartPolicy: Always
+          {{- end }}
+          {{- if $node.zoneFromLabel }}
+          command: [sh, -c, 'WEIR_ZONE=`cat /zone/name` exec weir-node "$@"', weir-node]
           {{- end }}
           args: [--config, /etc/weir/node.toml]
           env:
@@ -101,6 +134,9 @@ spec:
             - { name: sockets, mountPath: /run/weir }
             {{- if $node.interfaces }}
             - { name: bpffs, mountPath: /sys/fs/bpf }
+            {{- end }}
+            {{- if $node.zoneFromLabel }}
+            - { name: zone, mountPath: /zone, readOnly: true }
             {{- end }}
             {{- with $node.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       {{- if $gate.enabled }}
@@ -163,6 +199,14 @@ spec:
         {{- if $gate.enabled }}
         - name: counters
           hostPath: { path: /var/lib/weir-gate, type: DirectoryOrCreate }
+        {{- end }}
+        {{- if $node.zoneFromLabel }}
+        - { name: zone, emptyDir: {} }
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
         {{- end }}
         {{- with $apiSecret }}
         # It is optional so that the daemon runs without it. The gate then does not start, and names the missing file.
