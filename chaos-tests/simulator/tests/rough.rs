@@ -43,3 +43,13 @@ fn expired_registers_are_not_adopted_from_powered_off_voters() {
     // Without this rule the ledger exceeds the budget in the first of these seeds.
     assert_eq!(violations(&Settings::rough(3688, 2, 600), 40), 0);
 }
+
+/// ZooKeeper loses the fleet's first term before one of the members has read it, and that member returns first.
+#[test]
+fn a_node_that_has_followed_a_leader_begins_no_second_fleet() {
+    let settings = Settings {
+        gates: 5,
+        ..Settings::rough(657, 5, 600)
+    };
+    assert_eq!(violations(&settings, 1), 0);
+}

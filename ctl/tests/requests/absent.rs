@@ -68,7 +68,8 @@ fn the_status_says_why_a_member_stays_and_what_its_absence_stops() {
     with_file(&first, "apply - --confirm-within 10min", &elastic).text();
     status_says(&first, 1, stays);
     weir(&first, "confirm --document requests").text();
-    status_says(&first, 0, "node-3 will be forgotten in");
+    let line = status_says(&first, 1, "node-3 will be forgotten in");
+    assert!(line.contains("hears nothing from node-3"), "{line}");
 
     second.kill();
     let line = status_says(&first, 1, "2 of 3 voters do not run");
@@ -87,7 +88,7 @@ fn the_only_running_member_is_not_removed() {
     let mut nodes: [Node; 2] = Node::fleet(&zookeeper.connect_string());
     let voter = usize::from(weir(&nodes[0], "voters").text().contains("node-2"));
     nodes[1 - voter].kill();
-    status_says(&nodes[voter], 0, "gone");
+    status_says(&nodes[voter], 1, "gone");
     weir(&nodes[voter], &format!("remove node-{}", voter + 1))
         .fails_with("the only member that runs");
 }

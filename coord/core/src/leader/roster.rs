@@ -278,8 +278,11 @@ impl Leader {
                     let slot = self.book.account(node);
                     self.planner.cache.0.is_outdated = true;
                     let member = self.roster.members.entry(node);
-                    let member =
-                        member.or_insert_with(|| Member::new(admission.record.clone(), slot));
+                    let member = member.or_insert_with(|| {
+                        let mut admitted = Member::new(admission.record.clone(), slot);
+                        admitted.heard_at = now;
+                        admitted
+                    });
                     // `merged` returns the floors in order.
                     member.record = admission.record;
                     member.follow_recorded_membership(now);

@@ -15,6 +15,9 @@ use crate::{
     record::TermRecord,
 };
 
+/// The leases after a leader's last message for which a node begins no fleet in an empty ZooKeeper.
+const LEASES_FOR_A_REPAIR: u32 = 5;
+
 impl Member {
     /// Returns the term whose leader this node suspects, if any.
     #[must_use]
@@ -50,6 +53,12 @@ impl Member {
                 self.give_way(now);
             }
             return;
+        }
+        // ZooKeeper has lost the first term before this node has read it. Its leader is about to write it again.
+        let is_recent =
+            self.candidacy.silence(now) < self.config.timing.lease * LEASES_FOR_A_REPAIR;
+        if record.leader.is_none() && self.unread_leader().is_some() && is_recent {
+            return self.give_way(now);
         }
         let is_registered = self
             .live

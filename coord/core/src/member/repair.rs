@@ -156,7 +156,7 @@ impl Member {
     }
 
     /// Returns the sender of a term whose record this node has not read. That term may have other voters.
-    fn unread_leader(&self) -> Option<NodeId> {
+    pub(super) fn unread_leader(&self) -> Option<NodeId> {
         let (position, leader) = self.newest_message?;
         (position.term > self.term.as_ref()?.term).then_some(leader)
     }
