@@ -76,7 +76,7 @@ fn invalid_keyed_limits_have_errors() {
             ),
             (
                 "per = {}\non_expiry = \"floor\"",
-                "6:13: error: a keyed limit has no lease that could expire; remove it",
+                "6:13: error: `keep` is the only `on_expiry` of a keyed limit; remove it, or write `on_expiry = \"keep\"`",
             ),
             // The capacity of a host.
             (
