@@ -46,7 +46,7 @@ impl Growth {
                 self.memory_kib
                     .entry(of("memory"))
                     .or_default()
-                    .push(process::memory_kib(pid, "VmRSS")?);
+                    .push(process::memory_kib(pid, "RssAnon")?);
             }
         }
         Ok(())
