@@ -8,6 +8,7 @@ mod busy_leader;
 mod carry;
 mod faulty_node;
 mod fleet;
+mod former_limits;
 mod hot_follower;
 mod leader;
 mod limits;

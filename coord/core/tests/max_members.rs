@@ -3,35 +3,27 @@
 //! policies with a smaller `max_members` like its predecessor.
 //! Guarantee 1.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
 use weir_coord_core::{
-    follower::{self, Follower, FollowerConfig},
-    leader::{Command, Input, Leader, TermStart},
-    record::{MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
+    follower::{Follower, FollowerConfig},
+    leader::Input,
+    record::PolicyRecord,
     rules::Rules,
 };
 use weir_model::{
     Incarnation, Limit, Nanos, Policy, PolicyVersion, Term,
-    message::FromNode,
     policy::{FleetSettings, Key},
 };
 
 use crate::{
-    fleet::{BEGINNING, TIMING, id, member, new_node},
+    fleet::{
+        id,
+        world::{DISCONNECTED, FIRST, NEWCOMER, World},
+    },
     limits::limit,
 };
 
 const SMALL: PolicyVersion = PolicyVersion(1);
 const LARGE: PolicyVersion = PolicyVersion(2);
-/// The leader, which is the only voter.
-const FIRST: usize = 1;
-/// A disconnected member.
-const DISCONNECTED: usize = 2;
-const NEWCOMER: usize = 3;
 
 /// Returns a policy with a strict keyed limit, for two or for eight members.
 fn policy(version: PolicyVersion) -> (PolicyVersion, Policy) {
@@ -49,176 +41,9 @@ fn policy(version: PolicyVersion) -> (PolicyVersion, Policy) {
     (version, policy)
 }
 
-/// A leader, three nodes and the records in ZooKeeper.
-struct World {
-    leader: Leader,
-    nodes: BTreeMap<usize, Follower>,
-    roster: Vec<MemberRecord>,
-    in_force: PolicyRecord,
-    disconnected: BTreeSet<usize>,
-    /// True if writes of the active policy fail.
-    is_unwritten: bool,
-    term: u64,
-    now: Nanos,
-}
-
-impl World {
-    /// Creates two members under the policy for two members.
-    fn new() -> Self {
-        let now = BEGINNING;
-        let roster = vec![member(FIRST), member(DISCONNECTED)];
-        let in_force = PolicyRecord {
-            version: SMALL,
-            places: Some(2),
-        };
-        let mut world = Self {
-            leader: leader(1, &roster, SMALL, in_force, now),
-            nodes: (1..=3).map(|number| (number, new_node(number))).collect(),
-            roster,
-            in_force,
-            disconnected: BTreeSet::new(),
-            is_unwritten: false,
-            term: 1,
-            now,
-        };
-        world.ticks(20);
-        assert_eq!(world.leader.pending().count(), 0);
-        world
-    }
-
-    /// Starts a new leader that has this policy.
-    fn take_over(&mut self, knows: PolicyVersion) {
-        self.term += 1;
-        self.leader = leader(self.term, &self.roster, knows, self.in_force, self.now);
-        self.ticks(3);
-        assert!(!self.leader.is_campaigning());
-    }
-
-    /// Prepares a policy on all connected nodes, so that the leader activates it.
-    fn prepare(&mut self, version: PolicyVersion) {
-        for (number, node) in &mut self.nodes {
-            if !self.disconnected.contains(number) {
-                node.prepare_policy(version);
-            }
-        }
-        let (version, policy) = policy(version);
-        self.tell(Input::Prepare(version, policy));
-        self.ticks(60);
-    }
-
-    fn ticks(&mut self, ticks: usize) {
-        for _ in 0..ticks {
-            self.now = self.now + TIMING.tick;
-            for number in 1..=3 {
-                let is_member = self.roster.iter().any(|member| member.node == id(number));
-                if self.disconnected.contains(&number) {
-                    continue;
-                }
-                if !is_member {
-                    self.tell(Input::Join(member(number)));
-                }
-                let report = self.nodes[&number].report(self.now, &[]);
-                self.tell(Input::FromNode(FromNode::Report(report)));
-            }
-            self.tell(Input::Tick(Duration::ZERO));
-        }
-    }
-
-    fn tell(&mut self, input: Input) {
-        self.leader.handle(input, self.now);
-        while let Some(command) = self.leader.poll_command() {
-            match command {
-                Command::Send { to, message } => {
-                    let number = (1..=3).find(|number| id(*number) == to).unwrap();
-                    if !self.disconnected.contains(&number) {
-                        self.nodes
-                            .get_mut(&number)
-                            .unwrap()
-                            .handle(message, self.now);
-                        self.answer(number);
-                    }
-                }
-                Command::Admit(record) => {
-                    let node = record.node;
-                    self.roster.retain(|member| member.node != node);
-                    self.roster.push(record);
-                    let outcome = StoreOutcome::Committed;
-                    let admitted = Input::Admitted { node, outcome };
-                    self.leader.handle(admitted, self.now);
-                }
-                Command::Activate(version, places) => self.write(version, places),
-                Command::StepDown(reason) => panic!("steps down: {reason:?}"),
-                _ => {}
-            }
-        }
-    }
-
-    fn answer(&mut self, number: usize) {
-        let node = self.nodes.get_mut(&number).unwrap();
-        while let Some(command) = node.poll_command() {
-            match command {
-                follower::Command::Install {
-                    grants,
-                    acknowledge,
-                } => node.installed(&grants, acknowledge, self.now),
-                follower::Command::Send(message) => {
-                    self.leader.handle(Input::FromNode(message), self.now);
-                }
-                follower::Command::ActivatePolicy(version) => node.enforced(version, [], self.now),
-                follower::Command::SetHotKeys(_)
-                | follower::Command::SetUnleasedShare(_)
-                | follower::Command::SetMembershipEnd(_) => {}
-            }
-        }
-    }
-
-    fn write(&mut self, version: PolicyVersion, places: u32) {
-        assert!(version >= self.in_force.version);
-        if self.is_unwritten {
-            return;
-        }
-        self.in_force = PolicyRecord {
-            version,
-            places: Some(places),
-        };
-        let (version, policy) = policy(version);
-        self.leader.handle(Input::Policy(version, policy), self.now);
-        self.leader.handle(Input::Recorded(self.in_force), self.now);
-    }
-
-    fn is_admitted(&self) -> bool {
-        self.roster.iter().any(|member| member.node == id(NEWCOMER))
-    }
-}
-
-fn leader(
-    term: u64,
-    roster: &[MemberRecord],
-    knows: PolicyVersion,
-    in_force: PolicyRecord,
-    now: Nanos,
-) -> Leader {
-    let voters = vec![id(FIRST)];
-    let term_start = TermStart {
-        node: id(FIRST),
-        record: TermRecord {
-            term: Term(term),
-            leader: Some(id(FIRST)),
-            voters: voters.clone(),
-            lease: TIMING.lease,
-            ..TermRecord::NO_LEADER
-        },
-        adopted: None,
-        members: roster.to_vec(),
-        policy: policy(knows),
-        in_force,
-    };
-    Leader::new(term_start, TIMING, now)
-}
-
 /// Creates a fleet under the larger policy with a disconnected member under the smaller one.
 fn with_a_disconnected_member(is_unwritten: bool) -> World {
-    let mut world = World::new();
+    let mut world = World::new(policy);
     assert!(!world.is_admitted());
     world.is_unwritten = is_unwritten;
     world.disconnected.insert(DISCONNECTED);

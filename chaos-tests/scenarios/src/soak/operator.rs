@@ -9,8 +9,6 @@ use crate::{
     traffic::requests_file,
 };
 
-/// The new limits of a round without traffic. They fill the leader's 4,096 pages of inactive limits in half an hour.
-const NEW_LIMITS: u16 = 9;
 /// The rounds for which an API key exists.
 const KEY_ROUNDS: u64 = 20;
 /// The bans of a round. They reach every shard of the table within minutes.
@@ -20,16 +18,13 @@ const FIRST_BANNED: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
 /// The customers that get an override in turn.
 const OVERRIDDEN: u64 = 20;
 
-/// Returns the limits file of a round.
+/// Returns the limits file of a round. Its two new names reach the bound of former limits every two minutes.
 pub(super) fn limits_file(round: u64) -> String {
-    let further = String::from_iter((0..NEW_LIMITS).map(|number| {
-        let port = 6_000 + number;
-        format!("\n[[limit]]\nname = \"port-{round}-{number}\"\nproto = \"udp\"\nports = [{port}]\nrate = \"1000 packets/s\"\n")
-    }));
     format!(
         "version = 2\n\n[fleet]\nmax_members = 4\n\n\
          [[limit]]\nname = \"flood\"\nproto = \"udp\"\nports = [{LIMITED_PORT}]\nrate = \"300 packets/s\"\non_expiry = \"keep\"\n\n\
-         [[limit]]\nname = \"sources-{round}\"\nproto = \"udp\"\nports = [{LIMITED_PORT}]\nper = {{ source_v4 = 32 }}\nrate = \"200 packets/s\"\n{further}"
+         [[limit]]\nname = \"sources-{round}\"\nproto = \"udp\"\nports = [{LIMITED_PORT}]\nper = {{ source_v4 = 32 }}\nrate = \"200 packets/s\"\n\n\
+         [[limit]]\nname = \"port-{round}\"\nproto = \"udp\"\nports = [6000]\nrate = \"1000 packets/s\"\n"
     )
 }
 

@@ -85,6 +85,13 @@ impl Book {
         limits.filter(|limit| limit.is_key())
     }
 
+    /// Returns the inactive limits in the ledger, without hot keys, ordered by identity.
+    pub fn former_limits(&self) -> impl Iterator<Item = LimitId> {
+        self.limits.iter().filter_map(|(limit, slot)| {
+            (!self.pages[slot as usize].is_in_force && !limit.is_key()).then_some(limit)
+        })
+    }
+
     /// Returns the units of a limit; `None` if it is not in the ledger.
     #[must_use]
     pub fn scale(&self, limit: LimitId) -> Option<Scale> {

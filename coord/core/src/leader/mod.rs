@@ -17,6 +17,7 @@ mod debt;
 mod demands;
 mod departure;
 mod forgetting;
+mod former;
 mod gates;
 mod health;
 mod hot;

@@ -206,6 +206,7 @@ impl Leader {
         // lease.
         self.proposals.renewal_forced = true;
         self.book.set_limits(coordinated(&self.policies.active));
+        self.count_former_limits();
         self.apply_policy_to_hot_keys();
         self.debts.follow(coordinated(&self.policies.active));
         if self.rules.breaks(Mutation::CutUnacknowledged) {
@@ -256,10 +257,14 @@ impl Leader {
     /// Returns true if no node exceeds the budget of a limit, as long as a majority of voters
     /// stores the policy: it is committed, all members use it, and the sum in the ledger fits.
     pub fn is_acknowledged(&self, limit: LimitId) -> bool {
+        self.is_policy_acknowledged() && !self.book.is_over_budget(limit)
+    }
+
+    /// Returns true if the active policy is committed, and all members use it.
+    pub(super) fn is_policy_acknowledged(&self) -> bool {
         self.campaign.is_none()
             && self.proposals.committed >= self.policies.since
             && self.pending().next().is_none()
-            && !self.book.is_over_budget(limit)
     }
 }
 

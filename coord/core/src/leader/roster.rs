@@ -158,13 +158,20 @@ impl Leader {
             membership_lease,
             ..member.record.clone()
         };
+        self.write_record(record);
+    }
+
+    /// Writes a member's record that needs no further room.
+    pub(super) fn write_record(&mut self, record: MemberRecord) {
         self.commands.push_back(Command::Admit(record.clone()));
         let admission = Admission {
             record,
             stage: AdmissionStage::Asked,
             asked: None,
         };
-        self.roster.admissions.insert(node, admission);
+        self.roster
+            .admissions
+            .insert(admission.record.node, admission);
     }
 
     /// Returns the record that the roster should have for a member, if it differs from the current

@@ -439,6 +439,7 @@ impl Leader {
             return self.remind(is_over, now);
         }
         self.activate(now);
+        self.remove_former_limits();
         self.watch_memberships(now);
         self.settle_debts(now);
         self.update_hot_keys(now);

@@ -1,5 +1,7 @@
 //! The start of a test fleet: members, a leader, and nodes in their first incarnation.
 
+pub(crate) mod world;
+
 use weir_coord_core::{
     follower::{Follower, FollowerConfig},
     leader::{Leader, TermStart},

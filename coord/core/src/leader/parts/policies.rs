@@ -21,6 +21,8 @@ pub(crate) struct Policies {
     /// An activated policy that is not yet recorded in ZooKeeper.
     pub(crate) unrecorded: Option<PolicyVersion>,
     pub(crate) capacity: MemberCapacity,
+    /// True while the limits of earlier policies wait for their removal.
+    pub(crate) has_many_former: bool,
 }
 
 impl Policies {
@@ -40,6 +42,7 @@ impl Policies {
             next: None,
             unrecorded: (recorded.version < version).then_some(version),
             capacity,
+            has_many_former: false,
         }
     }
 }

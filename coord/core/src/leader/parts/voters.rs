@@ -163,6 +163,13 @@ impl Voters {
         }
     }
 
+    /// Makes the next register of every voter complete. `latest` is the latest proposal.
+    pub(crate) fn drop_bases(&mut self, latest: Generation) {
+        for voter in self.voters.values_mut() {
+            (voter.base, voter.forgotten) = (None, Some(latest));
+        }
+    }
+
     /// Records a vote, and returns true if it counts. The votes of an earlier incarnation do not,
     /// since the register may be lost.
     pub(crate) fn record_vote(&mut self, ack: &Ack) -> bool {

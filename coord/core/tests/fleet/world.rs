@@ -1,0 +1,199 @@
+//! A leader with its nodes and ZooKeeper, whose messages arrive at once.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use weir_coord_core::{
+    follower::{self, Follower},
+    leader::{Command, Input, Leader, TermStart},
+    record::{MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
+};
+use weir_model::{Nanos, Policy, PolicyVersion, Term, message::FromNode};
+
+use super::{BEGINNING, TIMING, id, member, new_node};
+
+/// The leader, which is the only voter.
+pub(crate) const FIRST: usize = 1;
+/// A disconnected member.
+pub(crate) const DISCONNECTED: usize = 2;
+pub(crate) const NEWCOMER: usize = 3;
+
+type Policies = fn(PolicyVersion) -> (PolicyVersion, Policy);
+
+/// A leader, three nodes and the records in ZooKeeper.
+pub(crate) struct World {
+    /// Returns the policy of a version.
+    policy: Policies,
+    pub(crate) leader: Leader,
+    pub(crate) nodes: BTreeMap<usize, Follower>,
+    pub(crate) roster: Vec<MemberRecord>,
+    pub(crate) in_force: PolicyRecord,
+    pub(crate) disconnected: BTreeSet<usize>,
+    /// True if writes of the active policy fail.
+    pub(crate) is_unwritten: bool,
+    pub(crate) term: u64,
+    pub(crate) now: Nanos,
+}
+
+impl World {
+    /// Creates two members under the first policy, which has room for two.
+    pub(crate) fn new(policy: Policies) -> Self {
+        let now = BEGINNING;
+        let roster = vec![member(FIRST), member(DISCONNECTED)];
+        let in_force = PolicyRecord {
+            version: PolicyVersion(1),
+            places: Some(2),
+        };
+        let mut world = Self {
+            policy,
+            leader: leader(1, &roster, policy(in_force.version), in_force, now),
+            nodes: (1..=3).map(|number| (number, new_node(number))).collect(),
+            roster,
+            in_force,
+            disconnected: BTreeSet::new(),
+            is_unwritten: false,
+            term: 1,
+            now,
+        };
+        world.ticks(20);
+        assert_eq!(world.leader.pending().count(), 0);
+        world
+    }
+
+    /// Starts a new leader that has this policy.
+    pub(crate) fn take_over(&mut self, knows: PolicyVersion) {
+        self.term += 1;
+        self.leader = leader(
+            self.term,
+            &self.roster,
+            (self.policy)(knows),
+            self.in_force,
+            self.now,
+        );
+        self.ticks(3);
+        assert!(!self.leader.is_campaigning());
+    }
+
+    /// Prepares a policy on all connected nodes, so that the leader activates it.
+    pub(crate) fn prepare(&mut self, version: PolicyVersion) {
+        for (number, node) in &mut self.nodes {
+            if !self.disconnected.contains(number) {
+                node.prepare_policy(version);
+            }
+        }
+        let (version, policy) = (self.policy)(version);
+        self.tell(Input::Prepare(version, policy));
+        self.ticks(60);
+    }
+
+    pub(crate) fn ticks(&mut self, ticks: usize) {
+        for _ in 0..ticks {
+            self.now = self.now + TIMING.tick;
+            for number in 1..=3 {
+                let is_member = self.roster.iter().any(|member| member.node == id(number));
+                if self.disconnected.contains(&number) {
+                    continue;
+                }
+                if !is_member {
+                    self.tell(Input::Join(member(number)));
+                }
+                let report = self.nodes[&number].report(self.now, &[]);
+                self.tell(Input::FromNode(FromNode::Report(report)));
+            }
+            self.tell(Input::Tick(Duration::ZERO));
+        }
+    }
+
+    pub(crate) fn tell(&mut self, input: Input) {
+        self.leader.handle(input, self.now);
+        while let Some(command) = self.leader.poll_command() {
+            match command {
+                Command::Send { to, message } => {
+                    let number = (1..=3).find(|number| id(*number) == to).unwrap();
+                    if !self.disconnected.contains(&number) {
+                        self.nodes
+                            .get_mut(&number)
+                            .unwrap()
+                            .handle(message, self.now);
+                        self.answer(number);
+                    }
+                }
+                Command::Admit(record) => {
+                    let node = record.node;
+                    self.roster.retain(|member| member.node != node);
+                    self.roster.push(record);
+                    let outcome = StoreOutcome::Committed;
+                    let admitted = Input::Admitted { node, outcome };
+                    self.leader.handle(admitted, self.now);
+                }
+                Command::Activate(version, places) => self.write(version, places),
+                Command::StepDown(reason) => panic!("steps down: {reason:?}"),
+                _ => {}
+            }
+        }
+    }
+
+    fn answer(&mut self, number: usize) {
+        let node = self.nodes.get_mut(&number).unwrap();
+        while let Some(command) = node.poll_command() {
+            match command {
+                follower::Command::Install {
+                    grants,
+                    acknowledge,
+                } => node.installed(&grants, acknowledge, self.now),
+                follower::Command::Send(message) => {
+                    self.leader.handle(Input::FromNode(message), self.now);
+                }
+                follower::Command::ActivatePolicy(version) => node.enforced(version, [], self.now),
+                follower::Command::SetHotKeys(_)
+                | follower::Command::SetUnleasedShare(_)
+                | follower::Command::SetMembershipEnd(_) => {}
+            }
+        }
+    }
+
+    fn write(&mut self, version: PolicyVersion, places: u32) {
+        assert!(version >= self.in_force.version);
+        if self.is_unwritten {
+            return;
+        }
+        self.in_force = PolicyRecord {
+            version,
+            places: Some(places),
+        };
+        let (version, policy) = (self.policy)(version);
+        self.leader.handle(Input::Policy(version, policy), self.now);
+        self.leader.handle(Input::Recorded(self.in_force), self.now);
+    }
+
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.roster.iter().any(|member| member.node == id(NEWCOMER))
+    }
+}
+
+fn leader(
+    term: u64,
+    roster: &[MemberRecord],
+    policy: (PolicyVersion, Policy),
+    in_force: PolicyRecord,
+    now: Nanos,
+) -> Leader {
+    let voters = vec![id(FIRST)];
+    let term_start = TermStart {
+        node: id(FIRST),
+        record: TermRecord {
+            term: Term(term),
+            leader: Some(id(FIRST)),
+            voters: voters.clone(),
+            lease: TIMING.lease,
+            ..TermRecord::NO_LEADER
+        },
+        adopted: None,
+        members: roster.to_vec(),
+        policy,
+        in_force,
+    };
+    Leader::new(term_start, TIMING, now)
+}
