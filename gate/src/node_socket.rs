@@ -3,14 +3,18 @@
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use nix::unistd::Uid;
+use tokio::time::timeout;
 use tonic::{
     Status,
     transport::{Channel, Endpoint},
 };
+use weir_proto::gate::v1::{Host, Introduction, leases_client::LeasesClient};
 use weir_tls::{Expected, Security, explain};
 
 /// The pause before the next attempt to reach the node.
 pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// The time for which a starting gate waits for the facts about its host.
+const INTRODUCTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Connects to the node's socket for gates.
 pub(crate) async fn connect(socket: &Path) -> Result<Channel, Status> {
@@ -21,6 +25,16 @@ pub(crate) async fn connect(socket: &Path) -> Result<Channel, Status> {
         endpoint.initial_connection_window_size(weir_proto::tunnel::CONNECTION_WINDOW_BYTES);
     let channel = weir_tls::connect(&endpoint, &Security::Plain, Expected::AnyNode).await;
     channel.map_err(failed)
+}
+
+/// Returns the node's facts about this host, if it runs and responds soon.
+pub(crate) async fn introduce(socket: &Path) -> Option<Host> {
+    let ask = async {
+        let mut client = LeasesClient::new(connect(socket).await?);
+        client.introduce(Introduction::default()).await
+    };
+    let response = timeout(INTRODUCTION_TIMEOUT, ask).await.ok()?.ok()?;
+    Some(response.into_inner())
 }
 
 /// Refuses a socket that another user may have put in place of the node's.

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tracing::error;
 use weir_coord::zookeeper::table::unix_ms;
 use weir_coord_core::{identity::Home, member::Memory};
+use weir_durable::other_fleet;
 use weir_model::FleetId;
 
 const FILE: &str = "fleet.json";
@@ -19,12 +20,11 @@ const FILE: &str = "fleet.json";
 const VERSION: u32 = 1;
 /// The pause between two records of the time at which ZooKeeper had the identity, in milliseconds.
 const CONFIRMATION_PERIOD_MS: u64 = 3_600_000;
-/// The files with data of a fleet. The identity comes last, so that a crash leaves none of the others without it.
-const FILES_OF_A_FLEET: [&str; 4] = [
+/// The files with data of a fleet, beside the rows of experiments.
+const DATA_OF_A_FLEET: [&str; 3] = [
     crate::requests::FILE,
     crate::bans::FILE,
     crate::daemon::STATE_FILE,
-    FILE,
 ];
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -139,20 +139,13 @@ fn read(path: &Path) -> io::Result<Content> {
 ///
 /// The error of the file system. Some files may have moved.
 pub fn set_aside(state_dir: &Path) -> io::Result<PathBuf> {
-    let aside = state_dir.join(format!("other-fleet-{}", unix_ms()));
-    weir_durable::create_private_directory(&aside)?;
-    let names = fs::read_dir(state_dir)?
-        .map(|entry| Ok(entry?.file_name()))
-        .collect::<io::Result<Vec<_>>>()?;
-    let rows = names
-        .iter()
-        .filter_map(|name| name.to_str())
-        .filter(|name| name.ends_with(weir_experiment_host::ROWS_SUFFIX));
-    for name in rows.chain(FILES_OF_A_FLEET) {
-        match weir_durable::put_in_place(&state_dir.join(name), &aside.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(aside)
+    // Gates follow only a later time than the last one, whatever the clock says.
+    let unix_ms = unix_ms().max(other_fleet::latest_ms(state_dir) + 1);
+    let is_data = |name: &str| {
+        DATA_OF_A_FLEET.contains(&name) || name.ends_with(weir_experiment_host::ROWS_SUFFIX)
+    };
+    other_fleet::set_aside(state_dir, unix_ms, is_data)?;
+    // The identity comes last, so that a crash leaves no data without it.
+    other_fleet::set_aside(state_dir, unix_ms, |name| name == FILE)?;
+    Ok(other_fleet::directory(state_dir, unix_ms))
 }

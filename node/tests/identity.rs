@@ -77,15 +77,7 @@ fn the_only_voter_of_another_fleet_sets_its_files_aside_and_joins() {
     let ([member], [stranger]) = (&production, &mut staging);
     assert_ne!(identity(member), identity(stranger));
 
-    let file = stranger.path("node.toml");
-    fs::write(
-        &file,
-        fs::read_to_string(&file)
-            .unwrap()
-            .replace(&other.connect_string(), &own.connect_string()),
-    )
-    .unwrap();
-    stranger.restart();
+    stranger.move_to(&own.connect_string());
 
     wait_until("the host has the identity of its new fleet", || {
         identity(stranger) == identity(member)

@@ -80,6 +80,17 @@ impl Node {
         self.process = Some(Process::spawn_appending(&mut command, &self.path("log")));
     }
 
+    /// Restarts the daemon with another ZooKeeper in its node file.
+    pub fn move_to(&mut self, zookeeper: &str) {
+        let file = self.path("node.toml");
+        let text = fs::read_to_string(&file).expect("a node file");
+        let (before, rest) = text.split_once("servers = ").expect("a ZooKeeper");
+        let (_, after) = rest.split_once('\n').expect("further lines");
+        fs::write(file, format!("{before}servers = \"{zookeeper}\"\n{after}"))
+            .expect("a node file");
+        self.restart();
+    }
+
     /// Returns the process id of the last start.
     #[must_use]
     pub fn process_id(&self) -> u32 {

@@ -7,15 +7,11 @@ use std::{
 };
 
 use nix::time::ClockId;
-use tokio::time::timeout;
 use weir_gate_core::Time;
 use weir_model::health::{FleetClock, boot_unix_ms};
-use weir_proto::gate::v1::{Introduction, leases_client::LeasesClient};
 
-use crate::node_socket::connect;
+use crate::node_socket::introduce;
 
-/// The time for which a starting gate waits for its node's median.
-const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The value of [`MEDIAN`] while there is none.
 const NO_MEDIAN: i64 = i64::MIN;
 
@@ -42,16 +38,7 @@ pub(super) fn set_median(boot_unix_ms: Option<i64>) {
 
 /// Takes the median from the node, if that runs and has one.
 pub(super) async fn ask_node(socket: &Path) {
-    let ask = async {
-        let mut client = LeasesClient::new(connect(socket).await.ok()?);
-        client
-            .introduce(Introduction::default())
-            .await
-            .ok()?
-            .into_inner()
-            .median_unix_ms
-    };
-    if let Ok(Some(median)) = timeout(NODE_TIMEOUT, ask).await {
+    if let Some(median) = introduce(socket).await.and_then(|host| host.median_unix_ms) {
         set_median(Some(boot_unix_ms(
             Duration::from_millis(median),
             now().monotonic,

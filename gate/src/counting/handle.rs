@@ -164,6 +164,11 @@ impl Counting {
         *self.0.membership.is_ready.borrow()
     }
 
+    /// Returns once the host has left the fleet to which these counters belong.
+    pub(crate) async fn departure(&self) {
+        self.0.membership.departure.notified().await;
+    }
+
     /// Returns the reason why this gate of a fleet serves worse than the others, if there is one.
     #[must_use]
     pub fn handicap(&self) -> Option<&'static str> {

@@ -16,7 +16,7 @@ use nix::{
 };
 use tokio::{
     net::lookup_host,
-    sync::{mpsc, watch},
+    sync::{Notify, mpsc, watch},
     time::{MissedTickBehavior, interval, sleep},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -62,6 +62,8 @@ pub(crate) struct LeaseClient {
     pub(super) unreached: Vec<Gate>,
     /// Receives true while the node says that the host was removed.
     pub(super) is_removed: Arc<AtomicBool>,
+    /// Is notified if the host has left the fleet of this gate's files.
+    pub(super) departure: Arc<Notify>,
     pub(super) gap_log: GapLog,
 }
 
@@ -93,6 +95,12 @@ impl LeaseClient {
         let is_removed = matches!(&host, Err(status) if status.code() == Code::FailedPrecondition);
         self.is_removed.store(is_removed, Relaxed);
         let host = host?.into_inner();
+        if host.departure_ms > self.settings.departure_ms {
+            self.departure.notify_one();
+            return Err(Status::failed_precondition(
+                "it belongs to another fleet now",
+            ));
+        }
         let node =
             NodeId(Uuid::from_slice(&host.node).map_err(|error| Status::from_error(error.into()))?);
         let address = self.address(&host.advertise).await?;

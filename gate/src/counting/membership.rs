@@ -12,7 +12,7 @@ use std::{
 use arc_swap::ArcSwap;
 use tokio::{
     net::TcpListener,
-    sync::watch,
+    sync::{Notify, watch},
     task::{AbortHandle, JoinSet},
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
@@ -60,6 +60,8 @@ pub(super) struct Membership {
     pub(super) is_ready: watch::Receiver<bool>,
     /// True while the node says that the host was removed from the fleet.
     pub(super) is_removed: Arc<AtomicBool>,
+    /// Is notified if the host has left the fleet of this gate's files.
+    pub(super) departure: Arc<Notify>,
     /// The file of counters, in a fleet.
     pub(super) file: Option<PathBuf>,
     /// The thread that writes the counters of a server without a fleet.
@@ -120,6 +122,7 @@ impl Membership {
             seed: Arc::new(ArcSwap::from_pointee(seed)),
             is_ready: watch::channel(true).1,
             is_removed: Arc::default(),
+            departure: Arc::default(),
             file: None,
             keeper,
             accepting,
@@ -166,7 +169,7 @@ impl Membership {
 
         let seed = Arc::new(ArcSwap::from_pointee(seed));
         let (gates, named_gates) = watch::channel(named::Named::new());
-        let is_removed = Arc::<AtomicBool>::default();
+        let (is_removed, departure) = (Arc::<AtomicBool>::default(), Arc::<Notify>::default());
         let client = LeaseClient {
             hub: hub.clone(),
             settings: fleet.clone(),
@@ -176,6 +179,7 @@ impl Membership {
             gates,
             unreached: Vec::new(),
             is_removed: is_removed.clone(),
+            departure: departure.clone(),
             gap_log,
         };
         let links = Links::new(hub.clone(), greeting, settings.timeout);
@@ -203,6 +207,7 @@ impl Membership {
             seed,
             is_ready,
             is_removed,
+            departure,
             file,
             keeper: None,
             accepting,

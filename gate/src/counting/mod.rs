@@ -18,7 +18,6 @@ mod settings;
 pub use weir_gate_core::{Charge, Key, Limit, Outcome, Verdict};
 pub use weir_proto::gate::v1::Level;
 
-pub(crate) use self::metrics::write_metrics;
 pub use self::{
     admission::Reservation,
     handle::{Counting, Mode},
@@ -27,6 +26,7 @@ pub use self::{
         DEFAULT_MAX_KEYS, DEFAULT_TIMEOUT, FleetSettings, PeerTlsFiles, Settings, StartError,
     },
 };
+pub(crate) use self::{disk::store::PREFIX as COUNTERS_PREFIX, metrics::write_metrics};
 
 /// A list with an entry for each limit of a request. With one limit it needs no allocation.
 pub type PerLimit<T> = smallvec::SmallVec<[T; 1]>;

@@ -64,6 +64,8 @@ pub struct FleetSettings {
     /// The `HOST:PORT` at which other gates reach this one. Default: the address on which it listens, or else the
     /// host that its node advertises.
     pub advertise: Option<String>,
+    /// The latest departure of the host from a fleet that the files have followed, in milliseconds since 1970.
+    pub departure_ms: u64,
 }
 
 /// PEM files for mutual TLS between servers.

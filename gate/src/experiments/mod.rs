@@ -23,6 +23,7 @@ pub(crate) use self::{
     arms::{Condition, Scope},
     entrance::{Entrance, Moment},
     flags::{Evaluation, FlagArms, Flags},
+    outbox::SPOOL_DIRECTORY,
     outbox::{FLUSH_PERIOD, Outbox},
 };
 pub use self::{enrolment::Enrolment, live::Live, overlay::Overlay};

@@ -16,6 +16,9 @@ use weir_proto::tallies::v1::EventBatch;
 
 use super::{live::Live, spool::Spool};
 
+/// The directory of the queue, within the state directory.
+pub(crate) const SPOOL_DIRECTORY: &str = "events";
+
 /// The time between two writes, which a killed process loses.
 pub(crate) const FLUSH_PERIOD: Duration = Duration::from_millis(500);
 
@@ -37,7 +40,7 @@ impl Outbox {
         let outbox = Arc::new(Self {
             experiments: ArcSwap::default(),
             awaits_node: has_node.into(),
-            spool: Spool::new(state_dir.join("events")),
+            spool: Spool::new(state_dir.join(SPOOL_DIRECTORY)),
             writing: Mutex::default(),
         });
         let shared = outbox.clone();

@@ -17,7 +17,7 @@ use weir_proto::gate::v1::{FeedBanShard, FeedUpdate};
 use crate::admission::{Admission, Ban};
 
 /// The name of the copy in the state directory.
-const FILE: &str = "bans";
+pub(crate) const FILE: &str = "bans";
 /// Minimum time between two writes of the copy, so that a storm of bans leaves the disk to the counters.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
 

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The name of the copy in the state directory.
-const FILE: &str = "endpoints";
+pub(crate) const FILE: &str = "endpoints";
 /// Maximum size of a message: more than a million endpoints.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The name of the copy in the state directory.
-const FILE: &str = "requests";
+pub(crate) const FILE: &str = "requests";
 /// Maximum size of an update: the largest document, the most keys of an older node, and the most bans.
 const MAX_UPDATE_BYTES: usize = 36 << 20;
 /// Time limit for the first update on a connection.

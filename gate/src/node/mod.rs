@@ -1,6 +1,6 @@
 //! The gate's side of the socket of its node.
 
-mod bans;
+pub(crate) mod bans;
 pub mod endpoints;
 pub(crate) mod experiments;
 pub mod feed;

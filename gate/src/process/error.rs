@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::{config::SocketAddress, counting, proxy};
 
-/// The reason why a gate cannot start.
+/// The reason why a gate cannot start, or go on.
 #[derive(Debug, Error)]
 pub enum StartError {
     /// The boot clock differs from the host's, on which leases end.
@@ -44,6 +44,11 @@ pub enum StartError {
     /// The process of a reload would serve worse than the one before it.
     #[error("the new process did not become ready: {0}")]
     NotReady(&'static str),
+    /// The node has set its files aside, and joins another fleet.
+    #[error(
+        "this host has left its fleet; start the gate again, which sets the files of that fleet aside"
+    )]
+    Departure,
     /// The system refuses a thread, a signal handler or a file descriptor.
     #[error("cannot start: {0}")]
     System(#[from] io::Error),
@@ -59,7 +64,11 @@ impl StartError {
             Self::Listen { source, .. } => source.kind() != io::ErrorKind::AddrNotAvailable,
             Self::Proxy(proxy::StartError::AccessLog { source, .. })
             | Self::UsageLog { source, .. } => source.kind() != io::ErrorKind::StorageFull,
-            Self::Counting(_) | Self::Proxy(_) | Self::NotReady(_) | Self::System(_) => false,
+            Self::Counting(_)
+            | Self::Proxy(_)
+            | Self::NotReady(_)
+            | Self::Departure
+            | Self::System(_) => false,
         }
     }
 }

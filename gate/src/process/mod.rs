@@ -2,6 +2,7 @@
 
 mod announcement;
 mod closed_ports;
+mod departure;
 mod error;
 mod plan;
 mod ports;

@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 
 use super::{
     announcement::Addresses,
-    closed_ports,
+    closed_ports, departure,
     error::StartError,
     plan::Plan,
     ports::Ports,
@@ -64,7 +64,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 ///
-/// If it cannot start.
+/// If it cannot start, or its host leaves the fleet.
 pub fn run(
     plan: Plan,
     inheritance: Inheritance,
@@ -89,7 +89,7 @@ async fn serve(
     let mut signals = Signals::new()?;
     let reloads = ReloadSocket::open(inheritance.reload_socket.take(), &mut inheritance.sockets);
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
-    let parts = start_parts(&mut plan, ports.peers.take()).await?;
+    let parts = start_parts(&mut plan, ports.peers.take(), inheritance.predecessor).await?;
     let judging = Judging::start(parts.clone()).await;
     let set_judging = |may_judge| judging.iter().for_each(|task| task.set_judging(may_judge));
     let addresses = ports.addresses.clone();
@@ -125,7 +125,11 @@ async fn serve(
         None => inheritance.systemd.notify("READY=1"),
     }
     let drain = plan.config.proxy.bounds.drain + DRAIN_MARGIN;
-    if let Some(new) = serve_until_replaced(&inheritance, &parts, &mut signals, reloads).await {
+    let (replacement, ended) = tokio::select! {
+        new = serve_until_replaced(&inheritance, &parts, &mut signals, reloads) => (new, Ok(())),
+        () = parts.counting.departure() => (None, Err(StartError::Departure)),
+    };
+    if let Some(new) = replacement {
         drop(inheritance);
         parts.counting.stop_accepting();
         set_judging(false);
@@ -153,7 +157,7 @@ async fn serve(
             parts.counting.shutdown()
         );
     }
-    Ok(())
+    ended
 }
 
 /// Leaves the applications to the new process, and then the counters, so that the slots of all tickets return first.
@@ -171,14 +175,22 @@ async fn hand_over(mut applications: Servers, parts: &RunningGate, drain: Durati
 async fn start_parts(
     plan: &mut Plan,
     peers: Option<TcpListener>,
+    predecessor: Option<Predecessor>,
 ) -> Result<Arc<RunningGate>, StartError> {
     let mut settings = plan.environment.counting.clone();
     settings.listener = peers.map(Arc::new);
-    settings.fleet = plan.is_in_fleet().then(|| FleetSettings {
-        socket: plan.config.node_socket.clone(),
-        state_dir: plan.config.state_dir.clone(),
-        advertise: plan.config.advertise.clone(),
-    });
+    if plan.is_in_fleet() {
+        let (socket, state_dir) = (&plan.config.node_socket, &plan.config.state_dir);
+        settings.fleet = Some(FleetSettings {
+            socket: socket.clone(),
+            state_dir: state_dir.clone(),
+            advertise: plan.config.advertise.clone(),
+            departure_ms: match predecessor {
+                Some(_) => departure::followed(state_dir),
+                None => departure::follow(socket, state_dir).await,
+            },
+        });
+    }
     if settings.fleet.is_none() && settings.peers.is_empty() && settings.directory.is_none() {
         warn!(
             "counting in memory, so a restart loses the counters; set XDG_STATE_HOME, HOME or `state_dir`"

@@ -424,7 +424,8 @@ async fn run(
         daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
         if let Some((listener, locks)) = sockets.gates {
-            let leases = Leases::new(config.node.id, advertise, locks, tunnels);
+            let departure_ms = weir_durable::other_fleet::latest_ms(&config.state_dir);
+            let leases = Leases::new(config.node.id, advertise, departure_ms, locks, tunnels);
             serve_gates(
                 listener,
                 &leases,

@@ -21,7 +21,7 @@ use weir_model::{
 
 use super::format::{self, Content};
 
-const PREFIX: &str = "counters-";
+pub(crate) const PREFIX: &str = "counters-";
 /// A file is written anew when it has grown by this much beyond twice its length after the last time.
 const COMPACTION_SLACK_BYTES: u64 = 1 << 20;
 /// A length that makes the next write begin with a new file.

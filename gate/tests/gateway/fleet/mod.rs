@@ -8,6 +8,7 @@ mod figures;
 mod files;
 mod hosts;
 mod logins;
+mod other_fleet;
 mod owners;
 mod prompts;
 mod readiness;

@@ -50,6 +50,8 @@ pub struct Leases(Arc<Shared>);
 struct Shared {
     node: NodeId,
     advertise: String,
+    /// The latest time at which this host left a fleet, in milliseconds since 1970; 0 if there is none.
+    departure_ms: u64,
     /// The file in which each running gate locks a byte.
     locks: File,
     tunnels: Tunnels,
@@ -71,10 +73,17 @@ struct State {
 impl Leases {
     /// Creates the state of a host without gates. Other nodes reach the host at `advertise`.
     #[must_use]
-    pub fn new(node: NodeId, advertise: String, locks: File, tunnels: Tunnels) -> Self {
+    pub fn new(
+        node: NodeId,
+        advertise: String,
+        departure_ms: u64,
+        locks: File,
+        tunnels: Tunnels,
+    ) -> Self {
         Self(Arc::new(Shared {
             node,
             advertise,
+            departure_ms,
             locks,
             tunnels,
             state: Mutex::default(),
@@ -233,6 +242,7 @@ impl leases_server::Leases for Leases {
                 median_unix_ms: median.map(weir_model::time::millis),
                 node: own.0.into_bytes().to_vec(),
                 advertise: self.0.advertise.clone(),
+                departure_ms: self.0.departure_ms,
             }));
         }
         let name = Uuid::from_slice(&shown).unwrap_or_default();
