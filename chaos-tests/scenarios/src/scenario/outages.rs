@@ -14,7 +14,7 @@ use crate::{
     finding::{Finding, MORE},
     fleet::{Fleet, plan::LIMITED_PORT},
     interrupt::{self, Flag},
-    progress,
+    priority, progress,
     series::Series,
     stage::Stage,
 };
@@ -190,16 +190,18 @@ fn excess(fleet: &mut Fleet, stage: &mut Stage) -> Result<[Finding; 2]> {
 fn beside_busy_processors(act: impl FnOnce() -> Result<()>) -> Result<()> {
     let is_over = Flag::default();
     thread::scope(|scope| {
-        for _ in 0..BUSY_THREADS {
-            scope.spawn(|| {
-                while !is_over.is_raised() {
-                    std::hint::spin_loop()
-                }
-            });
-        }
+        let spin = || {
+            priority::run_as_ordinary_program()?;
+            while !is_over.is_raised() {
+                std::hint::spin_loop()
+            }
+            Ok(())
+        };
+        let threads = [(); BUSY_THREADS].map(|()| scope.spawn(spin));
         let result = act();
         is_over.raise();
-        result
+        let spun = threads.map(|thread| thread.join().expect("the loop cannot panic"));
+        spun.into_iter().chain([result]).collect()
     })
 }
 
