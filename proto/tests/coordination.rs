@@ -124,6 +124,7 @@ fn report() -> impl Strategy<Value = Report> {
                     boot_unix_ms: (policy % 5 > 0).then_some(promised as i64),
                     machine: policy,
                     has_bad_disk: policy % 7 == 0,
+                    has_doubted_its_link: promised % 3 == 0,
                     process: ProcessHealth {
                         has_blocked_log: promised % 5 == 0,
                         certificate_end_s: (promised % 7 > 0).then_some(policy),

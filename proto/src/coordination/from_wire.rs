@@ -306,6 +306,7 @@ impl From<v1::HostHealth> for HostHealth {
             boot_unix_ms: wire.boot_unix_ms,
             machine: wire.machine,
             has_bad_disk: wire.has_bad_disk,
+            has_doubted_its_link: wire.has_doubted_its_link,
             process: ProcessHealth {
                 has_blocked_log: wire.has_blocked_log,
                 certificate_end_s: wire.certificate_end_s,

@@ -157,8 +157,8 @@ impl Member {
             }
             StepDown::Fenced => self.resign("another node leads a newer term"),
             StepDown::Idle => self.let_another_lead("no commit succeeded in time", now),
-            StepDown::Isolated if now >= self.leads_anyway_until => {
-                self.leads_anyway_until = now + RESIGNATION_PAUSE;
+            StepDown::Isolated if self.doubts_link_until.is_none() => {
+                self.doubts_link_until = Some(now + RESIGNATION_PAUSE);
                 self.let_another_lead("most members respond late", now);
             }
             StepDown::Isolated => {}

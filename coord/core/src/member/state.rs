@@ -81,8 +81,8 @@ pub struct Member {
     /// The period of reports and plans, if the latest leader has lengthened it.
     pub(super) period: Option<Duration>,
     pub(super) term_claims: TermClaims,
-    /// The time before which this node does not give up a term for its bad link again.
-    pub(super) leads_anyway_until: Nanos,
+    /// The end of the pause after this node has given up a term for its bad link, while that pause lasts.
+    pub(super) doubts_link_until: Option<Nanos>,
     /// The median clock of the latest commit that had one, and the time of its arrival.
     pub(super) median: Option<(i64, Nanos)>,
     /// The number in the latest [`HostUpdate::RosterSize`]; 0 while this node is no member.
@@ -126,7 +126,7 @@ impl Member {
             leader: None,
             period: None,
             term_claims: TermClaims::default(),
-            leads_anyway_until: Nanos::ZERO,
+            doubts_link_until: None,
             median: None,
             roster_size: 0,
             is_fullness_logged: false,
@@ -154,6 +154,7 @@ impl Member {
 
     /// Handles a tick. `work` is the processor time that this thread has used since the previous one.
     pub fn tick(&mut self, work: Duration, now: Nanos) {
+        self.doubts_link_until.take_if(|until| now >= *until);
         self.search(now);
         self.repair(now);
         self.campaign(now);

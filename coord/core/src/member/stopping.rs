@@ -41,6 +41,7 @@ impl Member {
                 return None;
             }
             report.is_stopping = self.stop_began.is_some();
+            report.health.has_doubted_its_link = self.doubts_link_until.is_some();
         }
         Some(message)
     }

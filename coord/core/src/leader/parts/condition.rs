@@ -26,7 +26,7 @@ pub(crate) struct Condition {
     awaited: Option<(Nanos, u8)>,
     /// The arrival of its latest report.
     reported_at: Nanos,
-    /// True from [`MAX_LATE_RESPONSES`] recent late responses until chance explains those that remain.
+    /// True from enough recent late responses until chance explains those that remain.
     pub(crate) is_often_late: bool,
     /// The shortest time that it has taken to respond.
     quickest: Option<Duration>,
@@ -85,8 +85,9 @@ impl Condition {
     /// Judges the late responses within a time, and returns their number.
     pub(crate) fn judge(&mut self, within: Duration, now: Nanos) -> usize {
         let late = self.late_responses(within, now);
-        self.is_often_late =
-            late == MAX_LATE_RESPONSES || (self.is_often_late && late > CHANCE_DELAYS);
+        // A former leader has gathered the evidence against its own link already.
+        let is_known = self.is_often_late || self.health.has_doubted_its_link;
+        self.is_often_late = late == MAX_LATE_RESPONSES || (is_known && late > CHANCE_DELAYS);
         late
     }
 
