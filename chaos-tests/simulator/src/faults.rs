@@ -31,8 +31,6 @@ pub struct Faults {
     pub data_losses: u64,
     /// State files of daemons that were cut short or missing.
     pub lost_files: u64,
-    /// Times that a host became sick.
-    pub sicknesses: u64,
     /// Ticks for which the fleet has been complete and undisturbed.
     pub steady_ticks: u64,
     /// Factor for the mean time between faults; 1 is the most frequent.

@@ -62,7 +62,6 @@ impl World {
     /// Makes a host sick for a while.
     pub fn sicken(&mut self, host: usize, sickness: Sickness, duration: Duration) {
         self.note(|| format!("{host}: {sickness:?} for {duration:?}"));
-        self.faults.sicknesses += 1;
         self.faults.steady_ticks = 0;
         self.gates.oracle.is_undisturbed = false;
         let until = self.now + duration;

@@ -7,8 +7,6 @@ use weir_sim::{Pattern, Settings, World, faults::RECOVERY_TICKS, sickness::Sickn
 const SEEDS: u64 = 4;
 /// The rows of the table: enough for every gate to own some, and to be the backup of others.
 const ROWS: usize = 12;
-/// The recovery from a lossy leader. It has to notice the loss and step down, and then its successor has to notice it.
-const LOSSY_LEADER_MS: u64 = 15_000;
 
 /// Returns a formed fleet whose clients wait as long as those of a real gate.
 fn fleet(seed: u64, hosts: usize) -> World {
@@ -62,42 +60,38 @@ fn named_hosts(world: &World) -> Vec<usize> {
 fn harms_only_itself(sickness: Sickness) {
     for (seed, hosts) in (1..=SEEDS).zip([3, 3, 3, 4].into_iter().cycle()) {
         for sick in 0..hosts {
-            let mut world = fleet(seed, hosts);
-            let case = format!(
-                "seed {seed}, host {sick} of {hosts}, leader {:?}",
-                world.leader()
-            );
-            let is_judged_twice = sickness == Sickness::Lossy && world.leader() == Some(sick);
-            world.sicken(sick, sickness, Duration::from_secs(35));
-            wait(
-                &mut world,
-                if is_judged_twice {
-                    LOSSY_LEADER_MS
-                } else {
-                    RECOVERY_TICKS * 100
-                },
-            );
-            let since = world.now;
-            wait(&mut world, 15_000);
-            for healthy in (0..hosts).filter(|host| *host != sick) {
-                let refused_at = world
-                    .gates
-                    .refused_at
-                    .get(&healthy)
-                    .filter(|at| **at >= since);
-                assert_eq!(
-                    refused_at, None,
-                    "{case}: host {healthy} refuses after {since}"
-                );
-                assert!(
-                    world.has_grant(healthy),
-                    "{case}: host {healthy} has no grant"
-                );
-            }
-            assert_eq!(partitions_of(&world, sick), 0, "{case}");
-            assert_eq!(named_hosts(&world), [sick], "{case}");
+            check(fleet(seed, hosts), sick, sickness, seed);
         }
     }
+}
+
+fn check(mut world: World, sick: usize, sickness: Sickness, seed: u64) {
+    let hosts = world.hosts.len();
+    let case = format!(
+        "seed {seed}, host {sick} of {hosts}, leader {:?}",
+        world.leader()
+    );
+    world.sicken(sick, sickness, Duration::from_secs(35));
+    wait(&mut world, RECOVERY_TICKS * 100);
+    let since = world.now;
+    wait(&mut world, 15_000);
+    for healthy in (0..hosts).filter(|host| *host != sick) {
+        let refused_at = world
+            .gates
+            .refused_at
+            .get(&healthy)
+            .filter(|at| **at >= since);
+        assert_eq!(
+            refused_at, None,
+            "{case}: host {healthy} refuses after {since}"
+        );
+        assert!(
+            world.has_grant(healthy),
+            "{case}: host {healthy} has no grant"
+        );
+    }
+    assert_eq!(partitions_of(&world, sick), 0, "{case}");
+    assert_eq!(named_hosts(&world), [sick], "{case}");
 }
 
 #[test]
@@ -113,6 +107,16 @@ fn a_mute_host_harms_only_itself() {
 #[test]
 fn a_lossy_host_harms_only_itself() {
     harms_only_itself(Sickness::Lossy);
+}
+
+/// It has to notice the loss and step down, and then its successor has to notice it. Both depend on chance.
+#[test]
+fn a_lossy_leader_is_found_in_time() {
+    for seed in 5..=30 {
+        let world = fleet(seed, 3);
+        let leader = world.leader().expect("a host leads");
+        check(world, leader, Sickness::Lossy, seed);
+    }
 }
 
 #[test]

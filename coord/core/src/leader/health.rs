@@ -21,6 +21,8 @@ use crate::partitions::HostFacts;
 const LATE_FOR_LEASES: u32 = 4;
 /// The delay of the leader's own tick from which it blames no member for a late response.
 const MAX_TICK_DELAY: Duration = Duration::from_millis(100);
+/// The delay of that tick from which it blames the network for no short delay.
+const MAX_TICK_JITTER: Duration = Duration::from_millis(20);
 /// The error with which the leader measures a clock. A host within [`MAX_CLOCK_SKEW`] is never named.
 const CLOCK_ERROR: Duration = Duration::from_millis(200);
 
@@ -28,6 +30,8 @@ const CLOCK_ERROR: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Comparison {
     at: Nanos,
+    /// The latest comparison that was not on time.
+    paused_at: Nanos,
     /// The median of the wall clocks at the zero of the leader's clock, in milliseconds since 1970.
     median_ms: Option<i64>,
     /// True if most other members respond in time, so that the leader's own link is not the cause of late responses.
@@ -39,9 +43,7 @@ pub(super) struct Comparison {
 pub struct MemberHealth {
     /// The facts in its latest report.
     pub reported: HostHealth,
-    /// The time since that report, or since which this leader waits for one.
-    pub silence: Duration,
-    /// True if that time is longer than a lease.
+    /// True if this leader has waited longer than a lease for the next one.
     pub is_silent: bool,
     /// True if its latest report said that its daemon is stopping.
     pub is_stopping: bool,
@@ -57,6 +59,9 @@ impl Leader {
     /// Counts overdue responses and finds the median clock. Steps down if most members respond late, since another
     /// host may have a better link to them.
     pub(super) fn compare_members(&mut self, now: Nanos) {
+        if self.attentive_for(now).is_zero() {
+            self.comparison.0.paused_at = now;
+        }
         let before = core::mem::replace(&mut self.comparison.0.at, now);
         let is_excused = self.period.is_long() || now - before > self.timing.tick + MAX_TICK_DELAY;
         let (lease, within) = (self.timing.lease, self.timing.lease * LATE_FOR_LEASES);
@@ -82,6 +87,15 @@ impl Leader {
         self.comparison.0.is_own_link_sound = punctual > 0 && 2 * punctual >= others;
         if lossy > 1 && 2 * lossy > others {
             self.step_down(StepDown::Isolated);
+        }
+    }
+
+    /// Returns the time for which this leader has handled messages as they arrived.
+    pub(super) fn attentive_for(&self, now: Nanos) -> Duration {
+        let Comparison { at, paused_at, .. } = self.comparison.0;
+        match self.period.is_long() || now - at > self.timing.tick + MAX_TICK_JITTER {
+            true => Duration::ZERO,
+            false => now - paused_at,
         }
     }
 
@@ -116,7 +130,6 @@ impl Leader {
         };
         MemberHealth {
             reported: condition.health,
-            silence,
             is_silent,
             is_stopping: member.last_report.is_some_and(|last| last.is_stopping),
             is_deaf: !is_silent && condition.wait(now) > self.timing.lease + silence,

@@ -276,6 +276,7 @@ impl Leader {
         if self.is_forgetting(report.node) {
             return;
         }
+        let attentive = self.attentive_for(now);
         let Some(member) = self.roster.members.get_mut(&report.node) else {
             return;
         };
@@ -301,7 +302,7 @@ impl Leader {
         member.heard_at = now;
         member.lists.clone_from(&report.lists);
         member.has_open_interface = report.has_open_interface;
-        member.condition.0.record_report(report, now);
+        member.condition.0.record_report(report, attentive, now);
         if report.policy == self.policies.version {
             self.count(previous_report, report, now);
         }

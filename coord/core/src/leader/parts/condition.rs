@@ -1,4 +1,4 @@
-//! The leader's observations of one member: the delay of its responses, and the lead of its clock.
+//! The leader's observations of one member: the delay of its responses and reports, and the lead of its clock.
 
 use core::time::Duration;
 
@@ -6,6 +6,10 @@ use weir_model::{Nanos, health::HostHealth, message::Report};
 
 /// The delay beyond the usual one from which a response is late. TCP repeats a lost packet after at least 200 ms.
 const LATE_AFTER: Duration = Duration::from_millis(200);
+/// The delay from which a response is late if the member has reported twice meanwhile, and so has not paused.
+const LATE_WHILE_RUNNING_AFTER: Duration = Duration::from_millis(100);
+/// The delay on its way from which a report is late. A pause of the leader that causes it also delays a tick.
+const HELD_UP_AFTER: Duration = Duration::from_millis(120);
 /// The further delay from which a response counts twice. One long wait counts no more, since a pause looks the same.
 const VERY_LATE_AFTER: Duration = Duration::from_secs(1);
 /// The time after which a wait counts once more, while the member's reports show that it has not paused.
@@ -14,6 +18,8 @@ const LATE_AGAIN_AFTER: Duration = Duration::from_millis(400);
 pub(crate) const CHANCE_DELAYS: usize = 1;
 /// The number of recent late responses that make a host lossy.
 const MAX_LATE_RESPONSES: usize = 5;
+/// That number for a former leader, which has gathered evidence against its link already. One pause counts less.
+const LATE_RESPONSES_AFTER_DOUBT: usize = 3;
 /// The time for which the quickest report sets the difference of two boot clocks. Slower ones were delayed.
 const LAG_PERIOD: Duration = Duration::from_secs(5);
 
@@ -38,13 +44,38 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    pub(crate) fn record_report(&mut self, report: &Report, now: Nanos) {
-        (self.health, self.reported_at) = (report.health, now);
+    /// Records a report. The leader has run without a pause for the time `attentive`.
+    pub(crate) fn record_report(&mut self, report: &Report, attentive: Duration, now: Nanos) {
+        let previous = core::mem::replace(&mut self.reported_at, now);
+        self.health = report.health;
         if now - self.lag_period_start >= LAG_PERIOD {
             (self.lags, self.lag_period_start) = ([self.lags[1], None], now);
         }
         let lag = (now.0 / 1_000_000) as i64 - (report.timestamp.at.0 / 1_000_000) as i64;
         self.lags[1] = Some(self.lags[1].map_or(lag, |least| least.min(lag)));
+        let delay_ms = self.lag_ms().map_or(0, |least| lag.abs_diff(least));
+        if Duration::from_millis(delay_ms).min(attentive) > HELD_UP_AFTER {
+            self.count_once(now);
+        }
+        if let Some(((since, counted @ 0), quickest)) = self.awaited.as_mut().zip(self.quickest)
+            && previous > *since + quickest
+            && (now - (*since + quickest)).min(attentive) >= LATE_WHILE_RUNNING_AFTER
+        {
+            *counted = 1;
+            self.count_once(now);
+        }
+    }
+
+    /// Counts a late message, unless the same lost packet may have counted already.
+    fn count_once(&mut self, now: Nanos) {
+        if self.late[MAX_LATE_RESPONSES - 1].is_none_or(|last| now - last > HELD_UP_AFTER) {
+            self.count(now);
+        }
+    }
+
+    fn count(&mut self, now: Nanos) {
+        self.late.rotate_left(1);
+        self.late[MAX_LATE_RESPONSES - 1] = Some(now);
     }
 
     pub(crate) fn record_proposal(&mut self, now: Nanos) {
@@ -77,17 +108,16 @@ impl Condition {
             *counted = u8::MAX;
         } else if *counted < due {
             *counted += 1;
-            self.late.rotate_left(1);
-            self.late[MAX_LATE_RESPONSES - 1] = Some(now);
+            self.count(now);
         }
     }
 
     /// Judges the late responses within a time, and returns their number.
     pub(crate) fn judge(&mut self, within: Duration, now: Nanos) -> usize {
         let late = self.late_responses(within, now);
-        // A former leader has gathered the evidence against its own link already.
-        let is_known = self.is_often_late || self.health.has_doubted_its_link;
-        self.is_often_late = late == MAX_LATE_RESPONSES || (is_known && late > CHANCE_DELAYS);
+        self.is_often_late = late == MAX_LATE_RESPONSES
+            || (self.health.has_doubted_its_link && late >= LATE_RESPONSES_AFTER_DOUBT)
+            || (self.is_often_late && late > CHANCE_DELAYS);
         late
     }
 
