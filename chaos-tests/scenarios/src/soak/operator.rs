@@ -18,7 +18,7 @@ const FIRST_BANNED: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
 /// The customers that get an override in turn.
 const OVERRIDDEN: u64 = 20;
 
-/// Returns the limits file of a round. Its two new names reach the bound of former limits every two minutes.
+/// Returns the limits file of a round. The leader reaches its bound of former limits every 65 rounds.
 pub(super) fn limits_file(round: u64) -> String {
     format!(
         "version = 2\n\n[fleet]\nmax_members = 4\n\n\

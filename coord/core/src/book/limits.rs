@@ -13,8 +13,9 @@ const MAX_INACTIVE_PAGES: usize = 4_096;
 
 impl Book {
     /// Makes these limits active, and no others. The amounts that nodes may hold stay in the
-    /// ledger, in the new units and rounded up, even while a limit is inactive.
-    pub fn set_limits<'a>(&mut self, limits: impl IntoIterator<Item = &'a Limit>) {
+    /// ledger, in the new units and rounded up, even while a limit is inactive. Returns true if there
+    /// were too many inactive ones, so that some are forgotten.
+    pub fn set_limits<'a>(&mut self, limits: impl IntoIterator<Item = &'a Limit>) -> bool {
         let before: Vec<LimitId> = self.in_force().collect();
         for slot in 0..self.pages.len() {
             self.pages[slot].is_in_force = false;
@@ -29,7 +30,7 @@ impl Book {
                 self.settle(slot);
             }
         }
-        self.remove_inactive_pages();
+        self.remove_inactive_pages()
     }
 
     /// Activates one limit, or changes its budget or units.
@@ -133,10 +134,10 @@ impl Book {
         }
     }
 
-    fn remove_inactive_pages(&mut self) {
+    fn remove_inactive_pages(&mut self) -> bool {
         let dormant = self.limits.end() - self.in_force().count();
         if dormant <= MAX_INACTIVE_PAGES {
-            return;
+            return false;
         }
         let is_dormant = |(_, slot): &(LimitId, u32)| !self.pages[*slot as usize].is_in_force;
         let all = self.limits.iter().filter(is_dormant).count();
@@ -150,6 +151,7 @@ impl Book {
         for limit in oldest {
             self.forget_limit(limit);
         }
+        all > MAX_INACTIVE_PAGES
     }
 
     fn in_force(&self) -> impl Iterator<Item = LimitId> {

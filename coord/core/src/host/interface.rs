@@ -94,7 +94,7 @@ pub trait Host {
     /// reboot does not reset it.
     fn saved_members(&self) -> u32;
 
-    /// Saves that number.
+    /// Saves that number. With 0 it also loads `active` again, which ends the kept shares of keyed limits.
     fn save_members(&mut self, members: u32, active: Option<&PolicyDocument>);
 
     /// Returns the saved end of the membership lease. A reboot ends the lease, unless its end is [`Nanos::NEVER`].

@@ -11,7 +11,7 @@ use crate::record::MemberRecord;
 const MAX_FORMER_LIMITS: usize = 64;
 
 impl Leader {
-    /// Notes whether a new policy has left too many former limits.
+    /// Notes whether a new policy or an earlier leader has left too many former limits.
     pub(super) fn count_former_limits(&mut self) {
         self.policies.has_many_former = self.book.former_limits().count() > MAX_FORMER_LIMITS;
     }

@@ -205,7 +205,9 @@ impl Leader {
         // On each node, a limit with changed units starts with an empty bucket and the rest of its
         // lease.
         self.proposals.renewal_forced = true;
-        self.book.set_limits(coordinated(&self.policies.active));
+        if self.book.set_limits(coordinated(&self.policies.active)) {
+            self.voters.drop_bases(self.proposals.latest);
+        }
         self.count_former_limits();
         self.apply_policy_to_hot_keys();
         self.debts.follow(coordinated(&self.policies.active));

@@ -154,6 +154,7 @@ impl Leader {
             }
         }
         self.proposals.productive_at = now;
+        self.count_former_limits();
         self.learn_hot_keys(now);
         self.debts
             .assume_largest_debt(coordinated(&self.policies.active), now);
