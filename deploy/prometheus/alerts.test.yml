@@ -201,7 +201,7 @@ tests:
           - exp_labels: { severity: page, fleet: eu, instance: a }
             exp_annotations:
               summary: "eu: a does not answer"
-              description: "Its kernel goes on without a daemon, on its floors (by default less than 1 % of each rate) once its grants have ended, after 2 s. If the host has started anew meanwhile, it limits nothing. Other alerts of this host are silent."
+              description: "Its kernel goes on without a daemon, on its floors (by default less than 1 % of each rate) or kept shares once its grants have ended, after 2 s. If the host has started anew meanwhile, it limits nothing. Other alerts of this host are silent."
               runbook: "docs/runbook.md#a-host-does-not-answer"
 
   - name: "WeirAbsent: the targets of one of two fleets are gone"
@@ -239,7 +239,7 @@ tests:
           - exp_labels: { severity: page, fleet: eu }
             exp_annotations:
               summary: "eu: nobody leads"
-              description: "No host has a grant any more: the fleet admits its floors only, by default at most 1 % of each rate, and drops the rest. Limits with on_expiry = \"closed\" admit nothing, with \"open\" everything."
+              description: "No host has a grant any more: the fleet admits its floors only, by default at most 1 % of each rate, and drops the rest. Limits with on_expiry = \"closed\" admit nothing, with \"keep\" the kept shares, with \"open\" everything."
               runbook: "docs/runbook.md#nobody-leads-leader-none"
 
   - name: "WeirHostOnFloor: one host of two has no grant of two of its limits"
@@ -410,7 +410,7 @@ tests:
           - exp_labels: { severity: ticket, fleet: eu, instance: a }
             exp_annotations:
               summary: "eu: no ZooKeeper server answers a"
-              description: "Traffic does not notice while the leader lives. If it dies meanwhile, and this is so on every host, the fleet falls to its floors. New members and new policies wait."
+              description: "Traffic does not notice while the leader lives. If it dies meanwhile, and this is so on every host, the fleet falls to its floors or kept shares. New members and new policies wait."
               runbook: "docs/runbook.md#zookeeper-is-away"
 
   - name: "WeirPromiseBroken: the book of one limit is over the budget"

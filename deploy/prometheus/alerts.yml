@@ -16,7 +16,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.instance }} does not answer"
-          description: "Its kernel goes on without a daemon, on its floors (by default less than 1 % of each rate) once its grants have ended, after 2 s. If the host has started anew meanwhile, it limits nothing. Other alerts of this host are silent."
+          description: "Its kernel goes on without a daemon, on its floors (by default less than 1 % of each rate) or kept shares once its grants have ended, after 2 s. If the host has started anew meanwhile, it limits nothing. Other alerts of this host are silent."
           runbook: "docs/runbook.md#a-host-does-not-answer"
       - alert: WeirAbsent
         expr: >
@@ -40,7 +40,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}nobody leads"
-          description: "No host has a grant any more: the fleet admits its floors only, by default at most 1 % of each rate, and drops the rest. Limits with on_expiry = \"closed\" admit nothing, with \"open\" everything."
+          description: "No host has a grant any more: the fleet admits its floors only, by default at most 1 % of each rate, and drops the rest. Limits with on_expiry = \"closed\" admit nothing, with \"keep\" the kept shares, with \"open\" everything."
           runbook: "docs/runbook.md#nobody-leads-leader-none"
       - alert: WeirHostOnFloor
         expr: count by (fleet, instance) (weir_lease_remaining_seconds == 0 unless weir_on_kept_share == 1)
@@ -112,7 +112,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}no ZooKeeper server answers {{ $labels.instance }}"
-          description: "Traffic does not notice while the leader lives. If it dies meanwhile, and this is so on every host, the fleet falls to its floors. New members and new policies wait."
+          description: "Traffic does not notice while the leader lives. If it dies meanwhile, and this is so on every host, the fleet falls to its floors or kept shares. New members and new policies wait."
           runbook: "docs/runbook.md#zookeeper-is-away"
 
       # More is admitted than the budget, or might be.

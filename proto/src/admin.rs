@@ -19,6 +19,12 @@ pub mod v1 {
 /// node.
 pub const MAX_REPLY_BYTES: usize = 64 << 20;
 
+/// Returns true if a leader has listed these members. Only then do they have reports and gates.
+#[must_use]
+pub fn is_from_leader(members: &[v1::Member]) -> bool {
+    members.iter().any(|member| member.last_report_ms.is_some())
+}
+
 /// Adds `is_block` to messages about a limit, each with the field of its budget.
 macro_rules! is_block {
     ($($message:ty => $budget:ident),*) => {

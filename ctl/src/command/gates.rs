@@ -69,11 +69,8 @@ pub(super) struct Gates {
 impl Gates {
     /// Returns false if the fleet is known to have no gate. Only a leader's reply lists the members' gates.
     pub(super) fn may_exist(status: &StatusReply) -> bool {
-        let is_from_leader = status
-            .members
-            .iter()
-            .any(|member| member.last_report_ms.is_some());
-        !is_from_leader || status.members.iter().any(|member| member.gate.is_some())
+        !weir_proto::admin::is_from_leader(&status.members)
+            || status.members.iter().any(|member| member.gate.is_some())
     }
 
     pub(super) fn ask(cli: &Cli, question: FiguresQuestion) -> Self {

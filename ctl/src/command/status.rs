@@ -32,18 +32,10 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         problems::of_gates(&reply.members, gates.figures()).filter(|_| !reply.lacks_leader);
     let has_old_file = gates.figures().gates.iter().any(|gate| gate.version > 0)
         && ask_requests_version(cli) == Some(0);
-    let has_sick_host = reply.members.iter().any(|one| !one.ailments.is_empty());
-    let mut status = Status::from(reply);
+    let mut status = Status::new(reply, of_gates);
     status
         .problems
         .extend(has_old_file.then(|| problems::LOST_REQUESTS_FILE.to_owned()));
-    // The gates' problem says what a sick host costs clients, so it comes before the ailment.
-    let place = if has_sick_host {
-        0
-    } else {
-        status.problems.len()
-    };
-    status.problems.splice(place..place, of_gates);
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {

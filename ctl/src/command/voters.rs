@@ -54,7 +54,7 @@ fn summary(voters: &Voters, has_colour: bool) -> String {
     let verdict = if live >= needed {
         "commits continue"
     } else {
-        "NO COMMITS: hosts fall to their floors until more voters are back"
+        "NO COMMITS: hosts fall to their floors or kept shares until more voters are back"
     };
     format!("{table}\n{live} of {all} live, {needed} needed: {verdict}\n")
 }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use weir_model::names::join_names;
-use weir_proto::admin::v1::{self, Ailment};
+use weir_proto::admin::{
+    is_from_leader,
+    v1::{self, Ailment},
+};
 
 use crate::number::span;
 
@@ -100,11 +103,7 @@ pub(super) fn warnings(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
     let ending = certificates(status, now_s + 1..=now_s + CERTIFICATE_NOTICE_S).map(|(hosts, end_s)| {
         format!("a certificate or an authority of {hosts} ends soon, the first in {}; the metric weir_certificate_end_timestamp_seconds there names it", span((end_s - now_s) * 1_000))
     });
-    let is_from_leader = status
-        .members
-        .iter()
-        .any(|member| member.last_report_ms.is_some());
-    let lacks_gates = is_from_leader
+    let lacks_gates = is_from_leader(&status.members)
         && status.requests_version > Some(0)
         && status.members.iter().all(|member| member.gate.is_none());
     let no_gates = lacks_gates.then(|| {

@@ -1,7 +1,7 @@
 //! The reasons why a fleet does not work, each in one line with its remedy.
 
 use weir_model::names::join_names;
-use weir_proto::admin::v1;
+use weir_proto::admin::{is_from_leader, v1};
 use weir_traffic::figures::{Count, Figures, Gate, Limit, NO_DOCUMENT, UNREADABLE_DOCUMENT};
 
 use crate::number::short;
@@ -10,8 +10,12 @@ use crate::number::short;
 pub(crate) const LOST_REQUESTS_FILE: &str = "the fleet has no requests file, so gates go on with their last one, and refuse \
      all API keys; run `weir restore FILE`, or `weir apply FILE` and `weir key add`";
 
-/// Returns the problems of leader, roster and packet limits, the worst first.
-pub(super) fn of_fleet(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
+/// Returns the problems of leader, roster, limits and hosts, the worst first: a cost to clients comes before its cause.
+pub(super) fn of_fleet(
+    status: &v1::StatusReply,
+    of_gates: Option<String>,
+    now_s: u64,
+) -> Vec<String> {
     let broken = status.limits.iter().filter(|limit| !limit.promise_kept);
     let problems = [
         status.lacks_leader.then(|| missing_leader(status)),
@@ -21,6 +25,7 @@ pub(super) fn of_fleet(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
         broken.map(broken_promise).next(),
         is_outside(status).then(|| "this host is no member of the fleet: it is still joining, or was removed and joins again when weir-node restarts".to_owned()),
         (!status.waiting.is_empty()).then(|| full_roster(status)),
+        of_gates,
     ];
     let problems = problems.into_iter().flatten();
     problems
@@ -31,16 +36,12 @@ pub(super) fn of_fleet(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
 
 /// Returns true if a leader works without the answering host, although its roster has room.
 fn is_outside(status: &v1::StatusReply) -> bool {
-    let is_from_leader = status
-        .members
-        .iter()
-        .any(|member| member.last_report_ms.is_some());
     let mut known = status
         .members
         .iter()
         .filter_map(|member| member.node.as_ref())
         .chain(&status.waiting);
-    is_from_leader
+    is_from_leader(&status.members)
         && status.zookeeper.is_some()
         && status
             .node
@@ -260,11 +261,12 @@ mod tests {
                     lacks_leader,
                     ..status
                 },
+                None,
                 0,
             )
             .remove(0)
         };
-        assert!(of_fleet(&fleet(2), 0).is_empty());
+        assert!(of_fleet(&fleet(2), None, 0).is_empty());
         assert!(first_line(fleet(1)).contains("2 of 3 voters do not run; start edge-2, edge-3,"));
         assert!(first_line(fleet(2)).contains("port 7946"));
         let zookeeper = Some(v1::ZooKeeper::default());
@@ -285,6 +287,7 @@ mod tests {
                 waiting,
                 ..fleet(2)
             },
+            None,
             0,
         )
         .remove(0);

@@ -135,13 +135,20 @@ pub(crate) struct HotSource {
 
 impl From<v1::StatusReply> for Status {
     fn from(reply: v1::StatusReply) -> Self {
+        Self::new(reply, None)
+    }
+}
+
+impl Status {
+    /// Returns the status of a fleet whose gates may have a problem.
+    pub(crate) fn new(reply: v1::StatusReply, of_gates: Option<String>) -> Self {
         let now_s = std::time::UNIX_EPOCH
             .elapsed()
             .unwrap_or_default()
             .as_secs();
         Self {
             lists: ListProblems::among(&reply.members),
-            problems: problems::of_fleet(&reply, now_s),
+            problems: problems::of_fleet(&reply, of_gates, now_s),
             warnings: health::warnings(&reply, now_s),
             requests_version: reply.requests_version.filter(|version| *version > 0),
             fleet_id: Some(reply.fleet_id).filter(|id| !id.is_empty()),

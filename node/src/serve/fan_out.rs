@@ -29,8 +29,7 @@ pub(super) async fn members_with_gates(admin: &AdminService) -> Result<Vec<v1::M
 
 /// Selects the result of [`members_with_gates`] from all members.
 pub(super) fn with_gates(mut members: Vec<v1::Member>) -> Vec<v1::Member> {
-    // Only a leader has the gates of all members.
-    let is_from_leader = members.iter().any(|one| one.last_report_ms.is_some());
+    let is_from_leader = weir_proto::admin::is_from_leader(&members);
     members.retain(|member| member.gate.is_some() || member.live && !is_from_leader);
     members.sort_by_key(|member| {
         member

@@ -88,7 +88,8 @@ fn alarm(screen: &Screen) -> Option<(String, Style)> {
     }
     let overview = screen.overview.as_ref()?;
     if overview.leader.is_none() && overview.zookeeper.is_some() {
-        let text = "no leader: nodes fall to their floors, and numbers are those of one node";
+        let text =
+            "no leader: nodes fall to their floors or kept shares; numbers are those of one node";
         return Some((text.to_owned(), theme.bad()));
     }
     let Some(trial) = overview.trial else {
