@@ -68,6 +68,15 @@ pub fn sleep_until(bin: Bin) {
     std::thread::sleep(Duration::from_millis(bin).saturating_sub(boot_time()));
 }
 
+/// Waits until a time since boot, or until the user interrupts.
+pub(crate) fn wait_until(end: Duration) -> Result<()> {
+    while let Some(rest) = end.checked_sub(boot_time()) {
+        INTERRUPT.check()?;
+        std::thread::sleep(rest.min(POLL));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -33,6 +33,18 @@ impl Flag {
         self.0.store(true, Ordering::Relaxed);
     }
 
+    /// Raises the flag when `act` ends, also by a panic.
+    pub(crate) fn raise_after<T>(&self, act: impl FnOnce() -> T) -> T {
+        struct Guard<'a>(&'a Flag);
+        impl Drop for Guard<'_> {
+            fn drop(&mut self) {
+                self.0.raise();
+            }
+        }
+        let _guard = Guard(self);
+        act()
+    }
+
     pub(crate) fn is_raised(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }

@@ -8,7 +8,6 @@ use tempfile::TempDir;
 use super::{
     CALM, CLIENTS_RATE, RATE, SEED,
     figures::{Figures, percent},
-    wait_until,
 };
 use crate::{
     clock,
@@ -134,7 +133,7 @@ fn query(plan: &Plan, directory: &Path, length: Duration) -> Result<(f64, f64)> 
         Server::start(&mut dnsperf, &log(client))
     };
     let _clients: Vec<Server> = (0..CLIENTS).map(start).collect::<Result<_>>()?;
-    wait_until(clock::boot_time() + length)?;
+    clock::wait_until(clock::boot_time() + length)?;
     let mut totals = (0.0, 0.0);
     for client in 0..CLIENTS {
         let text = || fs::read_to_string(log(client)).unwrap_or_default();

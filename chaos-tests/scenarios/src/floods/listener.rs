@@ -13,11 +13,12 @@ use std::{
 use anyhow::Result;
 use nix::sys::socket::{setsockopt, sockopt};
 
-use super::POLL;
 use crate::{
     clock, fleet::plan::LIMITED_PORT, interrupt::Flag, namespace::Namespace, traffic::Class,
 };
 
+/// Interval between two checks for the end.
+const POLL: Duration = Duration::from_millis(100);
 /// Size of the socket's buffer, which holds the budget of several seconds.
 const BUFFER_BYTES: usize = 8 << 20;
 /// Number of consecutive queries that show a protected source. With the odds of one in ten, chance does not.

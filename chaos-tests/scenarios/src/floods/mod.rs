@@ -20,7 +20,6 @@ pub(crate) use self::{
     limits::Limits,
 };
 use crate::{
-    clock,
     fleet::{Fleet, Plan, Setup},
     interrupt, progress,
 };
@@ -35,8 +34,6 @@ const CLIENTS_RATE: f64 = 0.3 * RATE;
 const CALM: Duration = Duration::from_secs(30);
 /// Seed of the senders.
 const SEED: u64 = 1;
-/// Interval between two checks for an interrupt.
-const POLL: Duration = Duration::from_millis(100);
 
 /// Runs one row with all its columns side by side, and removes their networks.
 pub(crate) fn run(row: Row, columns: &[Column], length: Duration) -> Result<Vec<Cell>> {
@@ -93,13 +90,4 @@ fn set_up(row: Row, column: Column) -> Result<Fleet> {
         add_rules(&limits, &host.namespace)?;
     }
     Ok(fleet)
-}
-
-/// Waits until a time since boot, or until the user interrupts.
-fn wait_until(end: Duration) -> Result<()> {
-    while let Some(rest) = end.checked_sub(clock::boot_time()) {
-        interrupt::check()?;
-        thread::sleep(rest.min(POLL));
-    }
-    Ok(())
 }

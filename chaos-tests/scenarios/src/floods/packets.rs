@@ -9,7 +9,6 @@ use super::{
     figures::{Bans, Figures, percent},
     listener::{Arrivals, Listener},
     rows::{NEWCOMERS, OFFENDERS, Traffic},
-    wait_until,
 };
 use crate::{
     clock,
@@ -75,7 +74,7 @@ pub(super) fn play(plan: &Plan, traffic: &Traffic, length: Duration) -> Result<F
     ));
     for phase in 0..2 {
         mix.set_rates(&traffic.rates(phase));
-        wait_until(clock::boot_time() + traffic.calm / 2)?;
+        clock::wait_until(clock::boot_time() + traffic.calm / 2)?;
     }
     let first = count();
     mix.set_rates(&traffic.rates(2));
@@ -84,7 +83,7 @@ pub(super) fn play(plan: &Plan, traffic: &Traffic, length: Duration) -> Result<F
     let mut last = count();
     let mut established_at_end = None;
     for left in (0..length.as_secs().div_ceil(period.as_secs())).rev() {
-        wait_until(first.at + length.saturating_sub(period * left as u32))?;
+        clock::wait_until(first.at + length.saturating_sub(period * left as u32))?;
         let before = std::mem::replace(&mut last, count());
         established_at_end = last.passed(&before, Class::Established);
         progress::note(&format!(

@@ -13,7 +13,7 @@ use crate::{
     clock,
     finding::{Finding, MORE},
     fleet::{Fleet, plan::LIMITED_PORT},
-    interrupt::{self, Flag},
+    interrupt::Flag,
     priority, progress,
     series::Series,
     stage::Stage,
@@ -198,18 +198,12 @@ fn beside_busy_processors(act: impl FnOnce() -> Result<()>) -> Result<()> {
             Ok(())
         };
         let threads = [(); BUSY_THREADS].map(|()| scope.spawn(spin));
-        let result = act();
-        is_over.raise();
+        let result = is_over.raise_after(act);
         let spun = threads.map(|thread| thread.join().expect("the loop cannot panic"));
         spun.into_iter().chain([result]).collect()
     })
 }
 
 fn pass(time: Duration) -> Result<()> {
-    let end = clock::boot_time() + time;
-    while clock::boot_time() < end {
-        interrupt::check()?;
-        thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
+    clock::wait_until(clock::boot_time() + time)
 }

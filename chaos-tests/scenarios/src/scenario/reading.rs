@@ -14,16 +14,8 @@ pub(super) fn while_reading<T>(
     mut read: impl FnMut() -> Result<()> + Send,
     act: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
-    /// Ends the reader, also after a panic.
-    struct Stop(Flag);
-    impl Drop for Stop {
-        fn drop(&mut self) {
-            self.0.raise();
-        }
-    }
     let is_over = Flag::default();
     thread::scope(|scope| {
-        let stop = Stop(is_over.clone());
         let reader = scope.spawn(|| -> Result<()> {
             loop {
                 let is_last = is_over.is_raised();
@@ -35,8 +27,7 @@ pub(super) fn while_reading<T>(
                 }
             }
         });
-        let result = act();
-        drop(stop);
+        let result = is_over.raise_after(act);
         reader
             .join()
             .map_err(|_| anyhow!("the reader panicked"))??;
