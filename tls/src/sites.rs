@@ -31,6 +31,8 @@ pub struct Sites {
     directory: PathBuf,
     pairs: Mutex<BTreeMap<SiteFiles, Pair>>,
     by_name: RwLock<Index>,
+    /// The earliest end among those, in seconds since 1970. Every report of a gate reads it.
+    earliest_end: Mutex<Option<u64>>,
 }
 
 /// The pairs by the names in their certificates. The empty name has the default.
@@ -90,6 +92,7 @@ impl Sites {
         Ok(Arc::new(Self {
             directory: directory.to_owned(),
             pairs: Mutex::new(pairs),
+            earliest_end: Mutex::new(earliest_end(&by_name)),
             by_name: RwLock::new(by_name),
         }))
     }
@@ -98,17 +101,14 @@ impl Sites {
     pub fn announce_as(self: &Arc<Self>, name: &'static str) {
         let sites = Arc::downgrade(self);
         ends::announce(name, move || Ends {
-            own: sites.upgrade().and_then(|sites| sites.earliest_end()),
+            own: sites.upgrade().and_then(|sites| {
+                *sites
+                    .earliest_end
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+            }),
             authority: None,
         });
-    }
-
-    fn earliest_end(&self) -> Option<u64> {
-        let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
-        by_name
-            .values()
-            .filter_map(|pair| end_s(pair.cert.first()?))
-            .min()
     }
 
     /// Reads the files that have changed. A pair that cannot be used keeps its previous content.
@@ -134,6 +134,10 @@ impl Sites {
         }
         let by_name = is_changed.then(|| index(&pairs));
         if let Some(by_name) = by_name.filter(|names| !names.is_empty()) {
+            *self
+                .earliest_end
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = earliest_end(&by_name);
             *self.by_name.write().unwrap_or_else(PoisonError::into_inner) = by_name;
         }
     }
@@ -160,6 +164,13 @@ impl ResolvesServerCert for Sites {
         let name = hello.server_name().unwrap_or_default();
         find(&by_name, name).or_else(|| by_name.get("")).cloned()
     }
+}
+
+fn earliest_end(by_name: &Index) -> Option<u64> {
+    let ends = by_name
+        .values()
+        .filter_map(|pair| end_s(pair.cert.first()?));
+    ends.min()
 }
 
 /// Returns the pair for a name, or else that for its wildcard.
