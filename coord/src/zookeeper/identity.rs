@@ -83,11 +83,16 @@ pub(super) async fn changed(mut session: Session, home: &Home) -> bool {
         let client = session.client.clone();
         match client.get_and_watch_data(path::IDENTITY).await {
             Ok((data, _, watcher)) => match parse::<IdentityRecord>(&data) {
-                Ok(record) if Some(record.id) != home.id => return record.displaced == home.id,
+                Ok(record) if Some(record.id) != home.id => {
+                    return home.id.is_some() && record.displaced == home.id;
+                }
                 _ => session.changed(watcher).await,
             },
             Err(Error::NoNode) if home.id.is_some() => return false,
-            Err(_) => sleep(DISPLACEMENT_TIMEOUT).await,
+            Err(error) if error == Error::NoNode || is_definite_no(&error) => {
+                sleep(DISPLACEMENT_TIMEOUT).await
+            }
+            Err(_) => sleep(RETRY_PAUSE).await,
         }
     }
 }

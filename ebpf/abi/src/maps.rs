@@ -110,8 +110,7 @@ pub const TEST_CLOCK: &str = "TEST_CLOCK";
 /// The read-only global (u32) that makes the programs read [`TEST_CLOCK`] instead of the boot clock.
 pub const TEST_CLOCK_SWITCH: &str = "TEST_CLOCK_SWITCH";
 
-/// Pinned maps. Their state survives a restart of the daemon. The allow-list is not among them,
-/// since it is frozen and created anew with each load.
+/// Pinned maps. Their state survives a restart of the daemon. The allow-list is pinned with the programs instead.
 pub const PINNED: [&str; 33] = [
     LIMITS,
     COUNTERS,

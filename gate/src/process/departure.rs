@@ -31,6 +31,7 @@ pub(super) async fn follow(socket: &Path, state_dir: &Path) -> u64 {
         && let Err(error) = set_aside(state_dir, departure_ms)
     {
         error!(%error, directory = %state_dir.display(), "cannot set the files of another fleet aside");
+        return before;
     }
     before.max(departure_ms)
 }

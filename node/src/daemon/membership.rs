@@ -23,6 +23,8 @@ const ROSTER_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_LEADER_WAIT: Duration = Duration::from_secs(9);
 /// The leases that the removal of a host without power may take: an election, the host's grants, and a change of voters.
 const POWER_OFF_LEASES: u32 = 5;
+/// The longest wait for it, so that the reply arrives within the default `--timeout` of `weir`.
+const MAX_POWER_OFF_WAIT: Duration = Duration::from_secs(18);
 /// Error on a host without a fleet.
 const ALONE: &str = "this host is alone: there are no members";
 
@@ -173,7 +175,8 @@ impl Daemon {
             }
             // A fleet without a majority of its voters has no leader that could remove the member.
             let (zookeeper, members) = (fleet.zookeeper().clone(), fleet.watch_members());
-            let patience = ROSTER_TIMEOUT + fleet.lease() * POWER_OFF_LEASES;
+            let patience =
+                (ROSTER_TIMEOUT + fleet.lease() * POWER_OFF_LEASES).min(MAX_POWER_OFF_WAIT);
             tokio::spawn(async move {
                 let _ = reply_to.send(match zookeeper.power_off(node).await {
                     Ok(()) => wait_until_removed(members, &member, patience).await,

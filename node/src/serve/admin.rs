@@ -136,8 +136,8 @@ impl AdminService {
         let message = request.into_inner();
         let daemon_request = |reply_to| daemon_request(message.clone(), reply_to);
         let start = Instant::now();
-        let by = start + LEADER_WAIT_TIMEOUT;
         let (own, leader) = loop {
+            let by = Instant::now() + LEADER_WAIT_TIMEOUT;
             let forwarded = match self
                 .find_reply_source(daemon_request, is_forwarded, by)
                 .await?

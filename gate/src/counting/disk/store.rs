@@ -176,9 +176,14 @@ impl Store {
         Ok(())
     }
 
-    /// Syncs the file without changing it.
-    pub(super) fn sync(&self) -> io::Result<()> {
-        self.file.as_ref().map_or(Ok(()), File::sync_data)
+    /// Tests the disk without changing the file. It writes the start again, since a clean file may need no disk.
+    pub(super) fn probe(&self) -> io::Result<()> {
+        if self.length == OUTDATED {
+            return Ok(());
+        }
+        let file = File::options().write(true).open(self.path())?;
+        file.write_all_at(&format::start(self.length), 0)?;
+        file.sync_data()
     }
 
     /// Returns the file without a write that has not finished. It is opened for each write, so that a deleted or

@@ -20,7 +20,7 @@ use crate::counting::peers::hub::{Hub, now};
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Carries out the engine's writes until the hub is gone. Without a disk it tries an empty write first.
-/// It tests an idle disk with a sync, so that one which hangs is found before a request waits for it.
+/// It tests an idle disk now and then, so that one which hangs is found before a request waits for it.
 pub(crate) fn run(
     mut store: Store,
     has_disk: bool,
@@ -38,7 +38,7 @@ pub(crate) fn run(
             Ok(records) => records,
             Err(RecvTimeoutError::Timeout) => {
                 // An error shows at the next write.
-                let _ = timed(&*hub.upgrade()?, || store.sync());
+                let _ = timed(&*hub.upgrade()?, || store.probe());
                 continue;
             }
             Err(RecvTimeoutError::Disconnected) => return None,

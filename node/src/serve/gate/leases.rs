@@ -70,6 +70,16 @@ struct State {
     clock: FleetClock,
 }
 
+impl State {
+    /// Completes a message to a gate, which uses its own clock after one without a median.
+    fn with_median(&self, mut lease: GateLease) -> v1::GateLease {
+        if let FleetClock::Median(boot_unix_ms) = self.clock {
+            lease.boot_unix_ms = Some(boot_unix_ms);
+        }
+        lease.into()
+    }
+}
+
 impl Leases {
     /// Creates the state of a host without gates. Other nodes reach the host at `advertise`.
     #[must_use]
@@ -123,7 +133,8 @@ impl Leases {
         let mut state = self.lock();
         if std::mem::replace(&mut state.is_cut_off, is_cut_off) || is_cut_off {
             for (gate, outbox) in &state.streams {
-                let _ = outbox.try_send(Ok(GateLease::notice(*gate, is_cut_off).into()));
+                let _ =
+                    outbox.try_send(Ok(state.with_median(GateLease::notice(*gate, is_cut_off))));
             }
         }
     }
@@ -135,13 +146,10 @@ impl Leases {
     }
 
     /// Sends a lease to its gate, if that is attached and reads its stream.
-    pub fn deliver(&self, mut lease: GateLease) {
+    pub fn deliver(&self, lease: GateLease) {
         let state = self.lock();
-        if let FleetClock::Median(boot_unix_ms) = state.clock {
-            lease.boot_unix_ms = Some(boot_unix_ms);
-        }
         if let Some(outbox) = state.streams.get(&lease.gate) {
-            let _ = outbox.try_send(Ok(lease.into()));
+            let _ = outbox.try_send(Ok(state.with_median(lease)));
         }
     }
 
