@@ -16,6 +16,8 @@ use crate::{
 
 /// The time between two resignations for a bad link. If all links are bad, no other leader does better.
 const RESIGNATION_PAUSE: Duration = Duration::from_secs(60);
+/// The leases after such a resignation in which the next leader needs less evidence against this host.
+const LEASES_OF_DOUBT: u32 = 4;
 
 impl Member {
     /// Starts to lead the term of `record`, which ZooKeeper has confirmed. Does nothing if this node has lost its
@@ -157,8 +159,9 @@ impl Member {
             }
             StepDown::Fenced => self.resign("another node leads a newer term"),
             StepDown::Idle => self.let_another_lead("no commit succeeded in time", now),
-            StepDown::Isolated if self.doubts_link_until.is_none() => {
-                self.doubts_link_until = Some(now + RESIGNATION_PAUSE);
+            StepDown::Isolated if now >= self.leads_anyway_until => {
+                self.leads_anyway_until = now + RESIGNATION_PAUSE;
+                self.doubts_link_until = Some(now + self.config.timing.lease * LEASES_OF_DOUBT);
                 self.let_another_lead("most members respond late", now);
             }
             StepDown::Isolated => {}

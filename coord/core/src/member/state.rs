@@ -81,7 +81,9 @@ pub struct Member {
     /// The period of reports and plans, if the latest leader has lengthened it.
     pub(super) period: Option<Duration>,
     pub(super) term_claims: TermClaims,
-    /// The end of the pause after this node has given up a term for its bad link, while that pause lasts.
+    /// The time before which this node does not give up a term for its bad link again.
+    pub(super) leads_anyway_until: Nanos,
+    /// The time until which it tells its successor about that; `None` afterwards.
     pub(super) doubts_link_until: Option<Nanos>,
     /// The median clock of the latest commit that had one, and the time of its arrival.
     pub(super) median: Option<(i64, Nanos)>,
@@ -126,6 +128,7 @@ impl Member {
             leader: None,
             period: None,
             term_claims: TermClaims::default(),
+            leads_anyway_until: Nanos::ZERO,
             doubts_link_until: None,
             median: None,
             roster_size: 0,
