@@ -5,7 +5,12 @@ use std::time::Duration;
 use weir_coord_core::voters::has_majority_in_each;
 use weir_model::{Amount, Nanos};
 
-use crate::{host::Daemon, limit::FINEST, settings::TIMING, world::World};
+use crate::{
+    host::Daemon,
+    limit::FINEST,
+    settings::TIMING,
+    world::{Event, World},
+};
 
 /// Maximum number of ticks with a quarter of the budget idle after a recovery. Budget that moves between
 /// hosts is unused for an instant.
@@ -20,6 +25,15 @@ impl World {
         self.faults.calm_from_tick = Some(self.tick_number());
         self.network.deliver_everything(now);
         self.zookeeper.down_until = self.zookeeper.down_until.min(now);
+        // These events wait for the end of a pause.
+        let ends = Vec::from_iter(self.hosts.iter().map(|host| host.paused_until));
+        self.hasten_events(|at, event| match *event {
+            Event::Arrival { to: host, .. }
+            | Event::Answer { host, .. }
+            | Event::Watch { host, .. }
+            | Event::Resume { host, .. } => at == ends[host],
+            _ => false,
+        });
         for host in 0..self.hosts.len() {
             self.hosts[host].machine.end_shortage();
             self.hosts[host].paused_until = Nanos::ZERO;

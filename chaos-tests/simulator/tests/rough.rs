@@ -53,3 +53,13 @@ fn a_node_that_has_followed_a_leader_begins_no_second_fleet() {
     };
     assert_eq!(violations(&settings, 1), 0);
 }
+
+/// A daemon's loop is blocked for longer than the recovery lasts, while it waits for ZooKeeper's first response.
+#[test]
+fn the_repair_of_all_faults_ends_a_long_pause() {
+    let settings = Settings {
+        gates: 5,
+        ..Settings::rough(323, 5, 600)
+    };
+    assert_eq!(violations(&settings, 1), 0);
+}
