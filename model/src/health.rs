@@ -17,7 +17,7 @@ pub struct HostHealth {
     pub machine: u64,
     /// True if writes to its state directory fail, hang or are slow.
     pub has_bad_disk: bool,
-    /// True if it has given up its term within the last minute, because most members responded late.
+    /// True if it has just given up its term, because most members responded late.
     pub has_doubted_its_link: bool,
     /// The condition of the daemon's process.
     pub process: ProcessHealth,
