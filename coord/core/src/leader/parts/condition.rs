@@ -18,7 +18,7 @@ const LATE_AGAIN_AFTER: Duration = Duration::from_millis(400);
 pub(crate) const CHANCE_DELAYS: usize = 1;
 /// The number of recent late responses that make a host lossy.
 const MAX_LATE_RESPONSES: usize = 5;
-/// That number for a former leader, which has gathered evidence against its link already. One pause counts less.
+/// The number of late responses that make a former leader lossy if it has doubted its link. One pause causes fewer.
 const LATE_RESPONSES_AFTER_DOUBT: usize = 3;
 /// The time for which the quickest report sets the difference of two boot clocks. Slower ones were delayed.
 const LAG_PERIOD: Duration = Duration::from_secs(5);
