@@ -9,7 +9,7 @@ use super::{
         Card::{self, E1000, FixedVirtio, Virtio, Vmxnet3},
         Emulator,
     },
-    traffic::{self, Flood, UPLOAD_BURST, UPLOAD_RATE, Upload},
+    traffic::{self, Flood, MIN_UPLOAD, UPLOAD_BURST, UPLOAD_RATE, Upload},
 };
 use crate::{
     command,
@@ -201,7 +201,7 @@ fn test_mode(
             is_merged || CARDS[upload.card] != FixedVirtio,
             "{what}: the packets were not merged"
         );
-        let bar = (f64::from(UPLOAD_BURST / 2), uploaded.budget);
+        let bar = (f64::from(MIN_UPLOAD), uploaded.budget);
         results.findings.push(Finding::new(
             format!("{title}: TCP, {what}"),
             uploaded.segments,

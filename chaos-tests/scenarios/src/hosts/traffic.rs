@@ -2,7 +2,7 @@
 
 use std::{
     io::Write as _,
-    net::{Ipv4Addr, SocketAddr, TcpStream},
+    net::{Ipv4Addr, TcpStream},
     thread,
     time::{Duration, Instant},
 };
@@ -21,6 +21,8 @@ const INTERVAL: Duration = Duration::from_millis(3);
 /// The rate and the burst of each limit on uploads, in packets.
 pub(super) const UPLOAD_RATE: u32 = 200;
 pub(super) const UPLOAD_BURST: u32 = 100;
+/// The segments that an upload must at least get through.
+pub(super) const MIN_UPLOAD: u32 = UPLOAD_BURST / 2;
 const UPLOAD_TIME: Duration = Duration::from_secs(4);
 /// The headers of IPv4 and TCP with time stamps.
 const HEADER_BYTES: u32 = 52;
@@ -174,32 +176,50 @@ impl Upload {
             statistics(machine, "rx_packets")?,
         );
         let begun = Instant::now();
-        let stream = machine
+        let mut stream = machine
             .outside
-            .inside(|| send_to((receiver, port).into()))??;
-        let received = machine.number(&format!("wc -c </tmp/upload-{port}"))?;
+            .inside(|| TcpStream::connect_timeout(&(receiver, port).into(), TIMEOUT))??;
+        let segments = self.send(&mut stream, machine)?;
         let budget =
             f64::from(UPLOAD_BURST) + f64::from(UPLOAD_RATE) * begun.elapsed().as_secs_f64();
         drop(stream);
         // The receiver may have ended with the connection.
         machine.run("killall -q nc; killall sleep")?;
         Ok(Uploaded {
-            segments: (received / f64::from(path_mtu - HEADER_BYTES)).floor(),
+            segments,
             budget: budget.floor(),
             frame_bytes: (statistics(machine, "rx_bytes")? - bytes)
                 / (statistics(machine, "rx_packets")? - frames),
         })
     }
+
+    /// Sends for a while, and returns the segments that the receiver has read.
+    ///
+    /// A machine that lacks CPU time reads late. So the upload goes on while it has too few segments and more of them
+    /// wait in the socket, behind the limiter.
+    fn send(&self, stream: &mut TcpStream, machine: &mut Emulator) -> Result<f64> {
+        let (port, begun) = (self.port, Instant::now());
+        loop {
+            write_for(UPLOAD_TIME, stream)?;
+            let unread = machine.number(&format!(
+                "netstat -tn | awk '$4 ~ /:{port}$/ {{ bytes += $2 }} END {{ print bytes + 0 }}'"
+            ))?;
+            let read = machine.number(&format!("wc -c </tmp/upload-{port}"))?;
+            let segments = (read / f64::from(self.path_mtu - HEADER_BYTES)).floor();
+            if segments >= f64::from(MIN_UPLOAD) || unread == 0.0 || begun.elapsed() > TIMEOUT {
+                return Ok(segments);
+            }
+        }
+    }
 }
 
-fn send_to(receiver: SocketAddr) -> Result<TcpStream> {
-    let mut stream = TcpStream::connect_timeout(&receiver, TIMEOUT)?;
-    stream.set_write_timeout(Some(UPLOAD_TIME / 20))?;
+fn write_for(time: Duration, stream: &mut TcpStream) -> Result<()> {
+    stream.set_write_timeout(Some(time / 20))?;
     let begun = Instant::now();
-    while begun.elapsed() < UPLOAD_TIME {
+    while begun.elapsed() < time {
         interrupt::check()?;
         // A write that times out is repeated.
         let _ = stream.write(&[0; 1 << 16]);
     }
-    Ok(stream)
+    Ok(())
 }
