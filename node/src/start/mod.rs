@@ -2,6 +2,7 @@
 
 mod alone;
 mod descriptors;
+mod heap;
 mod limits_file;
 mod options;
 mod plan;
@@ -75,6 +76,7 @@ const WRITES_GRACE: Duration = Duration::from_secs(5);
 pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
     signals::block()?;
     descriptors::raise();
+    heap::share_between_threads();
     let limits_packets = !config.interfaces.is_empty();
     if limits_packets {
         weir_loader::preflight().context(NeedsOperator)?;
@@ -115,6 +117,7 @@ pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
         let daemon = run(config.clone(), access, host, commit);
         // The daemon gets its own task, because waking the runtime's main future takes a system call each time.
         let runtime = runtime()?;
+        runtime.spawn(heap::keep_trimmed());
         let ended = runtime.block_on(async { tokio::spawn(daemon).await });
         let ended = ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
         // This ends all tasks that write to the state directory, unless the disk hangs.
