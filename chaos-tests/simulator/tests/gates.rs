@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_gate_core::{Mutation, PARTITIONS, Verdict};
+use weir_gate_core::{GateId, Mutation, PARTITIONS, Verdict};
 use weir_model::Nanos;
 use weir_sim::{
     Defect, Settings, Summary, World,
@@ -167,6 +167,46 @@ fn a_failed_owner_is_replaced_in_time_and_loses_no_hit() {
         }
         println!("host lost: {is_host_lost}; an owner again after {slowest} ms");
         assert!((1..=bar_ms).contains(&slowest), "{slowest} ms");
+    }
+}
+
+/// Returns a fleet without requests, and the owner and the backup of its first partition, each with its host.
+fn idle_fleet(seed: u64) -> (World, [(GateId, usize); 2]) {
+    let mut world = fleet(seed, 3, 4);
+    world.gates.requests_per_step = 0;
+    wait(&mut world, 2_000 + seed * 10);
+    let row = world.row(0).expect("there is a table");
+    let gates = [row.owner, row.backup.expect("it has a backup").gate];
+    let placed = gates.map(|gate| (gate.id, world.index_of_node[&gate.node]));
+    (world, placed)
+}
+
+#[test]
+fn a_hand_over_that_is_lost_with_its_link_is_soon_made_up_for() {
+    for seed in 1..=5 {
+        let (mut world, [(owner, from), (backup, to)]) = idle_fleet(seed);
+        world.cut_gates(from, to, Duration::from_millis(250));
+        world.leave_gate(owner);
+        time_until(&mut world, |world| world.owners(0).is_empty());
+        world.close_link(backup, owner);
+        let ms = time_until(&mut world, |world| !world.owners(0).is_empty());
+        assert!(ms <= 300, "seed {seed}: {ms} ms without an owner");
+    }
+}
+
+/// Two gates that both have a successor on their host cannot open a new link to each other.
+#[test]
+fn a_complete_next_backup_replaces_a_silent_backup_at_once() {
+    for seed in 1..=5 {
+        let (mut world, [(_, from), (backup, to)]) = idle_fleet(seed);
+        world.separate_gates(from, to..to + 1, LONG);
+        wait(&mut world, 600);
+        world.leave_gate(backup);
+        let ms = time_until(&mut world, |world| {
+            let row = world.row(0).expect("there is a table");
+            row.backup.is_some_and(|one| one.gate.id != backup)
+        });
+        assert!(ms <= 600, "seed {seed}: {ms} ms");
     }
 }
 

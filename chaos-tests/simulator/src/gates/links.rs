@@ -95,7 +95,7 @@ impl World {
     }
 
     /// Closes one end of a link. Its unread messages are lost.
-    pub(super) fn close_link(&mut self, gate: GateId, peer: GateId) {
+    pub fn close_link(&mut self, gate: GateId, peer: GateId) {
         self.note(|| format!("{gate:?} closes its link to {peer:?}"));
         self.gates
             .oracle

@@ -340,6 +340,10 @@ impl Role {
             .filter(|one| one.channel.gate == gate)
         {
             incoming.is_started = false;
+            // The hand-over may be lost with the link, and nobody counts then.
+            if matches!(self.progress, Some(Move::Claimed(_))) {
+                self.progress = Some(Move::Declined);
+            }
         }
         self.early.take_if(|(channel, _)| channel.gate == gate);
     }
@@ -436,21 +440,18 @@ impl Role {
             _ if row.is_moving || !self.is_counting => return None,
             _ => {}
         }
-        let mut streams = self.streams.iter();
-        if let Some(silent) = streams.find(|stream| stream.is_silent(cx.links, cx.now.monotonic)) {
-            return Some(RowEventKind::Silent(silent.channel.gate));
-        }
+        let is_silent = |stream: &&Outgoing| stream.is_silent(cx.links, cx.now.monotonic);
         let is_next = |stream: &&Outgoing| {
             row.next_backup
                 .is_some_and(|next| next.since == stream.channel.since)
         };
-        if self
-            .streams
-            .iter()
-            .find(is_next)
-            .is_some_and(Outgoing::is_complete)
-        {
+        // This also replaces a silent backup, whose mere loss the leader would put off.
+        let next = self.streams.iter().find(is_next);
+        if next.is_some_and(|next| next.is_complete() && !is_silent(&next)) {
             return Some(RowEventKind::Copied);
+        }
+        if let Some(silent) = self.streams.iter().find(is_silent) {
+            return Some(RowEventKind::Silent(silent.channel.gate));
         }
         let recovered = self.recovery.finished(row, &self.streams, cx);
         recovered.map(RowEventKind::Recovered)
