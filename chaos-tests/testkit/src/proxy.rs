@@ -4,6 +4,7 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
 
 use tokio::{
@@ -14,6 +15,7 @@ use tokio::{
     },
     sync::watch,
     task::{JoinHandle, JoinSet},
+    time::sleep,
 };
 
 /// Maximum number of bytes that one connection holds back.
@@ -24,6 +26,8 @@ const HELD_MAX: usize = 1 << 22;
 pub enum Fault {
     /// All data passes.
     None,
+    /// Each reply arrives this much later.
+    DelayReplies(Duration),
     /// Requests are held and delivered when the fault ends, even if the client has closed the
     /// connection meanwhile. Replies pass.
     HoldRequests,
@@ -171,7 +175,7 @@ async fn requests(
             network.trip(&waiting[..length]);
             match *faults.borrow_and_update() {
                 Fault::None if is_lossy => return Err(io::ErrorKind::ConnectionReset.into()),
-                Fault::None | Fault::LoseReplies => {}
+                Fault::None | Fault::DelayReplies(_) | Fault::LoseReplies => {}
                 Fault::HoldRequests => break,
                 Fault::BlackHole => is_lossy = true,
             }
@@ -224,6 +228,10 @@ async fn replies(
         match fault {
             Fault::None if is_lossy => return Err(io::ErrorKind::ConnectionReset.into()),
             Fault::None => {
+                to.write_all(&waiting).await?;
+            }
+            Fault::DelayReplies(delay) => {
+                sleep(delay).await;
                 to.write_all(&waiting).await?;
             }
             // The client may disconnect while its requests are held.

@@ -74,9 +74,18 @@ impl Leadership {
             .borrow()
             .clone()
             .ok_or(TakeOverFailure::NoCandidacy)?;
-        let mut second = access.clone();
-        let ((stored, version), roster) =
-            tokio::try_join!(self.read_term(&mut access), self.roster(&mut second))?;
+        let [mut second, mut third] = std::array::from_fn(|_| access.clone());
+        let suspect = async {
+            match how.instead_of {
+                Some(suspect) => self.candidacies(&mut third, suspect, &candidacy).await,
+                None => Ok(Vec::new()),
+            }
+        };
+        let ((stored, version), roster, suspect) = tokio::try_join!(
+            self.read_term(&mut access),
+            self.roster(&mut second),
+            suspect
+        )?;
         let writes = how.writes(self.node, &stored, &roster);
         let TakeOverWrites {
             deleted,
@@ -91,10 +100,6 @@ impl Leadership {
         let last_changes = self
             .write_first_changes(&mut access, &changes, version)
             .await?;
-        let suspect = match how.instead_of {
-            Some(suspect) => self.candidacies(&mut access, suspect, &candidacy).await?,
-            None => Vec::new(),
-        };
         let leader_term = self
             .write_term(
                 &mut access,

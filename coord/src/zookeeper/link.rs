@@ -104,12 +104,15 @@ impl Access {
     ) -> Result<T, ReadFailure>
     where
         F: Future<Output = Result<T, Error>> + Send,
+        T: Send,
     {
         self.read(|client| {
             let operation = operation(client.clone());
             async move {
-                client.sync(path::TERM).await?;
-                operation.await
+                // A server executes a session's requests in order, so both need only one round trip.
+                let synced = client.sync(path::TERM);
+                let read = operation.await;
+                synced.await.and(read)
             }
         })
         .await
