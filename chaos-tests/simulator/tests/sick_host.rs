@@ -119,6 +119,23 @@ fn a_lossy_leader_is_found_in_time() {
     }
 }
 
+/// Nobody could succeed it, and late commits are better than none.
+#[test]
+fn a_leader_with_late_members_stays_while_zookeeper_is_down() {
+    let mut world = fleet(1, 3);
+    let leader = world.leader().expect("a host leads");
+    world.zookeeper.down_until = world.now + Duration::from_secs(600);
+    wait(&mut world, 10_000);
+    for _ in 0..20 {
+        for follower in (0..3).filter(|host| *host != leader) {
+            world.pause(follower, Duration::from_millis(450));
+        }
+        wait(&mut world, 700);
+    }
+    assert_eq!(world.leader(), Some(leader));
+    assert!((0..3).all(|host| world.has_grant(host)));
+}
+
 #[test]
 fn a_slow_disk_harms_only_its_host() {
     harms_only_itself(Sickness::SlowDisk);

@@ -18,6 +18,9 @@ use crate::{
 const RESIGNATION_PAUSE: Duration = Duration::from_secs(60);
 /// The leases after such a resignation in which the next leader needs less evidence against this host.
 const LEASES_OF_DOUBT: u32 = 4;
+/// The leases without ZooKeeper after which a leader stays despite a bad link, since nobody may be able to succeed it.
+/// A shorter loss may be due to that link.
+const LEASES_WITHOUT_ZOOKEEPER: u32 = 3;
 
 impl Member {
     /// Starts to lead the term of `record`, which ZooKeeper has confirmed. Does nothing if this node has lost its
@@ -159,13 +162,19 @@ impl Member {
             }
             StepDown::Fenced => self.resign("another node leads a newer term"),
             StepDown::Idle => self.let_another_lead("no commit succeeded in time", now),
-            StepDown::Isolated if now >= self.leads_anyway_until => {
+            StepDown::Isolated if self.may_be_succeeded(now) => {
                 self.leads_anyway_until = now + RESIGNATION_PAUSE;
                 self.doubts_link_until = Some(now + self.config.timing.lease * LEASES_OF_DOUBT);
                 self.let_another_lead("most members respond late", now);
             }
             StepDown::Isolated => {}
         }
+    }
+
+    /// Returns true if a resignation for a bad link may bring a better leader.
+    fn may_be_succeeded(&self, now: Nanos) -> bool {
+        now >= self.leads_anyway_until
+            && now - self.connected_at < self.config.timing.lease * LEASES_WITHOUT_ZOOKEEPER
     }
 
     /// Resigns and goes to the end of the queue, since another node may reach the voters better.

@@ -56,6 +56,8 @@ pub struct Member {
     pub(super) registration: Option<Incarnation>,
     pub(super) membership: Membership,
     pub(super) is_connected: bool,
+    /// The latest tick at which that was true.
+    pub(super) connected_at: Nanos,
     pub(super) policies: Policies,
     pub(super) candidacy: Candidacy,
     pub(super) stale_term: StaleTerm,
@@ -112,6 +114,7 @@ impl Member {
             registration: None,
             membership: Membership::default(),
             is_connected: false,
+            connected_at: Nanos::ZERO,
             policies: Policies::default(),
             stale_term: StaleTerm::default(),
             data_loss: DataLoss::default(),
@@ -158,6 +161,9 @@ impl Member {
     /// Handles a tick. `work` is the processor time that this thread has used since the previous one.
     pub fn tick(&mut self, work: Duration, now: Nanos) {
         self.doubts_link_until.take_if(|until| now >= *until);
+        if self.is_connected {
+            self.connected_at = now;
+        }
         self.search(now);
         self.repair(now);
         self.campaign(now);
