@@ -182,7 +182,7 @@ fn idle_fleet(seed: u64) -> (World, [(GateId, usize); 2]) {
 }
 
 #[test]
-fn a_hand_over_that_is_lost_with_its_link_is_soon_made_up_for() {
+fn a_lost_hand_over_soon_has_an_owner_that_waits_for_its_slots() {
     for seed in 1..=5 {
         let (mut world, [(owner, from), (backup, to)]) = idle_fleet(seed);
         world.cut_gates(from, to, Duration::from_millis(250));
@@ -191,6 +191,13 @@ fn a_hand_over_that_is_lost_with_its_link_is_soon_made_up_for() {
         world.close_link(backup, owner);
         let ms = time_until(&mut world, |world| !world.owners(0).is_empty());
         assert!(ms <= 300, "seed {seed}: {ms} ms without an owner");
+        // The granted slots were lost too, and the owner learns them from their renewals.
+        let customer = Customer::of("roomy slots", 0);
+        world.ask_gate(owner, customer, 1, 1);
+        wait(&mut world, 20);
+        assert_eq!(world.gates.oracle.latest[&customer].verdict, Verdict::Over);
+        wait(&mut world, 1_000);
+        assert_eq!(ask(&mut world, customer, 1).0, Verdict::Within);
     }
 }
 

@@ -3,26 +3,14 @@
 //! Each candidate watches only its predecessor, so the end of one session wakes one node instead of
 //! the whole fleet. The lowest position is only a hint, since ephemerals sometimes outlive their
 //! sessions (ZOOKEEPER-4837). Only `term` decides who leads.
-//!
-//! A take-over needs five round trips to ZooKeeper while the last leases run out. So a distant candidate that is next
-//! in line moves to the end of the queue. It does so once for each leader, since all others may be distant too.
 
-use std::{convert::Infallible, time::Duration};
+use std::convert::Infallible;
 
-use tokio::{
-    sync::{Notify, watch},
-    time::{Instant, sleep},
-};
+use tokio::sync::{Notify, watch};
 use weir_model::NodeId;
-use zookeeper_client::{Client, CreateMode, Error, OneshotWatcher};
+use zookeeper_client::{CreateMode, Error, OneshotWatcher};
 
 use super::{context::Session, event::Event, path, registration, retries::Retries};
-
-/// The round trip to ZooKeeper from which a candidate is distant.
-const DISTANT: Duration = Duration::from_millis(100);
-/// The time between two measurements, and the number of them in a row that have to be that long.
-const PROBE_PAUSE: Duration = Duration::from_secs(1);
-const SLOW_PROBES: u32 = 4;
 
 /// A candidate's position in the queue.
 enum CandidacyPosition {
@@ -47,7 +35,6 @@ pub(super) async fn run_candidacy(
     let mut has_term = session.has_term.subscribe();
     let mut standing = None;
     let mut retries = Retries::default();
-    let mut has_given_way_behind = None;
     loop {
         if !*has_term.borrow_and_update() {
             report_not_standing(&session, &mut standing);
@@ -56,14 +43,14 @@ pub(super) async fn run_candidacy(
             }
             continue;
         }
-        let (watcher, after) = match step(&session, candidacy).await {
+        let watcher = match step(&session, candidacy).await {
             Ok(CandidacyPosition::First(watcher)) => {
                 publish(&session, &mut standing, Event::Standing);
-                (watcher, None)
+                watcher
             }
             Ok(CandidacyPosition::Behind(watcher, after)) => {
                 publish(&session, &mut standing, Event::NotStanding { after });
-                (watcher, after)
+                watcher
             }
             Ok(CandidacyPosition::Moved) => continue,
             Ok(CandidacyPosition::Lost) => {
@@ -77,30 +64,14 @@ pub(super) async fn run_candidacy(
             }
         };
         retries.succeeded(&session);
-        let may_give_way = after.is_some() && after != has_given_way_behind;
-        let client = session.client.clone();
         tokio::select! {
-            () = session.changed(watcher) => continue,
-            _ = has_term.changed() => continue,
-            () = resign.notified() => {}
-            () = until_distant(&client), if may_give_way => {
-                tracing::info!("ZooKeeper is far away, so other nodes come first in the next election");
-                has_given_way_behind = after;
+            () = session.changed(watcher) => {}
+            _ = has_term.changed() => {}
+            () = resign.notified() => {
+                leave(&session, candidacy).await;
+                report_not_standing(&session, &mut standing);
             }
         }
-        leave(&session, candidacy).await;
-        report_not_standing(&session, &mut standing);
-    }
-}
-
-/// Returns once the server has been responding slowly for some seconds.
-async fn until_distant(client: &Client) {
-    let mut slow = 0;
-    while slow < SLOW_PROBES {
-        sleep(PROBE_PAUSE).await;
-        let sent = Instant::now();
-        let is_slow = client.check_stat(path::ELECTION).await.is_ok() && sent.elapsed() >= DISTANT;
-        slow = if is_slow { slow + 1 } else { 0 };
     }
 }
 

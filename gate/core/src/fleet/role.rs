@@ -88,6 +88,7 @@ impl Role {
         if has_failed {
             self.epoch_received_at = now;
         }
+        let has_sent_slots = self.progress == Some(Move::HandedOver);
         let is_backup = row.backup.is_some_and(|backup| backup.gate.id == me);
         self.progress = (row.is_moving && is_backup).then_some(Move::Claimed(now));
         let channels = self.channels(row, me);
@@ -103,7 +104,7 @@ impl Role {
         if has_failed || was_counting != self.is_counting {
             self.strict.forget_marks();
             self.recovery = Recovery::default();
-            if self.is_counting && row.epoch > 0 {
+            if self.is_counting && (row.epoch > 0 || has_sent_slots) {
                 cx.counts.slots.await_renewals(self.partition, now);
             }
         }
@@ -445,7 +446,7 @@ impl Role {
             row.next_backup
                 .is_some_and(|next| next.since == stream.channel.since)
         };
-        // This also replaces a silent backup, whose mere loss the leader would put off.
+        // `Copied` replaces a silent backup at once, while the leader delays `Silent` by up to three leases.
         let next = self.streams.iter().find(is_next);
         if next.is_some_and(|next| next.is_complete() && !is_silent(&next)) {
             return Some(RowEventKind::Copied);
