@@ -55,24 +55,15 @@ async fn the_next_candidate_follows_when_a_session_ends() {
 }
 
 #[tokio::test]
-async fn a_distant_successor_lets_a_near_one_go_first() {
+async fn the_next_candidate_reports_that_it_is_distant() {
     let server = server();
     let proxy = Proxy::start(server.connect_string()).await.unwrap();
-    let is_next = Event::NotStanding { after: Some(id(1)) };
-    let _leader = candidates(&server, 1).await;
-    let mut distant = Node::spawn(2, settings(&proxy.connect_string(), SESSION));
-    distant.until_event(is_next.clone()).await;
-    let mut near = Node::spawn(3, settings(&server.connect_string(), SESSION));
-    near.until_not_standing().await;
+    let _first = candidates(&server, 1).await;
+    let mut next = Node::spawn(2, settings(&proxy.connect_string(), SESSION));
+    next.until_not_standing().await;
 
     proxy.set(Fault::DelayReplies(Duration::from_millis(150)));
-    near.until_event(is_next).await;
-    let observer = observer(&server).await;
-    until("the distant node is a candidate again", async || {
-        let names = candidacies(&observer).await;
-        names.iter().any(|name| is_of(name, 2))
-    })
-    .await;
+    next.until_event(Event::Distant).await;
 }
 
 #[tokio::test]

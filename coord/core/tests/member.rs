@@ -8,7 +8,7 @@ use weir_coord_core::{
         HostUpdate, Inherited, Leadership, Member, MemberConfig, Output, Recollection, Request,
         VoterAnswer,
     },
-    record::{PolicyRecord, Roster, TermRecord},
+    record::{LiveNode, LiveRecord, PolicyRecord, Roster, TermRecord},
     rules::Rules,
 };
 use weir_model::{
@@ -95,6 +95,38 @@ fn an_overtaken_candidate_follows_the_later_leader() {
         _ => None,
     });
     assert_eq!(followed.last(), Some(Some(id(2))));
+}
+
+#[test]
+fn a_distant_candidate_gives_way_once_for_each_newcomer_while_the_leader_is_heard() {
+    let mut node = registered(1);
+    let _ = node.set_term(term(2, 2), BEGINNING);
+    node.set_queue_position(QueuePosition::After(id(2)), BEGINNING);
+    let gives_way = |node: &mut Member, now| {
+        node.note_distance(now);
+        let requests = requests(node);
+        requests.iter().any(|one| matches!(one, Request::Resign))
+    };
+    assert!(!gives_way(&mut node, BEGINNING + TIMING.leader_timeout()));
+    assert!(gives_way(&mut node, BEGINNING));
+    assert!(!gives_way(&mut node, BEGINNING));
+
+    let record = LiveRecord {
+        node: id(3),
+        name: String::new(),
+        address: String::new(),
+        version: String::new(),
+        weight: 1,
+        boot_id: String::new(),
+        reads: 0,
+        zone: None,
+    };
+    let incarnation = Incarnation(7);
+    node.set_live(vec![LiveNode {
+        record,
+        incarnation,
+    }]);
+    assert!(gives_way(&mut node, BEGINNING));
 }
 
 #[test]

@@ -336,6 +336,7 @@ impl Fleet {
                 let position = after.map_or(QueuePosition::Queued, QueuePosition::After);
                 member.set_queue_position(position, now);
             }
+            Event::Distant => member.note_distance(now),
             Event::TakenOver { record, inherited } => self.begin_term(record, inherited, now),
             Event::TakeOverFailed { reason } => self.take_over_failed(reason, now),
             Event::Admitted {

@@ -4,13 +4,25 @@
 //! the whole fleet. The lowest position is only a hint, since ephemerals sometimes outlive their
 //! sessions (ZOOKEEPER-4837). Only `term` decides who leads.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, time::Duration};
 
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep},
+};
 use weir_model::NodeId;
-use zookeeper_client::{CreateMode, Error, OneshotWatcher};
+use zookeeper_client::{Client, CreateMode, Error, OneshotWatcher};
 
-use super::{context::Session, event::Event, path, registration, retries::Retries};
+use super::{
+    context::Session, event::Event, mailbox::Outbox, path, registration, retries::Retries,
+};
+
+/// The round trip to ZooKeeper's leader from which a probe is slow.
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(100);
+/// The number of slow probes in a row that make a candidate distant.
+const SLOW_PROBES: u32 = 4;
+/// The time between two probes.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
 
 /// A candidate's position in the queue.
 enum CandidacyPosition {
@@ -43,14 +55,14 @@ pub(super) async fn run_candidacy(
             }
             continue;
         }
-        let watcher = match step(&session, candidacy).await {
+        let (watcher, is_in_front) = match step(&session, candidacy).await {
             Ok(CandidacyPosition::First(watcher)) => {
                 publish(&session, &mut standing, Event::Standing);
-                watcher
+                (watcher, true)
             }
             Ok(CandidacyPosition::Behind(watcher, after)) => {
                 publish(&session, &mut standing, Event::NotStanding { after });
-                watcher
+                (watcher, after.is_some())
             }
             Ok(CandidacyPosition::Moved) => continue,
             Ok(CandidacyPosition::Lost) => {
@@ -64,13 +76,33 @@ pub(super) async fn run_candidacy(
             }
         };
         retries.succeeded(&session);
+        let probes = report_distance(session.client.clone(), session.outbox.clone());
         tokio::select! {
             () = session.changed(watcher) => {}
+            never = probes, if is_in_front => match never {},
             _ = has_term.changed() => {}
             () = resign.notified() => {
                 leave(&session, candidacy).await;
                 report_not_standing(&session, &mut standing);
             }
+        }
+    }
+}
+
+/// Reports [`Event::Distant`] after each probe while ZooKeeper responds slowly.
+async fn report_distance(client: Client, outbox: Outbox) -> Infallible {
+    let mut slow = 0;
+    loop {
+        sleep(PROBE_PAUSE).await;
+        let sent = Instant::now();
+        // A near observer would answer a read by itself.
+        let is_answered = client.sync(path::ELECTION).await.is_ok();
+        slow = match is_answered && sent.elapsed() >= SLOW_ROUND_TRIP {
+            true => SLOW_PROBES.min(slow + 1),
+            false => 0,
+        };
+        if slow == SLOW_PROBES {
+            outbox.publish(Event::Distant);
         }
     }
 }

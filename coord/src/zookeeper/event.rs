@@ -81,6 +81,8 @@ pub enum Event {
         /// The owner of all lower candidacies, if they have a single one.
         after: Option<NodeId>,
     },
+    /// This node's candidacy is the lowest or the next, and its round trips to ZooKeeper are slow. Kind: distance.
+    Distant,
     /// Answers a take-over: this node leads `record.term`.
     TakenOver {
         /// The content of `term`.
@@ -183,8 +185,8 @@ pub enum Refusal {
     /// ZooKeeper has another fleet than that of this host's saved state.
     #[error(
         "the state directory belongs to another fleet than the one at {root}, so this host stays outside it. Check \
-         `[zookeeper] servers`. To join that fleet, stop the daemon and move its state directory away; a host that \
-         comes alone to a working fleet does that by itself"
+         `[zookeeper] servers`. If that fleet works and this host has come alone, it joins by itself in a moment. \
+         Otherwise, to join it, stop the daemon and move its state directory away"
     )]
     OtherFleet {
         /// The fleet's root.
@@ -254,6 +256,7 @@ impl Event {
             Self::NextPolicy { .. } => Kind::NextPolicy,
             Self::Trial(_) => Kind::Trial,
             Self::Standing | Self::NotStanding { .. } => Kind::Standing,
+            Self::Distant => Kind::Distance,
             Self::TakenOver { .. }
             | Self::TakeOverFailed { .. }
             | Self::Admitted { .. }
@@ -279,4 +282,5 @@ pub(super) enum Kind {
     NextPolicy,
     Trial,
     Standing,
+    Distance,
 }

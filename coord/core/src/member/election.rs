@@ -85,6 +85,24 @@ impl Member {
         }
     }
 
+    /// Moves the candidacy of a node that is far from ZooKeeper behind the others, since a take-over needs five round
+    /// trips while the last leases run out.
+    ///
+    /// All others may be far too, so it does so only once until the term changes or a daemon registers. It stays while
+    /// the leader is late, since it may be about to take over.
+    pub fn note_distance(&mut self, now: Nanos) {
+        let Some(record) = self.term.as_ref().filter(|record| record.leader.is_some()) else {
+            return;
+        };
+        let newest = self.live.iter().map(|live| live.incarnation).max();
+        let occasion = Some((record.term, newest));
+        let is_led = self.candidacy.silence(now) < self.config.timing.leader_timeout() / 2;
+        if is_led && self.leader.is_none() && !self.is_taking_over && self.gave_way_in != occasion {
+            self.gave_way_in = occasion;
+            self.request(Request::Resign);
+        }
+    }
+
     pub(super) fn ask(&mut self, voters: impl IntoIterator<Item = NodeId>, term: Term) {
         let others = voters
             .into_iter()

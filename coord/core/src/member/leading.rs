@@ -18,8 +18,8 @@ use crate::{
 const RESIGNATION_PAUSE: Duration = Duration::from_secs(60);
 /// The leases after such a resignation in which the next leader needs less evidence against this host.
 const LEASES_OF_DOUBT: u32 = 4;
-/// The leases without ZooKeeper after which a leader stays despite a bad link, since nobody may be able to succeed it.
-/// A shorter loss may be due to that link.
+/// The leases without ZooKeeper after which a leader stays despite a bad link, since another node may be unable to take
+/// over. A shorter loss may be due to that link.
 const LEASES_WITHOUT_ZOOKEEPER: u32 = 3;
 
 impl Member {

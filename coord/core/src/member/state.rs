@@ -56,7 +56,7 @@ pub struct Member {
     pub(super) registration: Option<Incarnation>,
     pub(super) membership: Membership,
     pub(super) is_connected: bool,
-    /// The latest tick at which that was true.
+    /// The latest tick with a connection to ZooKeeper.
     pub(super) connected_at: Nanos,
     pub(super) policies: Policies,
     pub(super) candidacy: Candidacy,
@@ -83,6 +83,8 @@ pub struct Member {
     /// The period of reports and plans, if the latest leader has lengthened it.
     pub(super) period: Option<Duration>,
     pub(super) term_claims: TermClaims,
+    /// The term and the newest registration when this node last let nearer candidates go first.
+    pub(super) gave_way_in: Option<(Term, Option<Incarnation>)>,
     /// The time before which this node does not give up a term for its bad link again.
     pub(super) leads_anyway_until: Nanos,
     /// The time until which it tells its successor about that; `None` afterwards.
@@ -131,6 +133,7 @@ impl Member {
             leader: None,
             period: None,
             term_claims: TermClaims::default(),
+            gave_way_in: None,
             leads_anyway_until: Nanos::ZERO,
             doubts_link_until: None,
             median: None,
