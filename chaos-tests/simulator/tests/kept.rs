@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use weir_coord_core::leader::MemberView;
 use weir_sim::{Pattern, Settings, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -98,6 +99,34 @@ fn a_flood_exceeds_the_budget_by_the_kept_share_alone() {
         (0.95 * share..=1.01 * share).contains(&excess),
         "{excess} beside a share of {share}"
     );
+}
+
+/// Reports leave out a grant that has grown and still suffices.
+#[test]
+fn the_leader_does_not_understate_the_share_of_a_silent_host() {
+    for delay_ms in [300, 700, 1_100] {
+        let mut world = fleet(1, true, [1_100.0; 3]);
+        let leader = world.leader().expect("a host leads");
+        let silent = (leader + 1) % 3;
+        for other in (0..3).filter(|host| *host != silent) {
+            world.loads[0].set_demand(other, 100.0);
+        }
+        wait(&mut world, delay_ms);
+        world.kill(silent, false, MINUTE);
+        wait(&mut world, 10_000);
+
+        let host = &world.hosts[leader];
+        let members = (host.leader().expect("it leads")).view(host.clock.at(world.now));
+        let is_silent = |member: &&MemberView| member.record.node == world.hosts[silent].id;
+        let share = members.iter().find(is_silent).expect("a member").limits[0];
+        let scale = world.policies.of(host.policy()).limits[0].scale;
+        let shown = scale.tokens_per_second(share.held.amount.rate);
+        let kept = world.rate(0, silent);
+        assert!(
+            (kept..=1.5 * kept).contains(&shown),
+            "after {delay_ms} ms: {shown} for {kept}"
+        );
+    }
 }
 
 #[test]

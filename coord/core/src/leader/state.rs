@@ -431,6 +431,7 @@ impl Leader {
             return self.step_down(StepDown::Idle);
         }
         self.compare_members(now);
+        self.assume_unreported_grants(now);
         self.period.record(work, now);
         self.timing.tick = self.period.length();
         self.update_partitions(now);

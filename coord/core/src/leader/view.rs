@@ -73,6 +73,24 @@ impl Leader {
             .collect()
     }
 
+    /// Counts the grants that a member without a response may hold as held, since it would keep them. Its reports lag
+    /// behind, and leave out a grant that has grown and still suffices.
+    pub(super) fn assume_unreported_grants(&mut self, now: Nanos) {
+        let overdue = self.timing.member_timeout()..=self.timing.lease;
+        for member in self.roster.members.values_mut() {
+            if !overdue.contains(&member.condition.0.wait(now)) {
+                continue;
+            }
+            let limits = self.policies.active.limits.iter();
+            let kept = limits.filter(|limit| limit.is_kept());
+            for slot in kept.filter_map(|limit| self.book.limit_slot(limit.id)) {
+                let envelope = self.book.holding(member.slot, slot).envelope;
+                let held = &mut member.count_mut(slot).held;
+                held.amount = held.amount.max(envelope);
+            }
+        }
+    }
+
     fn shares(&self, member: &Member, now: Nanos) -> Vec<ShareView> {
         if self.roster.without_interfaces.contains(&member.record.node) {
             return Vec::new();
@@ -133,7 +151,7 @@ pub struct ShareView {
     pub granted: Amount,
     /// The upper bound for the amount that the member may hold.
     pub envelope: Amount,
-    /// The grant in the kernel, from the member's latest report.
+    /// The grant in the kernel, from the member's latest report. With `keep`, a silent member's may be a later one.
     pub held: GrantView,
     /// The measured traffic.
     pub rates: Rates,
