@@ -31,6 +31,8 @@ struct State<T> {
     current: Arc<T>,
     seen: Vec<Option<Stamp>>,
     looked: Instant,
+    /// True if the files of `seen` could not be used. A remedy such as `chmod` leaves their stamps as they are.
+    has_failed: bool,
     /// The ends of the certificates from which `current` was made.
     ends: Ends,
 }
@@ -60,6 +62,7 @@ impl<T> WatchedFiles<T> {
             current,
             seen,
             looked,
+            has_failed: false,
             ends: Ends::default(),
         });
         Ok(Self {
@@ -98,7 +101,7 @@ impl<T> WatchedFiles<T> {
             .ends
     }
 
-    /// Returns the latest value. Changed files that cannot be used are reported once.
+    /// Returns the latest value. Changed files that cannot be used are reported once, and tried again.
     pub fn current(&self) -> Arc<T> {
         self.current_at(Instant::now())
     }
@@ -112,16 +115,20 @@ impl<T> WatchedFiles<T> {
         }
         state.looked = now;
         let seen = stamps(&self.files);
-        if seen != state.seen {
+        let has_changed = seen != state.seen;
+        if has_changed || state.has_failed {
             state.seen = seen;
             let files = self.files.iter().map(|file| file.display().to_string());
             let files = files.collect::<Vec<_>>().join(", ");
-            match (self.make)(Some(&state.current)) {
+            let made = (self.make)(Some(&state.current));
+            state.has_failed = made.is_err();
+            match made {
                 Ok(made) => {
                     info!(files, "files were rotated; new connections use them");
                     state.current = Arc::new(made);
                     state.ends = self.read_ends();
                 }
+                Err(_) if !has_changed => {}
                 Err(error) => warn!(
                     %error,
                     "the new files cannot be used; keeping the previous content"
@@ -158,4 +165,31 @@ pub(crate) fn stamps(files: &[PathBuf]) -> Vec<Option<Stamp>> {
         })
     };
     files.iter().map(stamp).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[test]
+    fn files_that_could_not_be_read_are_tried_again() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let [file, obstacle] = ["file", "obstacle"].map(|name| directory.path().join(name));
+        fs::write(&file, "old").expect("written");
+        let (path, blocked) = (file.clone(), obstacle.clone());
+        let read = move |_: Option<&String>| match blocked.exists() {
+            true => Err(TlsError::Reader(io::ErrorKind::PermissionDenied.into())),
+            false => fs::read_to_string(&path).map_err(TlsError::Reader),
+        };
+        let watched = WatchedFiles::new(vec![file.clone()], read).expect("a first value");
+        let later = |times| watched.current_at(Instant::now() + FILE_CHECK_INTERVAL * times);
+
+        fs::write(&obstacle, "").expect("written");
+        fs::write(&file, "rotated").expect("written");
+        assert_eq!(*later(1), "old");
+        fs::remove_file(&obstacle).expect("removed");
+        assert_eq!(*later(3), "rotated");
+    }
 }
