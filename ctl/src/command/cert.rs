@@ -17,7 +17,10 @@ use weir_tls::{
 };
 
 use super::print_json;
-use crate::cli::{Cert, CertCa, CertNode, Cli, Signing};
+use crate::{
+    cli::{Cert, CertCa, CertNode, Cli, Signing},
+    number::counted,
+};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// Mode of a new directory.
@@ -51,7 +54,7 @@ pub(super) fn run(cli: &Cli, arguments: &Cert) -> anyhow::Result<ExitCode> {
     } else {
         println!("certificate  {}", made.certificate.display());
         println!("key          {}", made.key.display());
-        println!("valid for    {} days", made.days);
+        println!("valid for    {}", counted(made.days as usize, "day"));
     }
     Ok(ExitCode::SUCCESS)
 }

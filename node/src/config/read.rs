@@ -131,7 +131,7 @@ fn fleet_name(text: &str) -> Result<String, Diagnostic> {
 
 fn node_name(text: &str) -> Result<String, Diagnostic> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    check_name(text, allowed, "letters, digits, -, _ and .")
+    check_name(text, allowed, "ASCII letters, digits, -, _ and .")
 }
 
 fn check_name(text: &str, allowed: fn(u8) -> bool, what: &str) -> Result<String, Diagnostic> {
