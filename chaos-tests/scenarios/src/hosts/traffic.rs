@@ -195,18 +195,20 @@ impl Upload {
 
     /// Sends for a while, and returns the segments that the receiver has read.
     ///
-    /// A machine that lacks CPU time reads late. So the upload goes on while it has too few segments and more of them
-    /// wait in the socket, behind the limiter.
+    /// A machine that lacks CPU time responds late, or leaves segments in the socket, behind the limiter. The upload
+    /// then goes on until it has enough.
     fn send(&self, stream: &mut TcpStream, machine: &mut Emulator) -> Result<f64> {
         let (port, begun) = (self.port, Instant::now());
         loop {
             write_for(UPLOAD_TIME, stream)?;
+            let asked = Instant::now();
             let unread = machine.number(&format!(
                 "netstat -tn | awk '$4 ~ /:{port}$/ {{ bytes += $2 }} END {{ print bytes + 0 }}'"
             ))?;
             let read = machine.number(&format!("wc -c </tmp/upload-{port}"))?;
             let segments = (read / f64::from(self.path_mtu - HEADER_BYTES)).floor();
-            if segments >= f64::from(MIN_UPLOAD) || unread == 0.0 || begun.elapsed() > TIMEOUT {
+            let has_kept_up = unread == 0.0 && asked.elapsed() < UPLOAD_TIME / 2;
+            if segments >= f64::from(MIN_UPLOAD) || has_kept_up || begun.elapsed() > TIMEOUT {
                 return Ok(segments);
             }
         }
