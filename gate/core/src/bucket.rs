@@ -14,14 +14,44 @@ pub struct Bucket {
     pub full_at_ns: u64,
     /// The tokens for each period, as of the last charge.
     pub tokens: NonZeroU32,
-    /// The largest size of any charge since the bucket was full.
+    /// The size of the bucket. It may exceed the burst of a charge, which then uses only a part of it.
     pub burst: u32,
 }
 
 impl Bucket {
-    /// Returns the bucket with new numbers. The tokens that are left stay: added burst starts empty. A smaller burst
-    /// leaves the size as it is until the bucket is full, or callers with the larger one would find it full too soon.
-    pub(crate) fn settled(
+    /// Returns the bucket of an elastic limit with new numbers. The used amount stays.
+    ///
+    /// If only the burst is smaller, the size is kept as far as it is in use, so the tokens that are left stay too.
+    /// Earlier releases leave such a bucket after every decrease, and count its unused part as used.
+    pub(crate) fn with_same_use(
+        self,
+        seconds: NonZeroU64,
+        tokens: NonZeroU32,
+        burst: u32,
+        now_ns: u64,
+    ) -> Self {
+        let mut debt_ns = self.debt_ns(now_ns);
+        let mut new = Self {
+            tokens,
+            burst,
+            ..self
+        };
+        if tokens != self.tokens {
+            debt_ns = self.debt_at_interval_ns(seconds, new.interval_ns(seconds), now_ns);
+        } else if burst < self.burst {
+            let used = debt_ns.div_ceil(self.interval_ns(seconds));
+            new.burst = u32::try_from(used.saturating_add(burst.into()))
+                .map_or(self.burst, |size| size.min(self.burst));
+            debt_ns = debt_ns.max(new.unused_ns(seconds, burst));
+        }
+        new.full_at_ns = now_ns.saturating_add(debt_ns);
+        new
+    }
+
+    /// Returns the bucket of a strict limit with new numbers. The tokens that are left stay: added burst starts empty.
+    /// A smaller burst leaves the size as it is until the bucket is full, or callers with the larger one would find it
+    /// full too soon.
+    pub(crate) fn with_same_remainder(
         self,
         seconds: NonZeroU64,
         tokens: NonZeroU32,
@@ -36,9 +66,7 @@ impl Bucket {
         };
         if debt_ns > 0 && new != self {
             let interval_ns = new.interval_ns(seconds);
-            let missing = u128::from(debt_ns) * u128::from(interval_ns);
-            let missing = missing.div_ceil(self.interval_ns(seconds).into());
-            debt_ns = u64::try_from(missing).unwrap_or(u64::MAX);
+            debt_ns = self.debt_at_interval_ns(seconds, interval_ns, now_ns);
             let added = i64::from(burst) - i64::from(self.burst);
             debt_ns = with_cost(debt_ns, added.max(0), interval_ns);
             new.burst = burst.max(self.burst);
@@ -46,6 +74,12 @@ impl Bucket {
         }
         new.full_at_ns = now_ns.saturating_add(debt_ns);
         new
+    }
+
+    /// Returns the time in which the missing tokens return if each takes `interval_ns`, rounded up.
+    fn debt_at_interval_ns(self, seconds: NonZeroU64, interval_ns: u64, now_ns: u64) -> u64 {
+        let scaled = u128::from(self.debt_ns(now_ns)) * u128::from(interval_ns);
+        u64::try_from(scaled.div_ceil(self.interval_ns(seconds).into())).unwrap_or(u64::MAX)
     }
 
     /// Returns the number of tokens that are missing from `burst`, rounded up.
@@ -100,6 +134,15 @@ impl Bucket {
             self.unused_ns(seconds, burst)
         };
         Duration::from_nanos(debt_ns.saturating_sub(allowed_ns))
+    }
+
+    /// Returns the time in which this bucket regains the tokens for which `slower` needs `time`.
+    pub(crate) fn refill_time(self, time: Duration, slower: Self, seconds: NonZeroU64) -> Duration {
+        let owed = Self {
+            full_at_ns: nanos(time),
+            ..slower
+        };
+        Duration::from_nanos(owed.debt_at_interval_ns(seconds, self.interval_ns(seconds), 0))
     }
 
     /// Returns the time until the debt fits the burst.

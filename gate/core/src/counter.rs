@@ -54,19 +54,34 @@ impl Counter {
                 burst,
             } => {
                 let now_ns = nanos(now.monotonic);
-                let before = match stored {
-                    Some(Self::Bucket(bucket)) => bucket.settled(seconds, tokens, burst, now_ns),
+                let stored = match stored {
+                    Some(Self::Bucket(bucket)) => bucket,
                     _ => Bucket {
                         full_at_ns: now_ns,
                         tokens,
                         burst,
                     },
                 };
+                let before = match charge.is_strict {
+                    true => stored.with_same_remainder(seconds, tokens, burst, now_ns),
+                    false => stored.with_same_use(seconds, tokens, burst, now_ns),
+                };
                 let after = before.charged(charge.hits, seconds, now_ns);
                 let missing = before.missing(seconds, burst, now_ns);
                 let reset = after.reset(seconds, burst, charge.withheld(), now_ns);
-                let outcome = Outcome::at(charge, missing, reset);
-                let bucket = if counts(outcome) { after } else { before };
+                let mut outcome = Outcome::at(charge, missing, reset);
+                let bucket = if counts(outcome) && charge.hits != 0 {
+                    after
+                } else if charge.is_strict || charge.hits != 0 && tokens > stored.tokens {
+                    // A higher rate applies at once, or a client in debt would wait at the old one.
+                    before
+                } else {
+                    // Any other refusal or read changes nothing, so the bucket goes on refilling as it did.
+                    if tokens < stored.tokens && outcome.verdict != Verdict::Within {
+                        outcome.reset = stored.refill_time(reset, before, seconds);
+                    }
+                    stored
+                };
                 (Self::Bucket(bucket), outcome)
             }
             // Slots have no counter.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weir_gate_core::{
-    Charge, GateId, Limit, Phase, Time,
+    Bucket, Charge, Counter, GateId, Limit, Phase, Time,
     Verdict::{self, Over, TooManyKeys, Within},
 };
 
@@ -85,13 +85,61 @@ fn a_bucket_refills_and_refusals_cost_nothing() {
 }
 
 #[test]
-fn new_numbers_do_not_fill_a_bucket() {
+fn new_numbers_keep_the_used_amount() {
+    let (free, gold) = (bucket(1, 2), bucket(100, 200));
     check(&[
-        (0, bucket(10, 3), 3, Within, 0, 3, 300),
-        (0, bucket(10, 8), 1, Over, 8, 9, 100),
-        (0, bucket(100, 3), 1, Over, 3, 4, 10),
-        (10, bucket(10, 3), 1, Within, 2, 3, 300),
+        (0, free, 2, Within, 0, 2, 2_000),
+        (0, gold, 48, Within, 2, 50, 500),
+        (0, free, 1, Over, 50, 51, 490),
+        (100, gold, 1, Within, 40, 41, 410),
+        (500, free, 1, Within, 1, 2, 2_000),
+        (500, gold, 1, Within, 2, 3, 30),
     ]);
+}
+
+#[test]
+fn a_read_changes_no_rate_and_a_refusal_only_raises_it() {
+    let (slow, fast) = (bucket(1, 1), bucket(100, 1));
+    check(&[
+        (0, slow, 1, Within, 0, 1, 1_000),
+        (0, fast, 0, Within, 1, 1, 10),
+        (100, slow, 1, Over, 1, 2, 900),
+        (100, fast, 1, Over, 1, 2, 9),
+        (100, slow, 0, Within, 1, 1, 900),
+        (109, fast, 1, Within, 0, 1, 10),
+    ]);
+}
+
+#[test]
+fn a_smaller_burst_alone_keeps_the_tokens_that_are_left() {
+    let (large, small) = (bucket(10, 100), bucket(10, 3));
+    check(&[
+        (0, large, 50, Within, 0, 50, 5_000),
+        (0, small, 3, Within, 0, 3, 300),
+        (0, small, 1, Over, 3, 4, 100),
+        (0, large, 1, Within, 53, 54, 5_400),
+    ]);
+}
+
+#[test]
+fn a_bucket_that_an_earlier_release_has_cut_locks_nobody_out() {
+    // The limit was lowered from 1,000 to 10, and the client has used 4 of those.
+    let Limit::Bucket { tokens, .. } = bucket(1, 10) else {
+        unreachable!()
+    };
+    let cut = Counter::Bucket(Bucket {
+        full_at_ns: 994_000_000_000,
+        tokens,
+        burst: 1_000,
+    });
+    let charge = hit(0, bucket(1, 10));
+    let mut earlier = single(1);
+    decide(&mut earlier, charge, at_ms(0));
+    let stored = earlier.keys_of(charge.key.partition()).next().unwrap();
+    let mut engine = single(1);
+    engine.restore([(stored, cut)].into_iter(), at_ms(0));
+    let admitted = (0..20).filter(|_| decide(&mut engine, charge, at_ms(0)).verdict == Within);
+    assert_eq!(admitted.count(), 6);
 }
 
 #[test]
