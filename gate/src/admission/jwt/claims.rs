@@ -13,6 +13,8 @@ const CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// Maximum length of the names of a customer and a plan. A token with a longer one is refused, unless that
 /// is a plan in a list, which is skipped.
 const MAX_NAME_BYTES: usize = 256;
+/// The last parts of the claims whose single text is one name.
+const NAMING_CLAIMS: [&str; 5] = ["group", "groups", "role", "roles", "sub"];
 
 /// The content of a token.
 #[derive(Deserialize)]
@@ -75,17 +77,32 @@ impl Claims {
         }
     }
 
+    /// Returns the scopes. Blanks separate them in a single text (RFC 8693, section 4.2), unless that is a name.
     pub(super) fn scopes(&self, rules: &Jwt) -> Vec<String> {
-        let granted = rules.scope_claims.iter().find_map(|claim| self.find(claim));
-        texts(granted)
-            .flat_map(str::split_ascii_whitespace)
-            .map(str::to_owned)
-            .collect()
+        let mut claims = rules.scope_claims.iter();
+        match claims.find_map(|claim| Some((claim, self.find(claim)?))) {
+            Some((claim, Value::String(text))) if !holds_names(claim, rules) => {
+                text.split_ascii_whitespace().map(str::to_owned).collect()
+            }
+            found => texts(found.map(|(_, value)| value))
+                .map(str::to_owned)
+                .collect(),
+        }
     }
 
     fn find(&self, claim: &str) -> Option<&Value> {
         member(&self.0, claim)
     }
+}
+
+/// Returns true for a claim with the name of a group, a role or a customer. Users may choose those, with blanks.
+fn holds_names(claim: &str, rules: &Jwt) -> bool {
+    let mut parts = claim.rsplit(|letter: char| !letter.is_alphanumeric());
+    let last = parts.next().unwrap_or_default();
+    claim == rules.customer_claim
+        || NAMING_CLAIMS
+            .iter()
+            .any(|name| last.eq_ignore_ascii_case(name))
 }
 
 /// Looks a member up by its whole name, then as a path. The names on the path may have dots themselves, as

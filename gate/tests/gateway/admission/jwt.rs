@@ -291,3 +291,28 @@ async fn the_service_learns_the_client_of_either_issuer() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_name_of_a_group_or_a_customer_is_one_scope() {
+    let issuer = Issuer::start().await;
+    let backend = Backend::echo().await;
+    let claims = "scopes = ['groups', 'cognito:groups', 'realm.Role', 'scp', 'sub']";
+    let auth = issuer.auth("staff");
+    let requests = backend.requests(&format!("auth = 'staff'\nscopes = 'admin'\n{auth}{claims}"));
+    let gate = Gate::new(&requests).start().await;
+    for (claims, status) in [
+        (json!({ "groups": ["billing", "admin"] }), 200),
+        (json!({ "groups": "admin" }), 200),
+        (json!({ "scp": "billing admin" }), 200),
+        (json!({ "sub": "admin" }), 200),
+        (json!({ "groups": ["billing admin"] }), 403),
+        (json!({ "groups": "billing admin" }), 403),
+        (json!({ "cognito:groups": "billing admin" }), 403),
+        (json!({ "realm": { "Role": "billing admin" } }), 403),
+        (json!({ "scp": ["billing admin"] }), 403),
+        (json!({ "sub": "billing admin" }), 403),
+    ] {
+        let reply = send(&gate, &issuer.bearer(claims.clone())).await;
+        assert_eq!(reply.status, status, "{claims}");
+    }
+}
