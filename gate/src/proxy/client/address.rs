@@ -35,7 +35,7 @@ pub(crate) fn client(
     proxies: &[Prefix],
 ) -> IpAddr {
     let lines = headers.get_all(name).into_iter().rev();
-    let mut entries = lines.flat_map(|line| line.as_bytes().rsplit(|&byte| byte == b','));
+    let mut entries = lines.flat_map(|line| rsplit_unquoted(line.as_bytes(), b','));
     let mut client = peer;
     while is_trusted(proxies, client)
         && let Some(earlier) = entries.next().and_then(parse_entry)
@@ -45,15 +45,36 @@ pub(crate) fn client(
     client
 }
 
-/// Parses an address with or without a port, or an element of `Forwarded`.
+/// Splits at each separator outside quoted text (RFC 7239, section 4), from the end. A client writes the start of a
+/// line, so its open quotation mark must not hide what proxies have appended.
+fn rsplit_unquoted(text: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
+    let mut rest = Some(text);
+    std::iter::from_fn(move || {
+        let text = rest?;
+        let mut is_quoted = false;
+        let found = (0..text.len()).rfind(|&at| {
+            let escapes = || text[..at].iter().rev().take_while(|&&byte| byte == b'\\');
+            is_quoted ^= text[at] == b'"' && !(is_quoted && escapes().count() % 2 == 1);
+            text[at] == separator && !is_quoted
+        });
+        rest = found.map(|at| &text[..at]);
+        Some(&text[found.map_or(0, |at| at + 1)..])
+    })
+}
+
+/// Parses an address with or without a port, or an element of `Forwarded` with one `for`.
 fn parse_entry(entry: &[u8]) -> Option<IpAddr> {
-    let entry = str::from_utf8(entry).ok()?;
-    let mut pairs = entry.split(';').filter_map(|pair| pair.split_once('='));
-    let named = pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case("for"));
-    let text = named
-        .map_or(entry, |(_, value)| value)
-        .trim()
-        .trim_matches('"');
+    let mut named = rsplit_unquoted(entry, b';').filter_map(|pair| {
+        let (key, value) = pair.split_at(pair.iter().position(|&byte| byte == b'=')?);
+        key.trim_ascii()
+            .eq_ignore_ascii_case(b"for")
+            .then(|| &value[1..])
+    });
+    let value = named.next().unwrap_or(entry);
+    if named.next().is_some() {
+        return None;
+    }
+    let text = str::from_utf8(value).ok()?.trim().trim_matches('"');
     let with_port = || text.parse().ok().as_ref().map(SocketAddr::ip);
     text.trim_matches(['[', ']'])
         .parse()
@@ -63,6 +84,8 @@ fn parse_entry(entry: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use http::header::FORWARDED;
+
     use super::*;
 
     #[test]
@@ -92,6 +115,38 @@ mod tests {
             let headers = lines.lines().map(header).collect();
             let found = client(peer.parse().unwrap(), &headers, &name, &proxies);
             assert_eq!(found.to_string(), expected, "{lines}");
+        }
+    }
+
+    #[test]
+    fn no_text_of_the_client_names_an_address_in_forwarded() {
+        let proxy: IpAddr = "198.51.100.1".parse().unwrap();
+        let proxies = ["198.51.100.0/24".parse().unwrap()];
+        let pieces = [
+            ";",
+            ",",
+            "\"",
+            "\\",
+            " ",
+            "for=192.0.2.1",
+            "192.0.2.1",
+            "host=",
+            "ä",
+        ];
+        for seed in 0..5_000 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut text = || String::from_iter((0..5).filter_map(|_| random.choice(pieces)));
+            let own = text();
+            let host = text().replace('\\', "\\\\").replace('"', "\\\"");
+            for element in [
+                format!("host=\"{host}\";for=203.0.113.9"),
+                format!("for=\"203.0.113.9:47\";host=\"{host}\", for=198.51.100.2"),
+            ] {
+                let line = format!("{own}, {element}");
+                let headers = HeaderMap::from_iter([(FORWARDED, line.parse().unwrap())]);
+                let found = client(proxy, &headers, &FORWARDED, &proxies);
+                assert_eq!(found.to_string(), "203.0.113.9", "seed {seed}: {line}");
+            }
         }
     }
 }
