@@ -164,6 +164,7 @@ impl Call<'_> {
                 Ok(lease) => lease,
                 Err(cause) => break Attempt::Unsent(cause),
             };
+            lease.note_request(&self.head.headers);
             *self.is_sent = true;
             let sent = if self.upload.is_end_stream()
                 && let Some(link) = lease.http1()

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderValue, Request, header::AUTHORIZATION};
 use tokio::{sync::OnceCell, task::spawn_local, time::timeout};
 
 use super::{
@@ -32,6 +32,8 @@ const MAX_NAMED_AGE: Duration = Duration::from_secs(30);
 const MAX_IDLE_CONNECTIONS: usize = 1_024;
 /// The time for the rest of a request's body after the end of its answer. Then it is cut off.
 const LATE_BODY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The starts of the schemes with which services authenticate a connection, and not a request (RFC 9110, section 3.3).
+const CONNECTION_SCHEMES: [&[u8]; 4] = [b"ntlm", b"nego", b"kerberos", b"credssp"];
 
 type Own = Box<Pooled<Counted<Http1>>>;
 type Shared = Rc<Pooled<OnceCell<Result<Counted<Http2>, NoLink>>>>;
@@ -297,6 +299,21 @@ impl Lease {
         match &mut self.connection {
             Connection::Own(own) => Some(&mut own.link.http),
             Connection::Shared(..) => None,
+        }
+    }
+
+    /// Keeps the connection from all later requests if this one may sign its client in to it.
+    pub(crate) fn note_request(&mut self, headers: &HeaderMap) {
+        let signs_in = |credential: &HeaderValue| {
+            CONNECTION_SCHEMES.iter().any(|scheme| {
+                let start = credential.as_bytes().trim_ascii_start().get(..scheme.len());
+                start.is_some_and(|start| start.eq_ignore_ascii_case(scheme))
+            })
+        };
+        if let Connection::Own(own) = &mut self.connection
+            && headers.get_all(AUTHORIZATION).iter().any(signs_in)
+        {
+            own.retires_at = Duration::ZERO;
         }
     }
 

@@ -157,3 +157,30 @@ async fn a_client_of_http2_gets_a_few_early_hints_before_the_response() {
         assert_eq!(client.event().await, "200", "{scheme}");
     }
 }
+
+#[tokio::test]
+async fn a_connection_on_which_a_client_has_signed_in_serves_nobody_else() {
+    let service = Scripted::new().await;
+    let requests = self::service(&service.endpoints("http"), "idle = '1h'");
+    let gate = Gate::new(&requests).set("workers", 1).start().await;
+    let ok = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+    for (headers, body) in [
+        (&[("authorization", "NTLM YWRh")][..], ""),
+        (&[("authorization", "negotiate\tYWRh")], "a body"),
+        (
+            &[
+                ("authorization", "Basic YTpi"),
+                ("authorization", "Kerberos YWRh"),
+            ],
+            "",
+        ),
+    ] {
+        let (reply, link) = join!(gate.send(request("POST", "/", headers, body)), async {
+            let (mut link, _) = service.http1().await;
+            link.write(ok).await;
+            link
+        });
+        assert_eq!(reply.status, 200);
+        assert_eq!(link.rest().await, body, "{headers:?}");
+    }
+}
