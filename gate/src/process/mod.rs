@@ -6,6 +6,7 @@ mod departure;
 mod error;
 mod plan;
 mod ports;
+mod previous;
 mod reload;
 mod reload_socket;
 mod requests_file;

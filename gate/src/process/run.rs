@@ -17,6 +17,7 @@ use super::{
     error::StartError,
     plan::Plan,
     ports::Ports,
+    previous::PreviousProcess,
     reload::{Inheritance, Predecessor, Replacement},
     reload_socket::ReloadSocket,
     servers::Servers,
@@ -87,6 +88,7 @@ async fn serve(
     announce: &dyn Fn(&Addresses),
 ) -> Result<(), StartError> {
     let mut signals = Signals::new()?;
+    let previous = PreviousProcess::find(inheritance.predecessor);
     let reloads = ReloadSocket::open(inheritance.reload_socket.take(), &mut inheritance.sockets);
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
     let parts = start_parts(&mut plan, ports.peers.take(), inheritance.predecessor).await?;
@@ -137,7 +139,8 @@ async fn serve(
         tokio::join!(
             operators.drain(drain),
             clients.drain(drain),
-            hand_over(applications, &parts, drain)
+            hand_over(applications, &parts, drain),
+            previous.end(drain)
         );
         tokio::join!(
             close_usage(&parts),
@@ -149,7 +152,11 @@ async fn serve(
         parts.announce_stop();
         sleep(plan.environment.stop_delay).await;
         drop(inheritance);
-        tokio::join!(clients.drain(drain), applications.drain(drain));
+        tokio::join!(
+            clients.drain(drain),
+            applications.drain(drain),
+            previous.end(drain)
+        );
         parts.gateway.admission().close_tickets();
         tokio::join!(
             close_usage(&parts),

@@ -1,10 +1,16 @@
 //! The counters of a gate with neither a fleet nor members, through reloads and restarts.
 
-use std::{fs, path::Path};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use nix::sys::signal::Signal;
+use tokio::sync::Semaphore;
 
-use super::support::{Backend, Client, Gate, Load, get, until};
+use super::support::{Backend, Client, Gate, Load, Raw, answer, get, until};
 
 const QUOTA: usize = 1_000_000;
 
@@ -26,13 +32,18 @@ async fn counted(gate: &Gate) -> usize {
     QUOTA - left.strip_prefix("r=").unwrap().parse::<usize>().unwrap()
 }
 
-/// Returns the sizes of the files of counters in a directory.
-fn sizes(directory: &Path) -> Vec<u64> {
+/// Returns the files of counters in a directory.
+fn files(directory: &Path) -> BTreeSet<PathBuf> {
     let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
     let files =
         entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("counters-"));
-    files
-        .filter_map(|entry| Some(entry.metadata().ok()?.len()))
+    files.map(|entry| entry.path()).collect()
+}
+
+fn sizes(directory: &Path) -> Vec<u64> {
+    files(directory)
+        .iter()
+        .filter_map(|file| Some(file.metadata().ok()?.len()))
         .collect()
 }
 
@@ -131,4 +142,57 @@ async fn a_gate_that_cannot_write_warns_and_counts_in_memory() {
     gate.logs("keeping the counters on disk").await;
     start_again(&mut gate).await;
     assert_eq!(counted(&gate).await, 2);
+}
+
+#[tokio::test]
+async fn a_stop_soon_after_reloads_keeps_the_costs_of_responses_in_flight() {
+    let responses = Arc::new(Semaphore::new(0));
+    let allowed = responses.clone();
+    let backend = Backend::with(move |request| {
+        let allowed = allowed.clone();
+        async move {
+            if request.target != "/" {
+                allowed.acquire().await.unwrap().forget();
+            }
+            answer(200, format!("{{\"cost\": {}}}", request.target.len() * 10))
+        }
+    })
+    .await;
+    let requests = backend.requests(&format!(
+        "[[limit]]\nname = 'month'\nquota = '{QUOTA} tokens/month'\ncost.response_json = 'cost'\nreserve = '50 tokens'"
+    ));
+    let mut gate = Gate::new(&requests).start().await;
+    let mut clients = Vec::new();
+    for target in ["/a", "/costs-more"] {
+        let request = format!("GET {target} HTTP/1.1\r\nhost: a\r\n\r\n");
+        clients.push(Raw::send(gate.http, request).await);
+    }
+    until("the service has both", async || {
+        backend.received().len() == 2
+    })
+    .await;
+    let directory = gate.directory().join("state/alone");
+    for _ in 0..2 {
+        let before = files(&directory);
+        gate.reload().await;
+        until("the old process has closed its file", async || {
+            files(&directory).is_disjoint(&before)
+        })
+        .await;
+    }
+    gate.signal(Signal::SIGTERM);
+    until("the last process waits or has ended", async || {
+        let log = gate.log();
+        let last_lines = log.split_once("stopping").map_or("", |(_, rest)| rest);
+        last_lines.contains("waiting for the last requests of the previous process")
+            || gate.running().len() == 1
+    })
+    .await;
+    responses.add_permits(2);
+    for client in &mut clients {
+        assert_eq!(client.reply().await.unwrap().status, 200);
+    }
+    until("all processes end", async || gate.running().is_empty()).await;
+    start_again(&mut gate).await;
+    assert_eq!(counted(&gate).await, 20 + 110 + 50);
 }
