@@ -92,6 +92,13 @@ impl Socket {
         })
     }
 
+    /// Returns true if the peer has reset the connection. The kernel reports that only once, perhaps to a write.
+    pub(super) fn has_failed(&self) -> bool {
+        self.with(|state| {
+            state.write_error.is_some() || !matches!(state.stream.take_error(), Ok(None))
+        })
+    }
+
     pub(super) fn send_queue(&self) -> SendQueue {
         SendQueue(self.0.clone())
     }

@@ -102,6 +102,8 @@ pub(crate) struct Watch {
     cause: Cell<Option<Cause>>,
     /// True while only the close of the connection can mark the end of the response, as in HTTP/1.0.
     pub(super) ends_by_close: Cell<bool>,
+    /// True if the present response of a service goes to the client in chunks.
+    pub(super) is_chunked: Cell<bool>,
     /// The watch of a stream's connection.
     connection: Option<Rc<Self>>,
     waker: RefCell<Waker>,
@@ -165,14 +167,17 @@ impl Watch {
     }
 
     fn is_still_sending(&self) -> bool {
-        self.phase() == Phase::Idle && self.send_queue.get().is_some_and(SendQueue::has_unsent)
+        self.phase().has_no_request()
+            && self.phase() != Phase::Head
+            && self.send_queue.get().is_some_and(SendQueue::has_unsent)
     }
 
     fn is_stalled(&self) -> bool {
-        matches!(
+        let has_body = matches!(
             self.phase(),
             Phase::Uploading | Phase::QuietUpload | Phase::Downloading
-        ) && SWEEP_INTERVAL * self.age.get() > CROWDED_STALL
+        );
+        SWEEP_INTERVAL * self.age.get() > CROWDED_STALL && (has_body || self.is_still_sending())
     }
 
     /// Runs `work`. Returns `None` if the watch expires first.
@@ -203,6 +208,7 @@ impl Watches {
             is_expired: Cell::new(false),
             cause: Cell::new(None),
             ends_by_close: Cell::new(false),
+            is_chunked: Cell::new(false),
             send_queue: OnceCell::new(),
             connection,
             waker: RefCell::new(Waker::noop().clone()),
@@ -252,8 +258,19 @@ impl Watches {
     fn expire_longest_idle(&self) -> bool {
         let all = self.0.borrow();
         let open = all.iter().rev().filter_map(Weak::upgrade);
-        let idle = open.filter(|watch| watch.phase().has_no_request() && !watch.is_expired.get());
-        let longest = idle.max_by_key(|watch| watch.age.get());
-        longest.inspect(|watch| watch.expire()).is_some()
+        let idle = open.filter(|watch| {
+            watch.phase().has_no_request()
+                && !watch.is_expired.get()
+                && !watch.is_evicted()
+                && !watch.is_still_sending()
+        });
+        let Some(longest) = idle.max_by_key(|watch| watch.age.get()) else {
+            return false;
+        };
+        if matches!(longest.phase(), Phase::Multiplexing { .. }) {
+            longest.set_cause(Cause::Evicted);
+        }
+        longest.expire();
+        true
     }
 }

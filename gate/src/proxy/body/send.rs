@@ -15,9 +15,12 @@ pub(crate) const MAX_UNSENT_BYTES: usize = 64 << 10;
 
 /// Sends `body` until it ends, or the peer resets the stream. After an error of the body, the caller
 /// has to end the stream.
+///
+/// h2 gets no more than the peer's window allows, so the call lasts until the peer can receive the last byte.
 pub(crate) async fn send_body<B>(
     body: &mut B,
     stream: &mut SendStream<Bytes>,
+    note_progress: impl Fn(),
 ) -> Result<(), B::Error>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -30,7 +33,7 @@ where
         let Some(frame) = next.await else {
             return Ok(());
         };
-        let data = match frame.transpose()?.map(|frame| frame.into_data()) {
+        let mut data = match frame.transpose()?.map(|frame| frame.into_data()) {
             Some(Ok(data)) => data,
             Some(Err(trailers)) => {
                 let _ = stream.send_trailers(trailers.into_trailers().unwrap_or_default());
@@ -41,12 +44,18 @@ where
                 return Ok(());
             }
         };
-        // Capacity is reserved only for bytes at hand, so that a quiet stream takes none from others.
-        stream.reserve_capacity(1);
-        let is_open = poll_fn(|cx| poll_window(stream, cx)).await;
-        let is_last = body.is_end_stream();
-        if !is_open || stream.send_data(data, is_last).is_err() || is_last {
-            return Ok(());
+        while !data.is_empty() {
+            // Capacity is reserved only for bytes at hand, so that a quiet stream takes none from others.
+            stream.reserve_capacity(data.len().min(MAX_UNSENT_BYTES));
+            if !poll_fn(|cx| poll_window(stream, cx)).await {
+                return Ok(());
+            }
+            note_progress();
+            let part = data.split_to(data.len().min(stream.capacity()));
+            let is_last = data.is_empty() && body.is_end_stream();
+            if stream.send_data(part, is_last).is_err() || is_last {
+                return Ok(());
+            }
         }
     }
 }

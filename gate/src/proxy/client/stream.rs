@@ -85,18 +85,11 @@ impl ClientStream {
     /// Holds the end of the client's bytes back while the client may still read a response.
     #[cold]
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let phase = self.watch.phase();
-        if !self.has_ended && self.half_closed.is_none() && !self.is_tls && self.socket.try_flush()
-        {
-            self.half_closed = self
-                .socket
-                .with_stream(|stream| HalfClosed::probe(stream, phase));
+        if !self.has_ended && self.half_closed.is_none() && !self.is_tls {
+            self.half_closed = HalfClosed::probe(&self.socket, &self.watch);
         }
         if let Some(half_closed) = self.half_closed.as_mut().filter(|_| !self.has_ended) {
-            ready!(
-                self.socket
-                    .with_stream(|stream| half_closed.poll_end(stream, phase, cx))
-            );
+            ready!(half_closed.poll_end(&self.socket, self.watch.phase(), cx));
         }
         self.has_ended = true;
         Poll::Ready(())
@@ -160,10 +153,12 @@ impl AsyncWrite for ClientStream {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.check_intact()?;
-        if self
-            .half_closed
+        let Self {
+            half_closed, watch, ..
+        } = &mut *self;
+        if half_closed
             .as_mut()
-            .is_some_and(|half_closed| half_closed.take_is_ahead())
+            .is_some_and(|half_closed| half_closed.note_write(watch))
         {
             return Poll::Ready(Ok(1));
         }

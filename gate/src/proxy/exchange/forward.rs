@@ -233,6 +233,10 @@ fn begin_download(
     if is_open_ended && version == Version::HTTP_10 {
         exchange.watch.ends_by_close.set(true);
     }
+    exchange
+        .watch
+        .is_chunked
+        .set(is_open_ended && version == Version::HTTP_11);
     // The rest of a refused body may never come, or never be read.
     if !upload.is_end_stream() && !response.status().is_success() {
         response

@@ -10,7 +10,9 @@ use tokio::{
 };
 
 use super::{
-    frames::{END_HEADERS, Frames, PING, WHOLE, frame, head},
+    frames::{
+        DATA, END_HEADERS, END_STREAM, Frames, PING, SETTINGS, WHOLE, WINDOW_UPDATE, frame, head,
+    },
     setup::channel,
 };
 use crate::gateway::support::{
@@ -232,4 +234,37 @@ async fn a_stop_waits_neither_for_idle_connections_nor_without_end_for_busy_ones
         gate.signal(Signal::SIGTERM);
         assert!(gate.ended().await.success());
     }
+}
+
+#[tokio::test]
+async fn a_silent_connection_with_http2_makes_room_at_once() {
+    let backend = Backend::echo().await;
+    let gate = Gate::new(&backend.requests("")).set("workers", 1);
+    let gate = gate
+        .set("client.max_connections", 1)
+        .set_text("timeouts.drain_idle", "1h");
+    let gate = gate.start().await;
+    let mut silent = Frames::send(gate.http, &[frame(PING, 0, 0, &[0; 8])]).await;
+    silent.wait_for("pong").await;
+    assert_eq!(gate.get("/", &[]).await.status, 200);
+    silent.0.rest().await;
+}
+
+#[tokio::test]
+async fn a_response_that_waits_for_its_window_keeps_its_connection_and_its_slot() {
+    let backend = Backend::with(async |_| answer(200, "abc")).await;
+    let requests = backend.requests("[[limit]]\nname = 'l'\nconcurrent = '1 requests'");
+    let gate = Gate::new(&requests).start().await;
+    let window_of_one_byte = frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 1]);
+    let mut slow = Frames::send(gate.http, &[window_of_one_byte, head(WHOLE, 1, &[])]).await;
+    while slow.read().await.unwrap().0 != DATA {}
+    assert_eq!(gate.get("/", &[]).await.status, 429);
+    slow.0
+        .write(frame(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 2]))
+        .await;
+    while slow.read().await.unwrap() != (DATA, END_STREAM, 1, b"bc".into()) {}
+    until("the slot is free", async || {
+        gate.get("/", &[]).await.status == 200
+    })
+    .await;
 }

@@ -2,11 +2,16 @@
 
 mod reply;
 
-use std::{cell::Cell, pin::pin, rc::Rc};
+use std::{
+    cell::Cell,
+    pin::pin,
+    rc::Rc,
+    task::{Context, Waker},
+};
 
 use bytes::Bytes;
 use h2::{
-    RecvStream,
+    Reason, RecvStream,
     server::{Builder, SendResponse},
 };
 use http::Request;
@@ -75,7 +80,13 @@ pub(super) async fn serve(
         return;
     };
     let ended = watch.guard(pin!(streams.accept(&mut connection))).await;
-    if ended.is_some() || watch.is_evicted() {
+    if ended.is_some() {
+        return;
+    }
+    if watch.is_evicted() {
+        // GOAWAY tells the client which of its requests it can repeat. Nothing waits for it to be sent.
+        connection.abrupt_shutdown(Reason::NO_ERROR);
+        let _ = connection.poll_closed(&mut Context::from_waker(Waker::noop()));
         return;
     }
     connection.graceful_shutdown();
@@ -129,7 +140,9 @@ impl Streams {
         let streams = self.clone();
         spawn_local(async move {
             let worker = &streams.client.worker;
-            let sent = watch.guard(pin!(reply.send(response, worker))).await;
+            let sent = watch
+                .guard(pin!(reply.send(response, worker, &watch)))
+                .await;
             streams.end(reply.has_head());
             if let Some(cause) = watch.cause() {
                 reply.cut_off(cause, sent.and_then(|sent| sent.err()?.reset));

@@ -26,6 +26,7 @@ use crate::proxy::{
     },
     grpc,
     upstream::upload::expects_continue,
+    watch::Watch,
     worker::Worker,
 };
 
@@ -70,6 +71,7 @@ impl Reply {
         &mut self,
         mut response: impl Future<Output = Response<Answer>> + Unpin,
         worker: &Worker,
+        watch: &Watch,
     ) -> Result<(), Incomplete> {
         // The response comes first, so that a request counts in the limits even if it is reset at once.
         let response = poll_fn(|cx| {
@@ -105,7 +107,9 @@ impl Reply {
         let head = Response::from_parts(head, ());
         self.stream = self.respond.send_response(head, is_empty).ok();
         match &mut self.stream {
-            Some(stream) if !is_empty => send_body(&mut body, stream).await,
+            Some(stream) if !is_empty => {
+                send_body(&mut body, stream, || watch.note_progress()).await
+            }
             _ => Ok(()),
         }
     }

@@ -158,7 +158,7 @@ impl Http2 {
         let response = started.map(|(response, mut stream)| {
             *uploading = (!is_empty).then(|| {
                 Task::spawn(async move {
-                    if send_body(&mut body, &mut stream).await.is_err() {
+                    if send_body(&mut body, &mut stream, || ()).await.is_err() {
                         stream.send_reset(Reason::CANCEL);
                     }
                 })
