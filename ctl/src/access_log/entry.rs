@@ -36,6 +36,9 @@ pub(crate) struct Entry {
     pub(super) is_preflight: bool,
     #[serde(default)]
     pub(super) is_subrequest: bool,
+    /// True if the status is the client's doing, after the service had the request.
+    #[serde(default)]
+    pub(super) is_ended_by_client: bool,
     pub(super) auth: Option<String>,
     pub(super) customer: Option<String>,
     pub(super) user: Option<String>,

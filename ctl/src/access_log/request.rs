@@ -93,15 +93,16 @@ impl<'a> Request<'a> {
         response: Response,
     ) -> Result<u64, Gap> {
         let status = self.entry.status;
+        let has_verdict = status != CLIENT_LEFT && !self.entry.is_ended_by_client;
         let is_metered = limit.cost.is_some();
         match response {
             Response::Own(status) if is_metered || !limit.counts_status(status) => Ok(0),
             Response::Unseen if !limit.counted_statuses.is_empty() => Ok(0),
             Response::Unknown if is_metered => Err(Gap::Cost),
             Response::Unknown if !limit.counted_statuses.is_empty() => Err(Gap::Status),
-            Response::Logged if status != CLIENT_LEFT && !limit.counts_status(status) => Ok(0),
+            Response::Logged if has_verdict && !limit.counts_status(status) => Ok(0),
             Response::Logged if is_metered => {
-                let is_free = status >= 400 && !matches!(status, CLIENT_LEFT | TIMED_OUT);
+                let is_free = has_verdict && status >= 400 && status != TIMED_OUT;
                 self.entry
                     .cost_for(limit)
                     .or(is_free.then_some(0))

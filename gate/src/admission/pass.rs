@@ -1,6 +1,6 @@
 //! An admitted request, until its answer has ended.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use http::{HeaderMap, StatusCode};
 use weir_model::{requests::LimitHeaders, usage::Sums};
@@ -68,8 +68,15 @@ impl Pass {
         steps.flat_map(Step::shadow_limits).cloned().collect()
     }
 
-    /// Takes the head of the answer, and adds the route's `limit_headers` to it.
-    pub fn begin_answer(&mut self, status: StatusCode, headers: &mut HeaderMap) {
+    /// Returns the time for which limits have held the request.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        let steps = self.0.iter().flat_map(|held| held.steps());
+        steps.map(|step| step.counted.delay()).sum()
+    }
+
+    /// Takes the head of the answer. Without this call, the request costs as much as one whose client has left.
+    pub fn begin_answer(&mut self, status: StatusCode, headers: &HeaderMap) {
         let Some(held) = &mut self.0 else { return };
         if held.is_subrequest && status.is_success() {
             held.steps_mut()
@@ -78,6 +85,11 @@ impl Pass {
         held.steps_mut()
             .for_each(|step| step.begin_answer(status, headers));
         held.billing.begin_answer(status, headers);
+    }
+
+    /// Adds the route's `limit_headers` to the head of the answer.
+    pub fn add_limit_headers(&self, headers: &mut HeaderMap) {
+        let Some(held) = &self.0 else { return };
         let standings = || held.steps().flat_map(Step::standings);
         if held.limit_headers.has_standard {
             for (name, value) in standing::standard_headers(standings()) {
@@ -104,10 +116,11 @@ impl Pass {
     ///
     /// # Errors
     ///
-    /// The [`Refusal`], if other requests have used up a quota in the meantime.
-    pub async fn charge_prompt(&mut self, bytes: u64) -> Result<(), Refusal> {
+    /// The [`Refusal`], if other requests have used up a quota in the meantime. With `is_refundable`, the limits of
+    /// its step then have their hits back.
+    pub async fn charge_prompt(&mut self, bytes: u64, is_refundable: bool) -> Result<(), Refusal> {
         for step in self.0.iter_mut().flat_map(|held| held.steps_mut()) {
-            step.charge_prompt(bytes).await?;
+            step.charge_prompt(bytes, is_refundable).await?;
         }
         Ok(())
     }

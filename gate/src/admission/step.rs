@@ -254,8 +254,12 @@ impl Step {
         meters.any(Meter::awaits_prompt)
     }
 
-    /// Charges the growth of a prompt without a length. After a refusal all limits have their hits back.
-    pub(super) async fn charge_prompt(&mut self, bytes: u64) -> Result<(), Refusal> {
+    /// Charges the growth of a prompt without a length.
+    pub(super) async fn charge_prompt(
+        &mut self,
+        bytes: u64,
+        is_refundable: bool,
+    ) -> Result<(), Refusal> {
         let enforced = self.items.iter_mut().take_while(|item| !item.is_shadow());
         for (index, item) in enforced.enumerate() {
             if let Some(tokens) = item
@@ -264,7 +268,11 @@ impl Step {
                 .and_then(|meter| meter.take_growth(bytes))
             {
                 let timeout = longest_timeout(item.rule.limit.is_strict, self.counted.counting());
-                if !self.counted.raise(index, tokens, timeout).await {
+                if !self
+                    .counted
+                    .raise(index, tokens, is_refundable, timeout)
+                    .await
+                {
                     break;
                 }
             }

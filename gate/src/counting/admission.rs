@@ -140,17 +140,27 @@ impl Reservation {
     }
 
     /// Adds hits to the charge of a quota, also beyond it. If other requests have used the quota up, it refuses this one
-    /// after all, gives all hits back, and returns false.
-    pub async fn raise(&mut self, index: usize, hits: u32, timeout: Duration) -> bool {
+    /// after all, gives all hits back if it `is_refundable`, and returns false.
+    pub async fn raise(
+        &mut self,
+        index: usize,
+        hits: u32,
+        is_refundable: bool,
+        timeout: Duration,
+    ) -> bool {
         let own = self.charges[index].hits + i64::from(hits);
         let more = Charge {
             // Only one of the request's own hits has to fit.
             overdraft: u32::try_from(own - 1).unwrap_or(u32::MAX),
             ..self.charges[index].with_hits(hits.into())
         };
-        let outcome = self.counting.charge_all(&[more], timeout).await[0];
+        let mut outcome = self.counting.charge_all(&[more], timeout).await[0];
         if outcome.verdict != Verdict::Within {
-            self.refund();
+            if is_refundable {
+                self.refund();
+            }
+            // Kept hits can return only to the place where they were counted.
+            outcome.receipt = self.outcomes[index].receipt;
         } else if outcome.receipt == self.outcomes[index].receipt {
             self.charges[index].hits += more.hits;
         } else {

@@ -1,10 +1,14 @@
 //! An admitted request on its way to a service: its throttle, its endpoint and its bounds.
 
-use std::{pin::pin, sync::Arc, time::Instant};
+use std::{
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::FutureExt as _;
 use http::{
-    HeaderMap, HeaderValue, Method, Response, Version,
+    HeaderMap, HeaderValue, Method, Response, StatusCode, Version,
     header::{CONNECTION, CONTENT_TYPE, TRANSFER_ENCODING},
     request::Parts,
 };
@@ -34,6 +38,12 @@ use crate::{
     },
     throttle::{self, Permit, Throttle},
 };
+
+/// The pause of a client's body after which a broken connection is the client's doing: the service has given up on it.
+const WITHHELD_BODY: Duration = Duration::from_secs(1);
+
+/// The end of the wait for the head of a response.
+type Ending = Result<Result<Response<Content>, Refusal>, Expired>;
 
 /// The kind of a request, which selects the version of HTTP towards the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,13 +138,36 @@ pub(super) async fn forward(
     exchange.log("endpoint", &target.url);
     if !exchange.is_sent {
         exchange.pass.refund();
+    } else if is_ended_by_client(exchange, route, &timeouts, &result) {
+        exchange.note_end_by_client();
     }
-    if matches!(result, Err(Expired::Route)) {
+    if matches!(result, Err(Expired::Route)) && !exchange.is_ended_by_client {
         service.record(&target, Outcome::Timeout, Instant::now());
     }
     let mut response = result.map_err(|_| Refusal::timeout())??;
     begin_download(exchange, route, head.version, &upload, &mut response);
     Ok(response)
+}
+
+/// Returns true if the client has kept a request that the service received from getting the service's verdict.
+fn is_ended_by_client(
+    exchange: &Exchange,
+    route: &Route,
+    timeouts: &Timeouts,
+    result: &Ending,
+) -> bool {
+    let upload = exchange.upload.as_deref();
+    match result {
+        // A service that follows the client's deadline fails at the same moment as the gate.
+        Ok(Ok(response)) => response.status().is_server_error() && timeouts.has_client_given_up(),
+        _ if timeouts.has_client_given_up() => true,
+        Ok(Err(refusal)) if refusal.status == StatusCode::BAD_GATEWAY => {
+            upload.is_some_and(|upload| upload.pause() >= WITHHELD_BODY)
+        }
+        Ok(Err(refusal)) => refusal.is_after_request,
+        Err(Expired::Route) => exchange.pass.delay() > route.timeout / 2,
+        Err(Expired::Other) => false,
+    }
 }
 
 fn no_endpoint(exchange: &mut Exchange, permit: Option<Permit>) -> Refusal {
@@ -163,7 +196,7 @@ async fn pass_throttle(
 /// Runs a call in its slot, and tells the throttle its outcome.
 async fn in_slot<F>(mut slot: Slot, timeouts: &Timeouts, mut call: F) -> F::Output
 where
-    F: Future<Output = Result<Result<Response<Content>, Refusal>, Expired>> + Unpin,
+    F: Future<Output = Ending> + Unpin,
 {
     let result = if !timeouts.is_extended() {
         slot.during(call).await

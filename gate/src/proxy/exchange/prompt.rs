@@ -17,14 +17,81 @@ pub(super) async fn charge_during(
     let (checkpoint, mut parts) = Checkpoint::new();
     call.upload.set_checkpoint(checkpoint);
     let mut running = pin!(call.run());
+    let mut forwarded = Forwarded::Nothing;
     loop {
         let part = tokio::select! {
             result = &mut running => return result,
             Some(part) = parts.recv() => part,
         };
-        if let Err(refusal) = pass.charge_prompt(part.total_bytes).await {
+        let is_refundable = !forwarded.may_be_complete();
+        if let Err(refusal) = pass.charge_prompt(part.total_bytes, is_refundable).await {
             part.refuse();
-            return Err(refusal.into());
+            let mut refusal = Refusal::from(refusal);
+            refusal.is_after_request = !is_refundable;
+            return Err(refusal);
+        }
+        forwarded = part
+            .bytes
+            .iter()
+            .fold(forwarded, |state, &byte| state.after(byte));
+    }
+}
+
+/// The part of a body that the service has. Only the start of a JSON object is of no use to it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Forwarded {
+    Nothing,
+    /// The end lies in this number of objects, and outside a string.
+    Object(u64),
+    String(u64),
+    Escape(u64),
+    Other,
+}
+
+impl Forwarded {
+    const fn after(self, byte: u8) -> Self {
+        match (self, byte) {
+            (Self::Nothing, b'{') => Self::Object(1),
+            (Self::Nothing, _) if byte.is_ascii_whitespace() => self,
+            (Self::Nothing | Self::Other, _) | (Self::Object(1), b'}') => Self::Other,
+            (Self::Object(depth), b'{') => Self::Object(depth + 1),
+            (Self::Object(depth), b'}') => Self::Object(depth - 1),
+            (Self::Object(depth), b'"') | (Self::Escape(depth), _) => Self::String(depth),
+            (Self::String(depth), b'"') => Self::Object(depth),
+            (Self::String(depth), b'\\') => Self::Escape(depth),
+            (Self::Object(_) | Self::String(_), _) => self,
+        }
+    }
+
+    fn may_be_complete(self) -> bool {
+        self == Self::Other
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_object_may_be_complete_from_its_last_byte_on() {
+        for seed in 0..500 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut text = || {
+                String::from_iter((0..4).filter_map(|_| random.choice(['{', '}', '"', '\\', 'ä'])))
+            };
+            let object = json!({ text(): [{ text(): text() }, {}], text(): text() });
+            let body = format!("\n{object}{}", text());
+            let states = body.bytes().scan(Forwarded::Nothing, |state, byte| {
+                *state = state.after(byte);
+                Some(state.may_be_complete())
+            });
+            let last = object.to_string().len();
+            assert!(
+                states.eq((0..body.len()).map(|at| at >= last)),
+                "seed {seed}: {body}"
+            );
         }
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct Refusal {
     /// The cause in words, where the status does not tell it.
     pub(crate) detail: Option<String>,
     pub(super) limit: Option<Arc<str>>,
+    /// True if the client's body has caused it, when the service may have had all that it needs to act.
+    pub(super) is_after_request: bool,
     headers: Vec<(HeaderName, HeaderValue)>,
     /// A media type and a body in place of the usual ones.
     body: Option<Box<(HeaderValue, String)>>,
@@ -32,6 +34,7 @@ impl Refusal {
             reason,
             detail: None,
             limit: None,
+            is_after_request: false,
             headers: Vec::new(),
             body: None,
         }
@@ -164,9 +167,13 @@ impl From<admission::Refusal> for Refusal {
 
 impl From<UploadError> for Refusal {
     fn from(error: UploadError) -> Self {
-        match error {
+        let refusal = match error {
             UploadError::TooLarge => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),
             UploadError::Malformed => Self::malformed(error),
+        };
+        Self {
+            is_after_request: true,
+            ..refusal
         }
     }
 }

@@ -77,6 +77,8 @@ pub(super) struct Exchange {
     pub(super) is_permission: bool,
     /// True once an endpoint may have processed the request.
     pub(super) is_sent: bool,
+    /// True if the status of a sent request is the client's doing. It then refunds nothing.
+    pub(super) is_ended_by_client: bool,
     pub(super) enrolment: Enrolment,
     pub(super) upload: Option<Rc<UploadReport>>,
     /// The phase in which the response waits for the service's next bytes.
@@ -129,6 +131,7 @@ impl Exchange {
             pass: Pass::default(),
             is_permission: false,
             is_sent: false,
+            is_ended_by_client: false,
             status: 0,
             enrolment: Enrolment::default(),
             upload: None,
@@ -307,6 +310,12 @@ impl Exchange {
         }
     }
 
+    #[cold]
+    pub(super) fn note_end_by_client(&mut self) {
+        self.is_ended_by_client = true;
+        self.log_flag("is_ended_by_client");
+    }
+
     /// Counts a response with a server error of gRPC as 5xx, unless its status has another class than 2xx already.
     pub(super) fn count_grpc_error(&self, status: u16) {
         if status == StatusCode::OK {
@@ -317,7 +326,10 @@ impl Exchange {
 
     /// Adds the gate's headers to the head of the answer, and counts the request.
     pub(super) fn answer(&mut self, status: StatusCode, verdict: Verdict, headers: &mut HeaderMap) {
-        self.pass.begin_answer(status, headers);
+        if !self.is_ended_by_client {
+            self.pass.begin_answer(status, headers);
+        }
+        self.pass.add_limit_headers(headers);
         let id = std::mem::replace(&mut self.id, HeaderValue::from_static(""));
         if let Some(own) = headers.insert(&X_REQUEST_ID, id)
             && let Some(line) = &mut self.line
@@ -386,7 +398,7 @@ impl Exchange {
             )) => Sums::REFUSAL,
             _ if self.is_sent || self.is_permission => Sums {
                 requests: 1,
-                failed: (self.status >= 500).into(),
+                failed: (self.status >= 500 && !self.is_ended_by_client).into(),
                 cost: route.cost.into(),
                 ..self.pass.tokens()
             },
@@ -440,6 +452,9 @@ impl Drop for Exchange {
             }
         } else {
             let cause = self.cause().unwrap_or(Cause::Cancelled);
+            if self.is_sent && cause.status() < 500 {
+                self.note_end_by_client();
+            }
             self.count(
                 cause.status(),
                 Verdict::Failed(cause.reason()),

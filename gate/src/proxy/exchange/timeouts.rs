@@ -53,6 +53,11 @@ impl Timeouts {
         self.extended.is_some()
     }
 
+    /// Returns true if the client's own deadline has passed.
+    pub(super) fn has_client_given_up(&self) -> bool {
+        self.client.is_some_and(|own| self.begun.elapsed() >= own)
+    }
+
     /// Returns the deadline of a request that has neither an upload nor an extension.
     pub(super) fn plain_deadline(&self) -> Instant {
         self.begun + self.client.map_or(self.route, |own| own.min(self.route))

@@ -1,5 +1,6 @@
 //! The approval of each part of an upload by its request, which runs in another task.
 
+use bytes::Bytes;
 use futures::{FutureExt as _, future::LocalBoxFuture};
 use tokio::sync::{mpsc, oneshot};
 
@@ -10,6 +11,7 @@ pub(crate) struct Checkpoint(mpsc::Sender<Part>);
 
 /// A part of a body that waits at a checkpoint. Dropping it lets it pass.
 pub(crate) struct Part {
+    pub(crate) bytes: Bytes,
     /// The length of the body up to the end of this part.
     pub(crate) total_bytes: u64,
     refusal: oneshot::Sender<UploadError>,
@@ -25,11 +27,13 @@ impl Checkpoint {
     /// Returns the wait for the decision about a part; `None` if it needs none.
     pub(super) fn submit(
         &self,
+        bytes: Bytes,
         total_bytes: u64,
     ) -> Option<LocalBoxFuture<'static, Result<(), UploadError>>> {
         let (refusal, decision) = oneshot::channel();
         self.0
             .try_send(Part {
+                bytes,
                 total_bytes,
                 refusal,
             })

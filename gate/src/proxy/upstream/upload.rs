@@ -67,10 +67,17 @@ impl UploadReport {
         self.waits_since.get().is_some()
     }
 
+    /// Returns the length of the present wait for the client's bytes.
+    pub(crate) fn pause(&self) -> Duration {
+        self.waits_since
+            .get()
+            .map(|since| since.elapsed())
+            .unwrap_or_default()
+    }
+
     /// Returns the sum of all waits for the client's bytes.
     pub(crate) fn waited(&self) -> Duration {
-        let present = self.waits_since.get().map(|since| since.elapsed());
-        self.earlier_waits.get() + present.unwrap_or_default()
+        self.earlier_waits.get() + self.pause()
     }
 
     /// Returns the time since which only the service has delayed the request, once the upload has begun.
@@ -222,7 +229,7 @@ impl Reading {
         let data = read.inspect_err(|&error| self.report.error.set(Some(error)))?;
         if let Some(checkpoint) = &self.checkpoint
             && let Some(part) = data.as_ref().filter(|_| is_new)
-            && let Some(consent) = checkpoint.submit(self.report.bytes())
+            && let Some(consent) = checkpoint.submit(part.clone(), self.report.bytes())
         {
             self.repeated = part.clone();
             self.consent = Some(consent);

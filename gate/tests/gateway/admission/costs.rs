@@ -274,6 +274,37 @@ async fn a_prompt_is_refused_before_its_end_if_another_takes_the_quota() {
 }
 
 #[tokio::test]
+async fn a_refused_upload_stays_charged_if_the_service_has_a_whole_prompt() {
+    in_one_window(DAY, async || {
+        for (start, left) in [(r#"{"prompt":"}\"}"#, 8), (r#"{"prompt":"{["} "#, 7)] {
+            let streams = Streams::start().await;
+            let calls = "[[limit]]\nname = 'calls'\nquota = '10 requests/day'";
+            let requests = streams.backend.requests(&[MODEL_TOKENS, calls].concat());
+            let gate = Gate::new(&requests).start().await;
+            let first_chunk = format!("{CHUNKED}{:x}\r\n{start}\r\n", start.len());
+            let mut slow = Raw::send(gate.http, first_chunk).await;
+            gate.metric_reaches(ADMITTED, 2.0).await;
+            let prompt = request("POST", "/", &[], &"word".repeat(10_000));
+            let response = Client::http1(gate.http).await.open(prompt).await.unwrap();
+
+            slow.write(format!("1000\r\n{}\r\n", " ".repeat(4_096)))
+                .await;
+            assert_eq!(slow.reply().await.unwrap().status, 429);
+            streams.send(r#"{"usage":{"input_tokens":60,"output_tokens":10}}"#);
+            streams.end();
+            response.collect().await.unwrap();
+            let next = open(&gate).await;
+            let state = next.headers()["ratelimit"].to_str().unwrap();
+            assert!(
+                state.contains(&format!("\"calls\";r={left};")),
+                "{start}: {state}"
+            );
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_estimate_of_a_prompt_does_not_refuse_its_own_later_chunks() {
     let backend = Backend::with(async |_| answer(200, r#"{"eval_count":5000}"#)).await;
     let gate = Gate::new(&backend.requests(MODEL_TOKENS)).start().await;

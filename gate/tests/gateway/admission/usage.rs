@@ -193,3 +193,18 @@ async fn a_full_disk_and_a_rotation_lose_no_record() {
     assert!(files.iter().all(|file| !totals(file).0.is_empty()));
     assert_eq!(gate.metric("weir_usage_lost_total").await, 0.0);
 }
+
+#[tokio::test]
+async fn a_request_that_its_own_deadline_ends_has_not_failed() {
+    let backend = Backend::with(async |_| std::future::pending().await).await;
+    let gate =
+        recording(&backend.requests("auth = 'keys'\n[[auth]]\nname = 'keys'\napi_keys = {}"));
+    add_keys(&gate, "keys", &[("acme", None)]);
+    let gate = gate.start().await;
+    let headers = [("x-api-key", "key-of-acme"), ("grpc-timeout", "1S")];
+    assert_eq!(gate.get("/", &headers).await.status, 504);
+    assert_eq!(
+        totals_after_stop(gate).await,
+        ["keys/acme - all [1, 0, 0, 1, 0, 0]"]
+    );
+}

@@ -2,6 +2,7 @@
 
 mod access_log;
 mod cut_off;
+mod endings;
 mod endpoints;
 mod fast_path;
 mod frames;
