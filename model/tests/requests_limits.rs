@@ -250,3 +250,25 @@ proptest! {
         prop_assert!(!encode(&one).strip_prefix("host:").unwrap().contains([',', '/', ':']));
     }
 }
+
+#[test]
+fn plans_that_cannot_share_a_rate_are_reported() {
+    const PLANS: &str = "plans.gold = '50 requests/min'";
+    for (kind, lines, is_reported) in [
+        ("rate", PLANS.to_owned(), true),
+        ("rate", format!("per = 'route'\n{PLANS}"), true),
+        ("rate", format!("per = 'plan'\n{PLANS}"), false),
+        ("rate", format!("per = ['route', 'user']\n{PLANS}"), false),
+        ("rate", "plans.gold = 'unlimited'".to_owned(), false),
+        ("quota", PLANS.to_owned(), false),
+    ] {
+        let found = problems(&file(&lines).replace("quota", kind));
+        let is_about_plans =
+            |line: &&String| line.contains("warning: the plans do not share this rate");
+        assert_eq!(
+            found.iter().filter(is_about_plans).count(),
+            usize::from(is_reported),
+            "{found:?}"
+        );
+    }
+}

@@ -1,6 +1,6 @@
 //! The reset of one counter by an operator.
 
-use std::{net::IpAddr, time::Duration};
+use std::{iter::once, net::IpAddr, time::Duration};
 
 use percent_encoding::percent_decode_str;
 use weir_gate_core::{crowding, routing};
@@ -42,11 +42,24 @@ impl Rules {
         if matches!(rule.limit.allowance, Allowance::Concurrent { .. }) {
             return Err(ResetError::Concurrent(name.to_owned()));
         }
-        let key = self.parse_key(rule, key).ok_or_else(|| key_error(rule))?;
+        let (values, only_plan) = split_own_bucket(&rule.limit, key);
+        let mut key = self
+            .parse_key(rule, values)
+            .ok_or_else(|| key_error(rule))?;
         let counting = self.admission.counting();
         // Arms of experiments, and plans with another period, may have a counter of their own.
         for rule in self.limits.iter().filter(|rule| *rule.name == *name) {
-            for allowance in rule.limit.allowances() {
+            let limit = &rule.limit;
+            let of_plans = limit
+                .plans
+                .iter()
+                .filter_map(|(plan, own)| Some((Some(&**plan), (*own)?)));
+            for (plan, allowance) in once((None, limit.allowance)).chain(of_plans) {
+                if only_plan.is_some_and(|only| plan != Some(only)) {
+                    continue;
+                }
+                let mut key = key.clone();
+                limit.push_own_bucket(&mut key, plan);
                 let charge = rule.charge(counting, &key, allowance, 0, Duration::ZERO);
                 let shared = rule.shared_charge(counting, &key, charge);
                 let is_reset = matches!(allowance, Allowance::Concurrent { .. })
@@ -57,6 +70,7 @@ impl Rules {
                 }
             }
         }
+        rule.limit.push_own_bucket(&mut key, only_plan);
         Ok(key)
     }
 
@@ -128,6 +142,20 @@ impl Rules {
                 hashed(self.admission.counting(), part, trimmed.as_bytes())
             }
         }
+    }
+}
+
+/// Divides a key into the values of `per` and the plan whose own bucket it names. Without a plan it names all buckets.
+fn split_own_bucket<'a>(limit: &'a RequestLimit, key: &'a str) -> (&'a str, Option<&'a str>) {
+    let (values, last) = key.rsplit_once(',').unwrap_or(("", key));
+    let is_named = |plan: &&String| {
+        let mut own = String::new();
+        limit.push_own_bucket(&mut own, Some(plan));
+        !own.is_empty() && own == last.trim()
+    };
+    match limit.plans.keys().find(is_named) {
+        Some(plan) => (values, Some(plan)),
+        None => (key, None),
     }
 }
 

@@ -55,7 +55,10 @@ impl Entrance {
         let value = match &record.experiment.unit {
             Unit::Source => return assignment.assign_address(request.address()),
             Unit::Key => {
-                let key = self.keyed_like.as_ref().map(|limit| limit.key(request));
+                let key = self
+                    .keyed_like
+                    .as_ref()
+                    .map(|limit| limit.key_of_parts(request));
                 return assignment.assign_text(&key.unwrap_or_default());
             }
             Unit::Id => return None,

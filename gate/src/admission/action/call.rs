@@ -165,6 +165,12 @@ impl<'a> Call<'a> {
     }
 
     /// Returns a key as [`RequestLimit::key`] writes it, with `shared` in place of the address and the attributes.
+    fn counter_key(&self, limit: &RequestLimit, shared: Option<Prefix>) -> String {
+        let mut key = self.join_key(limit, &limit.per, self.plan, shared);
+        limit.push_own_bucket(&mut key, self.plan);
+        key
+    }
+
     fn join_key(
         &self,
         limit: &RequestLimit,
@@ -204,7 +210,7 @@ impl Requester for Call<'_> {
     }
 
     fn key(&self, limit: &RequestLimit) -> String {
-        self.join_key(limit, &limit.per, self.plan, None)
+        self.counter_key(limit, None)
     }
 
     /// A call that lacks a value of the minimum borrows, so that a new `minimum` breaks no application.
@@ -226,7 +232,7 @@ impl Requester for Call<'_> {
     }
 
     fn shared_key(&self, limit: &RequestLimit, network: Prefix) -> String {
-        self.join_key(limit, &limit.per, self.plan, Some(network))
+        self.counter_key(limit, Some(network))
     }
 
     fn networks(&self, limit: &RequestLimit) -> Vec<Prefix> {

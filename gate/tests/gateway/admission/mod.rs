@@ -12,6 +12,7 @@ mod limits;
 mod minimums;
 mod per;
 mod places;
+mod plans;
 mod recipes;
 mod responses;
 mod several;

@@ -2,7 +2,7 @@
 //!
 //! A key is a text with one value for each part of `per`, joined by commas. Values that clients choose are hashed or
 //! percent-encoded, and have a label that no address has. Only a customer's name can contain a comma, so different
-//! values give different keys.
+//! values give different keys. A plan with a bucket of its own follows as a last value.
 
 use alloc::string::String;
 use core::{
@@ -10,8 +10,11 @@ use core::{
     net::IpAddr,
 };
 
-use super::{RequestLimit, facts::RequestFacts};
-use crate::{prefix::Prefix, requests::push_attribute};
+use super::{Allowance, RequestLimit, facts::RequestFacts};
+use crate::{
+    prefix::Prefix,
+    requests::{Route, push_attribute},
+};
 
 /// Maximum length of a host or a segment in a key. The address counts in place of a longer one.
 const MAX_READABLE_BYTES: usize = 256;
@@ -168,6 +171,13 @@ impl PrefixLengths {
 impl RequestLimit {
     /// Returns the key of a request's counter.
     pub fn key(&self, request: &impl RequestFacts) -> String {
+        let mut key = self.key_of_parts(request);
+        self.push_own_bucket(&mut key, request.plan());
+        key
+    }
+
+    /// Returns the values of `per` in that key.
+    pub fn key_of_parts(&self, request: &impl RequestFacts) -> String {
         let network = self.prefix.network(request.address());
         Self::join_key(&self.per, request, request.plan(), network, |part| {
             part.chosen_value(request)
@@ -197,7 +207,36 @@ impl RequestLimit {
 
     /// Returns the key that has `network` in place of the address and of all values that the client has chosen.
     pub fn shared_key(&self, request: &impl RequestFacts, network: Prefix) -> String {
-        Self::join_key(&self.per, request, request.plan(), network, |_| None)
+        let mut key = Self::join_key(&self.per, request, request.plan(), network, |_| None);
+        self.push_own_bucket(&mut key, request.plan());
+        key
+    }
+
+    /// Returns true for a rate with plans whose `per` does not tell the plans apart. One bucket cannot refill at two
+    /// rates, so each of these plans has its own.
+    #[inline]
+    #[must_use]
+    pub fn has_buckets_for_plans(&self) -> bool {
+        !self.plans.is_empty()
+            && matches!(self.allowance, Allowance::Rate { .. })
+            && !self.per.iter().any(Per::is_from_credential)
+    }
+
+    /// Appends a client's plan to a key, if that plan has a bucket of its own.
+    #[inline]
+    pub fn push_own_bucket(&self, key: &mut String, plan: Option<&str>) {
+        if self.has_buckets_for_plans() && plan.is_some_and(|plan| self.plans.contains_key(plan)) {
+            key.extend((!key.is_empty()).then_some(','));
+            Self::push_plan(key, plan);
+        }
+    }
+
+    /// Returns for each `path:NAME` the position of that variable in a route.
+    pub fn counted_positions(&self, route: &Route) -> impl Iterator<Item = Option<usize>> {
+        self.per.iter().filter_map(|part| match part {
+            Per::Path(name) => Some(route.variable_position(name)),
+            _ => None,
+        })
     }
 
     /// Returns true if all requests of a key come from one client's address.

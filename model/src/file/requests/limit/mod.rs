@@ -471,6 +471,18 @@ impl<'d> Keys<'d> {
                 "without a fleet no packets are dropped; offenders get 429",
             ));
         }
+        if let Some(value) = self
+            .plans
+            .as_ref()
+            .filter(|_| limit.has_buckets_for_plans() && limit.plans.values().any(Option::is_some))
+        {
+            value.warning(
+                Diagnostic::new(
+                    "the plans do not share this rate: each has a bucket of its own, which all its customers use together",
+                )
+                .suggest("add \"customer\" or \"plan\" to `per`, or divide one rate with `minimum`"),
+            );
+        }
         let reserve = limit.cost.as_ref().and_then(|cost| cost.reserve);
         if let Some((reserve, value)) = reserve.zip(self.reserve.as_ref()) {
             check_reserve(limit, reserve.get(), value);
