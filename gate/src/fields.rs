@@ -1,10 +1,21 @@
 //! The named parts of a request: headers, cookies, and the parameters of its query.
 
+use std::{borrow::Cow, iter::once};
+
 use http::{
-    HeaderMap, Uri,
+    HeaderMap, HeaderName, Uri,
     header::{CONTENT_LENGTH, COOKIE},
 };
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode, percent_decode_str};
+
+/// The headers and the parameter with which Laravel, Rails, Symfony, WordPress and others let a client name another
+/// method.
+const OVERRIDING_HEADERS: [&str; 3] = [
+    "x-http-method-override",
+    "x-http-method",
+    "x-method-override",
+];
+const OVERRIDING_PARAMETER: &str = "_method";
 
 /// Returns the declared length of a body, in bytes.
 pub(crate) fn content_length(headers: &HeaderMap) -> Option<u64> {
@@ -45,8 +56,12 @@ fn cookie<'a>(name: &str, pair: &'a [u8]) -> Option<&'a [u8]> {
     // Most other cookies differ in the first byte, which saves a call.
     (rest.first() == name.as_bytes().first()).then_some(())?;
     let rest = rest.strip_prefix(name.as_bytes())?;
-    match rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii() {
-        [b'"', value @ .., b'"'] | value => Some(value),
+    rest.trim_ascii_start().strip_prefix(b"=").map(unquoted)
+}
+
+const fn unquoted(value: &[u8]) -> &[u8] {
+    match value.trim_ascii() {
+        [b'"', value @ .., b'"'] | value => value,
     }
 }
 
@@ -64,10 +79,101 @@ pub(crate) fn parameter<'a>(name: &str, pair: &'a str) -> Option<&'a [u8]> {
         .then_some(value.as_bytes())
 }
 
-/// Returns true if the names of two headers differ at most in `-` and `_`.
+/// Returns the values of all cookies that some service finds under a name.
+pub(crate) fn cookies_read_as<'a>(
+    headers: &'a HeaderMap,
+    name: &str,
+) -> impl Iterator<Item = &'a [u8]> {
+    let lines = headers.get_all(COOKIE).into_iter();
+    let pairs = lines.flat_map(|line| cookie_pairs(line.as_bytes()));
+    pairs.filter_map(move |pair| {
+        let (sent, value) = pair.split_at(memchr::memchr(b'=', pair)?);
+        is_read_as(sent.trim_ascii(), name, u8::eq).then(|| unquoted(&value[1..]))
+    })
+}
+
+/// Returns the values of all parameters that some service finds under a name. They are not decoded.
+///
+/// ASP.NET ignores the case of a name, and Rack 2 also begins a parameter after `;`.
+pub(crate) fn parameters_read_as<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a [u8]> {
+    let pairs = uri.query().into_iter().flat_map(|query| query.split('&'));
+    let pairs = pairs.flat_map(|pair| once(pair).chain(pair.split(';').skip(1)));
+    pairs.filter_map(move |pair| {
+        let (sent, value) = pair.split_once('=').unwrap_or((pair, ""));
+        is_read_as(sent.as_bytes(), name, u8::eq_ignore_ascii_case).then_some(value.as_bytes())
+    })
+}
+
+/// Returns true if some service reads the name of a cookie or a parameter as `name`.
+///
+/// PHP drops leading blanks, reads `.`, `[` and a blank as `_`, ends the name at a zero, and takes `name[]` for `name`.
+fn is_read_as(sent: &[u8], name: &str, is_equal: impl Fn(&u8, &u8) -> bool) -> bool {
+    let fold = |byte| {
+        if matches!(byte, b'.' | b'[' | b' ' | b'+') {
+            b'_'
+        } else {
+            byte
+        }
+    };
+    let is_name = |sent: &[u8]| {
+        sent.split_at_checked(name.len())
+            .is_some_and(|(stem, rest)| {
+                matches!(rest, [] | [b'[' | 0, ..])
+                    && stem
+                        .iter()
+                        .zip(name.bytes())
+                        .all(|(&sent, own)| is_equal(&fold(sent), &fold(own)))
+            })
+    };
+    let decoded = Cow::from(percent_decode(sent));
+    let blanks = decoded
+        .iter()
+        .take_while(|byte| matches!(byte, b' ' | b'+'))
+        .count();
+    is_name(sent) || is_name(&decoded[blanks..])
+}
+
+/// Returns the methods that a request asks its service to take in place of its own, in upper case.
+pub(crate) fn overriding_methods(headers: &HeaderMap, uri: &Uri) -> Vec<String> {
+    let lines = headers.iter().filter(|(name, _)| {
+        OVERRIDING_HEADERS
+            .iter()
+            .any(|known| is_alike(known, name.as_str()))
+    });
+    let values = lines.flat_map(|(_, line)| line.as_bytes().split(|&byte| byte == b','));
+    let mut methods = Vec::new();
+    for value in values.chain(parameters_read_as(uri, OVERRIDING_PARAMETER)) {
+        let method = percent_decode(value).decode_utf8_lossy();
+        let method = method
+            .trim_matches(|letter: char| !letter.is_alphanumeric())
+            .to_uppercase();
+        if !method.is_empty() {
+            methods.push(method);
+        }
+    }
+    methods.sort_unstable();
+    methods.dedup();
+    methods
+}
+
+/// Returns true if the names of two headers differ at most in characters other than letters and digits. CGI turns `-`
+/// into `_`, PHP does so with `.` too, and other servers with all of them.
 pub(crate) fn is_alike(one: &str, other: &str) -> bool {
-    let dash = |byte| if byte == b'_' { b'-' } else { byte };
-    one.len() == other.len() && one.bytes().map(dash).eq(other.bytes().map(dash))
+    one.len() == other.len() && one.bytes().map(dashed).eq(other.bytes().map(dashed))
+}
+
+/// Returns the usual spelling of a header's name, which has only letters, digits and `-`; `None` if it has that already.
+pub(crate) fn with_dashes(name: &str) -> Option<HeaderName> {
+    name.bytes().find(|&byte| dashed(byte) != byte)?;
+    HeaderName::from_bytes(&Vec::from_iter(name.bytes().map(dashed))).ok()
+}
+
+const fn dashed(byte: u8) -> u8 {
+    if byte.is_ascii_alphanumeric() {
+        byte
+    } else {
+        b'-'
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,8 @@ use crate::requests_file::{valid, with_route};
 
 const ROUTES: &str = "[[route]]\nname = 'login'\npath = '/login'\nmethods = ['POST']\nservice = 'orders'\n\
     [[route]]\nname = 'user'\nhost = 'a.test'\npath = '/users/{id}'\nfrom = ['192.0.2.0/24']\nservice = 'orders'\n\
-    request_headers.set.x-plan = 'gold'\n";
+    request_headers.set.x-plan = 'gold'\n\
+    [[route]]\nname = 'form'\npath = '/login'\nservice = 'orders'\n";
 const GUARD: &str = "\n[[limit]]\nname = 'guard'\nper = 'address'\nquota = '9 requests/s'";
 const NEW_KEYS: [&str; 11] = [
     "per = 'host'",

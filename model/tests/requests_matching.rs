@@ -124,6 +124,40 @@ fn a_hidden_route_is_found_among_the_most_routes_that_all_cross() {
 }
 
 #[test]
+fn a_method_that_avoids_a_limit_is_reported() {
+    const GET: &str = "methods = 'GET'";
+    let limited = format!("{GET}\n[[limit]]\nname = 'l'\nroutes = 'r0'\nrate = '2 requests/s'");
+    let search = ("/a/search", limited.as_str());
+    let expected = |route| {
+        format!("with another method, /a/search takes route \"{route}\" to the same service")
+    };
+    assert_one_problem(&[search, ("/", "")], &expected("r1"));
+    assert_one_problem(
+        &[search, ("/", ""), ("/{x}", "methods = 'PUT'")],
+        &expected("r2"),
+    );
+    assert_one_problem(
+        &[
+            search,
+            ("/a/search", "methods = 'PUT'"),
+            ("/a", GET),
+            ("/", ""),
+        ],
+        &expected("r3"),
+    );
+    for routes in [
+        &[("/a/search", GET), ("/", "")][..],
+        &[search, ("/", GET)],
+        &[search, ("/", OFFICE)],
+        &[search, ("/a", EXACT)],
+        &[search, ("/a/search", ""), ("/", "")],
+        &[search, ("/b", "")],
+    ] {
+        assert_eq!(problems(routes), [""; 0], "{routes:?}");
+    }
+}
+
+#[test]
 fn a_redirect_to_the_same_route_is_reported() {
     for (location, warnings) in [("/a/", 1), ("/a?b", 1), ("/a/b", 0), ("/ab", 0)] {
         let respond = format!("respond = {{ status = 308, location = '{location}' }}");

@@ -145,6 +145,11 @@ impl RequestFacts for Request<'_> {
         &self.entry.method
     }
 
+    /// The log has neither headers nor queries.
+    fn overriding_methods(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     fn host(&self) -> Cow<'_, str> {
         routing::host_name(&self.entry.host)
     }

@@ -13,7 +13,7 @@ use weir_model::{
 use super::{identity::Identity, requester::Requester};
 use crate::{
     counting::Counting,
-    fields::{cookies, is_alike},
+    fields::{cookies_read_as, is_alike, overriding_methods, parameters_read_as},
     text::Append as _,
 };
 
@@ -58,10 +58,10 @@ impl<'a> Head<'a> {
         match part {
             Per::Header(name) => sole(self.lines(name).map(|line| line.trim_ascii().into())),
             Per::Cookie(name) => sole(
-                cookies(self.headers, name)
+                cookies_read_as(self.headers, name)
                     .map(|value| percent_decode(&unescaped(value)).collect()),
             ),
-            Per::Query(name) => sole(self.parameters(name).map(|value| {
+            Per::Query(name) => sole(parameters_read_as(self.uri, name).map(|value| {
                 let blank_for_plus = |byte| if byte == b'+' { b' ' } else { byte };
                 percent_decode(value).map(blank_for_plus).collect()
             })),
@@ -69,22 +69,7 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// Returns the values of a parameter. Some servers ignore the case of its name, or read `name[]` as `name`.
-    fn parameters(self, name: &str) -> impl Iterator<Item = &'a [u8]> {
-        self.uri
-            .query()
-            .unwrap_or_default()
-            .split('&')
-            .filter_map(move |pair| {
-                let (sent, value) = pair.split_once('=').unwrap_or((pair, ""));
-                let sent = Cow::from(percent_decode(sent.as_bytes()));
-                let (stem, rest) = sent.split_at_checked(name.len())?;
-                (stem.eq_ignore_ascii_case(name.as_bytes()) && matches!(rest, [] | [b'[', ..]))
-                    .then_some(value.as_bytes())
-            })
-    }
-
-    /// Returns the lines of a header. CGI and its heirs read `_` as `-`, so both spellings count.
+    /// Returns the lines of a header, in every spelling of its name.
     fn lines(self, name: &str) -> impl Iterator<Item = &'a [u8]> {
         let lines = self
             .headers
@@ -206,6 +191,10 @@ impl RequestFacts for Subject<'_> {
 
     fn method(&self) -> &str {
         self.head.method
+    }
+
+    fn overriding_methods(&self) -> Vec<String> {
+        overriding_methods(self.head.headers, self.head.uri)
     }
 
     fn host(&self) -> Cow<'_, str> {

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use http::HeaderName;
 use weir_gate_core::routing::Table;
-use weir_model::requests::Requests;
+use weir_model::requests::{Auth, Requests};
 
 use super::{
     exchange::templates::RouteHeaders, report::figures::RouteFigures, secrets::Secrets,
@@ -13,6 +13,7 @@ use super::{
 use crate::{
     admission::Rules,
     experiments::{Flags, Overlay},
+    fields::with_dashes,
     throttle::{Throttle, Throttles},
 };
 
@@ -32,8 +33,13 @@ pub(crate) struct Policy {
     pub(super) table: Table,
     pub(super) rules: Rules,
     pub(crate) flags: Flags,
-    /// The headers that no client may send on any route, because some route sets them. They have `-` for `_`.
-    pub(super) reserved: foldhash::HashSet<HeaderName>,
+    /// The headers that no client may send on any route, because some route sets them. Each name is in its
+    /// usual spelling, with the spelling of a route.
+    pub(super) reserved: foldhash::HashMap<HeaderName, String>,
+    /// The headers from which the gate takes credentials.
+    pub(super) credential_headers: Vec<String>,
+    /// True if the method of a request can decide about its route.
+    pub(super) routes_by_method: bool,
     pub(super) headers: Vec<RouteHeaders>,
     pub(super) services: Vec<Arc<Service>>,
     pub(super) throttles: Vec<Option<Arc<Throttle>>>,
@@ -70,8 +76,20 @@ impl Policy {
                 .map(|route| RouteHeaders::new(route, secrets, &flags))
                 .collect(),
             reserved: reserved
-                .filter_map(|name| name.replace('_', "-").parse().ok())
+                .filter_map(|name| {
+                    Some((
+                        with_dashes(name).or_else(|| name.parse().ok())?,
+                        name.to_owned(),
+                    ))
+                })
                 .collect(),
+            credential_headers: requests
+                .auths
+                .iter()
+                .filter_map(Auth::header)
+                .map(str::to_owned)
+                .collect(),
+            routes_by_method: routes.clone().any(|route| !route.methods.is_empty()),
             throttles: services
                 .iter()
                 .map(|s| throttles.service(&s.name))

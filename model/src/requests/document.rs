@@ -10,7 +10,7 @@ use super::{
     action::Action,
     auth::Auth,
     flag::Flag,
-    limit::RequestLimit,
+    limit::{Per, RequestLimit},
     route::{Handler, Route},
     service::Service,
     version::Version,
@@ -49,6 +49,36 @@ impl Requests {
             Handler::Service(position) => self.services[*position].name.clone(),
             Handler::Respond(response) => response.to_string(),
         }
+    }
+
+    /// Returns true if a client avoids a guard or a limit of `meant` when its request takes `taken`.
+    #[must_use]
+    pub fn is_avoided(&self, meant: &Route, taken: &Route) -> bool {
+        let counts_alike = |position: &usize| {
+            let limit = &self.limits[*position];
+            limit.is_shadow
+                || taken.limits.contains(position)
+                    && limit
+                        .counted_positions(meant)
+                        .eq(limit.counted_positions(taken))
+                    && limit.hits(taken) >= limit.hits(meant)
+                    && !limit.per.contains(&Per::Route)
+                    && (!limit.per.contains(&Per::Customer)
+                        || meant.auth.iter().all(|one| taken.auth.contains(one)))
+        };
+        let is_removed = |name: &str| {
+            let reserved = meant.reserved_headers(self.version);
+            taken
+                .request_headers
+                .names()
+                .chain(reserved)
+                .any(|removed| removed == name)
+        };
+        let max_body = |route: &Route| route.max_body_bytes.unwrap_or(u64::MAX);
+        meant.is_stricter_than(taken)
+            || !meant.limits.iter().all(counts_alike)
+            || !meant.request_headers.names().all(is_removed)
+            || max_body(taken) > max_body(meant)
     }
 
     /// Returns the plans that limits and their minimums name.

@@ -56,14 +56,14 @@ impl MatchedHosts {
     }
 }
 
-/// Returns the value of a `Host` header in lower case, without port and final dot.
+/// Returns the value of a `Host` header in lower case, without port and final dots.
 #[must_use]
 pub fn host_name(host: &str) -> Cow<'_, str> {
     let name = match host.bytes().rposition(|byte| matches!(byte, b':' | b']')) {
         Some(colon) if host.as_bytes()[colon] == b':' => &host[..colon],
         _ => host,
     };
-    let name = name.strip_suffix('.').unwrap_or(name);
+    let name = name.trim_end_matches('.');
     if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
         Cow::Owned(name.to_ascii_lowercase())
     } else {

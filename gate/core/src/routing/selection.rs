@@ -2,12 +2,9 @@
 
 use alloc::vec::Vec;
 
-use weir_model::requests::{Per, Requests, Route};
+use weir_model::requests::{Requests, Route};
 
-use super::{
-    path::{name_of, names},
-    variables::counted_positions,
-};
+use super::path::{name_of, names};
 
 /// The result of a look-up. Numbers are positions in [`Requests::routes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,35 +113,8 @@ fn protects_more(requests: &Requests, group: &[usize], method: &str, taken: &Rou
         .filter(|route| takes(route, method))
         .peekable();
     if for_method.peek().is_some() {
-        return for_method.any(|meant| is_avoided(meant, taken, requests));
+        return for_method.any(|meant| requests.is_avoided(meant, taken));
     }
     !(requests.version.defaults().passes_methods_to_shorter_paths
         && routes.all(|route| route.has_same_guard(taken)))
-}
-
-/// Returns true if a client avoids a guard or a limit of `meant` when its request takes `taken`.
-fn is_avoided(meant: &Route, taken: &Route, requests: &Requests) -> bool {
-    let counts_alike = |position: &usize| {
-        let limit = &requests.limits[*position];
-        limit.is_shadow
-            || taken.limits.contains(position)
-                && counted_positions(limit, meant).eq(counted_positions(limit, taken))
-                && limit.hits(taken) >= limit.hits(meant)
-                && !limit.per.contains(&Per::Route)
-                && (!limit.per.contains(&Per::Customer)
-                    || meant.auth.iter().all(|one| taken.auth.contains(one)))
-    };
-    let is_removed = |name: &str| {
-        let reserved = meant.reserved_headers(requests.version);
-        taken
-            .request_headers
-            .names()
-            .chain(reserved)
-            .any(|removed| removed == name)
-    };
-    let max_body = |route: &Route| route.max_body_bytes.unwrap_or(u64::MAX);
-    meant.is_stricter_than(taken)
-        || !meant.limits.iter().all(counts_alike)
-        || !meant.request_headers.names().all(is_removed)
-        || max_body(taken) > max_body(meant)
 }

@@ -11,7 +11,6 @@ use super::{
         has_dot_segment, has_encoded_slash, normalize_path,
     },
     tree::Reading,
-    variables::counted_positions,
 };
 
 /// A path that is normal apart from its slashes.
@@ -77,7 +76,7 @@ impl SlashedPath {
         let limits = route.limits.iter().map(|&at| &requests.limits[at]);
         let enforced = limits.filter(|limit| !limit.is_shadow);
         let last = enforced
-            .flat_map(|limit| counted_positions(limit, route))
+            .flat_map(|limit| limit.counted_positions(route))
             .flatten()
             .max();
         let mut before = self.kept.split('/').skip(1).take(last.unwrap_or(0));

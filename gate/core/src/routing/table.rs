@@ -69,6 +69,26 @@ impl Table {
             .is_guarded_literally(path, taken)
     }
 
+    /// Returns true if a request that takes the route at `taken` avoids a guard, a limit or a list of methods when
+    /// its service reads it with another `method`.
+    #[must_use]
+    pub fn is_avoided_by_method(
+        &self,
+        requests: &Requests,
+        host: &str,
+        method: &str,
+        path: &str,
+        taken: usize,
+    ) -> bool {
+        let routes = &requests.routes;
+        match self.find(requests, host, method, path) {
+            Ok((Match::Route(meant), _)) => {
+                meant != taken && requests.is_avoided(&routes[meant], &routes[taken])
+            }
+            _ => true,
+        }
+    }
+
     /// Returns true if the `host` of a route matches this one.
     #[must_use]
     pub fn has_host(&self, host: &str) -> bool {

@@ -2,8 +2,6 @@
 
 use alloc::{borrow::Cow, format, string::String, vec::Vec};
 
-use weir_model::requests::{Per, RequestLimit, Route};
-
 use super::path::{decode_slashes, fold_case, is_unreserved, names, normalize_path};
 
 /// Returns the value of the segment at `position` in a path as the client sent it.
@@ -43,15 +41,4 @@ pub fn fill_variables<'a>(prefix: &'a str, sent_path: &str) -> Cow<'a, str> {
         }
     }
     Cow::Owned(filled)
-}
-
-/// Returns for each `path:NAME` of a limit the position of that variable in the route.
-pub(super) fn counted_positions(
-    limit: &RequestLimit,
-    route: &Route,
-) -> impl Iterator<Item = Option<usize>> {
-    limit.per.iter().filter_map(|part| match part {
-        Per::Path(name) => Some(route.variable_position(name)),
-        _ => None,
-    })
 }

@@ -1,18 +1,23 @@
 //! Forward authentication: another proxy asks whether it may forward a request.
 
-use http::{HeaderMap, HeaderValue, Response, StatusCode, request::Parts};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, request::Parts};
 use weir_gate_core::routing::is_misleading;
 use weir_model::requests::{Handler, HeaderPart, Route};
 
 use super::{
     answer::Content,
     decision::{self, Admitted, Forwarder, rewrite},
-    headers::{self, X_FORWARDED_HOST},
+    head::is_host_of,
+    headers::X_FORWARDED_HOST,
     refusal::Refusal,
     respond,
     state::Exchange,
 };
-use crate::{admission, proxy::policy::Policy};
+use crate::{
+    admission,
+    fields::{is_alike, with_dashes},
+    proxy::policy::Policy,
+};
 
 pub(super) const PATH: &str = "/weir/authorize";
 /// Parts of the names of headers that carry credentials.
@@ -47,15 +52,21 @@ pub(super) async fn decide(
         .replace('<', "%3C")
         .replace('>', "%3E");
     head.uri = encoded.parse().map_err(|_| invalid("x-forwarded-uri"))?;
-    exchange.log_target(&head.method, &host, &head.uri);
+    let is_valid = is_host_of(host.as_bytes(), &head.uri);
+    exchange.log_target(&head.method, if is_valid { &host } else { "" }, &head.uri);
     exchange.log_flag("is_subrequest");
+    if !is_valid {
+        return Err(ambiguous(
+            "a request needs one valid Host, equal to its target's",
+        ));
+    }
+    let target = without_origin(&target, &head.uri);
     let policy = exchange.policy()?;
 
     let admitted = decision::admit(exchange, &policy, &host, head, Forwarder::Other).await?;
-    if let Some(detail) = ambiguity(&policy, exchange.route(), &host, &target, head) {
+    if let Some(detail) = ambiguity(&policy, exchange.route(), &host, target, head) {
         exchange.pass.refund();
-        // nginx would turn 400 into 500.
-        return Err(Refusal::new(StatusCode::FORBIDDEN, "malformed").because(detail));
+        return Err(ambiguous(detail));
     }
     let headers = match admitted {
         Admitted::Options(headers) => check_preflight(exchange).map(|()| *headers)?,
@@ -124,15 +135,32 @@ fn ambiguity(
         return Some("the path is not in its normal form");
     }
     let set = route.map_or(&[][..], |route| &route.request_headers.set);
-    let mut meant = head.headers.keys().filter_map(headers::with_dashes);
-    meant
-        .any(|name| {
-            rewrite::is_protected(policy, &name)
-                || set
-                    .iter()
-                    .any(|(own, _)| headers::is_alike(own, name.as_str()))
-        })
-        .then_some("a header with \"_\" stands for one that the gate sets or checks")
+    // The proxy replaces a header only in the spelling that the route has.
+    let is_forged = |name: &HeaderName| {
+        let meant = with_dashes(name.as_str());
+        let reserved = policy.reserved.get(meant.as_ref().unwrap_or(name));
+        let mut own = set.iter().map(|(own, _)| own).chain(reserved);
+        own.any(|own| is_alike(own, name.as_str()) && (meant.is_some() || own != name.as_str()))
+            || rewrite::stands_for_credential(policy, name)
+    };
+    head.headers
+        .keys()
+        .any(is_forged)
+        .then_some("a header is another spelling of one that the gate sets or checks")
+}
+
+/// Returns the refusal of a request that a service could read otherwise. nginx would turn 400 into 500.
+fn ambiguous(detail: &str) -> Refusal {
+    Refusal::new(StatusCode::FORBIDDEN, "malformed").because(detail)
+}
+
+/// Returns a target from its path on. `parsed` is the same target.
+fn without_origin<'a>(target: &'a str, parsed: &Uri) -> &'a str {
+    let origin = parsed.scheme_str().zip(parsed.authority());
+    let length = origin.map_or(0, |(scheme, host)| {
+        scheme.len() + "://".len() + host.as_str().len()
+    });
+    target.get(length..).unwrap_or(target)
 }
 
 /// Returns false if a header names no secret, and its fixed text is only punctuation, or a short label.

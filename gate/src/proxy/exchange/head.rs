@@ -1,7 +1,7 @@
 //! The checks of a request's head that hyper does not make.
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue, StatusCode, Version,
+    HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version,
     header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING},
     request::Parts,
 };
@@ -52,20 +52,7 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
     }
     let host = match (headers.get(HOST), head.uri.authority()) {
         _ if hosts > 1 => None,
-        (Some(host), Some(authority)) => {
-            let is_same = {
-                let port = if head.uri.scheme_str() == Some("https") {
-                    ":443"
-                } else {
-                    ":80"
-                };
-                let [host, target] = [host.as_bytes(), authority.as_str().as_bytes()]
-                    .map(|name| name.strip_suffix(port.as_bytes()).unwrap_or(name));
-                host.eq_ignore_ascii_case(target)
-            };
-            is_same.then(|| host.clone())
-        }
-        (Some(host), None) => Some(host.clone()),
+        (Some(host), _) => Some(host.clone()),
         (None, Some(authority)) if head.version != Version::HTTP_11 => {
             authority.as_str().parse().ok()
         }
@@ -74,7 +61,7 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
         }
         (None, _) => None,
     };
-    host.filter(|host| is_host(host.as_bytes()))
+    host.filter(|host| is_host_of(host.as_bytes(), &head.uri))
         .ok_or_else(|| Refusal::malformed("a request needs one valid Host, equal to its target's"))
 }
 
@@ -87,6 +74,21 @@ pub(super) fn check_method(method: &str) -> Result<(), Refusal> {
         return Err(Refusal::not_allowed(COMMON_METHODS));
     }
     Ok(())
+}
+
+/// Returns true if a host is valid, and the target names no other one.
+pub(super) fn is_host_of(host: &[u8], target: &Uri) -> bool {
+    is_host(host)
+        && target.authority().is_none_or(|authority| {
+            let port = if target.scheme_str() == Some("https") {
+                ":443"
+            } else {
+                ":80"
+            };
+            let [host, named] = [host, authority.as_str().as_bytes()]
+                .map(|name| name.strip_suffix(port.as_bytes()).unwrap_or(name));
+            host.eq_ignore_ascii_case(named)
+        })
 }
 
 /// Returns true for a name or an address, with or without a port.

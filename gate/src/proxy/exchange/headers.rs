@@ -9,9 +9,8 @@ use http::{
 };
 use uuid::fmt::Hyphenated;
 
-pub(super) use crate::fields::is_alike;
-
 use super::head::{has_token, tokens};
+use crate::fields::{is_alike, with_dashes};
 
 pub(super) static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(super) static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -40,24 +39,32 @@ pub(super) fn request_id(trusted: Option<&HeaderMap>) -> HeaderValue {
 /// Removes from a request what concerns only this connection, and what a client could forge.
 /// Headers that name the client in other ways than `X-Forwarded-For` get the value `client`.
 ///
-/// CGI and its heirs read `_` as `-`. So a header with `_` is removed too if it stands for one of the gate's
-/// own, or for one that `is_protected` selects.
+/// A header is removed too if it is [another spelling](is_alike) of one of the gate's own, or if `is_forged` selects
+/// it. That function also gets the usual spelling of a name that has another.
 pub(super) fn clean_request(
     headers: &mut HeaderMap,
     client: &HeaderValue,
     client_header: &HeaderName,
-    is_protected: impl Fn(&HeaderName) -> bool,
+    is_forged: impl Fn(&HeaderName, Option<&HeaderName>) -> bool,
 ) {
     let names_client = |name: &HeaderName| {
         name == FORWARDED || name == client_header || name.as_str() == "x-real-ip"
     };
     let is_unwanted = |name: &HeaderName| {
+        let meant = with_dashes(name.as_str());
         is_for_the_gate(name)
-            || with_dashes(name).is_some_and(|meant| {
+            || is_forged(name, meant.as_ref())
+            || is_alike(name.as_str(), client_header.as_str()) && name != client_header
+            || meant.is_some_and(|meant| {
                 is_for_the_gate(&meant)
                     || names_client(&meant)
-                    || [&ACCEPT_ENCODING, &CONTENT_LENGTH, &X_REQUEST_ID].contains(&&meant)
-                    || is_protected(&meant)
+                    || [
+                        &ACCEPT_ENCODING,
+                        &CONTENT_ENCODING,
+                        &CONTENT_LENGTH,
+                        &X_REQUEST_ID,
+                    ]
+                    .contains(&&meant)
             })
     };
     if headers.keys().any(is_unwanted) {
@@ -85,12 +92,6 @@ fn is_for_the_gate(name: &HeaderName) -> bool {
         // CGI reads `Proxy` as the address of its own proxy.
         || matches!(name.as_str(), "proxy" | "http2-settings")
         || name.as_str().starts_with("x-forwarded-")
-}
-
-/// Returns the name with `-` for `_`, if it has any `_`.
-pub(super) fn with_dashes(name: &HeaderName) -> Option<HeaderName> {
-    let name = Some(name.as_str()).filter(|name| name.bytes().any(|byte| byte == b'_'))?;
-    name.replace('_', "-").parse().ok()
 }
 
 fn forwarded(client: &HeaderValue) -> HeaderValue {

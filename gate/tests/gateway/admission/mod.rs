@@ -18,5 +18,6 @@ mod responses;
 mod several;
 mod shadow;
 mod site;
+mod spellings;
 mod streams;
 mod usage;

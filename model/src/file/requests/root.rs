@@ -132,6 +132,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
         auths: auths.into_iter().collect::<Option<_>>()?,
         limits: limits.collect::<Option<_>>()?,
     };
+    overlaps::check_methods(&requests, &places);
     surprises::check(&requests, &places);
     Some(requests)
 }

@@ -62,14 +62,20 @@ impl RequestLimit {
         };
         // Some servers read `post` as `POST`, so another spelling avoids no limit.
         let is_spelling = |method: &String| method.eq_ignore_ascii_case(request.method());
+        // Some also accept an overriding method, so the limit counts a request unless every reading leaves it out.
+        let overriding = || request.overriding_methods().into_iter();
         if let Some(key) = self.exemption_of_address(request.address()) {
             Some(key)
-        } else if !only.methods.is_empty() && !only.methods.iter().any(is_spelling) {
+        } else if !only.methods.is_empty()
+            && !only.methods.iter().any(is_spelling)
+            && !overriding().any(|method| only.methods.contains(&method))
+        {
             Some("only.methods")
         } else if except
             .methods
             .iter()
             .any(|method| method == request.method())
+            && overriding().all(|method| except.methods.contains(&method))
         {
             Some("except.methods")
         } else if !only.headers.iter().all(holds(Spelling::Any)) {

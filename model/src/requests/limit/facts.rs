@@ -19,6 +19,8 @@ pub trait RequestFacts {
     fn route(&self) -> &str;
     /// Returns the method.
     fn method(&self) -> &str;
+    /// Returns the methods that the request asks a service to take in place of that one, in upper case.
+    fn overriding_methods(&self) -> Vec<String>;
     /// Returns the host in lower case, without its port.
     fn host(&self) -> Cow<'_, str>;
     /// Returns the decoded value of the segment `{name}`.
@@ -34,6 +36,6 @@ pub trait RequestFacts {
 pub enum Spelling {
     /// Only the given name counts.
     Exact,
-    /// `_` and `-` are alike, as for CGI and its heirs.
+    /// All characters other than letters and digits are alike, as for CGI and its heirs.
     Any,
 }

@@ -6,10 +6,14 @@ use http::{Method, StatusCode, request::Parts};
 use weir_gate_core::routing::{Match, service_path};
 use weir_model::requests::Cors;
 
+use crate::fields::overriding_methods;
 use crate::proxy::{
     exchange::{authorize, cors, head, refusal::Refusal},
     policy::Policy,
 };
+
+/// Maximum number of different overriding methods in a request, of which each costs a look-up. With more it gets 400.
+const MAX_OVERRIDING_METHODS: usize = 4;
 
 /// The next step of a request with a sound head.
 pub(crate) enum Plan<'a> {
@@ -74,10 +78,35 @@ pub(crate) fn plan<'a>(
             return Err(Refusal::not_allowed(&Vec::from_iter(methods).join(", ")));
         }
     };
+    if policy.routes_by_method {
+        check_overriding_methods(policy, host, head, index)?;
+    }
     let prefixed = service_path(&routes[index], &path).map_err(Refusal::malformed)?;
     let changed = prefixed.or(match path {
         Cow::Owned(path) => Some(path),
         Cow::Borrowed(_) => None,
     });
     Ok(Plan::Forward(index, changed))
+}
+
+/// Refuses a request that names a further method, if a service that accepts this one would serve it without the
+/// protection that the file gives it.
+fn check_overriding_methods(
+    policy: &Policy,
+    host: &str,
+    head: &Parts,
+    taken: usize,
+) -> Result<(), Refusal> {
+    let methods = overriding_methods(&head.headers, &head.uri);
+    let is_avoided = |method: &String| {
+        policy
+            .table
+            .is_avoided_by_method(&policy.requests, host, method, head.uri.path(), taken)
+    };
+    if methods.len() > MAX_OVERRIDING_METHODS || methods.iter().any(is_avoided) {
+        return Err(Refusal::malformed(
+            "a header or `_method` names a method for which this path has other rules; send the request with that method",
+        ));
+    }
+    Ok(())
 }

@@ -7,8 +7,9 @@ use http::{
     uri::PathAndQuery,
 };
 use weir_gate_core::routing::fill_variables;
-use weir_model::requests::{Auth, Route};
+use weir_model::requests::Route;
 
+use crate::fields::is_alike;
 use crate::proxy::{
     client::address,
     exchange::{
@@ -37,22 +38,28 @@ pub(super) fn remove_forgeable(
         address::to_header(exchange.address)
     };
     let client_header = &client.worker.shared.settings.client_header;
-    headers::clean_request(headers, &address, client_header, |name| {
-        !policy.requests.version.defaults().passes_underscores || is_protected(policy, name)
+    headers::clean_request(headers, &address, client_header, |name, meant| {
+        let is_unwanted = |meant| {
+            policy.reserved.contains_key(meant)
+                || !policy.requests.version.defaults().passes_underscores
+                    && name.as_str().contains('_')
+        };
+        meant.is_some_and(is_unwanted) || stands_for_credential(policy, name)
     });
     address
 }
 
-/// Returns true if a service may trust a header because of the policy.
-pub(crate) fn is_protected(policy: &Policy, name: &HeaderName) -> bool {
-    let mut credentials = policy.requests.auths.iter().filter_map(Auth::header);
-    policy.reserved.contains(name) || credentials.any(|header| header == name.as_str())
+/// Returns true for another spelling of a header from which the gate takes a credential.
+pub(crate) fn stands_for_credential(policy: &Policy, name: &HeaderName) -> bool {
+    let headers = &policy.credential_headers;
+    headers.iter().any(|own| is_alike(own, name.as_str()))
+        && headers.iter().all(|own| own != name.as_str())
 }
 
-/// Returns true if a route sets or removes a header, in any spelling with `-` and `_`.
+/// Returns true if a route sets or removes a header, in any spelling.
 fn is_changed_by(route: &Route, name: &HeaderName) -> bool {
     let mut changed = route.request_headers.names();
-    changed.any(|own| headers::is_alike(own, name.as_str()))
+    changed.any(|own| is_alike(own, name.as_str()))
 }
 
 /// Returns the part of the client's path that a route strips, if the service is told.
@@ -89,7 +96,7 @@ pub(super) fn apply_route(
 ) {
     let headers = &mut head.headers;
     if !policy.reserved.is_empty() {
-        headers::remove_where(headers, |name| policy.reserved.contains(name));
+        headers::remove_where(headers, |name| policy.reserved.contains_key(name));
     }
     let via = match head.version {
         Version::HTTP_10 => const { HeaderValue::from_static("1.0 weir") },

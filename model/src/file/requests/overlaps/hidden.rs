@@ -1,10 +1,11 @@
-//! Warnings for routes that lose their requests to the variables or the wider `host` of another route.
+//! Warnings for routes that lose their requests to the variables, the wider `host` or the further methods of another
+//! route.
 
 use std::{collections::BTreeMap, format, string::String, vec, vec::Vec};
 
 use crate::{
-    file::{Diagnostic, requests::route::RouteText},
-    requests::Route,
+    file::{Diagnostic, Value, requests::route::RouteText},
+    requests::{Requests, Route},
 };
 
 /// Maximum number of paths and routes that are examined for a file. Each route has an equal part, after
@@ -16,13 +17,7 @@ pub(super) fn check(routes: &[&RouteText<'_>]) {
     if !has_variables && !routes.iter().any(|text| guards_a_host(&text.route)) {
         return;
     }
-    let mut root = Node::default();
-    for RouteText { route, .. } in routes {
-        let node = route.segments().fold(&mut root, |node, segment| {
-            node.children.entry(segment).or_default()
-        });
-        node.routes.push(route);
-    }
+    let root = Node::root(routes.iter().map(|text| &text.route));
     for RouteText { route, path, .. } in routes {
         let mut search = Search {
             root: &root,
@@ -36,11 +31,45 @@ pub(super) fn check(routes: &[&RouteText<'_>]) {
     }
 }
 
+/// Warns of routes whose protection a client avoids with another method. `places` has a value of each route.
+pub(in crate::file::requests) fn check_methods(requests: &Requests, places: &[Value<'_>]) {
+    let routes = &requests.routes;
+    if !requests.version.defaults().passes_methods_to_shorter_paths
+        || routes.iter().all(|route| route.methods.is_empty())
+    {
+        return;
+    }
+    let root = Node::root(routes);
+    for (route, place) in routes.iter().zip(places) {
+        let mut search = Search {
+            root: &root,
+            route,
+            steps_left: MAX_STEPS / routes.len(),
+        };
+        if let Some(diagnostic) = search.avoided_by_method(requests) {
+            place.warning(diagnostic);
+        }
+    }
+}
+
 /// A path in the tree of all routes. The child `None` is a variable.
 #[derive(Default)]
 struct Node<'r> {
     children: BTreeMap<Option<&'r str>, Self>,
     routes: Vec<&'r Route>,
+}
+
+impl<'r> Node<'r> {
+    fn root(routes: impl IntoIterator<Item = &'r Route>) -> Self {
+        let mut root = Self::default();
+        for route in routes {
+            let node = route.segments().fold(&mut root, |node, segment| {
+                node.children.entry(segment).or_default()
+            });
+            node.routes.push(route);
+        }
+        root
+    }
 }
 
 /// The search for the routes that hide one route.
@@ -192,6 +221,64 @@ impl<'r> Search<'r> {
             );
             Some(Diagnostic::new(message).suggest("a longer path wins over a more specific `host`, so add a route with both"))
         })
+    }
+
+    /// Finds a shorter route that passes other methods to the same service, without this route's limits.
+    fn avoided_by_method(&mut self, requests: &Requests) -> Option<Diagnostic> {
+        let route = Some(self.route).filter(|route| !route.methods.is_empty())?;
+        let own = route.segments().count();
+        let mut taken = route.methods.clone();
+        for (depth, node) in self.matching_paths()? {
+            for other in &node.routes {
+                self.step()?;
+                let has_hosts = is_part(&route.hosts, &other.hosts, |host, wide| {
+                    is_within(host, wide)
+                }) || route.hosts.is_empty() && depth < own;
+                if !has_hosts
+                    || other.is_exact && depth < own
+                    || is_part(&other.methods, &taken, String::eq)
+                {
+                    continue;
+                }
+                if depth < own
+                    && other.has_same_guard(route)
+                    && other
+                        .service()
+                        .is_some_and(|service| route.service() == Some(service))
+                    && requests.is_avoided(route, other)
+                {
+                    let message = format!(
+                        "with another method, {} takes route \"{}\" to the same service, and avoids the limits, `max_body` or headers of \"{}\"",
+                        route.path, other.name, route.name
+                    );
+                    return Some(Diagnostic::new(message).suggest(
+                        "many handlers ignore the method, so remove `methods`, or add a route with this path for the other methods",
+                    ));
+                }
+                if other.methods.is_empty() {
+                    return None;
+                }
+                taken.extend_from_slice(&other.methods);
+            }
+        }
+        None
+    }
+
+    /// Returns the paths that match all requests of this route, each with its number of segments. The best is first.
+    fn matching_paths(&mut self) -> Option<Vec<(usize, &'r Node<'r>)>> {
+        let mut found = vec![(0, self.root)];
+        let mut start = 0;
+        for segment in self.route.segments() {
+            for index in core::mem::replace(&mut start, found.len())..found.len() {
+                self.step()?;
+                let (depth, node) = found[index];
+                let literal = segment.and_then(|_| node.children.get(&segment));
+                let children = node.children.get(&None).into_iter().chain(literal);
+                found.extend(children.map(|child| (depth + 1, child)));
+            }
+        }
+        found.reverse();
+        Some(found)
     }
 
     fn node(&self, mut segments: impl Iterator<Item = Option<&'r str>>) -> Option<&'r Node<'r>> {

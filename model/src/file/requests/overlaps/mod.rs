@@ -4,6 +4,7 @@ mod hidden;
 
 use std::{collections::BTreeMap, format, string::String, vec::Vec};
 
+pub(super) use self::hidden::check_methods;
 use super::{language::MAX_ROUTES_PER_PATH, route::RouteText};
 use crate::{file::Diagnostic, requests::Route};
 
