@@ -10,12 +10,15 @@ use std::{
     future::poll_fn,
     io::{self, IoSlice},
     mem::{MaybeUninit, replace, swap},
+    os::fd::AsRawFd as _,
     pin::{Pin, pin},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, Wake, Waker, ready},
+    time::Duration,
 };
 
 use bytes::Bytes;
+use nix::libc;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -61,9 +64,31 @@ struct State {
 pub(super) struct SendQueue(Arc<Shared>);
 
 impl SendQueue {
-    /// Returns true if written bytes wait for the peer to read.
-    pub(super) fn has_unsent(&self) -> bool {
-        self.0.lock().as_ref().is_some_and(State::has_unsent)
+    /// Returns the time since the peer last took a byte, if written bytes wait for it here or in the kernel.
+    pub(super) fn pause(&self) -> Option<Duration> {
+        let state = self.0.lock();
+        let state = state.as_ref()?;
+        let info = tcp_info(&state.stream);
+        (state.has_unsent() || info.tcpi_notsent_bytes > 0)
+            .then(|| Duration::from_millis(info.tcpi_last_data_sent.into()))
+    }
+}
+
+/// Returns the kernel's view of a connection. Values that it does not report are zero.
+fn tcp_info(stream: &TcpStream) -> libc::tcp_info {
+    let mut info = MaybeUninit::<libc::tcp_info>::zeroed();
+    let mut length = size_of_val(&info) as libc::socklen_t;
+    let socket = stream.as_raw_fd();
+    // SAFETY: the kernel writes at most `length` bytes, and any bytes are valid in this structure of integers.
+    unsafe {
+        libc::getsockopt(
+            socket,
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            info.as_mut_ptr().cast(),
+            &raw mut length,
+        );
+        info.assume_init()
     }
 }
 

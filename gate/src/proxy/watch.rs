@@ -19,6 +19,8 @@ const PAUSE_SWEEPS: u32 = 2;
 
 /// The time without progress after which a body may have to make room for a new connection.
 const CROWDED_STALL: Duration = Duration::from_secs(1);
+/// Maximum number of connections without a request that are examined for a new one. Each costs a system call.
+const MAX_IDLE_CANDIDATES: usize = 8;
 
 /// The event for which a connection or an HTTP/2 stream waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,18 +168,20 @@ impl Watch {
         self.connection.as_deref().unwrap_or(self)
     }
 
-    fn is_still_sending(&self) -> bool {
-        self.phase().has_no_request()
-            && self.phase() != Phase::Head
-            && self.send_queue.get().is_some_and(SendQueue::has_unsent)
+    /// Returns the time since the client last read, if the end of a response waits for it after the request has ended.
+    fn pause_of_last_bytes(&self) -> Option<Duration> {
+        let is_between_requests = self.phase().has_no_request() && self.phase() != Phase::Head;
+        self.send_queue
+            .get()
+            .filter(|_| is_between_requests)?
+            .pause()
     }
 
     fn is_stalled(&self) -> bool {
-        let has_body = matches!(
+        matches!(
             self.phase(),
             Phase::Uploading | Phase::QuietUpload | Phase::Downloading
-        );
-        SWEEP_INTERVAL * self.age.get() > CROWDED_STALL && (has_body || self.is_still_sending())
+        ) && SWEEP_INTERVAL * self.age.get() > CROWDED_STALL
     }
 
     /// Runs `work`. Returns `None` if the watch expires first.
@@ -226,7 +230,7 @@ impl Watches {
             let age = watch.age.replace(watch.age.get().saturating_add(1));
             let time = SWEEP_INTERVAL * age;
             if time >= watch.phase().limit(bounds, is_draining)
-                && !(time < bounds.stall && watch.is_still_sending())
+                && !(time < bounds.stall && watch.pause_of_last_bytes().is_some())
             {
                 watch.expire();
             } else if watch.age.get() == PAUSE_SWEEPS && watch.phase() == Phase::Idle {
@@ -257,20 +261,33 @@ impl Watches {
     /// Expires the connection that has been without a request longest. Returns false if all are busy.
     fn expire_longest_idle(&self) -> bool {
         let all = self.0.borrow();
-        let open = all.iter().rev().filter_map(Weak::upgrade);
-        let idle = open.filter(|watch| {
-            watch.phase().has_no_request()
-                && !watch.is_expired.get()
-                && !watch.is_evicted()
-                && !watch.is_still_sending()
-        });
-        let Some(longest) = idle.max_by_key(|watch| watch.age.get()) else {
-            return false;
-        };
-        if matches!(longest.phase(), Phase::Multiplexing { .. }) {
-            longest.set_cause(Cause::Evicted);
+        let mut reading = Vec::new();
+        while reading.len() < MAX_IDLE_CANDIDATES {
+            let open = all.iter().rev().filter_map(Weak::upgrade);
+            let idle = open.filter(|watch| {
+                watch.phase().has_no_request()
+                    && !watch.is_expired.get()
+                    && !watch.is_evicted()
+                    && !reading.contains(&Rc::as_ptr(watch))
+            });
+            let Some(longest) = idle.max_by_key(|watch| watch.age.get()) else {
+                break;
+            };
+            if longest
+                .pause_of_last_bytes()
+                .is_some_and(|pause| pause <= CROWDED_STALL)
+            {
+                // Its client still reads, so it has not been idle.
+                longest.age.set(0);
+                reading.push(Rc::as_ptr(&longest));
+                continue;
+            }
+            if matches!(longest.phase(), Phase::Multiplexing { .. }) {
+                longest.set_cause(Cause::Evicted);
+            }
+            longest.expire();
+            return true;
         }
-        longest.expire();
-        true
+        false
     }
 }

@@ -11,7 +11,7 @@ use h2::SendStream;
 use http_body::Body;
 
 /// The bytes of one stream that wait in h2 for the socket. Then the body is not read on.
-pub(crate) const MAX_UNSENT_BYTES: usize = 64 << 10;
+pub(crate) const MAX_UNSENT_BYTES: usize = 128 << 10;
 
 /// Sends `body` until it ends, or the peer resets the stream. After an error of the body, the caller
 /// has to end the stream.

@@ -19,48 +19,53 @@ use crate::proxy::{
 
 /// The time until the first check for a reset. It doubles up to [`SWEEP_INTERVAL`].
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
-/// The time for the service's next bytes, if the gate has none to send. Then the client counts as gone.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for the service's next bytes in the middle of a response, if the gate has none to send. Then the client
+/// counts as gone.
+const UNPROBED_SILENCE: Duration = Duration::from_secs(1);
+/// The same if bytes have brought no reset. A relay in front of the gate takes some although its client has left.
+const PROBED_SILENCE: Duration = Duration::from_secs(5);
 
 /// A connection without TLS whose client has sent FIN before the end of its response.
 pub(super) struct HalfClosed {
-    probe: Probe,
+    early_byte: Option<EarlyByte>,
+    /// The time at which a silent response ends. A client that has closed its side before the response has none.
+    ends_at: Option<Instant>,
     pause: Duration,
     timer: Pin<Box<Sleep>>,
 }
 
-/// The data that makes a client which has left send a reset.
+/// The byte that was sent before the next write.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Probe {
-    /// Ordinary bytes of the response.
-    Sent,
-    /// The `H` with which the next write begins.
-    FirstByte,
-    /// A `0` before the size of the next chunk.
+enum EarlyByte {
+    /// The `H` with which that write begins.
+    First,
+    /// A `0` before the size of its chunk.
     LeadingZero,
-    /// The next write, if it comes before this time.
-    Awaited(Instant),
 }
 
 impl HalfClosed {
     /// Tests whether the client still reads. Returns `None` if the gate owes it no bytes of a response.
     pub(super) fn probe(socket: &Socket, watch: &Watch) -> Option<Box<Self>> {
         let send = |byte| socket.with_stream(|stream| stream.try_write(&[byte]).ok());
-        let probe = match watch.phase() {
+        let (early_byte, silence) = match watch.phase() {
             Phase::Tunnel | Phase::Multiplexing { .. } => return None,
-            _ if !socket.try_flush() => Probe::Sent,
+            _ if !socket.try_flush() => (None, Some(PROBED_SILENCE)),
             Phase::Idle | Phase::Head | Phase::QuietUpload => return None,
-            Phase::Deciding | Phase::Uploading => send(b'H').map(|_| Probe::FirstByte)?,
+            Phase::Deciding | Phase::Uploading => {
+                send(b'H')?;
+                (Some(EarlyByte::First), None)
+            }
             Phase::Streaming(_) | Phase::QuietDownload(_) if watch.is_chunked.get() => {
                 send(b'0')?;
                 // Some clients take a zero before an orderly close for the last chunk.
                 watch.ends_by_close.set(true);
-                Probe::LeadingZero
+                (Some(EarlyByte::LeadingZero), Some(PROBED_SILENCE))
             }
-            _ => Probe::Awaited(Instant::now() + PROBE_TIMEOUT),
+            _ => (None, Some(UNPROBED_SILENCE)),
         };
         Some(Box::new(Self {
-            probe,
+            early_byte,
+            ends_at: silence.map(|silence| Instant::now() + silence),
             pause: FIRST_PAUSE,
             timer: Box::pin(sleep(FIRST_PAUSE)),
         }))
@@ -68,10 +73,14 @@ impl HalfClosed {
 
     /// Notes a write. Returns true if its first byte has been sent already.
     pub(super) fn note_write(&mut self, watch: &Watch) -> bool {
-        if self.probe == Probe::LeadingZero {
+        if let Some(end) = &mut self.ends_at {
+            *end = Instant::now() + PROBED_SILENCE;
+        }
+        let early_byte = self.early_byte.take();
+        if early_byte == Some(EarlyByte::LeadingZero) {
             watch.ends_by_close.set(false);
         }
-        std::mem::replace(&mut self.probe, Probe::Sent) == Probe::FirstByte
+        early_byte == Some(EarlyByte::First)
     }
 
     /// Waits until the client turns out to have left, or until the gate needs more bytes from it.
@@ -83,10 +92,12 @@ impl HalfClosed {
     ) -> Poll<()> {
         while !socket.has_failed() {
             ready!(self.timer.as_mut().poll(cx));
-            let has_ended = match (phase, self.probe) {
-                (Phase::Tunnel, _) => true,
-                (Phase::Idle | Phase::Head | Phase::Uploading, _) => socket.try_flush(),
-                (_, Probe::Awaited(until)) => Instant::now() >= until,
+            let has_ended = match phase {
+                Phase::Tunnel => true,
+                Phase::Idle | Phase::Head | Phase::Uploading => socket.try_flush(),
+                Phase::Streaming(_) | Phase::QuietDownload(_) => {
+                    self.ends_at.is_some_and(|end| Instant::now() >= end) && socket.try_flush()
+                }
                 _ => false,
             };
             if has_ended {

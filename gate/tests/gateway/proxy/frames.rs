@@ -6,6 +6,7 @@ use tokio::{io::AsyncReadExt as _, time::timeout};
 
 use crate::gateway::support::{DEADLINE, Raw};
 
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
 pub(super) const RESET: u8 = 3;
@@ -48,8 +49,7 @@ pub(super) struct Frames(pub Raw);
 impl Frames {
     /// Connects, and sends frames after the preface.
     pub(super) async fn send(server: SocketAddr, frames: &[Vec<u8>]) -> Self {
-        let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-        let bytes = [preface, frame(SETTINGS, 0, 0, &[]), frames.concat()].concat();
+        let bytes = [PREFACE.into(), frame(SETTINGS, 0, 0, &[]), frames.concat()].concat();
         Self(Raw::send(server, bytes).await)
     }
 

@@ -109,3 +109,21 @@ async fn a_quiet_response_tells_a_client_that_reads_from_one_that_has_left() {
         assert_eq!(link.rest().await, "");
     }
 }
+
+#[tokio::test]
+async fn a_quiet_stream_ends_behind_a_relay_that_sends_no_reset() {
+    let service = Scripted::new().await;
+    let gate = logging_gate(2, &service.endpoints("http"), "")
+        .start()
+        .await;
+    let mut relay = Raw::send(gate.http, GET).await;
+    let (mut link, _) = service.http1().await;
+    link.write(
+        "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n",
+    )
+    .await;
+    next_head(&mut relay).await;
+    relay.0.shutdown().await.unwrap();
+    assert_eq!(link.rest().await, "");
+    assert_eq!(logged(&gate, "/").await["reason"], "cancelled");
+}

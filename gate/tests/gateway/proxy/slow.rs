@@ -1,19 +1,24 @@
 //! Clients that are slow, silent or too many.
 
+use std::time::{Duration, Instant};
+
 use http::Response;
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use nix::sys::signal::Signal;
 use tokio::{
+    io::BufReader,
+    net::TcpSocket,
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
     time::timeout,
 };
 
 use super::{
     frames::{
-        DATA, END_HEADERS, END_STREAM, Frames, PING, SETTINGS, WHOLE, WINDOW_UPDATE, frame, head,
+        DATA, END_HEADERS, END_STREAM, Frames, PING, PREFACE, SETTINGS, WHOLE, WINDOW_UPDATE,
+        frame, head,
     },
-    setup::channel,
+    setup::{channel, logged, logging_gate},
 };
 use crate::gateway::support::{
     Backend, Client, DEADLINE, Gate, Raw, answer, free_address, get, until,
@@ -267,4 +272,32 @@ async fn a_response_that_waits_for_its_window_keeps_its_connection_and_its_slot(
         gate.get("/", &[]).await.status == 200
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_client_that_reads_the_end_of_its_response_makes_room_only_when_it_stalls() {
+    const BYTES: usize = 60_000;
+    let backend = Backend::with(async |_| answer(200, vec![b'x'; BYTES])).await;
+    let gate = logging_gate(2, &[backend.url()], "").set("client.max_connections", 1);
+    let gate = gate.start().await;
+    // With this buffer, most of the response waits in the gate's kernel.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(4_096).unwrap();
+    let mut slow = Raw(BufReader::new(socket.connect(gate.http).await.unwrap()));
+    let start = [
+        PREFACE.into(),
+        frame(SETTINGS, 0, 0, &[]),
+        head(WHOLE, 1, &[]),
+    ];
+    let begun = Instant::now();
+    slow.write(start.concat()).await;
+    logged(&gate, "/").await;
+    until("another client is served", async || {
+        Raw::send(gate.http, GET).await.reply().await.is_some()
+    })
+    .await;
+    assert!(
+        begun.elapsed() >= Duration::from_millis(900),
+        "it had to make room before it stalled"
+    );
 }
