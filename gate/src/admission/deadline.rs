@@ -13,10 +13,7 @@ const MAX_GRPC_DIGITS: usize = 8;
 /// ignored.
 #[must_use]
 pub fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
-    // Few requests have either, and comparing lengths is faster than hashing these names.
-    headers
-        .keys()
-        .find(|name| [GRPC_TIMEOUT, ENVOY_TIMEOUT].contains(&name.as_str()))?;
+    has_deadline(headers).then_some(())?;
     let text = |name| headers.get(name)?.to_str().ok();
     let grpc = text(GRPC_TIMEOUT).and_then(grpc_timeout);
     // For Envoy zero means no timeout.
@@ -24,6 +21,28 @@ pub fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
     grpc.into_iter()
         .chain(envoy.map(Duration::from_millis))
         .min()
+}
+
+/// Returns true if a request has one of those headers.
+#[inline]
+pub(crate) fn has_deadline(headers: &HeaderMap) -> bool {
+    // Few requests have either, and comparing lengths is faster than hashing these names.
+    headers
+        .keys()
+        .any(|name| [GRPC_TIMEOUT, ENVOY_TIMEOUT].contains(&name.as_str()))
+}
+
+/// Returns true if one of them is malformed or repeated, so that a service may find a deadline which the gate does not.
+pub(crate) fn has_unknown_deadline(headers: &HeaderMap) -> bool {
+    let is_unknown = |name, is_valid: fn(&str) -> bool| {
+        let mut lines = headers.get_all(name).into_iter();
+        lines
+            .next()
+            .is_some_and(|line| !line.to_str().is_ok_and(is_valid))
+            || lines.next().is_some()
+    };
+    is_unknown(GRPC_TIMEOUT, |text| grpc_timeout(text).is_some())
+        || is_unknown(ENVOY_TIMEOUT, |text| number(text).is_some())
 }
 
 fn grpc_timeout(text: &str) -> Option<Duration> {

@@ -37,6 +37,7 @@ mod subject;
 pub(crate) use self::{
     action::{CallError, CallPreview, Decision, Field, Quoted},
     bans::Ban,
+    deadline::{has_deadline, has_unknown_deadline},
     limit::{KEY_SPACE, client_network},
     preview::{LimitPreview, MinimumPreview, Preview},
     reset::ResetError,

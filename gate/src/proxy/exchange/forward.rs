@@ -8,7 +8,7 @@ use std::{
 
 use futures::FutureExt as _;
 use http::{
-    HeaderMap, HeaderValue, Method, Response, StatusCode, Version,
+    HeaderMap, HeaderValue, Method, Response, Version,
     header::{CONNECTION, CONTENT_TYPE, TRANSFER_ENCODING},
     request::Parts,
 };
@@ -39,7 +39,8 @@ use crate::{
     throttle::{self, Permit, Throttle},
 };
 
-/// The pause of a client's body after which a broken connection is the client's doing: the service has given up on it.
+/// The wait for a client's body, in all, after which a broken connection is the client's doing: the service may have
+/// acted on the start, and given up on the rest.
 const WITHHELD_BODY: Duration = Duration::from_secs(1);
 
 /// The end of the wait for the head of a response.
@@ -160,11 +161,11 @@ fn is_ended_by_client(
     match result {
         // A service that follows the client's deadline fails at the same moment as the gate.
         Ok(Ok(response)) => response.status().is_server_error() && timeouts.has_client_given_up(),
-        _ if timeouts.has_client_given_up() => true,
-        Ok(Err(refusal)) if refusal.status == StatusCode::BAD_GATEWAY => {
-            upload.is_some_and(|upload| upload.pause() >= WITHHELD_BODY)
+        Ok(Err(refusal)) if refusal.status.is_client_error() || refusal.limit.is_some() => {
+            refusal.is_after_request
         }
-        Ok(Err(refusal)) => refusal.is_after_request,
+        _ if timeouts.has_client_given_up() => true,
+        Ok(Err(_)) => upload.is_some_and(|upload| upload.waited() >= WITHHELD_BODY),
         Err(Expired::Route) => exchange.pass.delay() > route.timeout / 2,
         Err(Expired::Other) => false,
     }

@@ -9,7 +9,10 @@ use http::HeaderMap;
 use tokio::time::timeout_at;
 use weir_model::requests::Route;
 
-use crate::{admission::client_timeout, proxy::upstream::upload::UploadReport};
+use crate::{
+    admission::{client_timeout, has_deadline, has_unknown_deadline},
+    proxy::upstream::upload::UploadReport,
+};
 
 /// The time limit that has passed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,15 +31,19 @@ pub(super) struct Timeouts {
     extended: Option<Duration>,
     /// The client's limit for the whole request.
     client: Option<Duration>,
+    /// True if the service may follow another limit of the client, which the gate cannot read.
+    is_client_unknown: bool,
 }
 
 impl Timeouts {
     pub(super) fn new(begun: Instant, route: &Route, headers: &HeaderMap) -> Self {
+        let has_deadline = has_deadline(headers);
         Self {
             begun,
             route: route.timeout,
             extended: None,
-            client: client_timeout(headers),
+            client: has_deadline.then(|| client_timeout(headers)).flatten(),
+            is_client_unknown: has_deadline && has_unknown_deadline(headers),
         }
     }
 
@@ -53,9 +60,9 @@ impl Timeouts {
         self.extended.is_some()
     }
 
-    /// Returns true if the client's own deadline has passed.
+    /// Returns true if the client's own deadline has passed, or may have.
     pub(super) fn has_client_given_up(&self) -> bool {
-        self.client.is_some_and(|own| self.begun.elapsed() >= own)
+        self.is_client_unknown || self.client.is_some_and(|own| self.begun.elapsed() >= own)
     }
 
     /// Returns the deadline of a request that has neither an upload nor an extension.

@@ -67,17 +67,10 @@ impl UploadReport {
         self.waits_since.get().is_some()
     }
 
-    /// Returns the length of the present wait for the client's bytes.
-    pub(crate) fn pause(&self) -> Duration {
-        self.waits_since
-            .get()
-            .map(|since| since.elapsed())
-            .unwrap_or_default()
-    }
-
     /// Returns the sum of all waits for the client's bytes.
     pub(crate) fn waited(&self) -> Duration {
-        self.earlier_waits.get() + self.pause()
+        let present = self.waits_since.get().map(|since| since.elapsed());
+        self.earlier_waits.get() + present.unwrap_or_default()
     }
 
     /// Returns the time since which only the service has delayed the request, once the upload has begun.

@@ -147,6 +147,8 @@ async fn a_failure_of_the_service_is_refunded_unless_the_client_has_withheld_its
         (1, "content-length: 2\r\n\r\n{}", 1_500, false),
         (2, "content-length: 3\r\n\r\n{}", 1_500, true),
         (3, "grpc-timeout: 1H\r\n\r\n", 0, false),
+        (4, "grpc-timeout: +200m\r\n\r\n", 0, true),
+        (5, "grpc-timeout: 1H\r\ngrpc-timeout: 1m\r\n\r\n", 0, true),
     ] {
         let mut raw = Raw::send(gate.http, post(client, rest)).await;
         let link = service.http1().await;
@@ -155,6 +157,14 @@ async fn a_failure_of_the_service_is_refunded_unless_the_client_has_withheld_its
         assert_eq!(raw.reply().await.unwrap().status, 502);
         assert_eq!(is_charged(&gate, client).await, expected, "{rest}");
     }
+    let mut dripping = Raw::send(gate.http, post(6, "content-length: 99\r\n\r\n{}")).await;
+    let link = service.http1().await;
+    for _ in 0..15 {
+        sleep(Duration::from_millis(100)).await;
+        dripping.write(" ").await;
+    }
+    drop(link);
+    assert!(is_charged(&gate, 6).await);
 }
 
 #[tokio::test]
