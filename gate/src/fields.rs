@@ -1,6 +1,6 @@
 //! The named parts of a request: headers, cookies, and the parameters of its query.
 
-use std::{borrow::Cow, iter::once};
+use std::borrow::Cow;
 
 use http::{
     HeaderMap, HeaderName, Uri,
@@ -16,6 +16,9 @@ const OVERRIDING_HEADERS: [&str; 3] = [
     "x-method-override",
 ];
 const OVERRIDING_PARAMETER: &str = "_method";
+/// The methods that this parameter can name: those of HTTP and WebDAV, and the further ones of Rack and Symfony.
+const KNOWN_METHODS: &str = "COPY DELETE GET HEAD LINK LOCK MKCOL MOVE OPTIONS PATCH POST PROPFIND PROPPATCH PURGE PUT \
+    QUERY REPORT SEARCH UNLINK UNLOCK";
 
 /// Returns the declared length of a body, in bytes.
 pub(crate) fn content_length(headers: &HeaderMap) -> Option<u64> {
@@ -94,10 +97,12 @@ pub(crate) fn cookies_read_as<'a>(
 
 /// Returns the values of all parameters that some service finds under a name. They are not decoded.
 ///
-/// ASP.NET ignores the case of a name, and Rack 2 also begins a parameter after `;`.
+/// ASP.NET ignores the case of a name, and Rack 2 also ends a parameter at `;`.
 pub(crate) fn parameters_read_as<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a [u8]> {
-    let pairs = uri.query().into_iter().flat_map(|query| query.split('&'));
-    let pairs = pairs.flat_map(|pair| once(pair).chain(pair.split(';').skip(1)));
+    let pairs = uri
+        .query()
+        .into_iter()
+        .flat_map(|query| query.split(['&', ';']));
     pairs.filter_map(move |pair| {
         let (sent, value) = pair.split_once('=').unwrap_or((pair, ""));
         is_read_as(sent.as_bytes(), name, u8::eq_ignore_ascii_case).then_some(value.as_bytes())
@@ -141,16 +146,17 @@ pub(crate) fn overriding_methods(headers: &HeaderMap, uri: &Uri) -> Vec<String> 
             .any(|known| is_alike(known, name.as_str()))
     });
     let values = lines.flat_map(|(_, line)| line.as_bytes().split(|&byte| byte == b','));
-    let mut methods = Vec::new();
-    for value in values.chain(parameters_read_as(uri, OVERRIDING_PARAMETER)) {
+    let parse = |value| {
         let method = percent_decode(value).decode_utf8_lossy();
-        let method = method
+        method
             .trim_matches(|letter: char| !letter.is_alphanumeric())
-            .to_uppercase();
-        if !method.is_empty() {
-            methods.push(method);
-        }
-    }
+            .to_uppercase()
+    };
+    let of_headers = values.map(parse).filter(|method| !method.is_empty());
+    // Applications also use this name for their own purposes.
+    let of_query = parameters_read_as(uri, OVERRIDING_PARAMETER).map(parse);
+    let of_query = of_query.filter(|method| KNOWN_METHODS.split(' ').any(|known| known == method));
+    let mut methods = Vec::from_iter(of_headers.chain(of_query));
     methods.sort_unstable();
     methods.dedup();
     methods

@@ -30,6 +30,8 @@ pub(crate) struct Entry {
     pub(super) address: IpAddr,
     pub(super) method: String,
     #[serde(default)]
+    pub(super) overriding_methods: Vec<String>,
+    #[serde(default)]
     pub(super) host: String,
     pub(super) path: String,
     #[serde(default)]

@@ -145,9 +145,8 @@ impl RequestFacts for Request<'_> {
         &self.entry.method
     }
 
-    /// The log has neither headers nor queries.
     fn overriding_methods(&self) -> Vec<String> {
-        Vec::new()
+        self.entry.overriding_methods.clone()
     }
 
     fn host(&self) -> Cow<'_, str> {

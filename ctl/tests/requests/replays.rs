@@ -62,6 +62,7 @@ fn conditions_and_keys_select_the_counter() {
     #[rustfmt::skip]
     let cases = [
         ("only.methods = 'POST'", json!([{}, {"method": "POST"}, {}, {"method": "POST"}]), ""),
+        ("only.methods = 'PUT'", json!([{}, {"method": "PUT"}, {"overriding_methods": ["PUT"]}]), ""),
         ("except.from = '192.0.2.0/24'", json!([{}, {"address": "::ffff:192.0.2.9"}, {"address": "::1"}, {"address": "::2"}]), ""),
         ("except.routes = 'gone'", json!([{}, {"path": "/gone"}, {}]), ""),
         ("per = 'address'\nonly.routes = 'app'", json!([{}, {"path": "/unknown"}, {}]), "192.0.2.1"),
@@ -89,6 +90,12 @@ fn the_status_under_the_new_file_decides_about_a_refund() {
         ("401", json!({"is_subrequest": true, "path": "/closed"}), 1),
         ("'4xx'", json!({"status": 422}), 1),
         ("401", json!({"status": 499, "reason": "cancelled"}), 1),
+        ("401", json!({"status": 504, "reason": "timeout"}), 0),
+        (
+            "401",
+            json!({"status": 504, "reason": "timeout", "is_ended_by_client": true}),
+            1,
+        ),
         ("401", json!({"path": "/closed"}), 1),
         ("403", json!({"path": "/office"}), 1),
         (

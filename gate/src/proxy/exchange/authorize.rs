@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     admission,
-    fields::{is_alike, with_dashes},
+    fields::{is_alike, overriding_methods, with_dashes},
     proxy::policy::Policy,
 };
 
@@ -43,18 +43,11 @@ pub(super) async fn decide(
     head: &mut Parts,
 ) -> Result<Response<Content>, Refusal> {
     let own_method = head.method.clone();
-    head.method = single(&head.headers, "x-forwarded-method")?;
-    let host: String = single(&head.headers, X_FORWARDED_HOST.as_str())?;
-    let target: String = single(&head.headers, "x-forwarded-uri")?;
-    // Other proxies accept these characters, and the parser of URIs does not.
-    let encoded = target
-        .replace('"', "%22")
-        .replace('<', "%3C")
-        .replace('>', "%3E");
-    head.uri = encoded.parse().map_err(|_| invalid("x-forwarded-uri"))?;
+    exchange.log_flag("is_subrequest");
+    let (host, target) =
+        describe(head).inspect_err(|_| exchange.log_target(&own_method, "", &head.uri))?;
     let is_valid = is_host_of(host.as_bytes(), &head.uri);
     exchange.log_target(&head.method, if is_valid { &host } else { "" }, &head.uri);
-    exchange.log_flag("is_subrequest");
     if !is_valid {
         return Err(ambiguous(
             "a request needs one valid Host, equal to its target's",
@@ -69,6 +62,10 @@ pub(super) async fn decide(
         return Err(ambiguous(detail));
     }
     let headers = match admitted {
+        // WordPress accepts an overriding method with any real one.
+        Admitted::Options(_) if !overriding_methods(&head.headers, &head.uri).is_empty() => {
+            return Err(ambiguous("a request for options names another method"));
+        }
         Admitted::Options(headers) => check_preflight(exchange).map(|()| *headers)?,
         Admitted::Forward(index, _) => {
             let route = &policy.requests.routes[index];
@@ -91,6 +88,20 @@ pub(super) async fn decide(
     };
     exchange.is_permission = true;
     Ok(decision::own(StatusCode::OK, headers))
+}
+
+/// Gives a subrequest the method and the target that it describes. Returns the host, and that target as it was sent.
+fn describe(head: &mut Parts) -> Result<(String, String), Refusal> {
+    head.method = single(&head.headers, "x-forwarded-method")?;
+    let host: String = single(&head.headers, X_FORWARDED_HOST.as_str())?;
+    let target: String = single(&head.headers, "x-forwarded-uri")?;
+    // Other proxies accept these characters, and the parser of URIs does not.
+    let encoded = target
+        .replace('"', "%22")
+        .replace('<', "%3C")
+        .replace('>', "%3E");
+    head.uri = encoded.parse().map_err(|_| invalid("x-forwarded-uri"))?;
+    Ok((host, target))
 }
 
 /// Returns a fixed response, unless the proxy would take it for a permission to forward the request.

@@ -14,10 +14,11 @@ use http::{
 };
 use weir_experiment::Outcome;
 use weir_gate_core::routing::host_name;
-use weir_model::{requests::Route, usage::Sums};
+use weir_model::{names::clipped, requests::Route, usage::Sums};
 
 use super::{
     cors,
+    decision::plan::MAX_OVERRIDING_METHODS,
     headers::{self, X_REQUEST_ID},
     outcome,
     refusal::Refusal,
@@ -25,6 +26,7 @@ use super::{
 use crate::{
     admission::{self, Arrival, Head, Identity, Pass},
     experiments::Enrolment,
+    fields::overriding_methods,
     proxy::{
         cause::Cause,
         client::address::{self, Peer},
@@ -43,6 +45,8 @@ use crate::{
 
 /// The longest `X-Request-Id` of a service in the log. The rest is left out.
 const MAX_LOGGED_ID_BYTES: usize = 200;
+/// The same for an overriding method.
+const MAX_LOGGED_METHOD_CHARS: usize = 32;
 
 /// A client's connection.
 pub(crate) struct Client {
@@ -176,7 +180,7 @@ impl Exchange {
         }
     }
 
-    /// Logs the hashes of the values by which the limits of a route count.
+    /// Logs the hashes of the values by which the limits of a route count, and the methods that may override the real one.
     pub(super) fn log_values(
         &mut self,
         policy: &Policy,
@@ -188,6 +192,14 @@ impl Exchange {
         let values = policy.rules.hashed_values(route, Head::new(head, host));
         if !values.is_empty() {
             line.add("values", values);
+        }
+        let methods = overriding_methods(&head.headers, &head.uri);
+        if !methods.is_empty() {
+            let logged = methods.iter().take(MAX_OVERRIDING_METHODS);
+            line.add(
+                "overriding_methods",
+                Vec::from_iter(logged.map(|method| clipped(method, MAX_LOGGED_METHOD_CHARS))),
+            );
         }
     }
 

@@ -247,6 +247,7 @@ async fn every_name_under_which_a_service_finds_a_value_has_one_counter() {
                 "?%20user_id=ada",
                 "?user_id%00x=ada",
                 "?a=1;user_id=ada",
+                "?user_id=ada;1",
             ],
         ),
     ] {
@@ -290,6 +291,7 @@ async fn an_overriding_method_avoids_no_limit_and_no_list_of_methods() {
     for (line, headers, status) in [
         ("POST /reports", &overridden[..], 400),
         ("POST /reports?_method=GET", &[], 200),
+        ("POST /reports?_method=listUsers", &[], 200),
         ("POST /", &overridden, 200),
         ("POST /?_method=DELETE", &[], 429),
     ] {
@@ -299,8 +301,28 @@ async fn an_overriding_method_avoids_no_limit_and_no_list_of_methods() {
             "{line}"
         );
     }
+    let reply = site.send(CLIENT, "POST /", &overridden).await;
+    assert_eq!(site.logged(&reply).await["overriding_methods"][0], "DELETE");
     for (target, is_counted) in [("/?_method=GET", false), ("/?_method=PUT", true)] {
         let reply = site.gate.send(request("GET", target, &[], "")).await;
         assert_eq!(reply.header("ratelimit").is_some(), is_counted, "{target}");
+    }
+}
+
+#[tokio::test]
+async fn a_preflight_that_overrides_its_method_is_not_permitted() {
+    let site =
+        Site::start("auth = 'keys'\ncors.origins = '*'\n[[auth]]\nname = 'keys'\napi_keys = {}")
+            .await;
+    let preflight = [
+        ("origin", "https://a.test"),
+        ("access-control-request-method", "GET"),
+    ];
+    for (line, status) in [("OPTIONS /", 200), ("OPTIONS /?_method=DELETE", 403)] {
+        assert_eq!(
+            site.ask(CLIENT, line, &preflight).await.status,
+            status,
+            "{line}"
+        );
     }
 }

@@ -13,7 +13,7 @@ use crate::proxy::{
 };
 
 /// Maximum number of different overriding methods in a request, of which each costs a look-up. With more it gets 400.
-const MAX_OVERRIDING_METHODS: usize = 4;
+pub(crate) const MAX_OVERRIDING_METHODS: usize = 4;
 
 /// The next step of a request with a sound head.
 pub(crate) enum Plan<'a> {
