@@ -84,11 +84,11 @@ fn the_order_of_statuses_and_conditions_is_no_change() {
 #[test]
 fn conditions_on_routes_select_the_routes_of_a_limit() {
     for (lines, expected, counts_unknown_paths) in [
-        ("except.routes = 'login'", [1, 0, 1], true),
-        ("only.routes = 'login'", [0, 1, 0], false),
+        ("except.routes = 'login'", [1, 0, 1, 1], true),
+        ("only.routes = 'login'", [0, 1, 0, 0], false),
         (
             "routes = ['login', 'user']\nexcept.routes = 'login'",
-            [0, 0, 1],
+            [0, 0, 1, 0],
             false,
         ),
     ] {

@@ -100,7 +100,8 @@ pub(crate) enum LimitsCommand {
         /// The limit's name.
         #[arg(value_name = "NAME")]
         limit: String,
-        /// The values of the limit's `per`, joined by commas. A limit without `per` has no key.
+        /// The values of the limit's `per`, joined by commas. A limit without `per` needs no key. A last value
+        /// `plan:NAME` selects the bucket of one plan.
         #[arg(value_name = "KEY")]
         values: Option<String>,
     },

@@ -131,6 +131,22 @@ fn a_reset_takes_the_key_of_an_explanation_or_the_values_of_a_call() {
 }
 
 #[test]
+fn a_reset_names_the_bucket_of_one_plan_or_those_of_all() {
+    let gate = Gate::alone(&FILE.replace(r#""unlimited""#, r#""1 requests/day""#));
+    wait_until("the gate explains calls", || {
+        ask(&gate, "explain free").code == Some(0)
+    });
+    let take_both = || ["sms phone=7", "sms phone=7 plan=staff"].map(|call| take(&gate, call));
+    assert_eq!(take_both(), [true, true]);
+    let explained = ask(&gate, "explain sms phone=7 plan=staff --json").json();
+    assert_eq!(explained["limits"][0]["key"], "7,plan:staff");
+    for (key, expected) in [("7,plan:staff", [false, true]), ("7", [true, true])] {
+        ask(&gate, &format!("limits reset phones {key}")).text();
+        assert_eq!(take_both(), expected, "{key}");
+    }
+}
+
+#[test]
 fn a_node_without_a_gate_explains_lists_and_resets() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [node, other] = Node::fleet(&zookeeper.connect_string());

@@ -210,7 +210,15 @@ fn key_error(rule: &Rule) -> ResetError {
             "VALUE"
         }
     });
-    match forms.collect::<Vec<_>>().join(",") {
+    let mut form = forms.collect::<Vec<_>>().join(",");
+    if rule.limit.has_buckets_for_plans() {
+        form += if form.is_empty() {
+            "[plan:NAME]"
+        } else {
+            "[,plan:NAME]"
+        };
+    }
+    match form {
         form if form.is_empty() => ResetError::NoKeys(name),
         form => ResetError::Key { name, form },
     }

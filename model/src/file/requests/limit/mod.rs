@@ -478,7 +478,7 @@ impl<'d> Keys<'d> {
         {
             value.warning(
                 Diagnostic::new(
-                    "the plans do not share this rate: each has a bucket of its own, which all its customers use together",
+                    "the plans do not share this rate: each plan has buckets of its own, and `per` does not tell its customers apart",
                 )
                 .suggest("add \"customer\" or \"plan\" to `per`, or divide one rate with `minimum`"),
             );

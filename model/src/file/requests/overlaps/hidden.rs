@@ -248,11 +248,11 @@ impl<'r> Search<'r> {
                     && requests.is_avoided(route, other)
                 {
                     let message = format!(
-                        "with another method, {} takes route \"{}\" to the same service, and avoids the limits, `max_body` or headers of \"{}\"",
+                        "with another method, {} takes route \"{}\" to the same service, and avoids a limit, the `cost`, the `max_body` or a header of \"{}\"",
                         route.path, other.name, route.name
                     );
                     return Some(Diagnostic::new(message).suggest(
-                        "many handlers ignore the method, so remove `methods`, or add a route with this path for the other methods",
+                        "many handlers ignore the method, so remove `methods`, or add a route with this path and `respond = { status = 405 }`",
                     ));
                 }
                 if other.methods.is_empty() {
