@@ -8,7 +8,7 @@ use std::{
 
 use futures::FutureExt as _;
 use http::{
-    HeaderMap, HeaderValue, Method, Response, Version,
+    HeaderMap, HeaderValue, Method, Response, StatusCode, Version,
     header::{CONNECTION, CONTENT_TYPE, TRANSFER_ENCODING},
     request::Parts,
 };
@@ -39,8 +39,8 @@ use crate::{
     throttle::{self, Permit, Throttle},
 };
 
-/// The wait for a client's body, in all, after which a broken connection is the client's doing: the service may have
-/// acted on the start, and given up on the rest.
+/// The wait for a client's body, in all, after which a broken connection or an early error is the client's doing: the
+/// service may have acted on the start, and given up on the rest.
 const WITHHELD_BODY: Duration = Duration::from_secs(1);
 
 /// The end of the wait for the head of a response.
@@ -139,7 +139,7 @@ pub(super) async fn forward(
     exchange.log("endpoint", &target.url);
     if !exchange.is_sent {
         exchange.pass.refund();
-    } else if is_ended_by_client(exchange, route, &timeouts, &result) {
+    } else if is_ended_by_client(exchange, route, &timeouts, &upload, &result) {
         exchange.note_end_by_client();
     }
     if matches!(result, Err(Expired::Route)) && !exchange.is_ended_by_client {
@@ -155,17 +155,26 @@ fn is_ended_by_client(
     exchange: &Exchange,
     route: &Route,
     timeouts: &Timeouts,
+    upload: &Upload,
     result: &Ending,
 ) -> bool {
-    let upload = exchange.upload.as_deref();
+    let is_withheld = || {
+        upload
+            .report()
+            .is_some_and(|report| report.waited() >= WITHHELD_BODY)
+    };
     match result {
-        // A service that follows the client's deadline fails at the same moment as the gate.
-        Ok(Ok(response)) => response.status().is_server_error() && timeouts.has_client_given_up(),
+        Ok(Ok(response)) if response.status() < StatusCode::BAD_REQUEST => false,
+        Ok(Ok(response)) => {
+            // A service that follows the client's deadline fails at the same moment as the gate.
+            response.status().is_server_error() && timeouts.has_client_given_up()
+                || !upload.is_end_stream() && is_withheld()
+        }
         Ok(Err(refusal)) if refusal.status.is_client_error() || refusal.limit.is_some() => {
             refusal.is_after_request
         }
         _ if timeouts.has_client_given_up() => true,
-        Ok(Err(_)) => upload.is_some_and(|upload| upload.waited() >= WITHHELD_BODY),
+        Ok(Err(_)) => is_withheld(),
         Err(Expired::Route) => exchange.pass.delay() > route.timeout / 2,
         Err(Expired::Other) => false,
     }

@@ -165,6 +165,17 @@ async fn a_failure_of_the_service_is_refunded_unless_the_client_has_withheld_its
     }
     drop(link);
     assert!(is_charged(&gate, 6).await);
+    for (client, length, expected) in [(7, 2, false), (8, 3, true)] {
+        let request = post(client, &format!("content-length: {length}\r\n\r\n{{}}"));
+        let _open = Raw::send(gate.http, request).await;
+        let (mut link, _) = service.http1().await;
+        sleep(Duration::from_millis(1_500)).await;
+        link.write(
+            "HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
+        )
+        .await;
+        assert_eq!(is_charged(&gate, client).await, expected, "{length}");
+    }
 }
 
 #[tokio::test]
