@@ -185,10 +185,10 @@ async fn the_timeout_of_a_route_is_refunded_unless_a_limit_has_held_the_request_
         _ => pending().await,
     })
     .await;
-    let queue = "[[limit]]\nname = 'queue'\nrate = '1 requests/3s'\nwait = '3900ms'\nonly.headers.x-queue = 'yes'";
+    let queue = "[[limit]]\nname = 'queue'\nrate = '1 requests/9s'\nwait = '9900ms'\nonly.headers.x-queue = 'yes'";
     let gate = start(
         &[backend.url()],
-        &format!("timeout = '4s'\n{LIMITS}\n{queue}"),
+        &format!("timeout = '10s'\n{LIMITS}\n{queue}"),
     )
     .await;
     let mut prompt = Raw::send(gate.http, post(1, "\r\n")).await;
