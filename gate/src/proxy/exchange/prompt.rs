@@ -23,7 +23,7 @@ pub(super) async fn charge_during(
             result = &mut running => return result,
             Some(part) = parts.recv() => part,
         };
-        let is_refundable = !forwarded.may_be_complete();
+        let is_refundable = forwarded != Forwarded::Complete;
         if let Err(refusal) = pass.charge_prompt(part.total_bytes, is_refundable).await {
             part.refuse();
             let mut refusal = Refusal::from(refusal);
@@ -37,34 +37,30 @@ pub(super) async fn charge_during(
     }
 }
 
-/// The part of a body that the service has. Only the start of a JSON object is of no use to it.
+/// The part of a body that the service has. It can begin to work once a JSON object is complete.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Forwarded {
+    /// No object has begun.
     Nothing,
     /// The end lies in this number of objects, and outside a string.
     Object(u64),
     String(u64),
     Escape(u64),
-    Other,
+    Complete,
 }
 
 impl Forwarded {
     const fn after(self, byte: u8) -> Self {
         match (self, byte) {
             (Self::Nothing, b'{') => Self::Object(1),
-            (Self::Nothing, _) if byte.is_ascii_whitespace() => self,
-            (Self::Nothing | Self::Other, _) | (Self::Object(1), b'}') => Self::Other,
+            (Self::Object(1), b'}') => Self::Complete,
             (Self::Object(depth), b'{') => Self::Object(depth + 1),
             (Self::Object(depth), b'}') => Self::Object(depth - 1),
             (Self::Object(depth), b'"') | (Self::Escape(depth), _) => Self::String(depth),
             (Self::String(depth), b'"') => Self::Object(depth),
             (Self::String(depth), b'\\') => Self::Escape(depth),
-            (Self::Object(_) | Self::String(_), _) => self,
+            _ => self,
         }
-    }
-
-    fn may_be_complete(self) -> bool {
-        self == Self::Other
     }
 }
 
@@ -75,17 +71,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_may_be_complete_from_its_last_byte_on() {
+    fn an_object_is_complete_from_its_last_byte_on() {
         for seed in 0..500 {
             let mut random = fastrand::Rng::with_seed(seed);
             let mut text = || {
                 String::from_iter((0..4).filter_map(|_| random.choice(['{', '}', '"', '\\', 'ä'])))
             };
             let object = json!({ text(): [{ text(): text() }, {}], text(): text() });
-            let body = format!("\n{object}{}", text());
+            let body = format!("[{object}{}", text());
             let states = body.bytes().scan(Forwarded::Nothing, |state, byte| {
                 *state = state.after(byte);
-                Some(state.may_be_complete())
+                Some(*state == Forwarded::Complete)
             });
             let last = object.to_string().len();
             assert!(
