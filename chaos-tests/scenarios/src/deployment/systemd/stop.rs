@@ -54,8 +54,12 @@ pub(super) fn after_reload(
         machine.run("systemctl stop --no-block weir-gate")?;
         machine.until("curl -sS 127.0.0.1:9601/readyz", "stopping")?;
         let mut answered = u8::from(in_new.finish());
-        // systemd must also wait for the old process after the main one has ended.
-        machine.until(&format!("[ ! -e /proc/{main} ]"), "")?;
+        // The main process owns the counters, so it must outlive the last request of the old one.
+        machine.until(
+            &format!("journalctl _PID={main}"),
+            "waiting for the last requests of the previous process",
+        )?;
+        machine.run(&format!("sleep 1 && [ -e /proc/{main} ]"))?;
         answered += u8::from(in_old.finish());
         machine.until("systemctl show -P ActiveState weir-gate", "inactive")?;
         machine.run("! journalctl --unit weir-gate | grep SIGKILL")?;
