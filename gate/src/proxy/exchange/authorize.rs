@@ -7,7 +7,7 @@ use weir_model::requests::{Handler, HeaderPart, Route};
 use super::{
     answer::Content,
     decision::{self, Admitted, Forwarder, rewrite},
-    head::is_host_of,
+    head::{INVALID_HOST, is_host_of},
     headers::X_FORWARDED_HOST,
     refusal::Refusal,
     respond,
@@ -49,9 +49,7 @@ pub(super) async fn decide(
     let is_valid = is_host_of(host.as_bytes(), &head.uri);
     exchange.log_target(&head.method, if is_valid { &host } else { "" }, &head.uri);
     if !is_valid {
-        return Err(ambiguous(
-            "a request needs one valid Host, equal to its target's",
-        ));
+        return Err(ambiguous(INVALID_HOST));
     }
     let target = without_origin(&target, &head.uri);
     let policy = exchange.policy()?;

@@ -8,6 +8,9 @@ use http::{
 
 use super::refusal::Refusal;
 
+/// The detail of the refusal of a request that fails [`is_host_of`].
+pub(super) const INVALID_HOST: &str = "a request needs one valid Host, equal to its target's";
+
 /// The longest path with its query. A longer one gets 414.
 const MAX_URI_BYTES: usize = 8 << 10;
 /// The largest sum of the headers' lines. More gets 431.
@@ -62,7 +65,7 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
         (None, _) => None,
     };
     host.filter(|host| is_host_of(host.as_bytes(), &head.uri))
-        .ok_or_else(|| Refusal::malformed("a request needs one valid Host, equal to its target's"))
+        .ok_or_else(|| Refusal::malformed(INVALID_HOST))
 }
 
 /// Refuses the methods that would open a tunnel, or mirror credentials.

@@ -52,8 +52,8 @@ pub(super) fn remove_forgeable(
 /// Returns true for another spelling of a header from which the gate takes a credential.
 pub(crate) fn stands_for_credential(policy: &Policy, name: &HeaderName) -> bool {
     let headers = &policy.credential_headers;
-    headers.iter().any(|own| is_alike(own, name.as_str()))
-        && headers.iter().all(|own| own != name.as_str())
+    let name = name.as_str();
+    headers.iter().all(|own| own != name) && headers.iter().any(|own| is_alike(own, name))
 }
 
 /// Returns true if a route sets or removes a header, in any spelling.
