@@ -147,11 +147,14 @@ fn is_read_as(sent: &[u8], name: &str, is_equal: impl Fn(&u8, &u8) -> bool) -> b
 
 /// Returns the methods that a request asks its service to take in place of its own, in upper case.
 pub(crate) fn overriding_methods(headers: &HeaderMap, uri: &Uri) -> Vec<String> {
-    let lines = headers.iter().filter(|(name, _)| {
-        OVERRIDING_HEADERS
-            .iter()
-            .any(|known| is_alike(known, name.as_str()))
-    });
+    let overrides = |name: &HeaderName| {
+        let name = name.as_str();
+        OVERRIDING_HEADERS.iter().any(|known| is_alike(known, name))
+    };
+    if uri.query().is_none() && !headers.keys().any(overrides) {
+        return Vec::new();
+    }
+    let lines = headers.iter().filter(|(name, _)| overrides(name));
     let values = lines.flat_map(|(_, line)| line.as_bytes().split(|&byte| byte == b','));
     let parse = |value| {
         let method = percent_decode(value).decode_utf8_lossy();
@@ -171,14 +174,20 @@ pub(crate) fn overriding_methods(headers: &HeaderMap, uri: &Uri) -> Vec<String> 
 
 /// Returns true if the names of two headers differ at most in characters other than letters and digits. CGI turns `-`
 /// into `_`, PHP does so with `.` too, and other servers with all of them.
+#[inline]
 pub(crate) fn is_alike(one: &str, other: &str) -> bool {
     one.len() == other.len() && one.bytes().map(dashed).eq(other.bytes().map(dashed))
 }
 
 /// Returns the usual spelling of a header's name, which has only letters, digits and `-`; `None` if it has that already.
+#[inline]
 pub(crate) fn with_dashes(name: &str) -> Option<HeaderName> {
+    #[cold]
+    fn respell(name: &str) -> Option<HeaderName> {
+        HeaderName::from_bytes(&Vec::from_iter(name.bytes().map(dashed))).ok()
+    }
     name.bytes().find(|&byte| dashed(byte) != byte)?;
-    HeaderName::from_bytes(&Vec::from_iter(name.bytes().map(dashed))).ok()
+    respell(name)
 }
 
 /// Every byte of every header's name is looked up, which takes fewer instructions than comparisons.

@@ -25,8 +25,11 @@ use tokio::{
     task::{coop::unconstrained, yield_now},
 };
 
-/// The most that the pump reads from a socket, or holds for it.
-const MAX_PUMPED_BYTES: usize = 8 << 10;
+use super::body::allowance::SMALL_BYTES;
+
+/// The most that the pump reads from a socket, or holds for it. A read or write of this size is long, so even the
+/// smallest parts of a long body are not copied.
+const MAX_PUMPED_BYTES: usize = SMALL_BYTES - 1;
 
 /// The bytes after which a socket that always has more lets the worker look for other events.
 const MAX_TURN_BYTES: u32 = 1 << 20;
@@ -51,7 +54,7 @@ struct State {
     is_bulk: bool,
     /// The bytes that were read directly since the reader last waited.
     turn_bytes: u32,
-    /// True if the last long write has to be repeated.
+    /// True if the kernel has not taken all of the last long write. Its rest is not copied either.
     is_blocked: bool,
     /// The bytes that the kernel has not accepted yet.
     output: Vec<u8>,
@@ -177,6 +180,7 @@ impl State {
     }
 
     /// Sends the output for the pump, which is woken again if the kernel takes only a part.
+    #[inline]
     fn send(&mut self, socket: &Arc<Shared>) {
         if self.is_queued {
             let pump = Waker::from(socket.clone());
@@ -268,11 +272,15 @@ impl AsyncWrite for Socket {
     ) -> Poll<io::Result<usize>> {
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
         self.with(|state| {
-            if !state.is_queued || state.output.len() + length > MAX_PUMPED_BYTES {
+            if !state.is_queued || state.output.len() + length >= MAX_PUMPED_BYTES {
                 ready!(state.poll_drain(cx))?;
-                if length > MAX_PUMPED_BYTES {
+                if length >= MAX_PUMPED_BYTES || state.is_blocked {
                     let written = Pin::new(&mut state.stream).poll_write_vectored(cx, slices);
-                    state.is_blocked = written.is_pending();
+                    state.is_blocked = match written {
+                        Poll::Ready(Ok(sent)) => sent < length,
+                        Poll::Ready(Err(_)) => false,
+                        Poll::Pending => true,
+                    };
                     return written;
                 }
                 state.is_queued = true;
@@ -361,6 +369,7 @@ impl Work {
 }
 
 /// Waits for the next bytes of any transport, or for their end, without holding a buffer.
+#[inline]
 pub(super) fn poll_bytes(
     transport: &mut (impl AsyncRead + Unpin),
     cx: &mut Context<'_>,
@@ -369,12 +378,6 @@ pub(super) fn poll_bytes(
     let mut buffer = ReadBuf::uninit(&mut buffer);
     ready!(Pin::new(transport).poll_read(cx, &mut buffer))?;
     Poll::Ready(Ok(Bytes::copy_from_slice(buffer.filled())))
-}
-
-/// Moves as many bytes of an earlier read into `buffer` as fit.
-pub(super) fn replay(unread: &mut Bytes, buffer: &mut ReadBuf<'_>) {
-    let length = unread.len().min(buffer.remaining());
-    buffer.put_slice(&unread.split_to(length));
 }
 
 /// Removes the first bytes. An empty buffer keeps no memory.

@@ -7,7 +7,7 @@ use std::{
     future::poll_fn,
     pin::Pin,
     rc::{Rc, Weak},
-    task::{Poll, Waker},
+    task::{Poll, Waker, ready},
     time::{Duration, Instant},
 };
 
@@ -105,6 +105,8 @@ pub(crate) struct Watch {
     /// The number of sweeps since the last progress.
     age: Cell<u32>,
     is_expired: Cell<bool>,
+    /// True while [`Self::until_sweep`] waits.
+    awaits_sweep: Cell<bool>,
     /// The first cause for which the connection or stream ends early.
     cause: Cell<Option<Cause>>,
     /// True while only the close of the connection can mark the end of the response, as in HTTP/1.0.
@@ -237,6 +239,22 @@ impl Watch {
             Pin::new(&mut work).poll(cx).map(Some)
         })
     }
+
+    /// Runs `work` inside a [`Self::guard`]. Returns `None` if the next sweep comes first.
+    pub(super) fn until_sweep<F: Future + Unpin>(
+        &self,
+        mut work: F,
+    ) -> impl Future<Output = Option<F::Output>> {
+        self.awaits_sweep.set(true);
+        poll_fn(move |cx| {
+            if !self.awaits_sweep.get() {
+                return Poll::Ready(None);
+            }
+            let output = ready!(Pin::new(&mut work).poll(cx));
+            self.awaits_sweep.set(false);
+            Poll::Ready(Some(output))
+        })
+    }
 }
 
 /// The watches of one worker, oldest first.
@@ -250,6 +268,7 @@ impl Watches {
             phase: Cell::new(phase),
             age: Cell::new(0),
             is_expired: Cell::new(false),
+            awaits_sweep: Cell::new(false),
             cause: Cell::new(None),
             ends_by_close: Cell::new(false),
             is_chunked: Cell::new(false),
@@ -271,12 +290,12 @@ impl Watches {
             };
             let age = watch.age.replace(watch.age.get().saturating_add(1));
             let time = SWEEP_INTERVAL * age;
+            let may_park = watch.age.get() == PAUSE_SWEEPS && watch.phase() == Phase::Idle;
             if time >= watch.phase().limit(bounds, is_draining)
                 && !(time < bounds.stall && watch.pause_of_last_bytes().is_some())
             {
                 watch.expire();
-            } else if watch.age.get() == PAUSE_SWEEPS && watch.phase() == Phase::Idle {
-                // The connection may park.
+            } else if watch.awaits_sweep.take() || may_park {
                 watch.waker.borrow().wake_by_ref();
             }
             true

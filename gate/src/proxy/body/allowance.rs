@@ -14,16 +14,21 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 
 use super::budget::{Budget, Holding};
 
-/// The buffer that every connection may have, outside the budget.
-pub(super) const SMALL_BYTES: usize = 8 << 10;
+/// The buffer that every connection may have, even if the budget has no room for it.
+pub(crate) const SMALL_BYTES: usize = 8 << 10;
 /// The buffer of a connection that has filled the small one.
 const MEDIUM_BYTES: usize = 16 << 10;
 /// The buffer of one that has filled that too, while the budget is ample.
 pub(crate) const LARGE_BYTES: usize = 128 << 10;
+/// The bytes of long bodies after which a connection gets the medium buffer even if the budget is not ample. Linux takes
+/// at most this many for a receiver that reads nothing.
+const PROVEN_BYTES: usize = 4 << 20;
 
 /// The buffers that a connection may use. They never shrink, because hyper keeps them.
 pub(crate) struct Allowance {
     buffer_bytes: usize,
+    /// The sum of the reads that have filled it.
+    moved_bytes: usize,
     holding: Holding,
 }
 
@@ -31,13 +36,14 @@ impl Allowance {
     pub(crate) fn new(budget: &Budget) -> Self {
         Self {
             buffer_bytes: SMALL_BYTES,
+            moved_bytes: 0,
             holding: budget.holding(),
         }
     }
 
     /// Returns true if its buffers count in the budget.
     pub(crate) const fn has_grown(&self) -> bool {
-        self.buffer_bytes > SMALL_BYTES
+        self.holding.bytes() > 0
     }
 
     /// Reads a part of a body, and allows larger parts if that one was as large as it could be.
@@ -48,24 +54,22 @@ impl Allowance {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if ready!(poll_fill(source, self.buffer_bytes, cx, buffer))? {
-            let larger = match self.buffer_bytes {
-                SMALL_BYTES => MEDIUM_BYTES,
-                MEDIUM_BYTES if self.holding.budget().is_ample() => LARGE_BYTES,
-                present => present,
-            };
-            if self.holding.try_grow_to(2 * larger) {
-                self.buffer_bytes = larger;
-            }
+            self.grow();
         }
         Poll::Ready(Ok(()))
     }
 
-    /// Moves bytes of an earlier read into `buffer`, without filling it.
-    pub(crate) fn replay(unread: &mut Bytes, buffer: &mut ReadBuf<'_>) {
-        let length = unread.len().min(buffer.remaining()).min(SMALL_BYTES - 1);
-        buffer.put_slice(&unread[..length]);
-        // An empty slice keeps no memory.
-        *unread = unread.slice(length..);
+    fn grow(&mut self) {
+        self.moved_bytes = self.moved_bytes.saturating_add(self.buffer_bytes);
+        let is_ample = self.holding.budget().is_ample();
+        let larger = match self.buffer_bytes {
+            SMALL_BYTES if is_ample || self.moved_bytes > PROVEN_BYTES => MEDIUM_BYTES,
+            MEDIUM_BYTES if is_ample => LARGE_BYTES,
+            present => present,
+        };
+        if self.holding.try_grow_to(2 * larger) {
+            self.buffer_bytes = larger;
+        }
     }
 
     /// Reads a part of a head, in steps so small that its buffer is never much larger than the head.
@@ -76,6 +80,14 @@ impl Allowance {
     ) -> Poll<io::Result<()>> {
         poll_fill(source, SMALL_BYTES, cx, buffer).map_ok(drop)
     }
+}
+
+/// Moves bytes of an earlier read into `buffer`, so few that hyper does not enlarge it.
+pub(crate) fn replay(unread: &mut Bytes, buffer: &mut ReadBuf<'_>) {
+    let length = unread.len().min(buffer.remaining()).min(SMALL_BYTES - 1);
+    buffer.put_slice(&unread[..length]);
+    // An empty slice keeps no memory.
+    *unread = unread.slice(length..);
 }
 
 /// Reads less than `bound` bytes. Returns true if it has read as many as that allows.
@@ -117,6 +129,19 @@ mod tests {
                 assert_eq!(buffer.filled().len(), bound - 1, "of {max}");
             }
             assert!(budget.held() <= max);
+        }
+    }
+
+    #[test]
+    fn a_budget_that_is_not_ample_enlarges_only_the_buffers_of_lasting_transfers() {
+        let budget = Budget::new(256 << 20);
+        let mut others = budget.holding();
+        others.add(budget.max() / 2);
+        let mut allowance = Allowance::new(&budget);
+        for expected in [SMALL_BYTES, MEDIUM_BYTES, MEDIUM_BYTES] {
+            (0..PROVEN_BYTES / SMALL_BYTES).for_each(|_| allowance.grow());
+            assert_eq!(allowance.buffer_bytes, expected);
+            assert_eq!(budget.held() - others.bytes(), 2 * expected);
         }
     }
 }

@@ -17,7 +17,10 @@ use h2::RecvStream;
 use http::HeaderMap;
 use http_body::Frame;
 
-use super::{Incomplete, intake::Intake};
+use super::{
+    Incomplete,
+    intake::{Intake, Urgency},
+};
 use crate::proxy::task::Task;
 
 /// The size below which waiting frames are copied together.
@@ -38,6 +41,7 @@ struct Received {
     /// The end that follows the chunks, with the unread trailers.
     end: Option<Result<Option<HeaderMap>, Incomplete>>,
     reader: Option<Waker>,
+    urgency: Option<Urgency>,
 }
 
 impl Inbox {
@@ -49,6 +53,7 @@ impl Inbox {
             bytes_left: length,
             end: None,
             reader: None,
+            urgency: None,
         };
         let first = received.poll_end(&mut Context::from_waker(Waker::noop()));
         let received = Rc::new(RefCell::new(received));
@@ -81,6 +86,13 @@ impl Inbox {
         }
     }
 
+    pub(super) fn make_urgent(&self) {
+        let received = &mut *self.received.borrow_mut();
+        if received.end.is_none() {
+            received.urgency = Some(Urgency::new(received.intake.clone()));
+        }
+    }
+
     /// Returns true if the body is complete, and all of it has been read.
     pub(super) fn is_read(&self) -> bool {
         let received = self.received.borrow();
@@ -104,6 +116,7 @@ impl Received {
                 .filter(|_| error.is_reset() && error.is_remote()),
         });
         self.end = Some(end);
+        self.urgency = None;
         Poll::Ready(())
     }
 

@@ -59,6 +59,8 @@ pub(crate) struct Intake {
     pub(crate) heads: Option<RefCell<Heads>>,
     /// True if the last read found no bytes, so h2 has seen all frames that have arrived.
     pub(crate) is_drained: Cell<bool>,
+    /// The number of unfinished bodies for which a slot of a service is waiting.
+    urgent_bodies: Cell<u32>,
     turn_bytes: Cell<usize>,
     has_read: Cell<bool>,
     /// The connection's task, while it is in [`Backlog::paused`].
@@ -73,6 +75,7 @@ impl Intake {
             backlog,
             heads: None,
             is_drained: Cell::new(false),
+            urgent_bodies: Cell::new(0),
             turn_bytes: Cell::new(0),
             has_read: Cell::new(false),
             paused: RefCell::default(),
@@ -102,16 +105,24 @@ impl Intake {
 
     pub(super) fn hold(&self, bytes: usize) {
         self.held.borrow_mut().add(bytes);
-        if self.heads.is_some() {
+        if self.is_of_client() {
             self.backlog.upload_bytes.update(|held| held + bytes);
         }
     }
 
     pub(super) fn release(&self, bytes: usize) {
         self.held.borrow_mut().release(bytes);
-        if self.heads.is_some() {
+        if self.is_of_client() {
             self.backlog.upload_bytes.update(|held| held - bytes);
         }
+        self.wake();
+    }
+
+    const fn is_of_client(&self) -> bool {
+        self.heads.is_some()
+    }
+
+    fn wake(&self) {
         self.paused.borrow().iter().for_each(Waker::wake_by_ref);
     }
 
@@ -122,7 +133,8 @@ impl Intake {
             return true;
         }
         own > ASSURED_BYTES
-            && self.heads.is_some()
+            && self.is_of_client()
+            && self.urgent_bodies.get() == 0
             && self.backlog.upload_bytes.get() > budget.max() / CROWDED_DIVISOR
     }
 
@@ -138,6 +150,23 @@ impl Intake {
             return Poll::Pending;
         }
         Poll::Ready(())
+    }
+}
+
+/// While it exists, a connection pauses only at the end of the budget.
+pub(super) struct Urgency(Rc<Intake>);
+
+impl Urgency {
+    pub(super) fn new(intake: Rc<Intake>) -> Self {
+        intake.urgent_bodies.update(|count| count + 1);
+        intake.wake();
+        Self(intake)
+    }
+}
+
+impl Drop for Urgency {
+    fn drop(&mut self) {
+        self.0.urgent_bodies.update(|count| count - 1);
     }
 }
 

@@ -57,6 +57,23 @@ struct Replayed {
     rest: Inbound,
 }
 
+/// These call the methods of [`Inbound`] again. As cold functions they let those be inlined.
+impl Replayed {
+    #[cold]
+    #[inline(never)]
+    fn is_end_stream(&self) -> bool {
+        self.read.is_empty() && self.rest.is_end_stream()
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn size_hint(&self) -> SizeHint {
+        let rest = self.rest.size_hint().exact();
+        rest.map(|rest| SizeHint::with_exact(self.read.len() as u64 + rest))
+            .unwrap_or_default()
+    }
+}
+
 impl Inbound {
     /// Returns a body that counts in `unread` until it has been read to its end.
     pub(super) fn counted(body: Incoming, unread: &Rc<Cell<u32>>) -> Self {
@@ -82,6 +99,15 @@ impl Inbound {
     /// Returns true if the gate has read the body to its end, for a limit.
     pub(super) fn is_received(&self) -> bool {
         matches!(&self.0, Source::Replayed(replayed) if replayed.rest.is_end_stream())
+    }
+
+    /// Keeps other bodies of its connection from holding this one up, since they may be waiting for its request to end.
+    pub(super) fn make_urgent(&self) {
+        match &self.0 {
+            Source::Http2(inbox) => inbox.make_urgent(),
+            Source::Replayed(replayed) => replayed.rest.make_urgent(),
+            Source::Whole(_) | Source::Http1(..) => {}
+        }
     }
 
     /// Takes all bytes of a body that has arrived with its head.
@@ -144,15 +170,17 @@ impl Body for Inbound {
         }
     }
 
+    #[inline]
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Source::Whole(bytes) => bytes.is_empty(),
             Source::Http1(body, _) => body.is_end_stream(),
             Source::Http2(inbox) => inbox.is_read(),
-            Source::Replayed(replayed) => replayed.read.is_empty() && replayed.rest.is_end_stream(),
+            Source::Replayed(replayed) => replayed.is_end_stream(),
         }
     }
 
+    #[inline]
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Source::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
@@ -161,11 +189,7 @@ impl Body for Inbound {
                 .bytes_left()
                 .map(SizeHint::with_exact)
                 .unwrap_or_default(),
-            Source::Replayed(replayed) => {
-                let rest = replayed.rest.size_hint().exact();
-                rest.map(|rest| SizeHint::with_exact(replayed.read.len() as u64 + rest))
-                    .unwrap_or_default()
-            }
+            Source::Replayed(replayed) => replayed.size_hint(),
         }
     }
 }

@@ -15,7 +15,8 @@ use tokio::{
 
 use super::half_close::HalfClosed;
 use crate::proxy::{
-    socket::{Socket, replay},
+    body::allowance::replay,
+    socket::Socket,
     watch::{Phase, Watch},
 };
 

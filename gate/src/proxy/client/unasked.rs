@@ -13,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::stream::Transport;
 use crate::proxy::{
-    body::allowance::Allowance,
-    exchange::answer::Answer,
+    body::allowance::{Allowance, replay},
+    exchange::answer::Unsent,
     watch::{Phase, Watch},
 };
 
@@ -28,8 +28,7 @@ pub(super) struct Filtered<'a> {
     pub(super) is_flushed: &'a Cell<bool>,
     /// True from the arrival of a request until its whole response has been written.
     pub(super) owes_response: &'a Cell<bool>,
-    /// The body that hyper has taken to its end. Its request lasts until those bytes are sent.
-    pub(super) unsent: &'a Cell<Option<Answer>>,
+    pub(super) unsent: &'a Unsent,
     pub(super) allowance: Allowance,
     /// True if a response was not sent.
     pub(super) has_withheld: bool,
@@ -43,7 +42,7 @@ impl AsyncRead for Filtered<'_> {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         if !this.unread.is_empty() {
-            Allowance::replay(&mut this.unread, buffer);
+            replay(&mut this.unread, buffer);
             return Poll::Ready(Ok(()));
         }
         match this.watch.phase() {
@@ -85,7 +84,7 @@ impl AsyncWrite for Filtered<'_> {
             ready!(Pin::new(&mut self.transport).poll_flush(cx))?;
             self.is_flushed.set(true);
         }
-        self.unsent.take();
+        self.unsent.end();
         if matches!(self.watch.phase(), Phase::Idle | Phase::Head) {
             self.owes_response.set(false);
         }

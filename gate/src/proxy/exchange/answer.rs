@@ -1,7 +1,9 @@
 //! The body of an answer. It holds the request's limits and its connection to the service.
 
 use std::{
+    cell::Cell,
     pin::Pin,
+    rc::Rc,
     task::{Context, Poll, ready},
 };
 
@@ -42,12 +44,30 @@ pub(crate) struct Tunnel {
     _held: (Box<Exchange>, Lease),
 }
 
+/// The request whose body hyper has dropped. It lasts until its last bytes are sent.
 #[derive(Default)]
+pub(crate) struct Unsent(Cell<Option<Box<Exchange>>>);
+
+impl Unsent {
+    pub(crate) fn end(&self) {
+        self.0.take();
+    }
+
+    /// Ends it as a request whose client has left.
+    pub(crate) fn cut_off(&self) {
+        if let Some(exchange) = self.0.take() {
+            exchange.watch.set_cause(Cause::Cancelled);
+        }
+    }
+}
+
 pub(crate) struct Answer {
     content: Content,
     ration: Ration,
     /// `None` after [`Self::take_tunnel`].
     exchange: Option<Box<Exchange>>,
+    /// The place to which the drop moves the request, if that shall outlast the body.
+    pub(crate) unsent: Option<Rc<Unsent>>,
 }
 
 impl Answer {
@@ -57,6 +77,7 @@ impl Answer {
             content,
             ration: Ration::default(),
             exchange: Some(exchange),
+            unsent: None,
         };
         // hyper does not poll an empty body.
         if matches!(&answer.content, Content::Service(body, _) if is_bodiless || body.is_end_stream())
@@ -110,18 +131,21 @@ impl Answer {
 
 impl Drop for Answer {
     fn drop(&mut self) {
-        let (cause, exchange) = match (&self.content, &self.exchange) {
+        match (&self.content, &self.exchange) {
             // hyper stops at the declared length, which may precede the end of a stream.
             (Content::Service(body, _), _) if body.size_hint().exact() == Some(0) => {
-                return self.complete();
+                self.complete();
             }
             (Content::Service(..), Some(exchange)) => {
-                (exchange.cause().unwrap_or(Cause::Cancelled), exchange)
+                let cause = exchange.cause().unwrap_or(Cause::Cancelled);
+                exchange.watch.set_cause(cause);
             }
-            (Content::CutOff(cause, _), Some(exchange)) => (*cause, exchange),
-            _ => return,
-        };
-        exchange.watch.set_cause(cause);
+            (Content::CutOff(cause, _), Some(exchange)) => exchange.watch.set_cause(*cause),
+            _ => {}
+        }
+        if let Some(unsent) = &self.unsent {
+            unsent.0.set(self.exchange.take());
+        }
     }
 }
 

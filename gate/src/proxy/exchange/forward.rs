@@ -98,6 +98,7 @@ pub(super) async fn forward(
     let target = match slots {
         Some(slots) => {
             let endpoint = Box::pin(take_slot(exchange, slots, route, affinity, &timeouts)).await?;
+            body.iter().for_each(Inbound::make_urgent);
             service.target(endpoint)
         }
         None => service.choose(affinity, None, exchange.begun),
@@ -140,7 +141,7 @@ pub(super) async fn forward(
             true => Box::pin(prompt::charge_during(&mut call, &mut exchange.pass)).left_future(),
             false => call.run().right_future(),
         });
-        let timed = pin!(timeouts.run(running, exchange.upload.as_deref()));
+        let timed = pin!(timeouts.run(running, exchange.upload.as_deref(), &exchange.watch));
         match permit.map(|permit| Slot::new(permit, exchange.upload.clone())) {
             Some(slot) => Box::pin(in_slot(slot, &timeouts, timed)).await,
             None => timed.await,

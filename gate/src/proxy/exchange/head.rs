@@ -57,17 +57,17 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
     }
     let host = match (headers.get(HOST), head.uri.authority()) {
         _ if hosts > 1 => None,
-        (Some(host), _) => Some(host.clone()),
+        (Some(host), _) => is_host_of(host.as_bytes(), &head.uri).then(|| host.clone()),
         (None, Some(authority)) if head.version != Version::HTTP_11 => {
-            authority.as_str().parse().ok()
+            let host = authority.as_str();
+            host.parse().ok().filter(|_| is_host(host.as_bytes()))
         }
         (None, None) if head.version == Version::HTTP_10 => {
             return Ok(HeaderValue::from_static(""));
         }
         (None, _) => None,
     };
-    host.filter(|host| is_host_of(host.as_bytes(), &head.uri))
-        .ok_or_else(|| Refusal::malformed(INVALID_HOST))
+    host.ok_or_else(|| Refusal::malformed(INVALID_HOST))
 }
 
 /// Refuses the methods that would open a tunnel, or mirror credentials.

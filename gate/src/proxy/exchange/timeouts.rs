@@ -12,8 +12,14 @@ use weir_model::requests::Route;
 
 use crate::{
     admission::{client_timeout, has_deadline, has_unknown_deadline},
-    proxy::upstream::upload::UploadReport,
+    proxy::{
+        upstream::upload::UploadReport,
+        watch::{SWEEP_INTERVAL, Watch},
+    },
 };
+
+/// The distance from which a deadline lies after the next sweep.
+const FAR_DEADLINE: Duration = SWEEP_INTERVAL.saturating_mul(2);
 
 /// The time limit that has passed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,13 +98,20 @@ impl Timeouts {
         self.start.get().unwrap_or_else(Instant::now)
     }
 
-    /// Runs `call` until a time limit has passed.
+    /// Runs `call` until a time limit has passed. `watch` is that of its request.
     pub(super) async fn run<F: Future>(
         &self,
         mut call: Pin<&mut F>,
         upload: Option<&UploadReport>,
+        watch: &Watch,
     ) -> Result<F::Output, Expired> {
         let (mut deadline, _) = self.deadline(None);
+        // Most responses begin before the next sweep, and need no timer.
+        if deadline > Instant::now() + FAR_DEADLINE
+            && let Some(output) = watch.until_sweep(call.as_mut()).await
+        {
+            return Ok(output);
+        }
         loop {
             if let Ok(output) = timeout_at(deadline.into(), call.as_mut()).await {
                 return Ok(output);

@@ -1,6 +1,9 @@
 //! The budget of buffered bytes, and the end of requests whose bytes still wait.
 
-use std::net::SocketAddr;
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
@@ -61,7 +64,7 @@ async fn stalled_downloads_give_way_and_a_client_that_reads_gets_every_byte() {
         assert!(stalled.len() < 200, "nothing gives way");
         stalled.push(stalled_download(gate.http, "/stalled").await);
         if gate.metric("weir_buffer_shortages_total").await > 0.0 {
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
     assert_eq!(logged(&gate, "/stalled").await["reason"], "evicted");
@@ -242,4 +245,17 @@ async fn a_slow_reader_gets_the_end_of_a_response_whose_request_was_not_read() {
     );
     let (_, reply) = tokio::join!(link.write(response), client.reply());
     assert_eq!(reply.expect("the whole response").body.len(), BYTES);
+}
+
+#[tokio::test]
+async fn the_reset_of_a_refused_upload_follows_its_response_after_a_pause() {
+    let backend = Backend::echo().await;
+    let gate = logging_gate(2, &[backend.url()], "").start().await;
+    let length = LONG_BYTES.to_string();
+    let request = head(END_HEADERS, 1, &[("content-length", &length)]);
+    let sent_at = Instant::now();
+    let mut client = Frames::send(gate.http, &[request]).await;
+    assert_eq!(client.event().await, "answer");
+    assert_eq!(client.event().await, "reset 0");
+    assert!(sent_at.elapsed() >= Duration::from_secs(1));
 }

@@ -13,6 +13,7 @@ use futures::future::join_all;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
+    frames::{DATA, END_HEADERS, END_STREAM, Frames, SETTINGS, frame, head},
     scripted::{Scripted, next_head},
     setup::{explain, inspected_gate, route, service},
 };
@@ -307,4 +308,28 @@ async fn a_new_file_keeps_the_taken_slots_and_its_new_ones_serve_the_queue() {
         .await;
         assert_eq!(gate.metric(QUEUED).await, queued);
     }
+}
+
+#[tokio::test]
+async fn the_bodies_that_wait_on_a_connection_do_not_hold_up_the_one_that_has_the_slot() {
+    let backend = Backend::echo().await;
+    let settings = format!("{ONE_SLOT}\nmax_body = '10 MB'");
+    let gate = Gate::new(&service(&[backend.url()], &settings));
+    // The waiting body takes more than a quarter of this.
+    let gate = gate.set_text("client.max_buffered", "12 MB").start().await;
+    let start = [frame(SETTINGS, 1, 0, &[]), head(END_HEADERS, 1, &[])];
+    let mut client = Frames::send(gate.http, &start).await;
+    gate.metric_reaches(IN_FLIGHT, 1.0).await;
+    let rest = [
+        head(END_HEADERS, 3, &[]),
+        frame(DATA, 0, 3, &[0; 16_000]).repeat(250),
+        frame(DATA, END_STREAM, 1, b"prompt"),
+    ];
+    tokio::join!(
+        client.0.write(rest.concat()),
+        until("the service has the first body", async || {
+            backend.received().len() == 1
+        })
+    );
+    assert_eq!(backend.received()[0].body, "prompt");
 }

@@ -16,16 +16,15 @@ use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
 
-use super::{Parked, kept::Kept, linger};
+use super::{Parked, linger};
 use crate::proxy::{
     body::{
         Inbound,
         allowance::{Allowance, LARGE_BYTES},
     },
-    cause::Cause,
     client::{stream::Transport, unasked::Filtered},
     exchange::{
-        answer::{Answer, Tunnel},
+        answer::{Answer, Tunnel, Unsent},
         head::MAX_READ_HEAD_BYTES,
         request,
         state::Client,
@@ -47,7 +46,7 @@ pub(super) async fn serve(
     let prepared = Cell::new(prepared);
     let owes_response = Cell::new(false);
     let is_flushed = Cell::new(true);
-    let unsent = Rc::new(Cell::new(None));
+    let unsent = Rc::new(Unsent::default());
     let transport = Filtered {
         transport,
         unread,
@@ -65,7 +64,7 @@ pub(super) async fn serve(
         owes_response.set(true);
         has_served.set(true);
         // A connection has one request at a time, also with pipelining.
-        unsent.take();
+        unsent.end();
         let unsent = unsent.clone();
         let tunnel = &tunnel;
         let owes_response = &owes_response;
@@ -78,7 +77,8 @@ pub(super) async fn serve(
             // With pipelining, the previous response may have ended after this request arrived.
             owes_response.set(true);
             tunnel.set(response.body_mut().take_tunnel());
-            Ok::<_, Infallible>(response.map(|answer| Kept { answer, unsent }))
+            response.body_mut().unsent = Some(unsent);
+            Ok::<_, Infallible>(response)
         })
     });
     let mut connection = Builder::new()
@@ -114,13 +114,11 @@ pub(super) async fn serve(
         return Ok(Some((transport, unread)));
     };
     let error = ended.err();
-    if let Some(_cut_off) = unsent.take()
-        && error
-            .as_ref()
-            .is_some_and(|error| !error.is_parse() && !error.is_user())
-    {
-        watch.set_cause(Cause::Cancelled);
+    let is_broken = |error: &hyper::Error| !error.is_parse() && !error.is_user();
+    if error.as_ref().is_some_and(is_broken) {
+        unsent.cut_off();
     }
+    unsent.end();
     if let Some(error) = error.filter(hyper::Error::is_parse) {
         let response = unparsed::refuse(client.clone(), watch.clone(), &unread, &error);
         if has_withheld {

@@ -5,7 +5,6 @@
 
 mod fast;
 mod general;
-mod kept;
 mod linger;
 
 use std::{future::poll_fn, rc::Rc};

@@ -169,7 +169,8 @@ pub(super) fn set_forwarded(
         head.headers.insert(HOST, host.clone());
     }
     let scheme = HeaderValue::from_static(if is_https { "https" } else { "http" });
-    head.headers.insert(&X_FORWARDED_FOR, address);
-    head.headers.insert(&X_FORWARDED_HOST, host);
-    head.headers.insert(&X_FORWARDED_PROTO, scheme);
+    // [`remove_forgeable`] has removed the client's own, and appending is faster than replacing.
+    head.headers.append(&X_FORWARDED_FOR, address);
+    head.headers.append(&X_FORWARDED_HOST, host);
+    head.headers.append(&X_FORWARDED_PROTO, scheme);
 }

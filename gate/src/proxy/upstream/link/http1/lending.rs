@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::proxy::body::allowance::Allowance;
+use crate::proxy::body::allowance::{Allowance, replay};
 
 /// hyper's handle. Dropping it closes the transport, unless that is borrowed.
 pub(super) struct Owner<T>(Borrower<T>);
@@ -96,7 +96,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Owner<T> {
             let read = |transport| state.allowance.poll_read(transport, cx, buffer);
             return state.transport.as_mut().map_or(Poll::Pending, read);
         }
-        Allowance::replay(&mut state.unread, buffer);
+        replay(&mut state.unread, buffer);
         Poll::Ready(Ok(()))
     }
 }
