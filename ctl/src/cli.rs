@@ -224,6 +224,7 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  weir explain 198.51.100.7\n  \
                       weir --address http://edge-1:7946 explain 2001:db8::7\n  \
                       weir explain GET https://api.example.net/v1/orders -H \"x-api-key: $KEY\"\n  \
+                      weir explain POST https://api.example.net/v1/chat --body prompt.json\n  \
                       weir explain send-sms phone=+15550100\n\n\
                       Requests and calls are neither sent nor counted.\n\
                       Each node answers for itself: ask the one that receives the source's packets. Rates \

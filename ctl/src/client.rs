@@ -36,7 +36,7 @@ pub(crate) enum ClientError {
     #[error(
         "no daemon listens at {0}: there is no such socket; start weir-node or `weir gate`, or set --address to \
          the socket in `[admin] socket`, or to another node. A gate without a node accepts only status, limits, top, \
-         tail, explain, experiment and `customer show`; its keys and overrides need --file, and it applies its requests file when you save that"
+         tail, experiment, `customer show` and `explain` of a request (METHOD URL --client ADDRESS) or a call; its keys and overrides need --file, and it applies its requests file when you save that"
     )]
     NoSocket(Address),
     /// Only the local daemon keeps locks and registrations.

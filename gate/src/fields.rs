@@ -186,12 +186,16 @@ pub(crate) fn with_dashes(name: &str) -> Option<HeaderName> {
     fn respell(name: &str) -> Option<HeaderName> {
         HeaderName::from_bytes(&Vec::from_iter(name.bytes().map(dashed))).ok()
     }
-    name.bytes().find(|&byte| dashed(byte) != byte)?;
-    respell(name)
+    // A loop without branches is faster, and nearly all names are read to their end anyway.
+    let changes = name
+        .bytes()
+        .fold(0, |bits, byte| bits | (dashed(byte) ^ byte));
+    (changes != 0).then(|| respell(name))?
 }
 
-/// Every byte of every header's name is looked up, which takes fewer instructions than comparisons.
-fn dashed(byte: u8) -> u8 {
+/// Returns a letter or a digit as it is, and `-` for any other byte. A table takes fewer instructions than comparisons.
+#[inline]
+pub(crate) fn dashed(byte: u8) -> u8 {
     static TABLE: [u8; 256] = {
         let mut table = [b'-'; 256];
         let mut byte = 0_u8;

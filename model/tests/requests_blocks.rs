@@ -93,6 +93,9 @@ fn each_mistake_has_its_line_and_advice() {
         ("limit", "CHAT; per = 'body:user.id'", "the name of a field", "top level"),
         ("limit", "CHAT; per = 'json:model'", "a value to count by", "did you mean \"body:model\"?"),
         ("limit", "CHAT; only.body = 'o3'", "is a table", "`body = { model ="),
+        ("limit", "CHAT; only.body.stream = true", "only strings", "`body = { model ="),
+        ("limit", "RATE; error.body = 'Sorry'", "error", "[[route]]"),
+        ("route", "block_for = '1h'", "block_for", "[[limit]]"),
         ("limit", "CHAT; only.body = {}", "at least one field", "`body = { model ="),
         ("limit", "CHAT; except.body.model = []", "empty", "remove the key"),
         ("limit", "CHAT; body.model = 'o3'", "body", "`only` or `except`"),
@@ -134,11 +137,23 @@ fn doubtful_texts_get_a_warning() {
     for case in cases {
         assert_problem(Severity::Warning, case);
     }
+    let forwarded = "RATE; per = 'header:x-forwarded-user'";
+    assert_problem(
+        Severity::Note,
+        (
+            "limit",
+            forwarded,
+            "only from a trusted proxy",
+            "trusted_headers",
+        ),
+    );
     for word in [
         "header:x-tenant",
         "cookie:id",
         "query:q",
         "env:TOKEN",
+        "env:$TOKEN",
+        "query:ids[]",
         "jwt:sub",
         "remote-addr",
         "http.request.header.X-Tenant",

@@ -25,8 +25,8 @@ impl View {
             ),
             ("#In flight", "The requests that its endpoints have now."),
             (
-                "#Limit found",
-                "The number of requests at once that the throttle has found the service to take.",
+                "#Slots",
+                "The number of requests at once: the service's fixed slots, or what the throttle has found it to take.",
             ),
             ("#Queue", "The requests that wait for the throttle."),
             (

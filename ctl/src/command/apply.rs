@@ -10,15 +10,20 @@ use weir_model::{
         experiment::is_experiment_file,
         requests::{self, is_requests_file},
     },
+    names::printable,
+    requests::Requests,
     time::millis,
 };
-use weir_proto::admin::v1;
+use weir_proto::{
+    admin::v1,
+    gate::v1::{FilesQuestion, gate_question::Kind},
+};
 
 use super::{
     WRONG_USAGE, ask_requests,
     check::{read_list, verdict},
     print_json,
-    questions::warnings_about_files,
+    questions::reply_at,
     with_client,
 };
 use crate::{
@@ -265,6 +270,32 @@ pub(super) fn described(
         ),
         None => entry,
     }
+}
+
+/// Returns a warning for each secret or file of `requests` that a gate of the fleet cannot use.
+///
+/// There is none if the node does not tell: it is older, or the caller lacks the role `operate`.
+fn warnings_about_files(cli: &Cli, requests: &Requests) -> Vec<String> {
+    let question = FilesQuestion {
+        secrets: requests.secrets().into_iter().map(str::to_owned).collect(),
+        ca_files: requests.ca_files().into_iter().map(str::to_owned).collect(),
+        key_files: requests
+            .key_files()
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+    };
+    if question == FilesQuestion::default() {
+        return Vec::new();
+    }
+    let reply = reply_at(cli, &cli.address, Kind::Files(question)).ok();
+    let warnings: Option<Vec<String>> =
+        reply.and_then(|reply| serde_json::from_str(&reply.json).ok());
+    warnings
+        .iter()
+        .flatten()
+        .map(|warning| printable(warning))
+        .collect()
 }
 
 #[cfg(test)]

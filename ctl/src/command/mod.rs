@@ -23,6 +23,7 @@ mod questions;
 mod register;
 mod replay;
 mod replay_requests;
+mod reset;
 mod rollback;
 mod run;
 mod status;
@@ -83,7 +84,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
                 limit,
                 values,
                 file,
-            }) => questions::reset(&cli, limit, values.as_deref(), file.as_deref()),
+            }) => reset::run(&cli, limit, values.as_deref(), file.as_deref()),
             None => limits::run(&cli, arguments),
         },
         Command::Tail(arguments) => tail::run(&cli, arguments),

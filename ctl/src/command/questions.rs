@@ -1,4 +1,4 @@
-//! `weir explain METHOD URL`, `weir explain ACTION` and `weir limits reset`: questions that a gate answers.
+//! Questions that a gate answers, such as `weir explain METHOD URL` and `weir explain ACTION`.
 
 use std::{env, net::Ipv4Addr, os::unix::net::UnixStream, path::Path, process::ExitCode};
 
@@ -7,12 +7,8 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tonic::{Code, transport::Channel};
 use weir_model::{
-    file::{
-        experiment::no_such,
-        requests::{self, Scope},
-    },
+    file::requests::{self, Scope},
     names::{printable, printable_json},
-    requests::Requests,
 };
 use weir_proto::{
     MAX_MESSAGE_BYTES,
@@ -20,19 +16,17 @@ use weir_proto::{
     gate::{
         DEFAULT_STATE_DIR, SOCKET_NAME, socket_of_user,
         v1::{
-            CallQuestion, ExplainQuestion, FiguresQuestion, FilesQuestion, GateQuestion, GateReply,
-            ResetQuestion, gate_question::Kind, questions_client::QuestionsClient,
+            CallQuestion, ExplainQuestion, GateQuestion, GateReply, gate_question::Kind,
+            questions_client::QuestionsClient,
         },
     },
 };
-use weir_traffic::figures::Figures;
 
 use super::{WRONG_USAGE, ask_requests, explain as packets, with_runtime};
 use crate::{
     address::Address,
     cli::{Cli, Explain, Explained},
     client::{self, ClientError},
-    records_file::RecordsFile,
 };
 
 /// Maximum size of `--body`, which leaves room in the message for the URL and the headers. A larger file is refused.
@@ -127,41 +121,6 @@ fn fleet_lacks_action(cli: &Cli, name: &str) -> bool {
     })
 }
 
-/// Resets a key in the fleet, or in the gate that serves `file`.
-pub(super) fn reset(
-    cli: &Cli,
-    limit: &str,
-    key: Option<&str>,
-    file: Option<&Path>,
-) -> anyhow::Result<ExitCode> {
-    let question = Kind::Reset(ResetQuestion {
-        limit: limit.to_owned(),
-        key: key.unwrap_or_default().to_owned(),
-    });
-    let Some(file) = file else {
-        return Ok(print(cli, &reply_to(cli, question)?));
-    };
-    let requests = RecordsFile::of_overrides(file)?.requests()?;
-    let mut names = Vec::from_iter(requests.limits.iter().map(|limit| &*limit.name));
-    ensure!(
-        names.contains(&limit),
-        "{}: {}",
-        file.display(),
-        no_such("request limit", limit, &names)
-    );
-    let gate = gate_of_file(cli).context(NO_GATE_OF_USER)?;
-    let figures = reply_at(cli, &gate, Kind::Figures(FiguresQuestion::default()))?;
-    let figures: Figures =
-        serde_json::from_str(&figures.json).context("the gate's reply is malformed")?;
-    names.sort_unstable();
-    ensure!(
-        figures.limits.keys().eq(names),
-        "the gate that answers has other limits than {}; reload it, or name the right gate with --address",
-        file.display()
-    );
-    Ok(print(cli, &reply_at(cli, &gate, question)?))
-}
-
 /// The error for `--file` without a gate.
 pub(super) const NO_GATE_OF_USER: &str = "only a gate has the counts, and this user runs none; start `weir gate`, or name its socket with --address";
 
@@ -174,33 +133,7 @@ pub(super) fn gate_of_file(cli: &Cli) -> Option<Address> {
     socket.filter(|socket| socket.exists()).map(Address::Socket)
 }
 
-/// Returns a warning for each secret or file of `requests` that a gate of the fleet cannot use.
-///
-/// There is none if the node does not tell: it is older, or the caller lacks the role `operate`.
-pub(super) fn warnings_about_files(cli: &Cli, requests: &Requests) -> Vec<String> {
-    let question = FilesQuestion {
-        secrets: requests.secrets().into_iter().map(str::to_owned).collect(),
-        ca_files: requests.ca_files().into_iter().map(str::to_owned).collect(),
-        key_files: requests
-            .key_files()
-            .into_iter()
-            .map(str::to_owned)
-            .collect(),
-    };
-    if question == FilesQuestion::default() {
-        return Vec::new();
-    }
-    let reply = reply_at(cli, &cli.address, Kind::Files(question)).ok();
-    let warnings: Option<Vec<String>> =
-        reply.and_then(|reply| serde_json::from_str(&reply.json).ok());
-    warnings
-        .iter()
-        .flatten()
-        .map(|warning| printable(warning))
-        .collect()
-}
-
-fn print(cli: &Cli, reply: &GateReply) -> ExitCode {
+pub(super) fn print(cli: &Cli, reply: &GateReply) -> ExitCode {
     if cli.json {
         println!("{}", printable_json(&reply.json));
     } else {

@@ -5,78 +5,20 @@
 
 use std::{borrow::Cow, collections::BTreeMap, fmt};
 
-use bytes::Bytes;
-use futures::future::LocalBoxFuture;
-use http::{HeaderMap, StatusCode, header::CONTENT_TYPE};
+use http::{HeaderMap, header::CONTENT_TYPE};
 use serde::{
     Deserialize,
     de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
 use weir_model::requests::RequestLimit;
 
-use super::{
-    cost::is_compressed,
-    refusal::{Refusal, RefusalContent},
-};
+use super::cost::is_compressed;
 use crate::fields::has_parameter;
 
 /// Maximum depth of objects and lists. A deeper body is refused.
 const MAX_DEPTH: usize = 512;
 /// The character sets in which JSON has the same structure as in UTF-8.
-const CHARACTER_SETS: [&str; 4] = ["utf-8", "utf8", "us-ascii", "iso-8859-1"];
-
-/// The body of a request, which is read only if a limit needs it.
-pub trait BodySource {
-    /// Returns the whole body. The service still gets it afterwards, also after [`Unread::NoRoom`].
-    fn read(&mut self) -> LocalBoxFuture<'_, Result<Bytes, Unread>>;
-
-    /// Takes the hash of a field by which a limit counts, for the access log.
-    fn note_value(&mut self, part: String, hash: Option<String>);
-}
-
-/// The reason why the gate does not have a whole body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unread {
-    /// It exceeds `max_body`.
-    TooLarge,
-    /// Its framing is broken, or the client has left.
-    Incomplete,
-    /// The gate holds `max_buffered`.
-    NoRoom,
-    /// Another proxy has it, and has sent only a subrequest.
-    Elsewhere,
-}
-
-impl Unread {
-    pub(super) fn refusal(self) -> Refusal {
-        let (status, reason, detail) = match self {
-            Self::TooLarge => return Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),
-            Self::Incomplete => (
-                StatusCode::BAD_REQUEST,
-                "malformed",
-                "the body is malformed or incomplete",
-            ),
-            Self::NoRoom => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "no_memory",
-                "the gate has no room for the body",
-            ),
-            Self::Elsewhere => (
-                StatusCode::FORBIDDEN,
-                "no_body",
-                "a limit of this route reads the body, which a subrequest lacks",
-            ),
-        };
-        let refusal = Refusal {
-            content: Some(Box::new(RefusalContent::Detail(detail.to_owned()))),
-            ..Refusal::new(status, reason)
-        };
-        match self {
-            Self::NoRoom => refusal.with(http::header::RETRY_AFTER, 1),
-            _ => refusal,
-        }
-    }
-}
+const CHARACTER_SETS: [&str; 6] = ["utf-8", "utf8", "us-ascii", "ascii", "iso-8859-1", "latin1"];
 
 /// The reason why a field has no certain value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -311,6 +253,7 @@ mod tests {
         );
         for (body, content_type, expected) in [
             ("", JSON, Ok(None)),
+            ("{}", "application/json; charset=latin1", Ok(None)),
             (
                 r#"{"a":{"models":"x"},"cut":"\ud83d","big":1e999}"#,
                 JSON,

@@ -10,6 +10,7 @@ mod bans;
 mod billing;
 mod block;
 mod body;
+mod body_source;
 mod companions;
 mod cost;
 mod crowd;
@@ -29,6 +30,7 @@ mod place;
 mod preview;
 mod refusal;
 mod requester;
+mod reserves;
 mod reset;
 mod rules;
 mod shards;
@@ -50,7 +52,7 @@ pub(crate) use self::{
     subject::Head,
 };
 pub use self::{
-    body::{BodySource, Unread},
+    body_source::{BodySource, Unread},
     deadline::client_timeout,
     figures::LimitFigures,
     identity::Identity,

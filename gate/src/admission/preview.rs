@@ -42,6 +42,9 @@ pub(crate) struct Preview {
     /// The first refusal on the path of the request.
     #[serde(skip)]
     pub(crate) refusal: Option<Refusal>,
+    /// True if limits read the body, and the request has none.
+    #[serde(skip)]
+    pub(crate) lacks_body: bool,
 }
 
 /// The state of one limit for a request.
@@ -177,7 +180,10 @@ impl Rules {
             {
                 let (preview, refused) = LimitPreview::new(route, limit, &subject).await;
                 limits.push(preview);
-                refusals.extend(refused);
+                // A request ends at the first limit that cannot read it.
+                if refusals.iter().all(|(_, wait)| *wait < Duration::MAX) {
+                    refusals.extend(refused);
+                }
             }
             refusal = refusal.or(weightiest(refusals)).or(then);
         }
@@ -193,6 +199,7 @@ impl Rules {
             identity: identity.as_deref().cloned(),
             limits,
             refusal,
+            lacks_body: body.is_empty() && !route.body_fields.is_empty(),
         }
     }
 }

@@ -15,7 +15,8 @@ use super::{
     authentication::Access,
     bans::Ban,
     billing::Billing,
-    body::{BodyFields, BodySource, Unread},
+    body::BodyFields,
+    body_source::{BodySource, Unread},
     crowd,
     deadline::client_timeout,
     entry::Entry,
@@ -72,7 +73,7 @@ pub(super) struct RouteRules {
     /// The conditions of its limits with a cost from the answer.
     metered: Vec<Condition>,
     /// The fields of a body that its limits read, each once.
-    body_fields: Vec<String>,
+    pub(super) body_fields: Vec<String>,
     /// True if there is nothing to decide.
     is_open: bool,
 }
@@ -303,7 +304,10 @@ impl Rules {
         let fields;
         if !route.body_fields.is_empty() {
             let reading = Instant::now();
-            fields = match Box::pin(route.read_body(limits.clone(), &subject, body)).await {
+            // A subrequest is refused also for a limit that it would skip.
+            let all = route.customer_limits.iter();
+            let all = all.filter(|limit| enrolment.meets(limit.rule.condition));
+            fields = match Box::pin(route.read_body(all, &subject, body)).await {
                 Ok(fields) => fields,
                 Err(refusal) => return Err(held.refuse(refusal, None)),
             };

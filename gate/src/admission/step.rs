@@ -19,6 +19,7 @@ use super::{
     offenders::Offender,
     refusal::Refusal,
     requester::Requester,
+    reserves,
     shared::Admission,
     standing::Standing,
     subject::Subject,
@@ -313,7 +314,7 @@ impl Step {
                     let counting = self.counted.counting();
                     let own_marks = (!is_refundable).into();
                     item.early_retry =
-                        companions::wait_for_reserves(item, charge, own_marks, counting, timeout)
+                        reserves::wait_for_reserves(item, charge, own_marks, counting, timeout)
                             .await;
                     break;
                 }
@@ -381,9 +382,9 @@ async fn find_early_retries(
     timeout: Duration,
 ) {
     for ((item, charge), outcome) in items.iter_mut().zip(charges).zip(counted.outcomes()) {
-        if outcome.verdict.is_over() && companions::has_reserves(item, charge) {
+        if outcome.verdict.is_over() && reserves::has_reserves(item, charge) {
             item.early_retry =
-                companions::wait_for_reserves(item, *charge, 0, counted.counting(), timeout).await;
+                reserves::wait_for_reserves(item, *charge, 0, counted.counting(), timeout).await;
         }
     }
 }

@@ -19,6 +19,13 @@ use super::settings::{
 };
 use crate::{counting::PeerTlsFiles, proxy};
 
+/// The keys that people look for in other tables, each with its own.
+const MISTAKEN_KEYS: [(&str, &str); 3] = [
+    ("redirect_port", "[http]"),
+    ("trusted_headers", "[client]"),
+    ("max_buffered", "[client]"),
+];
+
 /// Maximum number of addresses in one `listen`.
 const MAX_ADDRESSES: usize = 16;
 /// Maximum number of prefixes in `trusted_proxies`.
@@ -93,11 +100,16 @@ fn read(mut root: Table<'_>, listen: Option<SocketAddr>) -> Config {
         if let Some(mut table) = root.table(name) {
             read(&mut table, &mut config);
             table.misplaced(&[("secrets", "the first lines, above all tables")]);
+            let of_others = MISTAKEN_KEYS
+                .iter()
+                .filter(|(_, place)| place.trim_matches(['[', ']']) != name);
+            table.misplaced(&Vec::from_iter(of_others.copied()));
             table.finish_with(absent_feature);
         }
     }
     let elsewhere = ["defaults", "route", "action", "service", "auth", "limit"];
     root.misplaced(&elsewhere.map(|key| (key, "the requests file")));
+    root.misplaced(&MISTAKEN_KEYS);
     root.finish_with(absent_feature);
     config
 }

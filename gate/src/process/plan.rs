@@ -132,6 +132,7 @@ impl Plan {
         if !plan.serves_http() && !plan.config.api.has_port() && plan.config.ratelimit.is_none() {
             problems.push(format!("warning: {NO_CLIENTS}"));
         }
+        problems.extend(plan.warning_about_bodies());
         let mut errors = plan.errors_of_other_files(arguments.checks_all, problems);
         errors.extend(plan.read_tokens(arguments.checks_all, problems).err());
         let is_valid = errors.is_empty() && !is_broken;
@@ -189,6 +190,24 @@ impl Plan {
     pub(super) fn needs_document(&self) -> bool {
         let has_source = self.is_in_fleet() || self.config.requests.is_some();
         self.serves_http() || self.config.api.has_port() && has_source
+    }
+
+    /// Warns about a route whose limits read bodies that would take most of the budget.
+    fn warning_about_bodies(&self) -> Option<String> {
+        let requests = self.requests.as_ref()?.content();
+        let half = self.config.proxy.bounds.max_buffered as u64 / 2;
+        let route = requests.routes.iter().find(|route| {
+            route.max_body_bytes > Some(half)
+                && route
+                    .limits
+                    .iter()
+                    .any(|&at| requests.limits[at].reads_body())
+        })?;
+        Some(format!(
+            "warning: limits read the whole body on the route \"{}\", whose `max_body` is more than half of `max_buffered`, \
+             so large requests may always get 503; raise `max_buffered` in [client] of the host file",
+            route.name
+        ))
     }
 
     fn read_tokens(&mut self, is_check: bool, problems: &mut Vec<String>) -> Result<(), String> {

@@ -19,8 +19,23 @@ use super::{
     watch::Watches,
 };
 
-/// The least time between two warnings of a worker about the budget.
+/// The least time between two warnings of a worker about one subject.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+/// The time of the last warning about a subject that clients can raise at will.
+#[derive(Default)]
+pub(super) struct Warning(Cell<Option<Instant>>);
+
+impl Warning {
+    /// Returns true if the warning may be logged now, and begins its pause.
+    pub(super) fn is_due(&self) -> bool {
+        let is_due = self.0.get().is_none_or(|at| at.elapsed() >= WARNING_PAUSE);
+        if is_due {
+            self.0.set(Some(Instant::now()));
+        }
+        is_due
+    }
+}
 
 /// The parts that all workers get from the start of the proxy.
 #[derive(Clone)]
@@ -41,7 +56,8 @@ pub(crate) struct Worker {
     pub(super) backlog: Rc<Backlog>,
     /// The shortages of the budget at the last sweep.
     shortages: Cell<u64>,
-    warned_at: Cell<Option<Instant>>,
+    budget_warning: Warning,
+    pub(super) proxy_protocol_warning: Warning,
     /// The value of `Date`, if a response has needed it since the last sweep.
     date: RefCell<Option<HeaderValue>>,
     pub(super) is_draining: Cell<bool>,
@@ -58,7 +74,8 @@ impl Worker {
             pools: Rc::new(Pools::new(max_connections, backlog.clone())),
             backlog,
             shortages: Cell::new(0),
-            warned_at: Cell::new(None),
+            budget_warning: Warning::default(),
+            proxy_protocol_warning: Warning::default(),
             date: RefCell::default(),
             is_draining: Cell::new(false),
             has_stopped: Cell::new(false),
@@ -99,16 +116,12 @@ impl Worker {
         }
         self.pools.free_buffers();
         let closed = self.watches.free_buffers();
-        if self
-            .warned_at
-            .get()
-            .is_none_or(|at| at.elapsed() >= WARNING_PAUSE)
-        {
-            self.warned_at.set(Some(Instant::now()));
+        if self.budget_warning.is_due() {
             warn!(
                 max_buffered = budget.max(),
                 closed,
-                "the buffers for bodies are full, so connections that stall are closed; raise `max_buffered` if these clients are real"
+                "the buffers for bodies do not suffice, so connections that stall are closed, and bodies that limits read may get 503; \
+                 raise `max_buffered` if these clients are real"
             );
         }
     }

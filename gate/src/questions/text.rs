@@ -39,6 +39,10 @@ pub(super) fn page(explanation: &Explanation) -> String {
             .iter()
             .map(|(name, value)| ("flag", format!("{name} = {value}"))),
     );
+    if admission.lacks_body {
+        let hint = "none, although limits of this route read it; name a file with --body";
+        rows.push(("body", hint.to_owned()));
+    }
     rows.extend(admission.limits.iter().flat_map(limit_rows));
     rows.extend(
         explanation

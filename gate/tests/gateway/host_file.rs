@@ -140,6 +140,8 @@ fn errors_have_a_place_and_a_suggestion() {
             &["192.0.2.0/24"],
         ),
         ("client.proxy_protocol = true", &["add `trusted_proxies"]),
+        ("max_buffered = '9 MB'", &["write it in [client]"]),
+        ("client.redirect_port = 443", &["write it in [http]"]),
         (
             "[client]\ntrusted_headers = [\n'a',\n'Host']",
             &[":4:1: error", "remove it from the list"],
@@ -165,6 +167,15 @@ fn errors_have_a_place_and_a_suggestion() {
         (
             "[client]\ntrusted_proxies = ['::1']\ntrusted_headers = ['x-a']\nproxy_protocol = true",
             &[":3:1: error", "remove `proxy_protocol`"],
+        ),
+        ("client.trusted_headers = ['Forwarded']", &["cannot pass"]),
+        (
+            "client.trusted_headers = ['X-Forwarded-Host']",
+            &["cannot pass"],
+        ),
+        (
+            "client.trusted_headers = ['x.forwarded.proto']",
+            &["cannot pass"],
         ),
         ("client.header = \"x forwarded\"", &["name of a header"]),
         ("timeouts.idle = \"soon\"", &[":1:17: error"]),

@@ -43,7 +43,7 @@ pub enum PathError {
     SlashesChangeRoute,
     /// Servers disagree about the position of a segment that matters to the route.
     #[error(
-        "the path has %2F or %5C in a prefix that is stripped, or before a segment by which a limit counts"
+        "the path has %2F or %5C in a prefix that is stripped, or before a segment that a limit or a header reads"
     )]
     SlashesMoveSegments,
 }

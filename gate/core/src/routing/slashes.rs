@@ -3,7 +3,7 @@
 use alloc::{string::String, vec::Vec};
 use core::iter::once;
 
-use weir_model::requests::{Requests, Route};
+use weir_model::requests::{HeaderPart, Requests, Route};
 
 use super::{
     path::{
@@ -75,7 +75,7 @@ impl SlashedPath {
         })
     }
 
-    /// Refuses `%2F` before a variable by which a limit counts, since the client could choose its counter.
+    /// Refuses `%2F` before a variable that a limit counts by or a header names, since a service may read another segment.
     pub(super) fn check_counted_variables(
         &self,
         requests: &Requests,
@@ -83,10 +83,12 @@ impl SlashedPath {
     ) -> Result<(), PathError> {
         let limits = route.limits.iter().map(|&at| &requests.limits[at]);
         let enforced = limits.filter(|limit| !limit.is_shadow);
-        let last = enforced
-            .flat_map(|limit| limit.counted_positions(route))
-            .flatten()
-            .max();
+        let counted = enforced.flat_map(|limit| limit.counted_positions(route));
+        let named = route.sent_parts().map(|part| match part {
+            HeaderPart::Path(name) => route.variable_position(name),
+            _ => None,
+        });
+        let last = counted.chain(named).flatten().max();
         let mut before = self.kept.split('/').skip(1).take(last.unwrap_or(0));
         if before.any(has_encoded_slash) {
             return Err(PathError::SlashesMoveSegments);

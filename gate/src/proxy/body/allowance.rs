@@ -20,6 +20,8 @@ pub(crate) const SMALL_BYTES: usize = 8 << 10;
 const MEDIUM_BYTES: usize = 16 << 10;
 /// The buffer of one that has filled that too, while the budget is ample.
 pub(crate) const LARGE_BYTES: usize = 128 << 10;
+/// The other buffers of a long body: hyper's for the two heads that it has written, and for reading the other side.
+const OTHER_BYTES: usize = 3 * SMALL_BYTES;
 /// The bytes of long bodies after which a connection gets the medium buffer even if the budget is not ample. Linux takes
 /// at most this many for a receiver that reads nothing.
 const PROVEN_BYTES: usize = 4 << 20;
@@ -67,7 +69,7 @@ impl Allowance {
             MEDIUM_BYTES if is_ample => LARGE_BYTES,
             present => present,
         };
-        if self.holding.try_grow_to(2 * larger) {
+        if self.holding.try_grow_to(2 * larger + OTHER_BYTES) {
             self.buffer_bytes = larger;
         }
     }
@@ -141,7 +143,7 @@ mod tests {
         for expected in [SMALL_BYTES, MEDIUM_BYTES, MEDIUM_BYTES] {
             (0..PROVEN_BYTES / SMALL_BYTES).for_each(|_| allowance.grow());
             assert_eq!(allowance.buffer_bytes, expected);
-            assert_eq!(budget.held() - others.bytes(), 2 * expected);
+            assert_eq!(budget.held() - others.bytes(), 2 * expected + OTHER_BYTES);
         }
     }
 }

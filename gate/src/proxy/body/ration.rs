@@ -14,10 +14,13 @@ use std::{
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 
-use super::budget::{Budget, Holding};
+use super::{
+    allowance::SMALL_BYTES,
+    budget::{Budget, Holding},
+};
 
-/// The unsent bytes at which a body pauses.
-const MAX_UNSENT_BYTES: usize = 8 << 10;
+/// The unsent bytes at which a body pauses. Two parts reach it, and so does one that has filled most of a small buffer.
+const MAX_UNSENT_BYTES: usize = MIN_PART_BYTES + 1;
 /// The same while the budget is ample, so that several parts leave in one write.
 const MAX_BATCHED_BYTES: usize = 64 << 10;
 /// The least that a part counts, since it keeps the buffer in which it arrived.
@@ -73,7 +76,7 @@ impl Ration {
     /// One part belongs to the buffers of the connection that has read it. Further ones count in the budget, and so
     /// does the last one, which outlasts its use of that connection.
     pub(crate) fn issue(&mut self, bytes: Bytes, is_last: bool, budget: &Budget) -> Bytes {
-        if is_last && bytes.len() <= MAX_UNSENT_BYTES {
+        if is_last && bytes.len() <= SMALL_BYTES {
             return bytes;
         }
         let unsent = self.0.get_or_insert_default().clone();
@@ -117,7 +120,9 @@ mod tests {
     #[test]
     fn a_body_pauses_until_the_last_slice_of_its_parts_is_dropped() {
         let cx = Context::from_waker(Waker::noop());
-        for (max, part_bytes, expected) in [(0, 16 << 10, 1), (0, 1, 2), (1 << 30, 16 << 10, 4)] {
+        for (max, part_bytes, expected) in
+            [(0, SMALL_BYTES - 1, 1), (0, 1, 2), (1 << 30, 16 << 10, 4)]
+        {
             let (budget, mut ration) = (Budget::new(max), Ration::default());
             let mut slices = Vec::new();
             while ration.poll_room(&budget, &cx).is_ready() {

@@ -4,6 +4,7 @@ use std::{io, net::SocketAddr, pin::pin, rc::Rc};
 
 use futures::future::LocalBoxFuture;
 use tokio::net::TcpStream;
+use tracing::warn;
 
 use super::{
     address::{self, Peer},
@@ -17,6 +18,10 @@ use crate::proxy::worker::Worker;
 
 /// The first line of HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
+const MISSING_HEADER: &str = "which is in `trusted_proxies` and sends no valid header of the PROXY protocol; \
+    turn the protocol on in that proxy, or remove `proxy_protocol` from [client] of the host file";
+const UNEXPECTED_HEADER: &str = "which sends the PROXY protocol; if it is your proxy, \
+    [client] of the host file needs `proxy_protocol = true`, and its address in `trusted_proxies`";
 
 /// Completes the handshakes, and returns the work of serving the connection. Each stage has its own future, so that a
 /// connection has only the memory of its present one.
@@ -50,7 +55,15 @@ async fn open(
 ) -> io::Result<(Peer, Box<dyn Transport>, bool)> {
     let header = stream.peek(proxy_protocol::parse).await?;
     let peer = identify(&worker.shared.settings, from, header, is_tls);
-    let peer = peer.ok_or(io::ErrorKind::InvalidData)?;
+    let peer = peer.map_err(|cause| {
+        if worker.proxy_protocol_warning.is_due() {
+            warn!(
+                "closing the connections of {}, {cause}",
+                from.ip().to_canonical()
+            );
+        }
+        io::ErrorKind::InvalidData
+    })?;
     if let Some(acceptor) = worker.shared.tls.as_ref().filter(|_| is_tls) {
         let secured = acceptor.accept(stream).await?;
         watch.enter(Phase::Idle);
@@ -65,16 +78,22 @@ async fn open(
     Ok((peer, Box::new(stream), is_http2))
 }
 
-/// Returns `None` if the header of the PROXY protocol is missing, or not allowed.
-fn identify(settings: &Settings, from: SocketAddr, header: Header, is_tls: bool) -> Option<Peer> {
+/// Fails with the cause if the header of the PROXY protocol is missing, malformed, or not allowed.
+fn identify(
+    settings: &Settings,
+    from: SocketAddr,
+    header: Header,
+    is_tls: bool,
+) -> Result<Peer, &'static str> {
     let is_trusted = |peer| address::is_trusted(&settings.trusted_proxies, peer);
     let from = from.ip().to_canonical();
     let address = match (header, settings.proxy_protocol && is_trusted(from)) {
         (Header::Absent, false) => from,
         (Header::Valid(source), true) => source.unwrap_or(from).to_canonical(),
-        _ => return None,
+        (_, true) => return Err(MISSING_HEADER),
+        (_, false) => return Err(UNEXPECTED_HEADER),
     };
-    Some(Peer {
+    Ok(Peer {
         address,
         text: address::to_header(address),
         is_trusted: is_trusted(address),

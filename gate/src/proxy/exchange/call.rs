@@ -158,10 +158,10 @@ impl Call<'_> {
                 .choose(self.affinity, Some(&self.target), Instant::now());
             other.filter(|other| self.keeps_bounds_at(other))
         };
-        // The endpoint is not at fault, so a sticky client stays with it.
-        let any = || match self.affinity {
-            Some(_) => same(),
-            None => other().or_else(same),
+        // The endpoint is not at fault, so a sticky client stays with it, and so does a request with a slot there.
+        let any = || match self.affinity.is_some() || self.slot.is_some() {
+            true => same(),
+            false => other().or_else(same),
         };
         let next = match first {
             Attempt::Unsent(_) => return other(),

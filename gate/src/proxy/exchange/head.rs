@@ -7,6 +7,7 @@ use http::{
 };
 
 use super::refusal::Refusal;
+use crate::fields::dashed;
 
 /// The detail of the refusal of a request that fails [`is_host_of`].
 pub(super) const INVALID_HOST: &str = "a request needs one valid Host, equal to its target's";
@@ -33,11 +34,11 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
         return Err(Refusal::new(StatusCode::URI_TOO_LONG, "uri_too_long"));
     }
     let (mut bytes, mut hosts, mut lengths, mut codings) = (0, 0, 0, 0);
-    let mut is_chunked = true;
+    let (mut host, mut is_chunked) = (None, true);
     for (name, value) in headers {
         bytes += name.as_str().len() + value.len() + LINE_OVERHEAD_BYTES;
         match *name {
-            HOST => hosts += 1,
+            HOST => (host, hosts) = (Some(value), hosts + 1),
             CONTENT_LENGTH => lengths += 1,
             TRANSFER_ENCODING => {
                 codings += 1;
@@ -55,7 +56,7 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
         return Err(Refusal::new(status, "headers_too_large"));
     }
-    let host = match (headers.get(HOST), head.uri.authority()) {
+    let host = match (host, head.uri.authority()) {
         _ if hosts > 1 => None,
         (Some(host), _) => is_host_of(host.as_bytes(), &head.uri).then(|| host.clone()),
         (None, Some(authority)) if head.version != Version::HTTP_11 => {
@@ -109,8 +110,7 @@ fn is_host(host: &[u8]) -> bool {
             }
         }
         _ => {
-            let is_name =
-                |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+            let is_name = |byte: &&u8| dashed(**byte) == **byte || matches!(byte, b'.' | b'_');
             host.iter().take_while(is_name).count()
         }
     };

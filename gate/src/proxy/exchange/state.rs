@@ -277,6 +277,7 @@ impl Exchange {
     }
 
     /// Notes the decision of authentication and limits about a request with this method and URI.
+    #[inline]
     pub(super) fn take_decision(
         &mut self,
         decision: Result<Pass, admission::Refusal>,

@@ -2,12 +2,12 @@
 
 use std::{borrow::Cow, fmt::Write as _, net::IpAddr, sync::Arc};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Uri, header::HOST};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use weir_gate_core::routing;
 use weir_model::requests::{HeaderChanges, HeaderPart, Route};
 
-use super::{refusal::Refusal, state::Exchange};
+use super::{decision::rewrite::UNKNOWN_HOST, refusal::Refusal, state::Exchange};
 use crate::{
     admission::{Identity, Pass},
     experiments::{Enrolment, FlagArms, Flags},
@@ -81,6 +81,9 @@ impl RouteHeaders {
             });
             if let Some(value) = filled.inspect_err(|_| exchange.pass.refund())? {
                 headers.insert(name, value);
+            } else if name == HOST {
+                // A request needs a host, and the client must not choose it.
+                headers.insert(HOST, HeaderValue::from_static(UNKNOWN_HOST));
             }
         }
         Ok(())

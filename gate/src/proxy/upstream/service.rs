@@ -130,6 +130,7 @@ impl Service {
         setup
             .sources
             .set_fixed(fixed, defaults.balances_over_addresses);
+        setup.sources.has_slots = declared.slots.is_some();
         setup.idle = declared.idle;
         if setup
             .dialer

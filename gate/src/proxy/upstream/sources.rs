@@ -15,6 +15,8 @@ pub(super) struct Sources {
     /// The names whose addresses are endpoints, each with the result of its last successful lookup. A name
     /// without addresses is one endpoint, which each connection tries to resolve.
     names: BTreeMap<String, Vec<SocketAddr>>,
+    /// True if a server with addresses in both families of IP must not be two endpoints, since each would have slots.
+    pub(super) has_slots: bool,
 }
 
 /// The settings of an endpoint that can change while it keeps its health and its connections.
@@ -76,7 +78,11 @@ impl Sources {
             .into_iter()
             .partition(SocketAddr::is_ipv4);
         let mut endpoints = Vec::new();
-        for (own, other) in [(&v4, &v6), (&v6, &v4)] {
+        let mut families = vec![(&v4, &v6), (&v6, &v4)];
+        if self.has_slots {
+            families.remove(usize::from(v4.len() >= v6.len()));
+        }
+        for (own, other) in families {
             let mut fallbacks = other.iter().copied().cycle();
             endpoints.extend(
                 own.iter()

@@ -180,6 +180,9 @@ impl Upload {
     /// nothing else can stop a body. Otherwise it removes the header.
     pub(crate) fn pass_expectation(&self, request: &mut Request<Self>, is_http1: bool) {
         self.with(|reading| {
+            if !request.headers().contains_key(EXPECT) {
+                return;
+            }
             if !(is_http1 && expects_continue(request.headers())) {
                 request.headers_mut().remove(EXPECT);
                 return;

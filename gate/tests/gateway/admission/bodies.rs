@@ -1,5 +1,7 @@
 //! Limits that read a field of a request's body.
 
+use std::process::Command;
+
 use http_body_util::{BodyStream, StreamBody};
 use serde_json::json;
 
@@ -7,7 +9,7 @@ use super::{
     limits::bucket,
     site::{CLIENT, Site, route},
 };
-use crate::gateway::support::{Body, Client, Raw, Reply, request};
+use crate::gateway::support::{Body, Client, Raw, Reply, request, until};
 
 const O3: &str = r#"{"model":"o3"}"#;
 const HEAD: &str = "POST / HTTP/1.1\r\nhost: a\r\n";
@@ -326,4 +328,40 @@ async fn a_prompt_that_the_gate_has_read_still_costs_its_estimate() {
     ] {
         assert_eq!(site.logged(&reply).await["cost"], 1_000);
     }
+}
+
+#[tokio::test]
+async fn a_subrequest_gets_403_also_for_a_limit_that_needs_the_response() {
+    let limit =
+        "[[limit]]\nname = 'l'\nroutes = 'all'\nper = 'body:model'\nconcurrent = '1 requests'";
+    let site = Site::start(limit).await;
+    assert_eq!(site.ask(CLIENT, "POST /", &[]).await.status, 403);
+}
+
+#[tokio::test]
+async fn explain_names_the_limit_that_refuses_and_asks_for_a_body() {
+    let second = bucket("second", "routes = 'all'\nper = 'body:model'", 1);
+    let site = Site::start_with(&(limit("per = 'body:model'", 1) + &second), |gate| {
+        let directory = gate.directory().to_owned();
+        gate.with("XDG_RUNTIME_DIR", directory.display())
+    })
+    .await;
+    let explain = |more: &[&str]| {
+        let mut command = Command::new(weir_testkit::program("weir"));
+        command.args(["explain", "POST", "http://a/"]).args(more);
+        let socket = site.gate.directory().join("weir-gate.sock");
+        let output = command.arg("--address").arg(socket).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    until("the gate takes questions", async || {
+        !explain(&[]).is_empty()
+    })
+    .await;
+    assert!(explain(&[]).contains("--body"));
+    let body = r#"{"model":3}"#;
+    assert!(post(&site, &[], body).await.body.contains(r#""limit":"l""#));
+    let file = site.gate.write("body.json", body);
+    let page = explain(&["--body", file.to_str().unwrap()]);
+    assert!(page.trim_end().ends_with("limit l"), "{page}");
+    assert!(!page.contains("--body"), "{page}");
 }

@@ -133,3 +133,26 @@ async fn users_and_claims_stay_text_or_are_left_out() {
         [None, None, None]
     );
 }
+
+#[tokio::test]
+async fn a_host_without_its_value_is_not_that_of_the_client() {
+    let set = "request_headers.set.host = '{path:tenant}.internal'";
+    let site = Site::start(&route("tenant", "/t/{tenant}", set)).await;
+    for (line, expected) in [
+        ("GET /t/acme", "acme.internal"),
+        ("GET /t/%20x", "unknown.invalid"),
+    ] {
+        let forged = [("host", "other.internal")];
+        assert_eq!(site.send(CLIENT, line, &forged).await.status, 200);
+        let received = site.backend.received().pop().unwrap();
+        assert_eq!(received.header("host"), Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn an_encoded_slash_cannot_move_the_segment_of_a_header() {
+    let set = "request_headers.set.x-order = '{path:id}'";
+    let site = Site::start(&route("shop", "/shops/{shop}/{id}", set)).await;
+    let reply = site.send(CLIENT, "GET /shops/a%2Fb/7", &[]).await;
+    assert_eq!(reply.status, 400);
+}

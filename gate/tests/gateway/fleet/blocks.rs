@@ -14,6 +14,7 @@ async fn a_block_holds_on_all_gates_through_kills_and_a_reload_until_it_is_reset
         let mut fleet =
             Fleet::<3>::start(&format!("{BLOCKING}promise = '{promise}'"), |gate| gate).await;
         let block = Block::provoke(&fleet.gates[0]).await;
+        assert!(!fleet.backend.received().is_empty(), "it began blocked");
         for host in 0..3 {
             for gate in &fleet.gates {
                 block.reaches(gate).await;

@@ -125,6 +125,7 @@ async fn a_body_that_a_limit_cannot_hold_gets_503() {
     let backend = Backend::echo().await;
     let limit = "max_body = '2 MB'\n[[limit]]\nname = 'l'\nroutes = ['all']\nper = ['body:model']\nrate = '9 requests/s'";
     let gate = small_gate(&[backend.url()], limit).await;
+    gate.logs("more than half of `max_buffered`").await;
     for (length, status) in [(1_500_000, 503), (100_000, 200)] {
         let body = format!(r#"{{"model":"a","text":"{}"}}"#, "x".repeat(length));
         let head = format!(

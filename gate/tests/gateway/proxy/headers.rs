@@ -130,6 +130,10 @@ async fn only_trusted_proxies_send_the_proxy_protocol_and_they_must() {
     }
     assert_eq!(Raw::send(trusting.http, http).await.rest().await, "");
     assert_eq!(wary.get("/", &[]).await.status, 200);
+    trusting
+        .logs("sends no valid header of the PROXY protocol")
+        .await;
+    wary.logs("which sends the PROXY protocol").await;
 }
 
 #[tokio::test]

@@ -333,3 +333,24 @@ async fn the_bodies_that_wait_on_a_connection_do_not_hold_up_the_one_that_has_th
     );
     assert_eq!(backend.received()[0].body, "prompt");
 }
+
+#[tokio::test]
+async fn a_request_that_meets_a_closing_connection_keeps_its_slot() {
+    let services = [Scripted::new().await, Scripted::new().await];
+    let endpoints = services.each_ref().map(|one| one.endpoints("http"));
+    let settings = format!("idle = '1min'\n{ONE_SLOT}");
+    let gate = Gate::new(&service(&endpoints.concat(), &settings));
+    let gate = gate.set("workers", 1).start().await;
+    let _clients = [send(&gate, "/", "").await, send(&gate, "/", "").await];
+    let [(mut closing, _), _busy] = [services[0].http1().await, services[1].http1().await];
+    closing.write(OK.replace("connection: close\r\n", "")).await;
+    until("its slot is free", async || {
+        gate.metric(IN_FLIGHT).await == 1.0
+    })
+    .await;
+    let mut client = send(&gate, "/", "").await;
+    next_head(&mut closing).await;
+    drop(closing);
+    services[0].http1().await.0.write(OK).await;
+    assert_eq!(status(&mut client).await, 200);
+}

@@ -67,4 +67,10 @@ async fn servers_that_listen_in_one_family_lose_no_request() {
     has_healthy(&gate, 4.0).await;
     assert_eq!(responders(&gate).await.len(), 2);
     assert!(!gate.log().contains("cannot connect"));
+
+    // Each of them has its slots once.
+    let keys = format!("endpoints = {urls:?}\nslots.per_endpoint = 1");
+    gate.apply(&file(&keys, "")).await;
+    has_healthy(&gate, 2.0).await;
+    assert_eq!(responders(&gate).await.len(), 2);
 }

@@ -260,12 +260,11 @@ fn placeholder(
         }
         // JSON has quotation marks. Misspelt secrets and flags have messages of their own.
         lower => {
-            let is_word = |byte| is_letter(byte) || b":-/".contains(&byte);
             let kind = lower
                 .split_once(':')
                 .map(|(kind, _)| kind.trim().trim_end_matches('s'));
             if word.contains([':', '-'])
-                && word.bytes().all(is_word)
+                && !word.contains('"')
                 && !matches!(kind, Some("secret" | "flag"))
             {
                 let text = format!(

@@ -22,8 +22,9 @@ use crate::proxy::{
 
 /// The `Host` for a request in HTTP/1.0 that has none. Servers that check the host usually accept it.
 pub(super) const DEFAULT_HOST: &str = "localhost";
-/// The same if [`DEFAULT_HOST`] has routes of its own, whose guards the request has not passed.
-const UNKNOWN_HOST: &str = "unknown.invalid";
+/// A host that no service has. It replaces [`DEFAULT_HOST`] if that has routes of its own, whose guards the request has
+/// not passed.
+pub(crate) const UNKNOWN_HOST: &str = "unknown.invalid";
 
 /// Removes the headers that no client may send. Returns the client's address as the value of a header.
 pub(super) fn remove_forgeable(
@@ -169,8 +170,7 @@ pub(super) fn set_forwarded(
         head.headers.insert(HOST, host.clone());
     }
     let scheme = HeaderValue::from_static(if is_https { "https" } else { "http" });
-    // [`remove_forgeable`] has removed the client's own, and appending is faster than replacing.
-    head.headers.append(&X_FORWARDED_FOR, address);
-    head.headers.append(&X_FORWARDED_HOST, host);
-    head.headers.append(&X_FORWARDED_PROTO, scheme);
+    head.headers.insert(&X_FORWARDED_FOR, address);
+    head.headers.insert(&X_FORWARDED_HOST, host);
+    head.headers.insert(&X_FORWARDED_PROTO, scheme);
 }

@@ -40,6 +40,13 @@ pub(super) fn conditions(value: &Value<'_>) -> Option<Vec<(String, Vec<String>)>
     }
     let conditions = value.entries(MAX_LIST)?.into_iter().map(|(name, values)| {
         let name = field_name(name).map_err(|error| values.error(error));
+        if !values.is_list() && !values.is_string() {
+            values.error(
+                Diagnostic::new("limits compare only strings at the top level of the JSON")
+                    .suggest("write it like `body = { model = [\"gpt-4o\"] }`"),
+            );
+            return None;
+        }
         let values = values
             .not_empty(REMOVE_KEY)?
             .each(MAX_LONG_LIST, compared_value);

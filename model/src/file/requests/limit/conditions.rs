@@ -130,8 +130,12 @@ pub(super) fn note_trusted_header(name: &str, place: &Value<'_>) {
         place.needs(BLOCKS_LEVEL, &format!("`{name}` in a limit"));
         place.remark(
             Severity::Note,
-            Diagnostic::new(format!("a gate removes \"{name}\", unless its host file lists it and a trusted proxy sends it"))
-                .suggest(format!("add `trusted_headers = [\"{name}\"]` to [client] of each host file")),
+            Diagnostic::new(format!(
+                "\"{name}\" reaches this limit only from a trusted proxy"
+            ))
+            .suggest(format!(
+                "make sure that each host file has `trusted_headers = [\"{name}\"]` in [client]"
+            )),
         );
     }
 }

@@ -102,6 +102,7 @@ pub(super) fn read<'d>(
     table.misplaced(&[
         ("status", "`count` or `refusal`"),
         ("limit_headers", "[[route]]"),
+        ("error", "[[route]]"),
     ]);
     table.finish_with(absent_feature);
     let (routes, (allowance, plans)) = (routes?, numbers?);

@@ -98,6 +98,8 @@ impl<'r> RouteReader<'r> {
             ("slots", "[[service]]"),
             ("rate", "[[limit]]"),
             ("quota", "[[limit]]"),
+            ("block_for", "[[limit]]"),
+            ("advertise", "[[limit]]"),
         ]);
         table.finish_with(foreign::absent_feature);
         let inherited = inherited?;

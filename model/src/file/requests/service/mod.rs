@@ -160,7 +160,7 @@ fn tls(value: &Value<'_>, listed: &[ListedEndpoint]) -> Option<ServiceTls> {
     let mut table = value.table()?;
     let name = table.optional_as("name", |value| value.parsed(server_name));
     let ca_file = table.optional_as("ca_file", |value| value.parsed(ca_file));
-    table.finish();
+    table.finish_with(absent_feature);
     Some(ServiceTls {
         name: name?,
         ca_file: ca_file?,
