@@ -169,6 +169,9 @@ impl Rules {
         let ban = self.admission.bans().find(address);
         let mut refusal = ban.map(|_| Ban::REFUSAL);
         let mut limits = Vec::new();
+        let is_unreadable = |(refusal, _): &(Refusal, _)| {
+            matches!(refusal.reason, "repeated_value" | "invalid_body")
+        };
         for (step, then) in [
             (&route.address_limits, denied),
             (&route.customer_limits, None),
@@ -181,7 +184,7 @@ impl Rules {
                 let (preview, refused) = LimitPreview::new(route, limit, &subject).await;
                 limits.push(preview);
                 // A request ends at the first limit that cannot read it.
-                if refusals.iter().all(|(_, wait)| *wait < Duration::MAX) {
+                if !refusals.iter().any(is_unreadable) {
                     refusals.extend(refused);
                 }
             }

@@ -52,6 +52,8 @@ pub(crate) struct Policy {
     pub(super) credential_headers: Vec<String>,
     /// True if the method of a request can decide about its route.
     pub(super) routes_by_method: bool,
+    /// True if any route has `cors`.
+    pub(super) has_cors: bool,
     pub(super) headers: Vec<RouteHeaders>,
     pub(super) services: Vec<Arc<Service>>,
     pub(super) throttles: Vec<Option<Arc<Throttle>>>,
@@ -109,6 +111,7 @@ impl Policy {
                 .map(str::to_owned)
                 .collect(),
             routes_by_method: routes.clone().any(|route| !route.methods.is_empty()),
+            has_cors: routes.clone().any(|route| route.cors.is_some()),
             throttles: services
                 .iter()
                 .map(|s| throttles.service(&s.name))

@@ -25,11 +25,11 @@ use tokio::{
     task::{coop::unconstrained, yield_now},
 };
 
-use super::body::allowance::SMALL_BYTES;
+use super::body::allowance::SMALL_READ_BYTES;
 
 /// The most that the pump reads from a socket, or holds for it. A read or write of this size is long, so even the
 /// smallest parts of a long body are not copied.
-const MAX_PUMPED_BYTES: usize = SMALL_BYTES - 1;
+const MAX_PUMPED_BYTES: usize = SMALL_READ_BYTES;
 
 /// The bytes after which a socket that always has more lets the worker look for other events.
 const MAX_TURN_BYTES: u32 = 1 << 20;

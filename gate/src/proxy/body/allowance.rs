@@ -15,7 +15,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 use super::budget::{Budget, Holding};
 
 /// The buffer that every connection may have, even if the budget has no room for it.
-pub(crate) const SMALL_BYTES: usize = 8 << 10;
+pub(super) const SMALL_BYTES: usize = 8 << 10;
+/// The most that is read into it at once.
+pub(crate) const SMALL_READ_BYTES: usize = SMALL_BYTES - 1;
 /// The buffer of a connection that has filled the small one.
 const MEDIUM_BYTES: usize = 16 << 10;
 /// The buffer of one that has filled that too, while the budget is ample.
@@ -86,7 +88,7 @@ impl Allowance {
 
 /// Moves bytes of an earlier read into `buffer`, so few that hyper does not enlarge it.
 pub(crate) fn replay(unread: &mut Bytes, buffer: &mut ReadBuf<'_>) {
-    let length = unread.len().min(buffer.remaining()).min(SMALL_BYTES - 1);
+    let length = unread.len().min(buffer.remaining()).min(SMALL_READ_BYTES);
     buffer.put_slice(&unread[..length]);
     // An empty slice keeps no memory.
     *unread = unread.slice(length..);

@@ -41,6 +41,8 @@ struct Received {
     /// The end that follows the chunks, with the unread trailers.
     end: Option<Result<Option<HeaderMap>, Incomplete>>,
     reader: Option<Waker>,
+    is_urgent: bool,
+    /// Present while the reader of an urgent body waits for bytes.
     urgency: Option<Urgency>,
 }
 
@@ -53,6 +55,7 @@ impl Inbox {
             bytes_left: length,
             end: None,
             reader: None,
+            is_urgent: false,
             urgency: None,
         };
         let first = received.poll_end(&mut Context::from_waker(Waker::noop()));
@@ -81,16 +84,16 @@ impl Inbox {
             Some(Err(error)) => Poll::Ready(Some(Err(*error))),
             None => {
                 received.reader = Some(cx.waker().clone());
+                if received.is_urgent && received.urgency.is_none() {
+                    received.urgency = Some(Urgency::new(received.intake.clone()));
+                }
                 Poll::Pending
             }
         }
     }
 
     pub(super) fn make_urgent(&self) {
-        let received = &mut *self.received.borrow_mut();
-        if received.end.is_none() {
-            received.urgency = Some(Urgency::new(received.intake.clone()));
-        }
+        self.received.borrow_mut().is_urgent = true;
     }
 
     /// Returns true if the body is complete, and all of it has been read.
@@ -125,6 +128,7 @@ impl Received {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<HeaderMap>, h2::Error>> {
         while let Some(data) = ready!(self.stream.poll_data(cx)?) {
+            self.urgency.take_if(|_| !data.is_empty());
             self.intake.hold(data.len());
             self.chunks.push(data);
         }

@@ -59,7 +59,7 @@ pub(crate) struct Intake {
     pub(crate) heads: Option<RefCell<Heads>>,
     /// True if the last read found no bytes, so h2 has seen all frames that have arrived.
     pub(crate) is_drained: Cell<bool>,
-    /// The number of unfinished bodies for which a slot of a service is waiting.
+    /// The number of bodies for whose next bytes a slot of a service is waiting.
     urgent_bodies: Cell<u32>,
     turn_bytes: Cell<usize>,
     has_read: Cell<bool>,

@@ -57,7 +57,7 @@ struct Replayed {
     rest: Inbound,
 }
 
-/// These call the methods of [`Inbound`] again. As cold functions they let those be inlined.
+// These call the methods of [`Inbound`] again. As cold functions they let those be inlined.
 impl Replayed {
     #[cold]
     #[inline(never)]

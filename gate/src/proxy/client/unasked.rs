@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::stream::Transport;
 use crate::proxy::{
     body::allowance::{Allowance, replay},
-    exchange::answer::Unsent,
+    exchange::answer::EndingRequest,
     watch::{Phase, Watch},
 };
 
@@ -28,7 +28,7 @@ pub(super) struct Filtered<'a> {
     pub(super) is_flushed: &'a Cell<bool>,
     /// True from the arrival of a request until its whole response has been written.
     pub(super) owes_response: &'a Cell<bool>,
-    pub(super) unsent: &'a Unsent,
+    pub(super) ending: &'a EndingRequest,
     pub(super) allowance: Allowance,
     /// True if a response was not sent.
     pub(super) has_withheld: bool,
@@ -84,7 +84,7 @@ impl AsyncWrite for Filtered<'_> {
             ready!(Pin::new(&mut self.transport).poll_flush(cx))?;
             self.is_flushed.set(true);
         }
-        self.unsent.end();
+        self.ending.end();
         if matches!(self.watch.phase(), Phase::Idle | Phase::Head) {
             self.owes_response.set(false);
         }

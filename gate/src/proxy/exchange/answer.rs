@@ -46,9 +46,9 @@ pub(crate) struct Tunnel {
 
 /// The request whose body hyper has dropped. It lasts until its last bytes are sent.
 #[derive(Default)]
-pub(crate) struct Unsent(Cell<Option<Box<Exchange>>>);
+pub(crate) struct EndingRequest(Cell<Option<Box<Exchange>>>);
 
-impl Unsent {
+impl EndingRequest {
     pub(crate) fn end(&self) {
         self.0.take();
     }
@@ -67,7 +67,7 @@ pub(crate) struct Answer {
     /// `None` after [`Self::take_tunnel`].
     exchange: Option<Box<Exchange>>,
     /// The place to which the drop moves the request, if that shall outlast the body.
-    pub(crate) unsent: Option<Rc<Unsent>>,
+    pub(crate) ending: Option<Rc<EndingRequest>>,
 }
 
 impl Answer {
@@ -77,7 +77,7 @@ impl Answer {
             content,
             ration: Ration::default(),
             exchange: Some(exchange),
-            unsent: None,
+            ending: None,
         };
         // hyper does not poll an empty body.
         if matches!(&answer.content, Content::Service(body, _) if is_bodiless || body.is_end_stream())
@@ -143,8 +143,8 @@ impl Drop for Answer {
             (Content::CutOff(cause, _), Some(exchange)) => exchange.watch.set_cause(*cause),
             _ => {}
         }
-        if let Some(unsent) = &self.unsent {
-            unsent.0.set(self.exchange.take());
+        if let Some(ending) = &self.ending {
+            ending.0.set(self.exchange.take());
         }
     }
 }

@@ -88,12 +88,15 @@ impl Call<'_> {
     ) -> Result<Response<Content>, Refusal> {
         if let Some(next) = self.next_target(&last, is_repeatable) {
             drop(last);
-            self.target = match self.slot.take_if(|slot| slot.endpoint != next.id) {
-                Some(slot) => self.change_slot(*slot).await?,
-                None => next,
-            };
-            self.service.retries.fetch_add(1, Relaxed);
-            last = self.attempt(false).await?;
+            let stays = next.id == self.target.id;
+            last = self.retry(next).await?;
+            // The endpoint has closed its connection because it has stopped.
+            if stays
+                && matches!(last, Attempt::Unsent(_))
+                && let Some(other) = self.next_target(&last, false)
+            {
+                last = self.retry(other).await?;
+            }
         }
         let failure = |reason| Refusal::new(StatusCode::BAD_GATEWAY, reason);
         match last {
@@ -112,6 +115,15 @@ impl Call<'_> {
             Attempt::Unsent(NoLink::Exhausted) => Err(Refusal::unavailable("no_connection", 1)
                 .because("the gate has too many connections to services")),
         }
+    }
+
+    async fn retry(&mut self, next: Arc<Target>) -> Result<Attempt, Refusal> {
+        self.target = match self.slot.take_if(|slot| slot.endpoint != next.id) {
+            Some(slot) => self.change_slot(*slot).await?,
+            None => next,
+        };
+        self.service.retries.fetch_add(1, Relaxed);
+        self.attempt(false).await
     }
 
     /// Gives a slot up, and returns another endpoint once the request has a slot there.

@@ -134,13 +134,17 @@ impl Exchange {
             line.add_address("address", address);
             line
         });
+        let policy = shared.gateway.policy();
+        let has_cors = policy.as_ref().is_some_and(|policy| policy.has_cors);
         Self {
-            policy: shared.gateway.policy(),
+            policy,
             route: None,
             begun: Instant::now(),
             address,
             id,
-            origin: head.headers.get(ORIGIN).cloned(),
+            origin: has_cors
+                .then(|| head.headers.get(ORIGIN).cloned())
+                .flatten(),
             pass: Pass::default(),
             is_permission: false,
             is_sent: false,

@@ -77,12 +77,14 @@ impl Sources {
             .addresses(location)
             .into_iter()
             .partition(SocketAddr::is_ipv4);
-        let mut endpoints = Vec::new();
-        let mut families = vec![(&v4, &v6), (&v6, &v4)];
-        if self.has_slots {
-            families.remove(usize::from(v4.len() >= v6.len()));
+        if self.has_slots && !v4.is_empty() {
+            // Among several servers, the fallback could be another one.
+            let fallback = v6.first().copied().filter(|_| v4.len() == 1);
+            let with_fallback = |address| endpoint(Some(address), fallback);
+            return v4.into_iter().map(with_fallback).collect();
         }
-        for (own, other) in families {
+        let mut endpoints = Vec::new();
+        for (own, other) in [(&v4, &v6), (&v6, &v4)] {
             let mut fallbacks = other.iter().copied().cycle();
             endpoints.extend(
                 own.iter()

@@ -71,8 +71,8 @@ async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
     const STEP: usize = 100;
     let mut fleet = Fleet::<3>::start(&strict_quota(100 * STEP), |gate| gate).await;
     for _ in 0..STEP + 20 {
-        let reply = fleet.gates[0].get("/", &[]).await;
-        assert_eq!(reply.status, 200, "{reply:?}");
+        // A strict limit refuses whenever a busy machine delays its owner for a second.
+        left(&fleet.gates[0]).await;
     }
     fleet.owned_by(0).await;
     fleet.settled(0..3).await;

@@ -354,3 +354,25 @@ async fn a_request_that_meets_a_closing_connection_keeps_its_slot() {
     services[0].http1().await.0.write(OK).await;
     assert_eq!(status(&mut client).await, 200);
 }
+
+#[tokio::test]
+async fn a_request_whose_endpoint_stops_takes_a_slot_of_the_other() {
+    let [stopping, other] = [Scripted::new().await, Scripted::new().await];
+    let endpoints = [stopping.endpoints("http"), other.endpoints("http")];
+    let settings = format!("idle = '1min'\n{ONE_SLOT}");
+    let gate = Gate::new(&service(&endpoints.concat(), &settings));
+    let gate = gate.set("workers", 1).start().await;
+    let _clients = [send(&gate, "/", "").await, send(&gate, "/", "").await];
+    let [(mut closing, _), (mut busy, _)] = [stopping.http1().await, other.http1().await];
+    closing.write(OK.replace("connection: close\r\n", "")).await;
+    until("its slot is free", async || {
+        gate.metric(IN_FLIGHT).await == 1.0
+    })
+    .await;
+    let mut client = send(&gate, "/", "").await;
+    next_head(&mut closing).await;
+    drop((stopping, closing));
+    busy.write(OK).await;
+    other.http1().await.0.write(OK).await;
+    assert_eq!(status(&mut client).await, 200);
+}

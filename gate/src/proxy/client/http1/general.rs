@@ -24,7 +24,7 @@ use crate::proxy::{
     },
     client::{stream::Transport, unasked::Filtered},
     exchange::{
-        answer::{Answer, Tunnel, Unsent},
+        answer::{Answer, EndingRequest, Tunnel},
         head::MAX_READ_HEAD_BYTES,
         request,
         state::Client,
@@ -46,14 +46,14 @@ pub(super) async fn serve(
     let prepared = Cell::new(prepared);
     let owes_response = Cell::new(false);
     let is_flushed = Cell::new(true);
-    let unsent = Rc::new(Unsent::default());
+    let ending = Rc::new(EndingRequest::default());
     let transport = Filtered {
         transport,
         unread,
         watch,
         owes_response: &owes_response,
         is_flushed: &is_flushed,
-        unsent: &unsent,
+        ending: &ending,
         allowance: Allowance::new(client.worker.budget()),
         has_withheld: false,
     };
@@ -64,8 +64,8 @@ pub(super) async fn serve(
         owes_response.set(true);
         has_served.set(true);
         // A connection has one request at a time, also with pipelining.
-        unsent.end();
-        let unsent = unsent.clone();
+        ending.end();
+        let ending = ending.clone();
         let tunnel = &tunnel;
         let owes_response = &owes_response;
         let request = request.map(|body| Inbound::counted(body, &unread_bodies));
@@ -77,7 +77,7 @@ pub(super) async fn serve(
             // With pipelining, the previous response may have ended after this request arrived.
             owes_response.set(true);
             tunnel.set(response.body_mut().take_tunnel());
-            response.body_mut().unsent = Some(unsent);
+            response.body_mut().ending = Some(ending);
             Ok::<_, Infallible>(response)
         })
     });
@@ -116,9 +116,9 @@ pub(super) async fn serve(
     let error = ended.err();
     let is_broken = |error: &hyper::Error| !error.is_parse() && !error.is_user();
     if error.as_ref().is_some_and(is_broken) {
-        unsent.cut_off();
+        ending.cut_off();
     }
-    unsent.end();
+    ending.end();
     if let Some(error) = error.filter(hyper::Error::is_parse) {
         let response = unparsed::refuse(client.clone(), watch.clone(), &unread, &error);
         if has_withheld {

@@ -5,7 +5,7 @@ use std::{
     mem::take,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
@@ -26,6 +26,8 @@ struct State<T> {
     unread: Bytes,
     /// True until hyper has written a request in place of one that the borrower has sent.
     awaits_stand_in: bool,
+    /// True if hyper has written nothing since its last flush. It flushes whenever it is polled.
+    is_flushed: bool,
     allowance: Allowance,
 }
 
@@ -34,6 +36,7 @@ pub(super) fn share<T>(transport: T, allowance: Allowance) -> (Owner<T>, Borrowe
         transport: Some(transport),
         unread: Bytes::new(),
         awaits_stand_in: false,
+        is_flushed: true,
         allowance,
     }));
     (Owner(Borrower(state.clone())), Borrower(state))
@@ -124,11 +127,17 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Owner<T> {
             cx.waker().wake_by_ref();
             return Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()));
         }
+        state.is_flushed = false;
         state.poll(|transport| transport.poll_write_vectored(cx, slices))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.lock().poll(|transport| transport.poll_flush(cx))
+        let mut state = self.0.lock();
+        if !state.is_flushed {
+            ready!(state.poll(|transport| transport.poll_flush(cx)))?;
+            state.is_flushed = true;
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
