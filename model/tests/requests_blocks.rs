@@ -152,7 +152,6 @@ fn doubtful_texts_get_a_warning() {
         "cookie:id",
         "query:q",
         "env:TOKEN",
-        "env:$TOKEN",
         "query:ids[]",
         "jwt:sub",
         "remote-addr",

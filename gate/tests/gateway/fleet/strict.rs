@@ -71,7 +71,7 @@ async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
     const STEP: usize = 100;
     let mut fleet = Fleet::<3>::start(&strict_quota(100 * STEP), |gate| gate).await;
     for _ in 0..STEP + 20 {
-        // A strict limit refuses whenever a busy machine delays its owner for a second.
+        // A busy machine can stall the nodes for longer than a lease, and a strict limit refuses meanwhile.
         left(&fleet.gates[0]).await;
     }
     fleet.owned_by(0).await;
