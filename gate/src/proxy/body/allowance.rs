@@ -20,11 +20,11 @@ pub(super) const SMALL_BYTES: usize = 8 << 10;
 pub(crate) const SMALL_READ_BYTES: usize = SMALL_BYTES - 1;
 /// The buffer of a connection that has filled the small one.
 const MEDIUM_BYTES: usize = 16 << 10;
-/// The buffer of one that has filled that too, while the budget is ample.
+/// The buffer of one that has filled that too, while the budget has much room.
 pub(crate) const LARGE_BYTES: usize = 128 << 10;
 /// The other buffers of a long body: hyper's for the two heads that it has written, and for reading the other side.
 const OTHER_BYTES: usize = 3 * SMALL_BYTES;
-/// The bytes of long bodies after which a connection gets the medium buffer even if the budget is not ample. Linux takes
+/// The bytes of long bodies after which a connection gets larger buffers even if the budget is not ample. Linux takes
 /// at most this many for a receiver that reads nothing.
 const PROVEN_BYTES: usize = 4 << 20;
 
@@ -65,10 +65,10 @@ impl Allowance {
 
     fn grow(&mut self) {
         self.moved_bytes = self.moved_bytes.saturating_add(self.buffer_bytes);
-        let is_ample = self.holding.budget().is_ample();
+        let (budget, is_proven) = (self.holding.budget(), self.moved_bytes > PROVEN_BYTES);
         let larger = match self.buffer_bytes {
-            SMALL_BYTES if is_ample || self.moved_bytes > PROVEN_BYTES => MEDIUM_BYTES,
-            MEDIUM_BYTES if is_ample => LARGE_BYTES,
+            SMALL_BYTES if budget.is_ample() || is_proven => MEDIUM_BYTES,
+            MEDIUM_BYTES if budget.is_ample() || is_proven && budget.is_half_free() => LARGE_BYTES,
             present => present,
         };
         if self.holding.try_grow_to(2 * larger + OTHER_BYTES) {
@@ -138,14 +138,16 @@ mod tests {
 
     #[test]
     fn a_budget_that_is_not_ample_enlarges_only_the_buffers_of_lasting_transfers() {
-        let budget = Budget::new(256 << 20);
-        let mut others = budget.holding();
-        others.add(budget.max() / 2);
-        let mut allowance = Allowance::new(&budget);
-        for expected in [SMALL_BYTES, MEDIUM_BYTES, MEDIUM_BYTES] {
-            (0..PROVEN_BYTES / SMALL_BYTES).for_each(|_| allowance.grow());
-            assert_eq!(allowance.buffer_bytes, expected);
-            assert_eq!(budget.held() - others.bytes(), 2 * expected + OTHER_BYTES);
+        for (divisor, largest) in [(2, MEDIUM_BYTES), (4, LARGE_BYTES)] {
+            let budget = Budget::new(256 << 20);
+            let mut others = budget.holding();
+            others.add(budget.max() / divisor);
+            let mut allowance = Allowance::new(&budget);
+            for expected in [SMALL_BYTES, largest] {
+                (0..PROVEN_BYTES / SMALL_BYTES).for_each(|_| allowance.grow());
+                assert_eq!(allowance.buffer_bytes, expected);
+                assert_eq!(budget.held() - others.bytes(), 2 * expected + OTHER_BYTES);
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
-/// The part of the budget that may be spent on speed. Few transfers are fast at a time, and any of them can stall.
+/// The part of the budget that may be spent on the speed of new transfers, any of which can stall.
 const AMPLE_DIVISOR: usize = 16;
 
 /// A handle to a budget. Clones share it.
@@ -49,6 +49,11 @@ impl Budget {
     /// Returns true if so little is held that larger buffers may be used for speed.
     pub(crate) fn is_ample(&self) -> bool {
         self.held() < self.max() / AMPLE_DIVISOR
+    }
+
+    /// Returns true if they may be used for a connection that has kept its bodies moving.
+    pub(crate) fn is_half_free(&self) -> bool {
+        self.held() < self.max() / 2
     }
 
     /// Returns the number of times that the budget has not sufficed.
