@@ -21,7 +21,10 @@ pub(crate) const SMALL_READ_BYTES: usize = SMALL_BYTES - 1;
 /// The buffer of a connection that has filled the small one.
 const MEDIUM_BYTES: usize = 16 << 10;
 /// The buffer of one that has filled that too, while the budget has much room.
-pub(crate) const LARGE_BYTES: usize = 128 << 10;
+const LARGE_BYTES: usize = 128 << 10;
+/// The most that is read into that one at once, and the bound of hyper's buffers. hyper sends a part of this size before
+/// it asks for the next, so the body does not pause, and its buffer stays in the processor's cache.
+pub(crate) const LARGE_READ_BYTES: usize = LARGE_BYTES - 1;
 /// The other buffers of a long body: hyper's for the two heads that it has written, and for reading the other side.
 const OTHER_BYTES: usize = 3 * SMALL_BYTES;
 /// The bytes of long bodies after which a connection gets larger buffers even if the budget is not ample. Linux takes

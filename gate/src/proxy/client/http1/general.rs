@@ -20,7 +20,7 @@ use super::{Parked, linger};
 use crate::proxy::{
     body::{
         Inbound,
-        allowance::{Allowance, LARGE_BYTES},
+        allowance::{Allowance, LARGE_READ_BYTES},
     },
     client::{stream::Transport, unasked::Filtered},
     exchange::{
@@ -84,7 +84,7 @@ pub(super) async fn serve(
     let mut connection = Builder::new()
         .header_read_timeout(None)
         .max_header_size(MAX_READ_HEAD_BYTES)
-        .max_buf_size(LARGE_BYTES)
+        .max_buf_size(LARGE_READ_BYTES)
         .serve_connection(TokioIo::new(transport), service);
     let ended = poll_fn(|cx| {
         let ended = connection.poll_without_shutdown(cx);

@@ -26,7 +26,7 @@ use super::{Failure, MAX_HEAD_BYTES, NoLink, Sent, logged};
 use crate::proxy::{
     body::{
         Inbound,
-        allowance::{Allowance, LARGE_BYTES},
+        allowance::{Allowance, LARGE_READ_BYTES},
         intake::Backlog,
     },
     exchange::hints::Hints,
@@ -81,7 +81,7 @@ impl Http1 {
             let (transport, wire) = lending::share(transport, Allowance::new(&backlog.budget));
             let (sender, connection) = Builder::new()
                 .max_header_size(MAX_HEAD_BYTES as usize)
-                .max_buf_size(LARGE_BYTES)
+                .max_buf_size(LARGE_READ_BYTES)
                 .writev(true)
                 .handshake(TokioIo::new(transport))
                 .await?;
