@@ -27,3 +27,4 @@ mod text;
 pub mod throttle;
 mod usage;
 mod utc;
+mod warning;

@@ -3,7 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
-    time::{Duration, Instant, SystemTime},
+    time::{Instant, SystemTime},
 };
 
 use http::HeaderValue;
@@ -18,24 +18,7 @@ use super::{
     upstream::pool::Pools,
     watch::Watches,
 };
-
-/// The least time between two warnings of a worker about one subject.
-const WARNING_PAUSE: Duration = Duration::from_secs(60);
-
-/// The time of the last warning about a subject that clients can raise at will.
-#[derive(Default)]
-pub(super) struct Warning(Cell<Option<Instant>>);
-
-impl Warning {
-    /// Returns true if the warning may be logged now, and begins its pause.
-    pub(super) fn is_due(&self) -> bool {
-        let is_due = self.0.get().is_none_or(|at| at.elapsed() >= WARNING_PAUSE);
-        if is_due {
-            self.0.set(Some(Instant::now()));
-        }
-        is_due
-    }
-}
+use crate::warning::Warning;
 
 /// The parts that all workers get from the start of the proxy.
 #[derive(Clone)]
@@ -116,7 +99,7 @@ impl Worker {
         }
         self.pools.free_buffers();
         let closed = self.watches.free_buffers();
-        if self.budget_warning.is_due() {
+        if self.budget_warning.claim(Instant::now()) {
             warn!(
                 max_buffered = budget.max(),
                 closed,

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use tracing::warn;
@@ -13,9 +13,8 @@ use super::{
     providers,
     tally::Tally,
 };
+use crate::warning::Warning;
 
-/// The shortest time between two warnings of one limit.
-pub(super) const WARNING_PAUSE: Duration = Duration::from_mins(1);
 /// The default of `compressed_prompt`. It is the estimate for a plain prompt of 1 MB.
 const DEFAULT_COMPRESSED_PROMPT_TOKENS: u64 = 250_000;
 /// The longest path of a request in a warning. The rest is left out.
@@ -38,7 +37,7 @@ pub(crate) struct Tariff {
     sums: Vec<Vec<NodeId>>,
     /// The most tokens that a compressed prompt is assumed to have.
     pub(super) compressed_prompt_tokens: u64,
-    warned_at: Mutex<Option<Instant>>,
+    warning: Mutex<Warning>,
 }
 
 impl Tariff {
@@ -72,7 +71,7 @@ impl Tariff {
             paths,
             sums,
             compressed_prompt_tokens: DEFAULT_COMPRESSED_PROMPT_TOKENS,
-            warned_at: Mutex::default(),
+            warning: Mutex::default(),
         }
     }
 
@@ -111,15 +110,8 @@ impl Tariff {
     }
 
     pub(super) fn claim_warning(&self, now: Instant) -> bool {
-        let mut warned_at = self
-            .warned_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let is_due = warned_at.is_none_or(|last| now >= last + WARNING_PAUSE);
-        if is_due {
-            *warned_at = Some(now);
-        }
-        is_due
+        let warning = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
+        warning.claim(now)
     }
 }
 

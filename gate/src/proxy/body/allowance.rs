@@ -49,7 +49,7 @@ impl Allowance {
     }
 
     /// Returns true if its buffers count in the budget.
-    pub(crate) const fn has_grown(&self) -> bool {
+    pub(crate) const fn counts_in_budget(&self) -> bool {
         self.holding.bytes() > 0
     }
 

@@ -51,7 +51,7 @@ impl Budget {
         self.held() < self.max() / AMPLE_DIVISOR
     }
 
-    /// Returns true if they may be used for a connection that has kept its bodies moving.
+    /// Returns true if larger buffers may be used for a connection that has kept its bodies moving.
     pub(crate) fn is_half_free(&self) -> bool {
         self.held() < self.max() / 2
     }

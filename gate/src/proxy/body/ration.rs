@@ -120,9 +120,12 @@ mod tests {
     #[test]
     fn a_body_pauses_until_the_last_slice_of_its_parts_is_dropped() {
         let cx = Context::from_waker(Waker::noop());
-        for (max, part_bytes, expected) in
-            [(0, SMALL_BYTES - 1, 1), (0, 1, 2), (1 << 30, 16 << 10, 4)]
-        {
+        for (max, part_bytes, expected) in [
+            (0, 16 << 10, 1),
+            (0, SMALL_BYTES - 1, 1),
+            (0, 1, 2),
+            (1 << 30, 16 << 10, 4),
+        ] {
             let (budget, mut ration) = (Budget::new(max), Ration::default());
             let mut slices = Vec::new();
             while ration.poll_room(&budget, &cx).is_ready() {

@@ -1,6 +1,6 @@
 //! The start of a connection: the PROXY protocol, TLS, and the version of HTTP.
 
-use std::{io, net::SocketAddr, pin::pin, rc::Rc};
+use std::{io, net::SocketAddr, pin::pin, rc::Rc, time::Instant};
 
 use futures::future::LocalBoxFuture;
 use tokio::net::TcpStream;
@@ -56,7 +56,7 @@ async fn open(
     let header = stream.peek(proxy_protocol::parse).await?;
     let peer = identify(&worker.shared.settings, from, header, is_tls);
     let peer = peer.map_err(|cause| {
-        if worker.proxy_protocol_warning.is_due() {
+        if worker.proxy_protocol_warning.claim(Instant::now()) {
             warn!(
                 "closing the connections of {}, {cause}",
                 from.ip().to_canonical()

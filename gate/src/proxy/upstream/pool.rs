@@ -139,7 +139,7 @@ impl Pools {
     /// Closes the unused connections whose buffers count in the budget.
     pub(crate) fn free_buffers(&self) {
         for pool in self.by_target.borrow_mut().values_mut() {
-            pool.idle.retain(|idle| !idle.link.http.has_large_buffers());
+            pool.idle.retain(|idle| !idle.link.http.counts_in_budget());
         }
     }
 

@@ -10,7 +10,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::{HeaderMap, Uri};
 use weir_model::requests::CostSource;
 
-use super::{Cost, Meter, Tariff, tariff::WARNING_PAUSE};
+use super::{Cost, Meter, Tariff};
+use crate::warning::WARNING_PAUSE;
 
 const JSON: &str = "application/json";
 const EVENTS: &str = "Text/Event-Stream; charset=utf-8";

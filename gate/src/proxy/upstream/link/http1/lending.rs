@@ -61,8 +61,8 @@ impl<T> Borrower<T> {
         state.awaits_stand_in = true;
     }
 
-    pub(super) fn has_large_buffers(&self) -> bool {
-        self.lock().allowance.has_grown()
+    pub(super) fn counts_in_budget(&self) -> bool {
+        self.lock().allowance.counts_in_budget()
     }
 
     fn lock(&self) -> MutexGuard<'_, State<T>> {

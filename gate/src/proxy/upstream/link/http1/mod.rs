@@ -120,8 +120,8 @@ impl Http1 {
     }
 
     /// Returns true if its buffers count in the budget.
-    pub(crate) fn has_large_buffers(&self) -> bool {
-        self.wire.has_large_buffers()
+    pub(crate) fn counts_in_budget(&self) -> bool {
+        self.wire.counts_in_budget()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
