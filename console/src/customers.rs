@@ -54,7 +54,9 @@ impl Listing<OverrideReport> {
         found.sort_by_key(|one| one.identity());
         let none = Requests::default();
         let catalog = Catalog::new(requests.unwrap_or(&none));
-        Self::new(found, |one| v1::Override::new(one, &catalog).into())
+        Self::new(found, |one| {
+            v1::Override::new(one, catalog.misfit(one)).into()
+        })
     }
 }
 

@@ -8,7 +8,6 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
-use serde::{Serialize, de::DeserializeOwned};
 use weir_model::{
     file::{
         json_lines,
@@ -40,7 +39,7 @@ impl RecordsFile<Override> {
     }
 }
 
-impl<T: Serialize + DeserializeOwned> RecordsFile<T> {
+impl<T: json_lines::Record> RecordsFile<T> {
     fn beside(requests: &Path, extension: &str) -> anyhow::Result<Self> {
         let records = requests.with_extension(extension);
         ensure!(

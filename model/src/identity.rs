@@ -153,6 +153,18 @@ impl fmt::Display for LimitId {
 #[serde(transparent)]
 pub struct Revision(pub u32);
 
+impl Revision {
+    /// The number of low bits that hold the scale. It is permanent, since buckets outlive the daemon.
+    pub const SCALE_BITS: u32 = 6;
+
+    /// Returns the revision without the scale. A key's debt is a time, so it is valid in any units:
+    /// it ends when the key would have been idle under the policy that created it.
+    #[must_use]
+    pub const fn regardless_of_scale(self) -> Self {
+        Self(self.0 >> Self::SCALE_BITS << Self::SCALE_BITS)
+    }
+}
+
 /// FNV-1a, 64 bit (Fowler, Noll, Vo). Not safe for hash tables whose keys an attacker chooses.
 #[inline]
 pub(crate) const fn fnv1a(bytes: &[u8]) -> u64 {

@@ -211,6 +211,21 @@ proptest! {
             ends_at_ms,
             ..of(text.trim(), setting)
         }));
-        prop_assert_eq!(json_lines::parse::<Override>(&json_lines::format(&all)).unwrap(), all);
+        let lines = json_lines::format(&all);
+        let stored = lines.lines().map(|line| serde_json::from_str::<Override>(line).unwrap());
+        prop_assert_eq!(&Vec::from_iter(stored), &all);
+        prop_assert_eq!(json_lines::parse::<Override>(&lines).unwrap(), all);
+    }
+
+    #[test]
+    fn stored_numbers_have_the_same_meaning_as_in_a_file(
+        amount in "(0|[1-9][0-9]{0,10})[kM]? (requests|tokens)",
+        period in "(/month|/(0|[1-9]|[12][0-9])?(s|min|h|day))?",
+    ) {
+        for kind in ["rate", "quota", "concurrent"] {
+            let line = format!(r#"{{"customer":"a","limit":"b","{kind}":"{amount}{period}"}}"#);
+            let stored = serde_json::from_str::<Override>(&line).map(|one| vec![one]);
+            prop_assert_eq!(stored.ok(), json_lines::parse(&line).ok(), "{}", line);
+        }
     }
 }

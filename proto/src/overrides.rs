@@ -2,19 +2,15 @@
 
 use weir_model::{
     customer_report::OverrideReport,
-    file::{
-        Diagnostic,
-        requests::{Catalog, Edit},
-    },
-    requests::{Override, Setting},
+    requests::{Misfit, Override, RequestedOverride, RequestedRemoval, RequestedSetting, Setting},
 };
 
 use crate::admin::v1::{self, r#override};
 
 impl v1::Override {
-    /// Creates the message for a stored override, and marks it if it does not fit the document.
+    /// Creates the message for a stored override. `misfit` is the reason why it does not fit the document, if any.
     #[must_use]
-    pub fn new(stored: &Override, catalog: &Catalog<'_>) -> Self {
+    pub fn new(stored: &Override, misfit: Option<Misfit>) -> Self {
         let setting = match &stored.setting {
             Setting::Plan(plan) => r#override::Setting::Plan(plan.to_string()),
             Setting::Suspension => r#override::Setting::Suspended(true),
@@ -29,7 +25,7 @@ impl v1::Override {
             reason: stored.reason.to_string(),
             ends_at_ms: stored.ends_at_ms,
             author: stored.author.to_string(),
-            ignored: catalog.misfit(stored).map(|misfit| misfit.to_string()),
+            ignored: misfit.map(|misfit| misfit.to_string()),
         }
     }
 }
@@ -67,12 +63,12 @@ impl v1::OverridesReply {
     /// Creates a reply with these overrides.
     pub fn new<'o>(
         overrides: impl IntoIterator<Item = &'o Override>,
-        catalog: &Catalog<'_>,
+        misfit: impl Fn(&Override) -> Option<Misfit>,
         warnings: Vec<String>,
     ) -> Self {
         let overrides = overrides
             .into_iter()
-            .map(|one| v1::Override::new(one, catalog));
+            .map(|one| v1::Override::new(one, misfit(one)));
         Self {
             overrides: overrides.collect(),
             warnings,
@@ -81,65 +77,36 @@ impl v1::OverridesReply {
 }
 
 impl v1::SetOverridesRequest {
-    /// Adds the request to an edit, and returns the overrides to store.
-    ///
-    /// # Errors
-    ///
-    /// The first problem.
-    pub fn add_to(&self, edit: &mut Edit<'_>) -> Result<Vec<Override>, Diagnostic> {
+    /// Returns the requested overrides.
+    pub fn requested(&self) -> impl Iterator<Item = RequestedOverride<'_>> {
         let author = self.author.as_ref().map_or("", |author| &author.name);
-        let add = |wanted: &v1::Override| {
-            let setting = match &wanted.setting {
-                Some(r#override::Setting::Plan(plan)) => edit.catalog().plan(plan)?,
-                Some(r#override::Setting::Suspended(true)) => Setting::Suspension,
-                Some(r#override::Setting::Limit(limit)) => {
-                    edit.read_limit(&limit.name, &limit.numbers)?
+        self.overrides.iter().map(move |one| RequestedOverride {
+            customer: &one.customer,
+            setting: match &one.setting {
+                Some(r#override::Setting::Plan(plan)) => Some(RequestedSetting::Plan(plan)),
+                Some(r#override::Setting::Suspended(true)) => Some(RequestedSetting::Suspension),
+                Some(r#override::Setting::Limit(v1::LimitOverride { name, numbers })) => {
+                    Some(RequestedSetting::Limit { name, numbers })
                 }
-                Some(r#override::Setting::Suspended(false)) | None => {
-                    let error =
-                        Diagnostic::new("an override needs a plan, a limit, or `suspended: true`");
-                    return Err(error.suggest("UnsetOverrides removes one"));
-                }
-            };
-            let new = Override {
-                customer: wanted.customer.as_str().into(),
-                setting,
-                author: author.into(),
-                reason: wanted.reason.as_str().into(),
-                ends_at_ms: wanted.ends_at_ms,
-            };
-            edit.set(new.clone()).map(|()| new)
-        };
-        self.overrides.iter().map(add).collect()
+                Some(r#override::Setting::Suspended(false)) | None => None,
+            },
+            author,
+            reason: &one.reason,
+            ends_at_ms: one.ends_at_ms,
+        })
     }
 }
 
 impl v1::UnsetOverridesRequest {
-    /// Adds the request to an edit, and returns the overrides to remove.
-    ///
-    /// # Errors
-    ///
-    /// If it has a name that neither the document nor a removed override has.
-    pub fn add_to(&self, edit: &mut Edit<'_>) -> Result<Vec<Override>, Diagnostic> {
-        let mut removed = Vec::new();
-        for limit in &self.limits {
-            match edit.unset(&self.customer, Some(limit)).pop() {
-                Some(old) => removed.push(old),
-                None => edit.catalog().check_limit(limit)?,
-            }
+    /// Returns the requested removal.
+    #[must_use]
+    pub fn requested(&self) -> RequestedRemoval<'_> {
+        RequestedRemoval {
+            customer: &self.customer,
+            limits: &self.limits,
+            plan: self.plan,
+            suspension: self.suspension,
+            all: self.all,
         }
-        for (is_selected, subject) in [
-            (self.plan, Some(Setting::PLAN)),
-            (self.suspension, Some(Setting::SUSPENSION)),
-            (self.all, None),
-        ] {
-            if is_selected {
-                removed.extend(edit.unset(&self.customer, subject));
-            }
-        }
-        if removed.is_empty() {
-            edit.catalog().check_customer(&self.customer)?;
-        }
-        Ok(removed)
     }
 }

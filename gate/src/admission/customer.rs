@@ -51,7 +51,7 @@ impl Rules {
             limits: join_all(limits).await,
             overrides: terms
                 .lasting()
-                .map(|one| v1::Override::new(one, catalog).into())
+                .map(|one| v1::Override::new(one, catalog.misfit(one)).into())
                 .collect(),
             is_suspended: terms.is_suspended(),
             customer,

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use prost::Message as _;
-use serde::de::DeserializeOwned;
 use tracing::{error, info};
 use weir_model::{
     file::{
@@ -133,7 +132,7 @@ fn shard(index: u8, overrides: &[Override]) -> FeedShard {
     }
 }
 
-fn parse<T: DeserializeOwned>(lines: &str, content: &str) -> Option<Vec<T>> {
+fn parse<T: json_lines::Record>(lines: &str, content: &str) -> Option<Vec<T>> {
     json_lines::parse(lines)
         .inspect_err(|error| error!(%error, "cannot read the {content}; keeping the last ones"))
         .ok()

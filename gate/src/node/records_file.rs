@@ -5,7 +5,6 @@ use std::{
     convert::Infallible, fs, io, os::unix::fs::MetadataExt as _, path::Path, time::Duration,
 };
 
-use serde::de::DeserializeOwned;
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info, warn};
 use weir_model::{
@@ -38,7 +37,7 @@ pub(crate) const OVERRIDES: RecordsFile<Override> = RecordsFile {
     put_in_force: |admission, overrides| admission.overrides().replace_all(overrides),
 };
 
-impl<T: DeserializeOwned> RecordsFile<T> {
+impl<T: json_lines::Record> RecordsFile<T> {
     /// Returns the reason why the file beside `requests` cannot be used, if there is one.
     pub(crate) fn problem(&self, requests: &Path) -> Option<String> {
         let path = requests.with_extension(self.extension);

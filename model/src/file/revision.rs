@@ -9,7 +9,7 @@ use crate::{
 
 /// The position of each part in the number. These positions and the codes are permanent: buckets
 /// outlive the daemon, and a number must always have the same meaning.
-const COST_SHIFT: u32 = 6;
+const COST_SHIFT: u32 = Revision::SCALE_BITS;
 const PROMISE_SHIFT: u32 = 16;
 const PER_SHIFT: u32 = 18;
 
@@ -60,15 +60,6 @@ pub(super) fn of(terms: &Terms, scale: Scale) -> Revision {
             | cost << COST_SHIFT
             | u32::from(scale.fraction_bits),
     )
-}
-
-impl Revision {
-    /// Returns the revision without the scale. A key's debt is a time, so it is valid in any units:
-    /// it ends when the key would have been idle under the policy that created it.
-    #[must_use]
-    pub const fn regardless_of_scale(self) -> Self {
-        Self(self.0 >> COST_SHIFT << COST_SHIFT)
-    }
 }
 
 #[cfg(test)]

@@ -11,20 +11,32 @@ mod document;
 mod flag;
 mod key;
 mod limit;
+mod override_record;
+mod override_request;
 mod overrides;
 mod route;
 mod service;
 mod version;
 
 pub use action::{Action, push_attribute};
-pub use auth::*;
+pub use auth::{Auth, Credential, Jwt, Place, Tenants};
 pub use change::{EntryChange, changes};
-pub use cost::*;
+pub use cost::{AnswerCost, CostSource};
 pub use document::Requests;
 pub use flag::{Flag, FlagKind, FlagValue};
-pub use key::*;
-pub use limit::*;
+pub use key::{ApiKey, KeyError, MAX_KEYS};
+pub use limit::{
+    Allowance, Conditions, Minimum, Part, Per, PrefixLengths, RefusalTemplate, RequestFacts,
+    RequestLimit, Spelling, Statuses, Window,
+};
+pub use override_request::{RequestedOverride, RequestedRemoval, RequestedSetting};
 pub use overrides::{Misfit, Numbers, Override, Setting, Terms};
-pub use route::*;
-pub use service::*;
+pub use route::{
+    Cors, ErrorPage, FixedResponse, Handler, HeaderChanges, HeaderPart, LimitHeaders, Priority,
+    Route,
+};
+pub use service::{
+    Endpoint, HealthCheck, ListedEndpoint, Location, Probe, Registry, RegistryFormat, Scheme,
+    Service, ServiceTls, Slots, Source, Sticky,
+};
 pub use version::{Defaults, Version};

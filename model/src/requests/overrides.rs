@@ -132,6 +132,9 @@ impl Setting {
 }
 
 impl Numbers {
+    /// The prefixes of formatted amounts, with their factors. Stored overrides have them.
+    pub(super) const PREFIXES: [(u32, &str); 2] = [(1_000_000, "M"), (1_000, "k")];
+
     /// Returns the numbers that a limit or one of its plans has.
     #[must_use]
     pub const fn of(limit: &RequestLimit, allowance: Option<Allowance>) -> Self {
@@ -182,7 +185,7 @@ impl fmt::Display for Numbers {
             Allowance::Rate { tokens, .. } => tokens.get(),
             Allowance::Quota { .. } | Allowance::Concurrent { .. } => allowance.capacity(),
         };
-        let mut prefixes = [(1_000_000, "M"), (1_000, "k")].into_iter();
+        let mut prefixes = Self::PREFIXES.into_iter();
         let prefix =
             prefixes.find(|(factor, _)| amount >= 10_000 && amount.is_multiple_of(*factor));
         let (factor, prefix) = prefix.unwrap_or((1, ""));

@@ -32,7 +32,9 @@ impl LocalCopy {
             .iter()
             .map(|one| Override::shard_of(one.customer.as_bytes()))
             .collect();
-        let (new, reply) = self.check_edit(shards, |edit| request.add_to(edit)).await?;
+        let (new, reply) = self
+            .check_edit(shards, |edit| edit.add(request.requested()))
+            .await?;
         self.change_overrides(new.iter().cloned().map(Change::Put).collect())
             .await?;
         log(&new, request.author, "override set");
@@ -44,7 +46,9 @@ impl LocalCopy {
         request: v1::UnsetOverridesRequest,
     ) -> Result<v1::OverridesReply, Status> {
         let shards = BTreeSet::from([Override::shard_of(request.customer.as_bytes())]);
-        let (old, reply) = self.check_edit(shards, |edit| request.add_to(edit)).await?;
+        let (old, reply) = self
+            .check_edit(shards, |edit| edit.remove(request.requested()))
+            .await?;
         let removal = |one: &Override| Change::Remove {
             key: one.customer.clone(),
             origin: Some(one.setting.subject().to_owned()),
@@ -73,7 +77,7 @@ impl LocalCopy {
         let mut all = Vec::from_iter(copy.rows(unix_ms()));
         all.sort_by_key(|one| one.identity());
         let part = |some: &[&Override]| {
-            v1::OverridesReply::new(some.iter().copied(), &catalog, Vec::new())
+            v1::OverridesReply::new(some.iter().copied(), |one| catalog.misfit(one), Vec::new())
         };
         let mut parts = Vec::from_iter(all.chunks(OVERRIDES_PER_PART).map(part));
         if copy.freshness == Freshness::Stale || copy.unreadable > 0 {
@@ -81,7 +85,7 @@ impl LocalCopy {
                 "the node cannot read all overrides from ZooKeeper, so the list may be outdated";
             parts.push(v1::OverridesReply::new(
                 [],
-                &catalog,
+                |one| catalog.misfit(one),
                 vec![warning.to_owned()],
             ));
         }
@@ -130,7 +134,7 @@ impl LocalCopy {
             .finish(copy.rows(now_ms).count(), self.known_keys().all())
             .map_err(invalid)?;
         warnings.extend(absent);
-        let reply = v1::OverridesReply::new(&changed, &catalog, warnings);
+        let reply = v1::OverridesReply::new(&changed, |one| catalog.misfit(one), warnings);
         Ok((changed, reply))
     }
 

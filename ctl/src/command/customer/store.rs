@@ -37,7 +37,7 @@ impl Store<'_> {
             Self::Fleet(cli) => {
                 ask_requests(cli, async |mut client| client.set_overrides(request).await)
             }
-            Self::File(path) => edit_file(path, |edit| request.add_to(edit), Vec::extend),
+            Self::File(path) => edit_file(path, |edit| edit.add(request.requested()), Vec::extend),
         }
     }
 
@@ -51,7 +51,7 @@ impl Store<'_> {
             }),
             Self::File(path) => edit_file(
                 path,
-                |edit| request.add_to(edit),
+                |edit| edit.remove(request.requested()),
                 |stored, old| stored.retain(|one| !old.contains(one)),
             ),
         }
@@ -64,9 +64,11 @@ impl Store<'_> {
                 let file = RecordsFile::of_overrides(path)?;
                 let mut stored = file.read()?;
                 keep_effective(&mut stored);
+                let requests = file.requests()?;
+                let catalog = Catalog::new(&requests);
                 Ok(v1::OverridesReply::new(
                     &stored,
-                    &Catalog::new(&file.requests()?),
+                    |one| catalog.misfit(one),
                     Vec::new(),
                 ))
             }
@@ -121,7 +123,7 @@ fn edit_file(
         let warnings = edit
             .finish(stored.len(), keys.iter())
             .map_err(|problem| anyhow!(problem))?;
-        let reply = v1::OverridesReply::new(&changed, &catalog, warnings);
+        let reply = v1::OverridesReply::new(&changed, |one| catalog.misfit(one), warnings);
         apply(stored, changed);
         keep_effective(stored);
         Ok(reply)

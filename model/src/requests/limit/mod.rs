@@ -301,13 +301,18 @@ pub enum Window {
     CalendarMonth,
 }
 
+impl Window {
+    /// The units of formatted windows above a second, with their seconds. Stored overrides have them.
+    pub(super) const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3_600, "h"), (60, "min")];
+}
+
 /// Formats the window as in a file: `s`, `15min`, `month`.
 impl fmt::Display for Window {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Seconds(seconds) = self else {
             return f.write_str("month");
         };
-        let mut units = [(86_400, "day"), (3_600, "h"), (60, "min")].into_iter();
+        let mut units = Self::UNITS.into_iter();
         let unit = units.find(|(length, _)| seconds.get().is_multiple_of(*length));
         let (length, name) = unit.unwrap_or((1, "s"));
         match seconds.get() / length {

@@ -11,7 +11,10 @@ use std::{
 use super::catalog::Catalog;
 use crate::{
     file::Diagnostic,
-    requests::{ApiKey, Override, Per, RequestLimit, Setting, Terms},
+    requests::{
+        ApiKey, Override, Per, RequestLimit, RequestedOverride, RequestedRemoval, RequestedSetting,
+        Setting, Terms,
+    },
 };
 
 /// Maximum number of warnings. Further ones are left out.
@@ -43,10 +46,66 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Returns the names of the document.
-    #[must_use]
-    pub const fn catalog(&self) -> &Catalog<'a> {
-        self.catalog
+    /// Adds the overrides of a request, and returns those to store.
+    ///
+    /// # Errors
+    ///
+    /// The first problem.
+    pub fn add<'r>(
+        &mut self,
+        requested: impl Iterator<Item = RequestedOverride<'r>>,
+    ) -> Result<Vec<Override>, Diagnostic> {
+        let add = |wanted: RequestedOverride<'_>| {
+            let setting = match wanted.setting {
+                Some(RequestedSetting::Plan(plan)) => self.catalog.plan(plan)?,
+                Some(RequestedSetting::Suspension) => Setting::Suspension,
+                Some(RequestedSetting::Limit { name, numbers }) => {
+                    self.read_limit(name, numbers)?
+                }
+                None => {
+                    let error =
+                        Diagnostic::new("an override needs a plan, a limit, or `suspended: true`");
+                    return Err(error.suggest("UnsetOverrides removes one"));
+                }
+            };
+            let new = Override {
+                customer: wanted.customer.into(),
+                setting,
+                author: wanted.author.into(),
+                reason: wanted.reason.into(),
+                ends_at_ms: wanted.ends_at_ms,
+            };
+            self.set(new.clone()).map(|()| new)
+        };
+        requested.map(add).collect()
+    }
+
+    /// Removes the overrides that a request selects, and returns them.
+    ///
+    /// # Errors
+    ///
+    /// If it has a name that neither the document nor a removed override has.
+    pub fn remove(&mut self, request: RequestedRemoval<'_>) -> Result<Vec<Override>, Diagnostic> {
+        let mut removed = Vec::new();
+        for limit in request.limits {
+            match self.unset(request.customer, Some(limit)).pop() {
+                Some(old) => removed.push(old),
+                None => self.catalog.check_limit(limit)?,
+            }
+        }
+        for (is_selected, subject) in [
+            (request.plan, Some(Setting::PLAN)),
+            (request.suspension, Some(Setting::SUSPENSION)),
+            (request.all, None),
+        ] {
+            if is_selected {
+                removed.extend(self.unset(request.customer, subject));
+            }
+        }
+        if removed.is_empty() {
+            self.catalog.check_customer(request.customer)?;
+        }
+        Ok(removed)
     }
 
     /// Reads the numbers of a limit as a plan has them in the file.

@@ -1,4 +1,4 @@
-//! Overrides as operators write them, and as they are stored.
+//! Overrides as operators write them.
 
 mod catalog;
 mod edit;
