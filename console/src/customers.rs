@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use weir_language::requests::Catalog;
 use weir_model::{
     customer_report::OverrideReport,
-    file::requests::Catalog,
     requests::{Override, Requests},
     time::millis,
 };

@@ -14,7 +14,7 @@ mod usage;
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use weir_model::file::quantity;
+use weir_language::quantity;
 
 pub(crate) use self::{
     backup::{Backup, Restore},

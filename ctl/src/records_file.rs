@@ -8,13 +8,11 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
-use weir_model::{
-    file::{
-        json_lines,
-        requests::{self, Scope},
-    },
-    requests::{ApiKey, Override, Requests},
+use weir_language::{
+    json_lines,
+    requests::{self, Scope},
 };
+use weir_model::requests::{ApiKey, Override, Requests};
 
 use crate::source::{MAX_BYTES, Source};
 

@@ -9,7 +9,6 @@ use std::{
 };
 
 use thiserror::Error;
-use weir_model::file;
 
 /// Maximum size of a fleet's limits file: the content of a znode, less room for headers.
 pub(crate) const MAX_FLEET_BYTES: u64 = 1_000_000;
@@ -31,7 +30,10 @@ pub(crate) enum SourceError {
     #[error("{name}: {error}")]
     Unreadable { name: String, error: io::Error },
     #[error("{name}:{}: {error}", error.line)]
-    NoText { name: String, error: file::NoText },
+    NoText {
+        name: String,
+        error: weir_language::NoText,
+    },
     #[error("{name}: larger than {most} bytes{}", reason(.most))]
     TooLarge { name: String, most: u64 },
 }
@@ -56,7 +58,8 @@ impl Source {
     /// Reads the whole text. Fails if it is larger than `most` bytes.
     pub(crate) fn read(&self, most: u64) -> Result<String, SourceError> {
         let name = self.to_string();
-        file::decoded(self.read_bytes(most)?).map_err(|error| SourceError::NoText { name, error })
+        weir_language::decoded(self.read_bytes(most)?)
+            .map_err(|error| SourceError::NoText { name, error })
     }
 
     /// Reads all bytes. Fails if there are more than `most`.

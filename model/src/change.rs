@@ -179,12 +179,13 @@ fn settings(limit: &Limit) -> [(&'static str, String); 27] {
 }
 
 /// Formats a number with at most three decimals, and a whole number with none.
-pub(crate) fn decimal(value: f64) -> String {
+pub fn decimal(value: f64) -> String {
     let text = format!("{value:.3}");
     text.trim_end_matches('0').trim_end_matches('.').to_string()
 }
 
-pub(crate) fn list<T: Display>(items: &[T]) -> String {
+/// Formats items with commas between them.
+pub fn list<T: Display>(items: &[T]) -> String {
     items
         .iter()
         .map(ToString::to_string)

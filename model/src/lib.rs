@@ -1,13 +1,11 @@
-//! Domain types of Weir, their units, and the limits language.
+//! Domain types of Weir, and their units.
 //!
 //! This crate is pure: it reads no clock, opens no file and does not use ZooKeeper, gRPC or the
-//! kernel. Every other crate may depend on it, and it depends on none of them. Without the feature
-//! `file` it is `no_std`; the architecture check builds it that way.
+//! kernel. Every other crate may depend on it, and it depends on none of them. It is `no_std`, and
+//! the architecture check builds it that way.
 #![no_std]
 
 extern crate alloc;
-#[cfg(feature = "file")]
-extern crate std;
 
 pub mod amount;
 pub mod ban;
@@ -29,12 +27,9 @@ pub mod prefix;
 pub mod register;
 pub mod requests;
 pub mod rows;
-mod shared;
+pub mod shared;
 pub mod time;
 pub mod usage;
-
-#[cfg(feature = "file")]
-pub mod file;
 
 pub use amount::{Amount, Scale, Units, UnitsPerSecond};
 pub use document::PolicyDocument;

@@ -8,7 +8,7 @@ use std::{
 use tracing_subscriber::{
     EnvFilter, Layer as _, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _,
 };
-use weir_model::file::Problem;
+use weir_language::Problem;
 
 /// The default filter. Weir has its own messages for the warnings of ZooKeeper's client library.
 const DEFAULT: &str = "info,zookeeper_client=error";

@@ -10,7 +10,6 @@ use anyhow::{Context, anyhow};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use weir_abi::maps;
 use weir_loader::Sizes;
-use weir_model::file;
 use weir_node::{
     config::{self, Host, NodeConfig, Overrides},
     logs,
@@ -210,11 +209,11 @@ fn read_config(path: &Path, overrides: &Overrides) -> anyhow::Result<Option<Node
 fn read_text(path: &Path, advice: &str) -> anyhow::Result<String> {
     let name = path.display();
     let bytes = fs::read(path).with_context(|| format!("cannot read {name}; {advice}"))?;
-    file::decoded(bytes).map_err(|error| anyhow!("{name}:{}: {error}", error.line))
+    weir_language::decoded(bytes).map_err(|error| anyhow!("{name}:{}: {error}", error.line))
 }
 
 fn table_slots(text: &str) -> Result<u32, String> {
-    let found = file::quantity::whole(text).map_err(|complaint| complaint.to_string())?;
+    let found = weir_language::quantity::whole(text).map_err(|complaint| complaint.to_string())?;
     let found = u32::try_from(found).unwrap_or(u32::MAX);
     let bounds = maps::MIN_KEY_SLOTS as u32..=maps::MAX_KEY_SLOTS as u32;
     if !found.is_power_of_two() || !bounds.contains(&found) {

@@ -6,11 +6,11 @@ use std::{fmt, path::Path};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::Serialize;
 use weir_chaos::{environment::Environment, interrupt, resources};
+use weir_language::{Scope, splits::with_splits};
 use weir_loader::{Dataplane, Interfaces, LoadOptions};
 use weir_model::{
     Policy,
     experiment::{Assignment, Seeds},
-    file::{Scope, splits::with_splits},
     policy::Split,
 };
 

@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn the_limits_file_is_valid_and_bars_are_checked() {
-        let policy = weir_model::file::parse(&limits_file(100)).unwrap();
+        let policy = weir_language::parse(&limits_file(100)).unwrap();
         assert_eq!(policy.limits.len(), 100);
         let cost = Cost {
             host: "host1".to_owned(),

@@ -12,7 +12,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use weir_chaos::{clock, process, progress};
-use weir_model::file::MAX_LIST_PREFIXES;
+use weir_language::MAX_LIST_PREFIXES;
 
 use crate::{
     footprint::{DIRECTORY, Footprint},

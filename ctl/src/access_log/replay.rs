@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use anyhow::ensure;
-use weir_gate_core::routing::{Match, Table};
 use weir_model::requests::{RequestFacts as _, Requests, Route};
+use weir_routing::{Match, Table};
 
 use super::{
     entry::Entry,

@@ -2,7 +2,6 @@
 
 use std::{borrow::Cow, cell::Cell, net::IpAddr};
 
-use weir_gate_core::routing;
 use weir_model::requests::{Handler, Per, RequestFacts, RequestLimit, Requests, Route, Spelling};
 
 use super::{entry::Entry, gap::Gap};
@@ -154,11 +153,11 @@ impl RequestFacts for Request<'_> {
     }
 
     fn host(&self) -> Cow<'_, str> {
-        routing::host_name(&self.entry.host)
+        weir_routing::host_name(&self.entry.host)
     }
 
     fn variable(&self, name: &str) -> Option<Vec<u8>> {
-        routing::variable(&self.entry.path, self.route?.variable_position(name)?)
+        weir_routing::variable(&self.entry.path, self.route?.variable_position(name)?)
     }
 
     fn hashed_value(&self, part: &Per) -> Option<String> {

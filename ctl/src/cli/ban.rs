@@ -5,7 +5,6 @@ use std::{net::SocketAddr, time::Duration};
 use clap::Args;
 use weir_model::{
     ban::{MAX_DURATION, MIN_DURATION, banned_prefix},
-    file,
     prefix::Prefix,
     time::go_duration,
 };
@@ -77,7 +76,7 @@ fn prefix(text: &str) -> Result<Prefix, String> {
     if text == "-" {
         return Err(String::from("write `--file -` to read standard input"));
     }
-    let written = file::host::prefix_with_advice(text, advice);
+    let written = weir_language::host::prefix_with_advice(text, advice);
     let written = written.map_err(|diagnostic| diagnostic.to_string())?;
     banned_prefix(written).map_err(|error| error.to_string())
 }
@@ -104,7 +103,7 @@ fn duration(text: &str) -> Result<Duration, String> {
         ));
     }
     // CrowdSec prints durations such as `1h30m`.
-    let time = file::quantity::duration(text)
+    let time = weir_language::quantity::duration(text)
         .ok()
         .or_else(|| go_duration(text));
     let time = time.filter(|time| (MIN_DURATION..=MAX_DURATION).contains(time));

@@ -1,7 +1,8 @@
 //! The command line of `weir experiment`, and of `weir apply --to`.
 
 use clap::{Args, Subcommand};
-use weir_model::{experiment::SLOTS, file::experiment};
+use weir_language::experiment;
+use weir_model::experiment::SLOTS;
 
 use crate::source::Source;
 

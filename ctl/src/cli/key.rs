@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use weir_model::file::quantity;
+use weir_language::quantity;
 
 #[derive(Args, Debug)]
 pub(crate) struct Keys {

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
-use weir_model::file::quantity;
+use weir_language::quantity;
 use weir_proto::registration::MAX_LIFETIME;
 
 /// The shortest lifetime of a registration.

@@ -3,13 +3,13 @@
 use std::{collections::BTreeSet, process::ExitCode};
 
 use tonic::Code;
+use weir_language::{
+    Draft, Scope, Severity,
+    experiment::is_experiment_file,
+    requests::{self, is_requests_file},
+};
 use weir_model::{
     change::{FLEET, heading_and_key},
-    file::{
-        Draft, Scope, Severity,
-        experiment::is_experiment_file,
-        requests::{self, is_requests_file},
-    },
     names::printable,
     requests::Requests,
     time::millis,

@@ -3,13 +3,13 @@
 use std::{fmt::Write as _, process::ExitCode};
 
 use serde::Serialize;
+use weir_language::{
+    Draft, Outcome, Problem, Severity,
+    experiment::{self, is_experiment_file},
+    requests::{self, is_requests_file},
+};
 use weir_model::{
     Amount, Cost, Limit, Policy,
-    file::{
-        self, Draft, Outcome, Problem, Severity,
-        experiment::{self, is_experiment_file},
-        requests::{self, is_requests_file},
-    },
     policy::{Fragments, Mode, OnExpiry, Promise, Unparsed},
 };
 use weir_proto::admin::v1;
@@ -66,7 +66,9 @@ pub(super) fn run(
         outcome.problems.push(too_large(document.len(), "weir run"));
     }
     if let Some(policy) = outcome.value.as_ref().filter(|_| is_for_fleet) {
-        outcome.problems.extend(file::expiry_notes(&text, policy));
+        outcome
+            .problems
+            .extend(weir_language::expiry_notes(&text, policy));
     }
     if let Some(problem) = host_file(&text).filter(|_| outcome.value.is_none()) {
         outcome.problems = vec![problem];
@@ -165,7 +167,7 @@ pub(super) fn read_list(path: &str) -> Result<Vec<u8>, String> {
     if std::fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         return Err("it is not a regular file".to_owned());
     }
-    let bytes = Source::File(path.into()).read_bytes(file::MAX_LIST_BYTES);
+    let bytes = Source::File(path.into()).read_bytes(weir_language::MAX_LIST_BYTES);
     bytes.map_err(|error| error.to_string())
 }
 

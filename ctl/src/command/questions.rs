@@ -6,10 +6,8 @@ use anyhow::{Context as _, ensure};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tonic::{Code, transport::Channel};
-use weir_model::{
-    file::requests::{self, Scope},
-    names::{printable, printable_json},
-};
+use weir_language::requests::{self, Scope};
+use weir_model::names::{printable, printable_json};
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     admin::{MAX_REPLY_BYTES, v1::DocumentRequest},

@@ -3,7 +3,7 @@
 use std::{fs, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
-use weir_model::file::{Draft, requests::is_requests_file};
+use weir_language::{Draft, requests::is_requests_file};
 use weir_proto::admin::v1;
 
 use super::{WRONG_USAGE, check::verdict, print_json, replay_requests, with_client};

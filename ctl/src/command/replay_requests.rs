@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, process::ExitCode};
 
 use anyhow::{Context as _, ensure};
-use weir_model::file::requests::{self, Scope};
+use weir_language::requests::{self, Scope};
 
 use super::{WRONG_USAGE, check::verdict, print_json};
 use crate::{

@@ -3,7 +3,7 @@
 use std::{path::Path, process::ExitCode};
 
 use anyhow::{Context as _, ensure};
-use weir_model::file::experiment::no_such;
+use weir_language::experiment::no_such;
 use weir_proto::gate::v1::{FiguresQuestion, ResetQuestion, gate_question::Kind};
 use weir_traffic::figures::Figures;
 

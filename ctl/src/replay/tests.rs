@@ -20,7 +20,7 @@ fn record(limit: &str, hosts: &[&[f32]]) -> Record {
 
 fn policy(rest: &str) -> Policy {
     let text = format!("version = 1\n[[limit]]\nname = \"flood\"\n{rest}");
-    weir_model::file::parse(&text).expect("a good file")
+    weir_language::parse(&text).expect("a good file")
 }
 
 fn replayed(rest: &str, hosts: &[&[f32]]) -> LimitOutcome {
@@ -73,7 +73,7 @@ fn a_flood_is_reduced_to_the_rate() {
     let row = replayed("rate = \"1000 packets/s\"", &[&[5e7; 20]]);
     assert!(is_about(row.admitted * 20.0, 20_100.0), "{row:?}");
     let bits = "version = 1\n[[limit]]\nname = \"flood\"\nrate = \"400 Gbit/s\"\n";
-    let policy = weir_model::file::parse(bits).expect("a good file");
+    let policy = weir_language::parse(bits).expect("a good file");
     let mut record = record("flood", &[&[8e11; 5]]);
     record.nodes[0].limits[0].unit = "bits".to_owned();
     let row = replay(&policy, &record, &[]).limits.remove(0);

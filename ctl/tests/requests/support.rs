@@ -18,7 +18,7 @@ use weir_testkit::{
     wait_until,
 };
 
-pub(crate) const EDGE: &str = include_str!("../../../model/tests/fixtures/edge.toml");
+pub(crate) const EDGE: &str = include_str!("../../../model/language/tests/fixtures/edge.toml");
 
 /// Runs `weir` in a directory, without a fleet.
 pub(crate) fn weir_in(directory: &Path, words: &str) -> Ran {

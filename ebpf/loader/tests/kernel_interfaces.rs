@@ -190,7 +190,7 @@ fn a_change_of_the_mode_has_no_gap_and_keeps_the_buckets() {
         let mut first = host.load(&options(Native)).unwrap();
         first
             .activate(
-                &weir_model::file::parse(&limits).unwrap(),
+                &weir_language::parse(&limits).unwrap(),
                 weir_model::PolicyVersion(1),
             )
             .unwrap();

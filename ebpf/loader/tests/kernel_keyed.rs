@@ -77,7 +77,7 @@ fn new_units_refill_no_bucket_of_a_key() {
              per = {{ source_v4 = 32, source_v6 = 64 }}\nrate = \"{rate} packets/s\"\n\
              burst = \"{burst} packets\"\n"
         );
-        weir_model::file::parse(&text).unwrap()
+        weir_language::parse(&text).unwrap()
     };
     let policies =
         [(1_000, 64), (250, 16), (16_000, 1_024)].map(|(rate, burst)| document(rate, burst));

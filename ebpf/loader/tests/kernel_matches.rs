@@ -2,8 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use weir_language::Scope;
 use weir_loader::Dataplane;
-use weir_model::{Nanos, PolicyVersion, file::Scope};
+use weir_model::{Nanos, PolicyVersion};
 
 use crate::kernel_support::{TestHost, frames};
 

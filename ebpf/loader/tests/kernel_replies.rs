@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 
 use weir_loader::{Dataplane, LoadOptions, ManagementEntry};
-use weir_model::{Nanos, PolicyVersion, ban::banned_prefix, file, policy::PortRange};
+use weir_model::{Nanos, PolicyVersion, ban::banned_prefix, policy::PortRange};
 
 use crate::kernel_support::{TestHost, frames, ip};
 
@@ -37,7 +37,7 @@ fn with_limits(
         };
         let mut dataplane = host.load(&options).unwrap();
         dataplane
-            .activate(&file::parse(limits).unwrap(), PolicyVersion(1))
+            .activate(&weir_language::parse(limits).unwrap(), PolicyVersion(1))
             .unwrap();
         for [own, peer] in HOSTS {
             for address in [own, peer] {

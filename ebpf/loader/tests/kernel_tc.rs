@@ -59,7 +59,7 @@ fn the_hook_keeps_a_budget_across_starts_and_leaves_nothing() {
 fn the_hook_is_upgraded_without_a_gap() {
     let block =
         "version = 2\n[[limit]]\nname = \"all\"\nproto = \"udp\"\nports = [5000]\nblock = true\n";
-    let policy = weir_model::file::parse(block).unwrap();
+    let policy = weir_language::parse(block).unwrap();
     for may_use_tcx in [true, false] {
         TestHost::run(|host| {
             let peer = Peer::behind("near", 0);

@@ -11,14 +11,12 @@ use serde_json::json;
 use tonic::Status;
 use weir_console::access::random_number;
 use weir_experiment::Report;
-use weir_model::{
-    experiment::{
-        End, Experiment, ExperimentId, FLAGS_LEVEL, Phase, Record, Seeds, Start, Summary, Unit,
-    },
-    file::{
-        Diagnostic, Severity,
-        experiment::{self, Documents, no_such},
-    },
+use weir_language::{
+    Diagnostic, Severity,
+    experiment::{self, Documents, no_such},
+};
+use weir_model::experiment::{
+    End, Experiment, ExperimentId, FLAGS_LEVEL, Phase, Record, Seeds, Start, Summary, Unit,
 };
 use weir_proto::admin::v1;
 

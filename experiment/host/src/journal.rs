@@ -125,7 +125,7 @@ mod tests {
     use std::fs;
 
     use weir_experiment::rows::{Batch, Event, Moment};
-    use weir_model::file::experiment::check;
+    use weir_language::experiment::check;
 
     use super::*;
 

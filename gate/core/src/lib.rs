@@ -29,7 +29,6 @@ mod peer;
 mod reach;
 mod readiness;
 mod recent;
-pub mod routing;
 mod rules;
 mod shadows;
 mod slots;

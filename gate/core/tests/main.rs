@@ -1,5 +1,5 @@
-//! Tests of counting, routing, balancing and throttling.
+//! Tests of counting, balancing and throttling.
 
+mod balancing;
 mod counting;
-mod proxy;
 mod throttle;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::task::spawn_blocking;
+use weir_language::{Diagnostic, requests::Catalog};
 use weir_model::{
     customer_report::{CustomerReport, LimitUse, NumbersSource, PlanSource},
-    file::{Diagnostic, requests::Catalog},
     requests::{Allowance, Numbers, Per, Terms},
     time::millis,
 };

@@ -3,7 +3,7 @@
 use std::{iter::once, net::IpAddr, time::Duration};
 
 use percent_encoding::percent_decode_str;
-use weir_gate_core::{crowding, routing};
+use weir_gate_core::crowding;
 use weir_model::requests::{Allowance, Per, RequestLimit, push_attribute};
 
 use super::{block::Block, limit::Rule, rules::Rules, subject::hashed};
@@ -135,8 +135,8 @@ impl Rules {
             Per::Attribute(_) => Some(parse_attribute(text)),
             _ if network.is_some() => network,
             _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
-            Per::Host => part.encode(routing::host_name(trimmed).as_bytes()),
-            Per::Path(_) => part.encode(&routing::variable(&format!("/{trimmed}"), 0)?),
+            Per::Host => part.encode(weir_routing::host_name(trimmed).as_bytes()),
+            Per::Path(_) => part.encode(&weir_routing::variable(&format!("/{trimmed}"), 0)?),
             Per::Query(_) => hashed(
                 self.admission.counting(),
                 part,

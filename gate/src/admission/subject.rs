@@ -4,7 +4,7 @@ use std::{borrow::Cow, net::IpAddr};
 
 use http::{HeaderMap, Uri, request::Parts};
 use percent_encoding::percent_decode;
-use weir_gate_core::{crowding, routing};
+use weir_gate_core::crowding;
 use weir_model::{
     prefix::Prefix,
     requests::{Per, RequestFacts, RequestLimit, Route, Spelling, Terms},
@@ -200,11 +200,11 @@ impl RequestFacts for Subject<'_> {
     }
 
     fn host(&self) -> Cow<'_, str> {
-        routing::host_name(self.head.host)
+        weir_routing::host_name(self.head.host)
     }
 
     fn variable(&self, name: &str) -> Option<Vec<u8>> {
-        routing::variable(self.head.uri.path(), self.route?.variable_position(name)?)
+        weir_routing::variable(self.head.uri.path(), self.route?.variable_position(name)?)
     }
 
     fn hashed_value(&self, part: &Per) -> Option<String> {

@@ -3,15 +3,13 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use http::HeaderName;
-use weir_model::{
-    file::{
-        Diagnostic, Document, Outcome, Table, Value,
-        host::{self, absolute_path},
-        quantity,
-        requests::{self, absent_feature},
-    },
-    prefix::Prefix,
+use weir_language::{
+    Diagnostic, Document, Outcome, Table, Value,
+    host::{self, absolute_path},
+    quantity,
+    requests::{self, absent_feature},
 };
+use weir_model::prefix::Prefix;
 
 use super::settings::{
     Api, Config, DEFAULT_ADMIN, DEFAULT_NODE_SOCKET, DEFAULT_STATE_DIR, PEERS_PORT, Port,

@@ -1,7 +1,7 @@
 //! Reads `trusted_headers` of `[client]`.
 
 use http::HeaderName;
-use weir_model::file::{Diagnostic, Table, requests::is_always_replaced};
+use weir_language::{Diagnostic, Table, requests::is_always_replaced};
 
 use crate::{
     fields::{is_alike, with_dashes},

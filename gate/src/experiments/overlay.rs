@@ -9,9 +9,9 @@ use std::{
 };
 
 use tracing::info;
+use weir_language::experiment::edited_requests;
 use weir_model::{
     experiment::{Experiment, MAX_LIVE, Unit},
-    file::experiment::edited_requests,
     requests::{Handler, RequestLimit, Requests, Route, Service},
 };
 

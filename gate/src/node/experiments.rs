@@ -13,7 +13,8 @@ use std::{
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, Streaming, transport::Channel};
 use tracing::{debug, error, warn};
-use weir_model::{experiment::Record, file::LANGUAGE_LEVEL};
+use weir_language::LANGUAGE_LEVEL;
+use weir_model::experiment::Record;
 use weir_proto::{
     gate::v1::{
         FollowExperimentsRequest, LiveExperiments, experiment_feed_client::ExperimentFeedClient,

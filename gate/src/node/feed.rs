@@ -94,7 +94,7 @@ async fn open(
     let request = FeedRequest {
         wants_bans: true,
         confirms_bans: true,
-        reads: weir_model::file::LANGUAGE_LEVEL,
+        reads: weir_language::LANGUAGE_LEVEL,
     };
     let mut updates = client.follow(request).await?.into_inner();
     let first = updates.message().await?;

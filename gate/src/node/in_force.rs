@@ -4,13 +4,11 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 use prost::Message as _;
 use tracing::{error, info};
-use weir_model::{
-    file::{
-        json_lines,
-        requests::{self, Scope},
-    },
-    requests::{ApiKey, Override},
+use weir_language::{
+    json_lines,
+    requests::{self, Scope},
 };
+use weir_model::requests::{ApiKey, Override};
 use weir_proto::gate::v1::{FeedDocument, FeedShard, FeedUpdate};
 
 use crate::{admission::by_shard, proxy::Gateway};

@@ -7,10 +7,8 @@ use std::{
 
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info, warn};
-use weir_model::{
-    file::{decoded, json_lines},
-    requests::{ApiKey, Override},
-};
+use weir_language::{decoded, json_lines};
+use weir_model::requests::{ApiKey, Override};
 
 use crate::admission::Admission;
 

@@ -9,7 +9,8 @@ use std::{
 
 use nix::unistd::{AccessFlags, access};
 use weir_console::access::{MIN_TOKEN_BYTES, Secret};
-use weir_model::{file::requests::Scope, requests::Requests};
+use weir_language::requests::Scope;
+use weir_model::requests::Requests;
 use weir_proto::gate::SOCKET_NAME;
 use weir_tls::{Credentials, SecretFile, TlsFiles};
 

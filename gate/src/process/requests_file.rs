@@ -11,10 +11,8 @@ use std::{
 
 use tracing::{error, info, warn};
 use weir_console::Differences;
-use weir_model::{
-    file::requests::{self, Scope},
-    requests::Requests,
-};
+use weir_language::requests::{self, Scope};
+use weir_model::requests::Requests;
 
 use super::system::read_checked;
 use crate::{console::Versions, proxy::Gateway};

@@ -15,7 +15,7 @@ use nix::sys::{
 };
 use tokio::runtime::{Builder, Runtime};
 use tracing::warn;
-use weir_model::file::{self, Outcome};
+use weir_language::Outcome;
 
 /// Maximum size of a host file or a requests file. A larger one is refused.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -83,7 +83,8 @@ pub(super) fn read_checked<T>(
     let name = path.display();
     let text = read(path).map_err(|error| format!("{name}: error: cannot read it: {error}"));
     let text = text.and_then(|bytes| {
-        file::decoded(bytes).map_err(|error| format!("{name}:{}: error: {error}", error.line))
+        weir_language::decoded(bytes)
+            .map_err(|error| format!("{name}:{}: error: {error}", error.line))
     });
     let outcome = check(&text.map_err(|error| problems.push(error)).ok()?);
     let found = outcome.problems.iter();

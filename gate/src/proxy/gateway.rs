@@ -8,10 +8,10 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use weir_language::{Diagnostic, requests::Catalog};
 use weir_model::{
     customer_report::CustomerReport,
     exposition::Exposition,
-    file::{Diagnostic, requests::Catalog},
     requests::{Endpoint, Requests},
 };
 use weir_traffic::latency::Latency;

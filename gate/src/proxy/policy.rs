@@ -3,8 +3,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use http::HeaderName;
-use weir_gate_core::routing::Table;
 use weir_model::requests::{Auth, Requests};
+use weir_routing::Table;
 
 use super::{
     exchange::templates::RouteHeaders,

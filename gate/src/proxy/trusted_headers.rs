@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tracing::warn;
-use weir_model::{
-    file::requests::FORWARDED_PREFIX,
-    requests::{Per, Requests},
-};
+use weir_language::requests::FORWARDED_PREFIX;
+use weir_model::requests::{Per, Requests};
 
 use super::settings::Settings;
 use crate::fields::{is_alike, with_dashes};

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::json;
 use tracing::info;
 use weir_console::in_background;
-use weir_model::file::experiment::no_such;
+use weir_language::experiment::no_such;
 use weir_proto::gate::v1::{
     CallQuestion, CustomerQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion,
     TailQuestion, gate_question::Kind,

@@ -1,6 +1,6 @@
 //! The variables that are set, but that nothing has read.
 
-use weir_model::file::closest;
+use weir_language::closest;
 
 use super::variables::Variables;
 

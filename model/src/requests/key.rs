@@ -238,7 +238,7 @@ impl ApiKey {
     }
 
     /// Returns true for a valid name of a customer or a plan.
-    pub(crate) fn is_name(text: &str) -> bool {
+    pub fn is_name(text: &str) -> bool {
         let is_refused = |letter: char| letter.is_control() || letter == ',';
         (1..=MAX_NAME_BYTES).contains(&text.len())
             && text.trim() == text
@@ -246,7 +246,7 @@ impl ApiKey {
     }
 
     /// Returns true for a valid scope (RFC 6749, 3.3) without commas.
-    pub(crate) fn is_scope(text: &str) -> bool {
+    pub fn is_scope(text: &str) -> bool {
         let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"\\".contains(&byte);
         Self::is_name(text) && text.bytes().all(is_allowed)
     }

@@ -11,7 +11,7 @@ use weir_coord::zookeeper::{
     table::{Change, ChangeError, Outcome, Row, unix_ms},
 };
 use weir_experiment_host::commands::ability_of;
-use weir_model::file::splits;
+use weir_language::splits;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 
 use super::service::read_fleet;

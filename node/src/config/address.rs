@@ -2,7 +2,7 @@
 
 use std::net::{Ipv6Addr, SocketAddr};
 
-use weir_model::file::{Diagnostic, host};
+use weir_language::{Diagnostic, host};
 
 /// Maximum number of ZooKeeper servers.
 const MAX_SERVERS: usize = 16;

@@ -1,7 +1,7 @@
 //! The interfaces, and the keys of `[xdp]` that say how Weir attaches to them.
 
+use weir_language::{Diagnostic, Table, Value};
 use weir_loader::{Chain, Interfaces};
-use weir_model::file::{Diagnostic, Table, Value};
 
 use super::{Overrides, XdpMode, path::absolute_path, read::accepted};
 

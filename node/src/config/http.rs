@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use weir_model::file::{Diagnostic, Table, Value};
+use weir_language::{Diagnostic, Table, Value};
 use weir_tls::TlsFiles;
 
 use super::{address::socket_address, overrides::Overrides, path::absolute_path};

@@ -1,7 +1,7 @@
 //! `[locks]`: directories that other programs share, and FleetLock.
 
 use weir_coord::locks::{LOCK_NAME_MAX, is_znode_path};
-use weir_model::file::{Diagnostic, Table};
+use weir_language::{Diagnostic, Table};
 
 /// Maximum number of shared directories.
 const MAX_PATHS: usize = 64;

@@ -2,11 +2,8 @@
 
 use std::{fmt, net::IpAddr};
 
-use weir_model::{
-    file::{Diagnostic, Table, Value, host::DEFAULT_MANAGEMENT_PROTOCOLS},
-    policy::PortRange,
-    prefix::Prefix,
-};
+use weir_language::{Diagnostic, Table, Value, host::DEFAULT_MANAGEMENT_PROTOCOLS};
+use weir_model::{policy::PortRange, prefix::Prefix};
 
 use super::protocols::{self, TCP, UDP};
 

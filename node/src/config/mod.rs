@@ -23,11 +23,9 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use uuid::Uuid;
 use weir_coord::zookeeper::Scheme;
+use weir_language::{Document, Outcome, Problem};
 use weir_loader::{Chain, Interfaces, Sizes};
-use weir_model::{
-    NodeId,
-    file::{Document, Outcome, Problem},
-};
+use weir_model::NodeId;
 use weir_proto::locks::socket_beside;
 use weir_tls::{NamedServerFiles, TlsFiles};
 

@@ -1,6 +1,6 @@
 //! `[otlp]`: the receiver of traces of take-overs and policy changes.
 
-use weir_model::file::{Diagnostic, Table, host::host_and_port};
+use weir_language::{Diagnostic, Table, host::host_and_port};
 
 /// `[otlp]`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,3 +1,3 @@
 //! Paths of files and directories.
 
-pub(super) use weir_model::file::host::absolute_path;
+pub(super) use weir_language::host::absolute_path;

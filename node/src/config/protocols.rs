@@ -1,6 +1,6 @@
 //! Names of IP protocols, as in `/etc/protocols`, which a container may lack.
 
-use weir_model::file::{Diagnostic, Value};
+use weir_language::{Diagnostic, Value};
 
 /// Maximum number of protocols in a list.
 const MAX_PROTOCOLS: usize = 64;

@@ -4,14 +4,12 @@ use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use weir_abi::{KnownLine, maps};
 use weir_coord::zookeeper::Scheme;
-use weir_loader::Sizes;
-use weir_model::{
-    NodeId,
-    file::{
-        Diagnostic, Table, Value,
-        quantity::{self, Reading},
-    },
+use weir_language::{
+    Diagnostic, Table, Value,
+    quantity::{self, Reading},
 };
+use weir_loader::Sizes;
+use weir_model::NodeId;
 
 use super::{
     Account, Coordinator, DEFAULT_BPFFS, DEFAULT_LEASE, DEFAULT_SESSION_TIMEOUT, DEFAULT_SOCKET,

@@ -1,6 +1,6 @@
 //! Files with certificates and keys.
 
-use weir_model::file::{Diagnostic, Value};
+use weir_language::{Diagnostic, Value};
 use weir_tls::{NamedServerFiles, TlsFiles};
 
 use super::path::absolute_path;

@@ -11,12 +11,9 @@ use weir_coord::{
     zookeeper::{PolicyError, Publication, ZooKeeperHandle},
 };
 use weir_coord_core::record::LiveNode;
+use weir_language::{Draft, NamedList, Severity};
 use weir_model::{
-    Policy, PolicyVersion,
-    change::changes,
-    file::{self, Draft, NamedList, Severity},
-    names::join_names,
-    policy::MIN_LEASES_TO_FORGET,
+    Policy, PolicyVersion, change::changes, names::join_names, policy::MIN_LEASES_TO_FORGET,
 };
 use weir_proto::admin::v1;
 
@@ -121,7 +118,7 @@ impl Daemon {
     }
 
     /// Returns a warning about members that are not running: their version is unknown.
-    fn absent_readers(&self, need: &file::Need) -> Option<String> {
+    fn absent_readers(&self, need: &weir_language::Need) -> Option<String> {
         let fleet = self.coordination.fleet()?;
         let runs = |node| fleet.live().iter().any(|live| live.record.node == node);
         let absent = fleet.members().iter().filter(|member| !runs(member.node));
@@ -154,7 +151,7 @@ impl Daemon {
         let lease = self.coordination.fleet().map(Fleet::lease);
         match policy.fleet.forget_after.zip(lease) {
             Some((silence, lease)) if silence < lease * MIN_LEASES_TO_FORGET => {
-                Err(file::too_short_to_forget(silence, Some(lease)))
+                Err(weir_language::too_short_to_forget(silence, Some(lease)))
             }
             _ => Ok(()),
         }
@@ -244,7 +241,7 @@ fn list_errors(lists: &[NamedList], node: &str) -> Option<String> {
     let paths = lists.iter().map(|list| &list.path);
     let mut files = paths.filter_map(|path| Some((path, read_list(path).ok()?)));
     files.find_map(|(path, content)| {
-        let problems = file::prefix_list(content).err()?;
+        let problems = weir_language::prefix_list(content).err()?;
         for problem in &problems {
             error!("{path}:{problem}");
         }
@@ -257,7 +254,10 @@ fn list_errors(lists: &[NamedList], node: &str) -> Option<String> {
 }
 
 /// Returns an error that lists running daemons which are too old to read this document.
-pub(super) fn check_readers(live: &[LiveNode], need: Option<&file::Need>) -> Result<(), String> {
+pub(super) fn check_readers(
+    live: &[LiveNode],
+    need: Option<&weir_language::Need>,
+) -> Result<(), String> {
     let Some(need) = need else { return Ok(()) };
     let records = live.iter().map(|live| &live.record);
     let old: Vec<String> = records
@@ -324,7 +324,7 @@ mod tests {
     fn a_document_that_a_member_cannot_read_is_refused() {
         let need = |lines: &str| {
             let limit = "version = 1\n[[limit]]\nname = \"a\"\nrate = \"9 packets/s\"\n";
-            file::check(&format!("{limit}{lines}")).need
+            weir_language::check(&format!("{limit}{lines}")).need
         };
         let new = need("except = []\n");
         let old = need("from = [\"192.0.2.1\"]\n");

@@ -67,10 +67,8 @@ pub(super) fn reason_for_no_effect(arms: &Arms, source: Option<IpAddr>) -> Optio
 #[cfg(test)]
 mod tests {
     use weir_abi::{GroupCounters, maps::GROUPS};
-    use weir_model::{
-        experiment::{Assignment, Seeds},
-        file::{self, Scope, splits::with_splits},
-    };
+    use weir_language::{Scope, splits::with_splits};
+    use weir_model::experiment::{Assignment, Seeds};
 
     use super::*;
 
@@ -121,7 +119,7 @@ mod tests {
             };
             let shown = explained(&split, source).arm;
             let stored = with_splits(Scope::Fleet, &document(10), &[(split, vec![document(20)])]);
-            let policy = file::parse(&stored.unwrap()).unwrap();
+            let policy = weir_language::parse(&stored.unwrap()).unwrap();
             let arms = policy.limits.iter().flat_map(|limit| &limit.matches.arms);
             let reasons = arms.map(|arms| reason_for_no_effect(arms, source));
             let all = [shown].into_iter().chain(reasons);

@@ -17,10 +17,10 @@ use weir_coord_core::{
     member::{HostUpdate, Memory},
     pace::Pace,
 };
+use weir_language::Scope;
 use weir_loader::Dataplane;
 use weir_model::{
     Incarnation, Limit, LimitId, Nanos, NodeId, PolicyDocument, PolicyVersion, Term,
-    file::Scope,
     message::{FromNode, ToNode},
     prefix::Prefix,
 };

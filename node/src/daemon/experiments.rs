@@ -4,15 +4,11 @@ use std::borrow::Cow;
 
 use tonic::Status;
 use weir_coord::zookeeper::RECORD_BYTES_MAX;
-use weir_model::{
-    Policy,
-    experiment::Record,
-    file::{
-        self,
-        experiment::{Documents, Standing, with_arms},
-        splits,
-    },
+use weir_language::{
+    experiment::{Documents, Standing, with_arms},
+    splits,
 };
+use weir_model::{Policy, experiment::Record};
 
 use super::enforcement::Enforcement;
 
@@ -20,7 +16,9 @@ use super::enforcement::Enforcement;
 pub(super) fn authored_policy(enforcement: &Enforcement) -> Cow<'_, Policy> {
     match enforcement.policy() {
         Some(active) if active.policy.splits().is_empty() => Cow::Borrowed(&active.policy),
-        Some(active) => Cow::Owned(file::parse(splits::base(&active.text)).unwrap_or_default()),
+        Some(active) => {
+            Cow::Owned(weir_language::parse(splits::base(&active.text)).unwrap_or_default())
+        }
         None => Cow::Owned(Policy::default()),
     }
 }

@@ -337,7 +337,7 @@ mod tests {
 
     #[test]
     fn limits_that_cannot_apply_have_a_reason() {
-        let policy = weir_model::file::parse(
+        let policy = weir_language::parse(
             "version = 1\n\
              [[limit]]\nname = \"all\"\nrate = \"9 packets/s\"\n\
              [[limit]]\nname = \"some\"\nrate = \"9 packets/s\"\n\

@@ -7,7 +7,7 @@ use weir_coord::{
     zookeeper::{NO_LIMITS, PolicyError, Publication, ZooKeeperHandle},
 };
 use weir_coord_core::record::LiveNode;
-use weir_model::{Policy, PolicyVersion, file, time::millis};
+use weir_model::{Policy, PolicyVersion, time::millis};
 use weir_proto::admin::v1;
 
 use super::{
@@ -205,7 +205,7 @@ async fn roll_back(
             document.map_err(|error| policy_status(&error))?
         }
     };
-    let checked = file::check(file::splits::base(&document));
+    let checked = weir_language::check(weir_language::splits::base(&document));
     check_readers(readers, checked.need.as_ref()).map_err(Status::failed_precondition)?;
     let policy = checked.into_result().map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();

@@ -16,8 +16,9 @@ use std::{
 };
 
 use tracing::{error, info, warn};
+use weir_language::prefix_list;
 use weir_loader::DataplaneError;
-use weir_model::{LimitId, Policy, file::prefix_list, message::ListReport, prefix::Prefix};
+use weir_model::{LimitId, Policy, message::ListReport, prefix::Prefix};
 
 use file::{CheckRequest, CheckResult, Content, Stamp, copy, next, read, stamp};
 pub(crate) use file::{read_list, stamp as file_stamp};
@@ -381,7 +382,7 @@ mod tests {
     use super::*;
 
     fn policy(path: &str) -> Policy {
-        weir_model::file::parse(&format!(
+        weir_language::parse(&format!(
             "version = 1\n[[limit]]\nname = \"a\"\nrate = \"9 packets/s\"\nfrom = [\"192.0.2.1\"]\n\
              from_file = \"{path}\"\n"
         ))
@@ -421,7 +422,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("home.txt");
         let keys = format!("except = [\"192.0.2.1\"]\nexcept_file = {file:?}\n");
-        let policy = weir_model::file::parse(&format!(
+        let policy = weir_language::parse(&format!(
             "version = 2\n[[limit]]\nname = \"a\"\nblock = true\n{keys}\
              [[limit]]\nname = \"b\"\nrate = \"9 packets/s\"\n{keys}"
         ))

@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn leased_limits_are_read_each_tick_and_others_once_a_second() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let mut rates = LocalRates::new();
         rates.set_policy(&policy);
         let reads = RefCell::new(BTreeMap::<LimitId, usize>::new());
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn leased_limits_and_hot_keys_always_fit_into_a_report() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let (leased, local) = (LimitId::of("leased"), LimitId::of("local"));
         let key = weir_model::prefix::Prefix::containing([198, 18, 0, 1].into(), 32).unwrap();
         let hot = |number: usize| HotKey {
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn idle_limits_are_not_reported_forever() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let mut rates = LocalRates::new();
         rates.set_policy(&policy);
         let local = LimitId::of("local");

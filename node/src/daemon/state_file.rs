@@ -25,7 +25,8 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tracing::error;
 use weir_coord_core::{host::SavedFloor, member::Memory, trial::Trial};
-use weir_model::{LimitId, Nanos, NodeId, Policy, PolicyVersion, Term, file::Scope};
+use weir_language::Scope;
+use weir_model::{LimitId, Nanos, NodeId, Policy, PolicyVersion, Term};
 
 use super::lists::Lists;
 use writer::{Purpose, Writer};

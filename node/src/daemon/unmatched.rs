@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn the_reason_names_address_translation_where_it_is_likely() {
-        let policy = weir_model::file::parse(
+        let policy = weir_language::parse(
             "version = 1\n[[limit]]\nname = \"shop\"\nto = [\"172.17.0.2\"]\nrate = \"10 packets/s\"\n\
              [[limit]]\nname = \"all\"\nrate = \"10 packets/s\"\n\
              [[limit]]\nname = \"host\"\nto = [\"192.0.2.0/24\"]\nrate = \"10 packets/s\"\n\

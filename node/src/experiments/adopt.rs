@@ -4,10 +4,10 @@ use tonic::{Request, Status};
 use weir_console::in_background;
 use weir_coord::zookeeper::PolicyError;
 use weir_experiment_host::commands::arm_to_adopt;
+use weir_language::experiment::{Documents, Standing};
 use weir_model::{
     PolicyVersion,
     experiment::{Phase, Record},
-    file::experiment::{Documents, Standing},
 };
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 

@@ -12,13 +12,13 @@ use weir_coord::zookeeper::{
     Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, RequestsStore,
     ZooKeeperHandle,
 };
+use weir_language::{
+    experiment::{Documents, Standing, with_arms},
+    splits,
+};
 use weir_model::{
     PolicyDocument, PolicyVersion,
     experiment::{End, Phase, Record},
-    file::{
-        experiment::{Documents, Standing, with_arms},
-        splits,
-    },
 };
 
 use crate::requests::{DocumentWatch, LocalCopy, RecordsWatch};

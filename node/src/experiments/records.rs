@@ -7,7 +7,8 @@ use tonic::Status;
 use weir_console::in_background;
 use weir_coord::zookeeper::{PolicyError, RequestsStore};
 use weir_experiment_host::commands;
-use weir_model::{experiment::Record, file::experiment::with_arms};
+use weir_language::experiment::with_arms;
+use weir_model::experiment::Record;
 
 use crate::serve::versions::policy_status;
 

@@ -5,13 +5,10 @@ use tracing::info;
 use weir_console::in_background;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
 use weir_experiment_host::commands;
+use weir_language::experiment::{self, Documents, with_arms};
 use weir_model::{
     PolicyVersion,
     experiment::{ADDRESS_KEY, Experiment, Record, Start, Unit},
-    file::{
-        self,
-        experiment::{self, Documents, with_arms},
-    },
 };
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
@@ -101,7 +98,7 @@ fn admit(
     start: Start,
     records: &mut Vec<Record>,
     in_force: &InForce,
-) -> Result<(Record, Option<file::Need>), String> {
+) -> Result<(Record, Option<weir_language::Need>), String> {
     let position = start.admit(records)?;
     let documents = Documents::new(&in_force.limits, &in_force.requests.text);
     let mut need = documents.need_of_requests(&records[position].experiment.arms);
@@ -114,7 +111,7 @@ fn admit(
             ));
         }
         // Gates must take the same prefixes for one source as the packet path.
-        let outcome = file::check(&stored);
+        let outcome = weir_language::check(&stored);
         need = need
             .into_iter()
             .chain(outcome.need)

@@ -9,12 +9,12 @@ use weir_coord::zookeeper::{
     table::{Freshness, Snapshot, Table},
 };
 use weir_coord_core::trial::{Countdown, Trial};
+use weir_language::{
+    Outcome,
+    requests::{self, Scope},
+};
 use weir_model::{
     experiment::Record,
-    file::{
-        Outcome,
-        requests::{self, Scope},
-    },
     requests::{Override, Requests, Service},
 };
 

@@ -6,7 +6,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot, in_background};
-use weir_model::{file::json_lines, requests::Override};
+use weir_language::json_lines;
+use weir_model::requests::Override;
 use weir_proto::gate::v1::{
     BanReceipt, ConfirmBansReply, FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},

@@ -245,10 +245,8 @@ fn fresh_start(limit: &RequestLimit) -> String {
 
 #[cfg(test)]
 mod tests {
-    use weir_model::{
-        file::requests::{Scope, parse},
-        requests::changes,
-    };
+    use weir_language::requests::{Scope, parse};
+    use weir_model::requests::changes;
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::{sync::watch, time::sleep};
 use weir_coord::zookeeper::RequestsStore;
-use weir_model::file::LANGUAGE_LEVEL;
+use weir_language::LANGUAGE_LEVEL;
 
 /// The last level of the language whose gates do not state their level. Earlier gates count as having it.
 const UNSTATED_LEVEL: u32 = 9;

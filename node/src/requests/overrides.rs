@@ -6,12 +6,12 @@ use tonic::Status;
 use tracing::info;
 use weir_console::{Filter, Listing};
 use weir_coord::zookeeper::table::{Change, Freshness, Outcome, Snapshot, unix_ms};
+use weir_language::{
+    Diagnostic,
+    requests::{Catalog, Edit},
+};
 use weir_model::{
     customer_report::OverrideReport,
-    file::{
-        Diagnostic,
-        requests::{Catalog, Edit},
-    },
     names::join_names,
     requests::{Override, Requests},
 };

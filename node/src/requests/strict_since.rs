@@ -57,7 +57,7 @@ fn changes_request_limits(record: &Record) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use weir_model::file::requests::{Scope, parse};
+    use weir_language::requests::{Scope, parse};
 
     use super::*;
 

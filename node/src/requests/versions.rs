@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::Status;
 use weir_coord::zookeeper::{PolicyError, Publication, StoredRequests};
+use weir_language::{Need, Severity, requests::LEVEL};
 use weir_model::{
     PolicyVersion,
-    file::{Need, Severity, requests::LEVEL},
     names::join_names,
     requests::{EntryChange, Requests, changes},
 };

@@ -18,8 +18,9 @@ use tracing::{info, warn};
 use weir_console::Recorder;
 use weir_coord::grpc::Security;
 use weir_coord_core::timing::Timing;
+use weir_language::Scope;
 use weir_loader::{Dataplane, Interfaces, LoadOptions, Sizes};
-use weir_model::{NodeId, PolicyVersion, file::Scope};
+use weir_model::{NodeId, PolicyVersion};
 use weir_proto::{admin::v1, bans::check_label};
 
 use super::{

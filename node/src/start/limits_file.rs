@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Context as _, anyhow, bail, ensure};
 use tokio::sync::oneshot;
 use tracing::{error, info};
-use weir_model::file::{self, Draft, Scope, Severity};
+use weir_language::{Draft, Scope, Severity};
 use weir_proto::admin::v1;
 
 use super::signals::Hangup;
@@ -121,7 +121,7 @@ impl LimitsFile {
             fs::metadata(&self.path)?.is_file(),
             "it is not a regular file"
         );
-        let text = file::decoded(fs::read(&self.path)?)
+        let text = weir_language::decoded(fs::read(&self.path)?)
             .map_err(|error| anyhow!("line {}: {error}", error.line))?;
         if is_forced || text != self.text {
             daemon.write_all(&serde_json::to_vec(&text)?)?;

@@ -26,7 +26,7 @@ use weir_coord::{
 };
 use weir_coord_core::{record::LiveRecord, timing::Timing};
 use weir_loader::{Dataplane, Interfaces, Preload};
-use weir_model::{Nanos, Policy, PolicyVersion, file};
+use weir_model::{Nanos, Policy, PolicyVersion};
 
 pub use alone::{Alone, alone};
 pub use limits_file::LimitsFile;
@@ -525,7 +525,7 @@ fn live(config: &NodeConfig, grpc: &GrpcSettings, commit: Commit) -> LiveRecord 
             .unwrap_or_default()
             .trim()
             .to_owned(),
-        reads: file::LANGUAGE_LEVEL,
+        reads: weir_language::LANGUAGE_LEVEL,
         zone: config.node.zone.clone(),
     }
 }

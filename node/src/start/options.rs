@@ -1,8 +1,9 @@
 //! The data plane's options, from the node file.
 
 use weir_abi::maps;
+use weir_language::Scope;
 use weir_loader::{AttachMode, LoadOptions, Sizes};
-use weir_model::{Nanos, Policy, PolicyVersion, file::Scope};
+use weir_model::{Nanos, Policy, PolicyVersion};
 
 use crate::config::{self, Coordinator, NodeConfig, XdpMode};
 

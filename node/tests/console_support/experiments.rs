@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use weir_experiment::{Counter, GROUPS, Judge, Report, Tally};
-use weir_model::{
-    experiment::{Assignment, ExperimentId, Phase, Record, Seeds},
-    file::experiment::check,
-};
+use weir_language::experiment::check;
+use weir_model::experiment::{Assignment, ExperimentId, Phase, Record, Seeds};
 
 /// Returns one experiment that does well, and one that a guard has ended.
 pub(crate) fn latest() -> Vec<(Record, Option<Report>)> {

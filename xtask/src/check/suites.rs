@@ -43,11 +43,13 @@ const ALONE: [(&str, &str); 5] = [
 ];
 
 /// Packages whose tests only compute. All others may wait for timers, and then need a CPU at once.
-const COMPUTING: [&str; 13] = [
+const COMPUTING: [&str; 15] = [
     "weir-sim",
     "weir-model-check",
     "weir-experiment",
     "weir-model",
+    "weir-language",
+    "weir-routing",
     "weir-bucket",
     "weir-abi",
     "weir-limiter",

@@ -11,6 +11,7 @@ use crate::shell;
 /// restricted.
 const ALLOWED: &str = "
 weir-model:
+weir-language: weir-model
 weir-bucket:
 weir-abi: weir-bucket
 weir-limiter: weir-abi weir-bucket
@@ -23,19 +24,20 @@ weir-tls: weir-model
 weir-durable:
 weir-logs:
 weir-traffic:
-weir-console: weir-experiment weir-model weir-proto weir-tls weir-traffic
-weir-experiment-host: weir-console weir-durable weir-experiment weir-model weir-proto
+weir-console: weir-experiment weir-language weir-model weir-proto weir-tls weir-traffic
+weir-experiment-host: weir-console weir-durable weir-experiment weir-language weir-model weir-proto
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
-weir-gate: weir-console weir-durable weir-experiment weir-experiment-host weir-gate-core weir-logs weir-model weir-proto weir-tls weir-traffic
+weir-routing: weir-model
+weir-gate: weir-console weir-durable weir-experiment weir-experiment-host weir-gate-core weir-language weir-logs weir-model weir-proto weir-routing weir-tls weir-traffic
 weir-known: weir-bucket weir-model
-weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-durable weir-experiment weir-experiment-host weir-known weir-loader weir-logs weir-model weir-proto weir-tls weir-traffic
-weir: weir-bucket weir-durable weir-experiment weir-gate-core weir-model weir-proto weir-tls weir-traffic
+weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-durable weir-experiment weir-experiment-host weir-known weir-language weir-loader weir-logs weir-model weir-proto weir-tls weir-traffic
+weir: weir-bucket weir-durable weir-experiment weir-language weir-model weir-proto weir-routing weir-tls weir-traffic
 weir-reference:
 weir-chaos-arguments:
-weir-chaos: weir-bpf-builder weir-chaos-arguments weir-model weir-proto weir-reference
-weir-bench: weir-abi weir-chaos weir-loader weir-model
+weir-chaos: weir-bpf-builder weir-chaos-arguments weir-language weir-model weir-reference
+weir-bench: weir-abi weir-chaos weir-language weir-loader weir-model
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
@@ -59,7 +61,7 @@ weir-other-loader: weir-model weir-other-abi weir-other-bucket weir-other-object
 
 /// Pure packages, which take time as an argument and perform no I/O. `weir-known` is pure and `no_std` too, but
 /// needs atomic operations that the bare target lacks.
-const PURE: [&str; 7] = [
+const PURE: [&str; 8] = [
     "weir-model",
     "weir-bucket",
     "weir-abi",
@@ -67,6 +69,7 @@ const PURE: [&str; 7] = [
     "weir-coord-core",
     "weir-experiment",
     "weir-gate-core",
+    "weir-routing",
 ];
 /// Debian's compiler, which has the core library of a target without an operating system.
 const BARE_COMPILER: &str = "/usr/bin/rustc";

@@ -199,7 +199,7 @@ mod tests {
             let mut random = fastrand::Rng::with_seed(seed);
             let backup = random_backup(&mut random);
             let text = encode(backup.clone());
-            let read = |bytes| decode(&weir_model::file::decoded(bytes).ok()?).ok();
+            let read = |bytes| decode(&weir_language::decoded(bytes).ok()?).ok();
             for intact in [
                 text.clone(),
                 format!("\u{feff}{}", text.replace('\n', "\r\n")),

@@ -4,11 +4,8 @@ use std::{collections::BTreeMap, fmt};
 
 use anyhow::{anyhow, ensure};
 use serde::Serialize;
-use weir_model::{
-    ban::banned_prefix,
-    file::{self, MAX_LIST_BYTES},
-    prefix::Prefix,
-};
+use weir_language::MAX_LIST_BYTES;
+use weir_model::{ban::banned_prefix, prefix::Prefix};
 use weir_proto::bans::MAX_BANS;
 
 use crate::{cli, number::counted, source::Source};
@@ -46,7 +43,7 @@ impl Targets {
                 !bytes.trim_ascii().is_empty(),
                 "{list}: the list is empty; write a comment such as `# none` if it should be"
             );
-            let read = file::list_entries(bytes, |line, entry| {
+            let read = weir_language::list_entries(bytes, |line, entry| {
                 let written = entry.map_err(|diagnostic| diagnostic.to_string());
                 match written
                     .and_then(|prefix| banned_prefix(prefix).map_err(|wide| wide.to_string()))

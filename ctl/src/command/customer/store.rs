@@ -4,14 +4,11 @@ use std::{path::Path, time::UNIX_EPOCH};
 
 use anyhow::anyhow;
 use tokio::time::timeout;
-use weir_model::{
-    file::{
-        Diagnostic,
-        requests::{Catalog, Edit},
-    },
-    requests::Override,
-    time::millis,
+use weir_language::{
+    Diagnostic,
+    requests::{Catalog, Edit},
 };
+use weir_model::{requests::Override, time::millis};
 use weir_proto::admin::v1;
 
 use crate::{

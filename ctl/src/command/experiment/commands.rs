@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::json;
 use tonic::{Code, Response, Status, transport::Channel};
-use weir_model::file::{
+use weir_language::{
     LANGUAGE_LEVEL, Problem, Scope,
     experiment::{self, is_experiment_file},
     requests::{self, is_requests_file},

@@ -7,9 +7,9 @@ use weir_experiment::{
     Baseline, Counter, Forecast, Tally,
     text::{amount, grouped, percent, points},
 };
+use weir_language::experiment::{LENGTHS, check};
 use weir_model::{
     experiment::{Experiment, Metric, OwnMetric, SLOTS},
-    file::experiment::{LENGTHS, check},
     time::millis,
 };
 

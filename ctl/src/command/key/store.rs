@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::bail;
-use weir_model::{
-    file::requests::{self, Scope},
-    requests::{ApiKey, KeyError, Requests},
-};
+use weir_language::requests::{self, Scope};
+use weir_model::requests::{ApiKey, KeyError, Requests};
 use weir_proto::admin::v1;
 
 use crate::{author::author, cli::Cli, command::ask_requests, records_file::RecordsFile};

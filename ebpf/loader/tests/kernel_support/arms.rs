@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
+use weir_language::{Scope, splits::with_splits};
 use weir_model::{
     Policy,
     experiment::{Assignment, Seeds},
-    file::{self, Scope, splits::with_splits},
     policy::Split,
 };
 
@@ -35,5 +35,5 @@ pub fn under_experiment(in_force: &str, splits: &[(&Split, &[String])]) -> Polic
         ((*split).clone(), arms.collect())
     });
     let splits: Vec<_> = splits.collect();
-    file::parse(&with_splits(Scope::Fleet, &document(in_force), &splits).unwrap()).unwrap()
+    weir_language::parse(&with_splits(Scope::Fleet, &document(in_force), &splits).unwrap()).unwrap()
 }

@@ -15,7 +15,7 @@ use nix::{
     unistd::Pid,
 };
 use weir_loader::{AttachMode, Clock, Dataplane, LoadOptions};
-use weir_model::{Nanos, PolicyVersion, file};
+use weir_model::{Nanos, PolicyVersion};
 
 use super::{TestHost, sh};
 
@@ -163,7 +163,7 @@ pub fn activate(dataplane: &mut Dataplane, limits: &str) {
         .unwrap();
     let version = PolicyVersion(dataplane.active_policy().0 + 1);
     dataplane
-        .activate(&file::parse(limits).unwrap(), version)
+        .activate(&weir_language::parse(limits).unwrap(), version)
         .unwrap();
     dataplane.set_test_clock(NOW).unwrap();
 }

@@ -3,8 +3,8 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use weir_gate_core::crowding;
+use weir_language::quantity;
 use weir_model::{
-    file::quantity,
     prefix::Prefix,
     requests::{Action, Allowance, Per, RequestLimit, Terms, push_attribute},
     usage::Sums,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use weir_model::file::closest;
+use weir_language::closest;
 
 /// Maximum length of a caller's text in a message. The rest is left out.
 const MAX_QUOTED_BYTES: usize = 64;

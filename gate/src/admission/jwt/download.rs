@@ -97,7 +97,7 @@ pub(super) fn read_document(reader: impl Read) -> Result<Value, FetchError> {
     if bytes.len() > MAX_DOCUMENT_BYTES {
         return Err(format!("the document has more than {MAX_DOCUMENT_BYTES} bytes").into());
     }
-    serde_json::from_str(&weir_model::file::decoded(bytes)?)
+    serde_json::from_str(&weir_language::decoded(bytes)?)
         .map_err(|error| format!("the document is not JSON: {error}").into())
 }
 

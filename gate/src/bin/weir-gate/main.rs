@@ -16,7 +16,7 @@ use weir_gate::{
     process::{Addresses, Arguments, Inheritance, Plan, request_reload, run, state_dir, system},
     ratelimit::gate_from_environment,
 };
-use weir_model::file::host::socket_address;
+use weir_language::host::socket_address;
 
 #[global_allocator]
 static ALLOCATOR: weir_gate::allocator::Allocator = weir_gate::allocator::Allocator;

@@ -10,10 +10,8 @@ use weir_experiment::rows::Step;
 use weir_experiment_host::{
     Judges, LOOK_PERIOD, PendingTallies, RowFiles, Store as _, WAIT_PERIOD,
 };
-use weir_model::{
-    experiment::{End, Phase, Record},
-    file::experiment::{Documents, Standing},
-};
+use weir_language::experiment::{Documents, Standing};
+use weir_model::experiment::{End, Phase, Record};
 use weir_proto::tallies::v1::{EventBatch, TallyReport};
 
 use super::{files::Files, refresh};

@@ -6,10 +6,8 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 use weir_console::in_background;
 use weir_experiment_host::commands::{self, reply};
-use weir_model::{
-    experiment::{End, Phase, Record},
-    file::experiment::Documents,
-};
+use weir_language::experiment::Documents;
+use weir_model::experiment::{End, Phase, Record};
 use weir_proto::admin::v1::{self, experiments_server::Experiments};
 
 use super::refresh;

@@ -1,8 +1,8 @@
 //! Forward authentication: another proxy asks whether it may forward a request.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, request::Parts};
-use weir_gate_core::routing::is_misleading;
 use weir_model::requests::{Handler, HeaderPart, Route};
+use weir_routing::is_misleading;
 
 use super::{
     answer::Content,

@@ -10,8 +10,8 @@ use http::{
     },
     request::Parts,
 };
-use weir_gate_core::routing::matches_origin;
 use weir_model::requests::{Cors, Route};
+use weir_routing::matches_origin;
 
 use super::refusal::Refusal;
 

@@ -14,8 +14,8 @@ use http::{
     request::Parts,
 };
 use weir_experiment::Outcome;
-use weir_gate_core::routing::host_name;
 use weir_model::{names::clipped, requests::Route, usage::Sums};
+use weir_routing::host_name;
 
 use super::{
     cors,

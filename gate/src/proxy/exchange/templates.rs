@@ -4,7 +4,6 @@ use std::{borrow::Cow, fmt::Write as _, net::IpAddr, sync::Arc};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header::HOST};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use weir_gate_core::routing;
 use weir_model::requests::{HeaderChanges, HeaderPart, Route};
 
 use super::{decision::rewrite::UNKNOWN_HOST, refusal::Refusal, state::Exchange};
@@ -157,7 +156,7 @@ impl<'a> Sources<'a> {
     }
 
     fn segment(&self, position: usize) -> Option<Cow<'a, str>> {
-        let decoded = routing::segment(self.sent_path, position)?;
+        let decoded = weir_routing::segment(self.sent_path, position)?;
         String::from_utf8(decoded).ok().map(Cow::from)
     }
 }

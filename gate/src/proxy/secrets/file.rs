@@ -6,7 +6,7 @@ use std::{
 };
 
 use thiserror::Error;
-use weir_model::file::decoded;
+use weir_language::decoded;
 
 use crate::regular_file;
 

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use http::Request;
 use serde_json::json;
 use tokio::task::JoinSet;
-use weir_model::file::requests::{Scope, check};
+use weir_language::requests::{Scope, check};
 
 use crate::gateway::support::{Backend, Body, Client, Gate, Reply, answer, get, until};
 

@@ -261,7 +261,7 @@ impl Allowance {
     }
 
     /// Gives a rate the burst that has the same ratio to it as `base_burst` to the rate of `base`.
-    pub(crate) fn scale_burst(&mut self, base_burst: u32, base: Self) {
+    pub fn scale_burst(&mut self, base_burst: u32, base: Self) {
         if let Self::Rate {
             seconds,
             tokens,

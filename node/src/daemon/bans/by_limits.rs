@@ -284,7 +284,7 @@ mod tests {
             "version = 2\n[[limit]]\nname = \"clients\"\nper = {{ source_v4 = 24, source_v6 = 48 }}\n\
              promise = \"local\"\nrate = \"100 packets/s\"\n{more}"
         );
-        weir_model::file::parse(&text).unwrap()
+        weir_language::parse(&text).unwrap()
     }
 
     fn key(number: usize) -> Prefix {

@@ -5,8 +5,9 @@
 
 use tracing::{error, info};
 use weir_coord_core::{follower::Grant, host::Host};
+use weir_language::Scope;
 use weir_loader::KernelGrant;
-use weir_model::{Amount, Nanos, file::Scope};
+use weir_model::{Amount, Nanos};
 
 use super::Enforcement;
 

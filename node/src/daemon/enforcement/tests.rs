@@ -134,7 +134,7 @@ fn a_converted_lease_keeps_the_floors_of_other_limits() {
     on_host(|_, mut enforcement| {
         let before = document(&[("leased", "4000", ""), ("idle", "4000", "")]);
         let after = document(&[("leased", "2000", ""), ("idle", "2000", "")]);
-        let [first, second] = [&before, &after].map(|text| weir_model::file::parse(text).unwrap());
+        let [first, second] = [&before, &after].map(|text| weir_language::parse(text).unwrap());
         enforcement.host.state_file.set_floors(floors_of(&first));
         activate(&mut enforcement, PolicyVersion(1), &before);
         become_member(&mut enforcement);
@@ -352,7 +352,7 @@ fn hot_keys_get_the_floor_of_the_active_policy() {
                  rate = \"4000 packets/s\"\npromise = \"elastic\"\nexcess = \"10%\"\n"
             )
         });
-        let [first, second] = [&before, &after].map(|text| weir_model::file::parse(text).unwrap());
+        let [first, second] = [&before, &after].map(|text| weir_language::parse(text).unwrap());
         activate(&mut enforcement, PolicyVersion(1), &before);
         become_member(&mut enforcement);
         let each = first.limit(LimitId::of("each")).unwrap();

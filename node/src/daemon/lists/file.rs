@@ -8,11 +8,8 @@ use std::{
 };
 
 use tracing::warn;
-use weir_model::{
-    LimitId,
-    file::{MAX_LIST_BYTES, prefix_list},
-    prefix::Prefix,
-};
+use weir_language::{MAX_LIST_BYTES, prefix_list};
+use weir_model::{LimitId, prefix::Prefix};
 
 /// Number of checks after which a file is read although it never stops changing, such as one to which a program
 /// adds a line several times a second.

@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn keys_above_a_quarter_of_an_even_share_are_reported() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         for one_in in [1, 8] {
             let heavy = seen(&policy, one_in, &[(1, 90), (2, 130), (3, 900)]);
             let named = list(&heavy, &policy, &[]);
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn hot_keys_are_always_reported_once() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let heavy = seen(&policy, 1, &[(1, 900), (2, 900)]);
         let hot = [1, 9].map(|number| HotKey::new(&policy.limits[0], source(number)));
         let named = list(&heavy, &policy, &hot);
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn many_small_sources_do_not_hide_a_heavy_key() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let limit = &policy.limits[0];
         let mut heavy = HeavyKeyDetector::new(Nanos(0));
         // Samples of 1 in 64 packets from a flood of 640,000 a second. The heavy key sends 1/50 of it.
@@ -254,7 +254,7 @@ mod tests {
     fn limits_without_merged_keys_are_ignored() {
         for (from, to) in [("\"elastic\"", "\"local\""), ("= 10", "= 1")] {
             let document = DOCUMENT.replace(from, to);
-            let policy = weir_model::file::parse(&document).unwrap();
+            let policy = weir_language::parse(&document).unwrap();
             let heavy = seen(&policy, 1, &[(1, 9_000)]);
             assert!(list(&heavy, &policy, &[]).is_empty(), "{to}");
         }

@@ -352,7 +352,7 @@ mod tests {
 
     #[test]
     fn a_sample_counts_for_all_limits_that_applied() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let mut seen = Observation::new(Nanos::ZERO);
         seen.observe(
             &sample(&policy, "198.18.7.1", Reason::OverLimit, 8),
@@ -385,7 +385,7 @@ mod tests {
     #[test]
     fn a_limit_by_destination_counts_destinations() {
         let by_destination = DOCUMENT.replace("source_v", "destination_v");
-        let policy = weir_model::file::parse(&by_destination).unwrap();
+        let policy = weir_language::parse(&by_destination).unwrap();
         let mut seen = Observation::new(Nanos::ZERO);
         for source in ["198.18.7.1", "198.19.7.1"] {
             seen.observe(
@@ -403,7 +403,7 @@ mod tests {
 
     #[test]
     fn the_latest_drops_are_kept() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let mut seen = Observation::new(Nanos::ZERO);
         for number in 0..=drops::MAX_DROPS as u32 {
             let since = if number < 4_096 {
@@ -429,7 +429,7 @@ mod tests {
 
     #[test]
     fn a_limit_in_shadow_mode_shows_what_it_would_drop() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let mut seen = Observation::new(Nanos::ZERO);
         let merged = Sample {
             packets: 3,
@@ -448,7 +448,7 @@ mod tests {
 
     #[test]
     fn samples_without_a_policy_are_ignored() {
-        let policy = weir_model::file::parse(DOCUMENT).unwrap();
+        let policy = weir_language::parse(DOCUMENT).unwrap();
         let mut seen = Observation::new(Nanos::ZERO);
         seen.observe(&sample(&policy, "198.18.7.1", Reason::OverLimit, 1), None);
         assert_eq!(seen.drops().count(), 0);

@@ -2,7 +2,7 @@
 
 use tonic::{Request, Status};
 use weir_console::{Differences, Document, Filter, Listing, Recorder, Source, in_background};
-use weir_model::{Policy, PolicyVersion, customer_report::OverrideReport, file};
+use weir_model::{Policy, PolicyVersion, customer_report::OverrideReport};
 use weir_proto::{
     admin::v1::{self, admin_server::Admin as _},
     gate::v1::FiguresQuestion,
@@ -48,8 +48,10 @@ impl FleetSource {
             DaemonRequest::Document(PolicyVersion(version), reply_to)
         });
         let text = asked.await.ok_or(NO_DAEMON)??;
-        let policy =
-            in_background(move || file::check(file::splits::base(&text)).into_result()).await;
+        let policy = in_background(move || {
+            weir_language::check(weir_language::splits::base(&text)).into_result()
+        })
+        .await;
         policy.map_err(|_| unreadable(version))
     }
 }

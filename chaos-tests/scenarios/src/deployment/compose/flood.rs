@@ -4,7 +4,6 @@
 use std::{fs, sync::Mutex, thread, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use weir_model::file;
 
 use crate::{
     clock,
@@ -108,7 +107,7 @@ fn wait_for_members(terminal: &mut Terminal, node: &str, on_floor: usize) -> Res
 /// Returns the budget. The limits file is the oracle's only input.
 fn budget() -> Result<Budget> {
     let text = fs::read_to_string(repository().join("deploy/compose/config/limits.toml"))?;
-    let policy = file::parse(&text).map_err(|problems| anyhow!("{problems:?}"))?;
+    let policy = weir_language::parse(&text).map_err(|problems| anyhow!("{problems:?}"))?;
     let limit = policy.limits.first().context("the file has no limit")?;
     Ok(Budget {
         rate: limit.scale.tokens_per_second(limit.budget.rate),

@@ -1,7 +1,7 @@
 //! The scheme of a request, and the redirect from HTTP to HTTPS.
 
 use http::{HeaderMap, Response, StatusCode, Uri, header::LOCATION, uri::PathAndQuery};
-use weir_gate_core::routing::host_name;
+use weir_routing::host_name;
 
 use super::own;
 use crate::proxy::exchange::{

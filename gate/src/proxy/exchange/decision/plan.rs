@@ -3,8 +3,8 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use http::{Method, StatusCode, request::Parts};
-use weir_gate_core::routing::{Match, service_path};
 use weir_model::requests::Cors;
+use weir_routing::{Match, service_path};
 
 use crate::fields::overriding_methods;
 use crate::proxy::{

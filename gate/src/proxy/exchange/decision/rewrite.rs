@@ -6,8 +6,8 @@ use http::{
     request::Parts,
     uri::PathAndQuery,
 };
-use weir_gate_core::routing::fill_variables;
 use weir_model::requests::Route;
+use weir_routing::fill_variables;
 
 use crate::fields::is_alike;
 use crate::proxy::{

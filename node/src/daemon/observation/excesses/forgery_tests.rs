@@ -46,7 +46,7 @@ impl Host {
              rate = \"{KEY_RATE} packets/s\"\nban_for = \"5min\"\n\
              [[limit]]\nname = \"dns\"\nrate = \"100k packets/s\"\nprefer = \"known\"\n"
         );
-        let policy = weir_model::file::parse(&text).unwrap();
+        let policy = weir_language::parse(&text).unwrap();
         let id = LimitId::of("dns");
         let cost = policy.limit(id).unwrap().cost;
         let words = Vec::from_iter((0..WORDS).map(|_| AtomicU64::new(0)));

@@ -17,7 +17,7 @@ fn policy(rate: &str, more: &str) -> Policy {
         "version = 2\n[[limit]]\nname = \"clients\"\nper = {{ source_v4 = 32, source_v6 = 64 }}\n\
          promise = \"local\"\nrate = \"{rate}\"\n{ban_for}\n{more}"
     );
-    weir_model::file::parse(&text).unwrap()
+    weir_language::parse(&text).unwrap()
 }
 
 /// A detector with one key under test.

@@ -1,5 +1,0 @@
-//! The pure parts of the proxy.
-
-mod balancing;
-mod readings;
-mod routing;

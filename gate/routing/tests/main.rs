@@ -1,0 +1,4 @@
+//! Tests of paths and routes.
+
+mod readings;
+mod table;

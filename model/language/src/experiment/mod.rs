@@ -1,0 +1,18 @@
+//! The language of experiment files, and the documents that arms enforce.
+//!
+//! `root`, `arm` and `metrics` read a file, and `rollout` makes the same [`Experiment`](weir_model::experiment::Experiment)
+//! from the differences between two documents. An arm replaces whole entries of an `outline`. The result
+//! is checked like any other document, and then by the rules in `splittable`.
+
+mod arm;
+mod documents;
+mod metrics;
+mod outline;
+mod rollout;
+mod root;
+mod splittable;
+
+pub use arm::no_such;
+pub use documents::{Documents, Standing, edited_requests, with_arms};
+pub use rollout::rollout;
+pub use root::{LENGTHS, check, is_experiment_file, length, share};

@@ -1,0 +1,211 @@
+//! The checks of the keys against floods: `prefer` and `ban_for`.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use weir_model::{
+    ban::{MAX_LENGTH_V6, MIN_DURATION, MIN_LENGTH_V4, MIN_LENGTH_V6},
+    policy::{Key, Limit},
+};
+
+use crate::{
+    conflict::{Destinations, LimitPositions},
+    document::Value,
+    intersection::can_match_one_packet,
+    language::FLOODS_LEVEL,
+    problem::{Diagnostic, Severity},
+    quantity::{self, counted},
+    reading::{ParsedValue, Reading},
+};
+
+/// The burst of one host, in packets, below which its half is too small to absorb ordinary bursts.
+const MIN_PACKETS_OF_HOST: u64 = 20;
+/// Maximum number of limits with `prefer`. The daemon reads the counters and the share of each in every tick.
+const MAX_PREFERRING: usize = 1_024;
+
+/// Reads `prefer`, and returns its position.
+pub(super) fn prefer(value: Value<'_>) -> Option<Value<'_>> {
+    value.needs(FLOODS_LEVEL, "`prefer`");
+    value.one_of(&[("known", ())]).map(|()| value)
+}
+
+/// Reads `ban_for`.
+pub(super) fn ban_for(value: &Value<'_>) -> Option<Duration> {
+    value.needs(FLOODS_LEVEL, "`ban_for`");
+    // The usual advice for durations names milliseconds, which are too short here.
+    let duration = |text: &str| {
+        let advice = match text.parse::<u32>() {
+            Ok(number) => format!("write \"{number}s\" or \"{number}min\""),
+            Err(_) => "write one number with s, min or h, such as \"90min\"".into(),
+        };
+        quantity::duration(text).map_err(|fault| fault.suggest(advice))
+    };
+    value.amount(|text| match duration(text)? {
+        found if found < MIN_DURATION => Err(Diagnostic::new(format!(
+            "`ban_for` is \"{}\", expected at least {MIN_DURATION:?}",
+            text.escape_debug()
+        ))
+        .suggest("write a time such as \"5min\", or remove it")),
+        found if found > Limit::MAX_BAN_FOR => Err(Diagnostic::new("`ban_for` is above one day")
+            .suggest("write at most \"24h\"; `weir ban` sets longer bans")),
+        found => Ok(Reading::plain(found)),
+    })
+}
+
+/// Checks that both keys fit the `per` of their limit.
+pub(super) fn check_keys(
+    per: Option<Key>,
+    prefer: Option<&Value<'_>>,
+    ban_for: Option<&ParsedValue<'_, Duration>>,
+) {
+    if let Some(prefer) = prefer.filter(|_| per.is_some()) {
+        prefer.key_error(
+            Diagnostic::new("`prefer` with `per`, expected a limit whose budget all sources share")
+                .suggest("move it to a limit without `per` on the same packets"),
+        );
+    }
+    if let Some(ban_for) = ban_for
+        && let Some(obstacle) = obstacle_to_bans(per)
+    {
+        ban_for.value.key_error(obstacle);
+    }
+}
+
+/// Returns the reason why the keys of a limit cannot be banned.
+fn obstacle_to_bans(per: Option<Key>) -> Option<Diagnostic> {
+    let Some(key) = per else {
+        return Some(
+            Diagnostic::new(
+                "`ban_for` without `per`, so no source has a rate of its own to exceed",
+            )
+            .suggest("move it to a limit with `per`"),
+        );
+    };
+    if !key.address.is_source() {
+        return Some(
+            Diagnostic::new("`ban_for` with `per` by destination, but only sources can be banned")
+                .suggest("move it to a limit with `per` by source"),
+        );
+    }
+    let lengths = [
+        ("source_v4", key.length_v4, MIN_LENGTH_V4..=32),
+        ("source_v6", key.length_v6, MIN_LENGTH_V6..=MAX_LENGTH_V6),
+    ];
+    let mut lengths = lengths.into_iter();
+    let (name, found, bounds) = lengths.find(|(_, found, bounds)| !bounds.contains(found))?;
+    let (shortest, longest) = bounds.into_inner();
+    Some(
+        Diagnostic::new(format!(
+            "`ban_for` with `{name} = {found}`, but a ban covers a prefix of {shortest} to {longest} bits"
+        ))
+        .suggest(format!("write `{name} = {}`", found.clamp(shortest, longest))),
+    )
+}
+
+/// Warns at `prefer` if the burst of a host is too small to keep half of it back.
+pub(super) fn check_burst(limit: &Limit, prefer: &Value<'_>, max_members: u32) {
+    let hosts = if limit.is_leased() { max_members } else { 1 };
+    let packet = limit.cost.of_largest_packet(limit.overhead_bytes);
+    let enough = MIN_PACKETS_OF_HOST * packet * u64::from(hosts);
+    let burst = limit.budget.burst.0 >> limit.scale.fraction_bits;
+    if burst >= enough {
+        return;
+    }
+    let [found, enough] = [burst, enough].map(|tokens| counted(tokens, limit.cost));
+    let (of_hosts, or_fewer) = match hosts {
+        1 => Default::default(),
+        _ => (
+            format!(" for each of {hosts} hosts"),
+            ", or lower `max_members`",
+        ),
+    };
+    prefer.warning(
+        Diagnostic::new(format!(
+            "the burst of {found} is less than {MIN_PACKETS_OF_HOST} packets{of_hosts}, and unknown sources get \
+             only half of it, so packets that arrive together are dropped below the rate"
+        ))
+        .suggest(format!("write `burst = \"{enough}\"`{or_fewer}")),
+    );
+}
+
+/// Checks that no packet meets two limits with `prefer`, or suggests the key if no limit has it.
+pub(super) fn check(limits: &[Limit], positions: &[LimitPositions<'_>], index: &Destinations) {
+    if !limits.iter().any(|limit| limit.prefers_known) {
+        suggest_prefer(limits, positions, index);
+        return;
+    }
+    let mut keys = positions.iter().filter_map(|limit| limit.prefer.as_ref());
+    if let Some(prefer) = keys.nth(MAX_PREFERRING) {
+        prefer.key_error(
+            Diagnostic::new(format!(
+                "too many limits have `prefer`, expected at most {MAX_PREFERRING}"
+            ))
+            .suggest("keep it on the services that have usual clients"),
+        );
+        return;
+    }
+    let pairs = meeting(limits, index, |one, other| {
+        one.prefers_known && other.prefers_known
+    });
+    for (earlier, later) in pairs {
+        let Some(prefer) = &positions[later].prefer else {
+            continue;
+        };
+        prefer.key_error(
+            Diagnostic::new(format!(
+                "\"{}\" on line {} also has `prefer` and can match the same packets, expected one such limit \
+                 for a packet",
+                limits[earlier].name,
+                positions[earlier].name.line()
+            ))
+            .suggest("remove it from one of them, or separate them by `to`, `proto` or `ports`"),
+        );
+    }
+}
+
+/// Adds one note for a document, at the first aggregate limit that shares packets with a limit by source.
+fn suggest_prefer(limits: &[Limit], positions: &[LimitPositions<'_>], index: &Destinations) {
+    let is_by_source = |limit: &Limit| limit.per.is_some_and(|key| key.address.is_source());
+    let is_budget = |limit: &Limit| limit.per.is_none() && !limit.is_block();
+    if !limits.iter().any(is_by_source) {
+        return;
+    }
+    let mut pairs = meeting(limits, index, |one, other| {
+        is_by_source(one) && is_budget(other) || is_budget(one) && is_by_source(other)
+    });
+    let Some((earlier, later)) = pairs.next() else {
+        return;
+    };
+    let (budget, keyed) = match is_budget(&limits[earlier]) {
+        true => (earlier, later),
+        false => (later, earlier),
+    };
+    positions[budget].name.remark(
+        Severity::Note,
+        Diagnostic::new(format!(
+            "a flood from many sources passes \"{}\" and takes this budget from the usual clients",
+            limits[keyed].name
+        ))
+        .suggest("add `prefer = \"known\"` to serve them first"),
+    );
+}
+
+/// Returns the pairs of limits that are of interest and can match one packet, each as its earlier and its later
+/// index, in the order of the file.
+fn meeting<'l>(
+    limits: &'l [Limit],
+    index: &Destinations,
+    is_of_interest: impl Fn(&Limit, &Limit) -> bool,
+) -> impl Iterator<Item = (usize, usize)> + 'l {
+    let mut pairs = BTreeSet::new();
+    for (one, limit) in limits.iter().enumerate() {
+        // Of two prefixes that overlap, one covers the other. So each pair is found from its narrower side.
+        let wider = index.covering_a_part_of(limit);
+        let others = wider.into_iter().filter(|other| *other != one);
+        let others = others.filter(|other| is_of_interest(limit, &limits[*other]));
+        pairs.extend(others.map(|other| (one.min(other), one.max(other))));
+    }
+    let pairs = pairs.into_iter();
+    pairs.filter(|(earlier, later)| {
+        can_match_one_packet(&limits[*earlier].matches, &limits[*later].matches)
+    })
+}

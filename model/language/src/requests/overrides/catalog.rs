@@ -1,0 +1,187 @@
+//! The names of a document to which overrides refer, and the checks of one override against them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU32,
+};
+
+use weir_model::{
+    names::join_names,
+    requests::{ApiKey, KeyError, Misfit, Numbers, Override, RequestLimit, Requests, Setting},
+};
+
+use super::record;
+use crate::{Diagnostic, closest, requests::web};
+
+/// The plans and limits of a document, by name.
+pub struct Catalog<'r> {
+    pub(super) requests: &'r Requests,
+    pub(super) plans: BTreeSet<&'r str>,
+    /// Each limit with the most that one request takes from it.
+    limits: BTreeMap<&'r str, (&'r RequestLimit, u32)>,
+}
+
+impl<'r> Catalog<'r> {
+    /// Indexes a document.
+    #[must_use]
+    pub fn new(requests: &'r Requests) -> Self {
+        let reserve = |limit: &RequestLimit| limit.cost.as_ref()?.reserve.map(NonZeroU32::get);
+        let mut limits = Vec::from_iter(
+            requests
+                .limits
+                .iter()
+                .map(|limit| (limit, reserve(limit).unwrap_or(1))),
+        );
+        for route in &requests.routes {
+            for &position in &route.limits {
+                let (limit, hits) = &mut limits[position];
+                *hits = limit.hits(route).max(*hits);
+            }
+        }
+        Self {
+            requests,
+            plans: requests.plans(),
+            limits: limits.into_iter().map(|one| (&*one.0.name, one)).collect(),
+        }
+    }
+
+    /// Returns the reason why a stored override has no effect under this document, if there is one.
+    #[must_use]
+    pub fn misfit(&self, stored: &Override) -> Option<Misfit> {
+        if self.requests.actions.is_empty() && self.name_within_auth(&stored.customer).is_none() {
+            return Some(Misfit::Auth);
+        }
+        match &stored.setting {
+            Setting::Plan(plan) => (!self.plans.contains(&**plan)).then_some(Misfit::Plan),
+            Setting::Suspension => None,
+            Setting::Limit(name, numbers) => match self.limits.get(&**name) {
+                Some((limit, _)) => numbers.in_limit(limit).err(),
+                None => Some(Misfit::Limit),
+            },
+        }
+    }
+
+    /// Checks that requests or calls can have a customer with this name.
+    ///
+    /// # Errors
+    ///
+    /// The problem, with the nearest `[[auth]]`.
+    pub fn check_customer(&self, customer: &str) -> Result<(), Diagnostic> {
+        let Requests { auths, actions, .. } = self.requests;
+        let auths = || auths.iter().map(|auth| &*auth.name);
+        let name = match (
+            self.name_within_auth(web::bounded(customer)?),
+            customer.split_once('/'),
+            auths().next(),
+        ) {
+            (Some(name), ..) => name,
+            // The customer of a call may have a slash of its own.
+            (None, Some((auth, _)), Some(_))
+                if actions.is_empty() || closest(auth, auths()).is_some() =>
+            {
+                return Err(unknown("[[auth]]", auth, auths()));
+            }
+            _ if !actions.is_empty() => customer,
+            (.., Some(auth)) => {
+                let error = Diagnostic::new(format!(
+                    "expected the customer as AUTH/NAME, not {customer:?}"
+                ));
+                return Err(
+                    error.suggest(format!("did you mean {:?}?", format!("{auth}/{customer}")))
+                );
+            }
+            (.., None) => {
+                return Err(Diagnostic::new(
+                    "there are no customers, since the requests file has neither an [[auth]] nor an [[action]]",
+                ));
+            }
+        };
+        match ApiKey::is_name(name) {
+            true => Ok(()),
+            false => Err(Diagnostic::new(KeyError::Customer(name.into()).to_string())),
+        }
+    }
+
+    /// Returns the setting of a plan.
+    ///
+    /// # Errors
+    ///
+    /// If no limit has the plan.
+    pub fn plan(&self, plan: &str) -> Result<Setting, Diagnostic> {
+        match self.plans.contains(web::bounded(plan)?) {
+            true => Ok(Setting::Plan(plan.into())),
+            false => Err(unknown("plan", plan, self.plans.iter().copied())),
+        }
+    }
+
+    /// Checks that a limit exists.
+    ///
+    /// # Errors
+    ///
+    /// The problem, with the nearest name.
+    pub fn check_limit(&self, name: &str) -> Result<(), Diagnostic> {
+        match self.limits.contains_key(web::bounded(name)?) {
+            true => Ok(()),
+            false => Err(unknown("limit", name, self.limits.keys().copied())),
+        }
+    }
+
+    /// Returns the setting of a limit's numbers, with a warning about their spelling, if any.
+    pub(super) fn limit(
+        &self,
+        name: &str,
+        text: &str,
+    ) -> Result<(Setting, Option<Diagnostic>), Diagnostic> {
+        self.check_limit(name)?;
+        let (limit, hits) = self.limits[name];
+        let refusal = |cause: String| {
+            Diagnostic::new(format!("limit {name:?} cannot have {text:?}: {cause}"))
+        };
+        let example = || {
+            let own = Numbers::of(limit, Some(limit.allowance));
+            format!(
+                "write it like the limit's own `{}`, which is \"{own}\"",
+                limit.allowance.key()
+            )
+        };
+        let (numbers, warning) = record::numbers(limit.allowance.key(), web::bounded(text)?)
+            .map_err(|error| refusal(error.message).suggest(example()))?;
+        let allowance = numbers.in_limit(limit).map_err(|misfit| {
+            refusal(misfit.to_string()).suggest(match misfit {
+                Misfit::Per => {
+                    "only a limit with a counter for each customer has overrides".to_string()
+                }
+                Misfit::Period => {
+                    format!("a new period would begin a new counter, so {}", example())
+                }
+                _ => example(),
+            })
+        })?;
+        let most = allowance.map_or(u32::MAX, |own| limit.largest_amount(own));
+        if (1..hits).contains(&most) {
+            return Err(refusal(format!(
+                "it would admit at most {most} at once, and a request takes up to {hits}"
+            )));
+        }
+        Ok((Setting::Limit(name.into(), numbers), warning))
+    }
+
+    /// Returns the rest of a customer's name that begins with an `[[auth]]`.
+    pub(super) fn name_within_auth<'c>(&self, customer: &'c str) -> Option<&'c str> {
+        let (auth, name) = customer.split_once('/')?;
+        self.requests
+            .auths
+            .iter()
+            .any(|known| known.name == auth)
+            .then_some(name)
+    }
+}
+
+fn unknown<'k>(kind: &str, name: &str, known: impl Iterator<Item = &'k str> + Clone) -> Diagnostic {
+    let advice = match (closest(name, known.clone()), join_names(known)) {
+        (Some(meant), _) => format!("did you mean {meant:?}?"),
+        (None, Some(names)) => format!("the requests file has {names}"),
+        (None, None) => "the requests file has none".to_string(),
+    };
+    Diagnostic::new(format!("unknown {kind} {name:?}")).suggest(advice)
+}
