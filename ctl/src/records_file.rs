@@ -13,6 +13,7 @@ use weir_language::{
     requests::{self, Scope},
 };
 use weir_model::requests::{ApiKey, Override, Requests};
+use weir_system::durable;
 
 use crate::source::{MAX_BYTES, Source};
 
@@ -90,7 +91,7 @@ impl<T: json_lines::Record> RecordsFile<T> {
     /// which the gate can read.
     fn write(&self, records: &[T]) -> std::io::Result<()> {
         let model = fs::metadata(&self.records).or_else(|_| fs::metadata(&self.requests))?;
-        weir_durable::replace_with(
+        durable::replace_with(
             &self.records,
             json_lines::format(records).as_bytes(),
             |file| {

@@ -20,8 +20,7 @@ use rustls::{
 };
 use rustls_native_certs::{load_certs_from_paths, load_native_certs};
 use tracing::warn;
-
-use crate::regular_file;
+use weir_system::regular_file;
 
 /// Maximum size of a `ca_file`. A larger one is an error.
 const MAX_FILE_BYTES: u64 = 4 << 20;

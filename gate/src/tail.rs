@@ -14,11 +14,9 @@ use std::{
 };
 
 use http::{Method, Uri};
-use weir_model::{names::clipped, prefix::Prefix};
+use weir_model::{names::clipped, prefix::Prefix, time::Utc};
 use weir_proto::gate::v1::TailQuestion;
 use weir_traffic::tail::{Batch, MAX_REFUSALS, Refusal};
-
-use crate::utc::Utc;
 
 /// Maximum number of readers. A further one gets an error.
 const MAX_READERS: usize = 16;

@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use tracing::error;
 use weir_coord::zookeeper::table::unix_ms;
 use weir_coord_core::{identity::Home, member::Memory};
-use weir_durable::other_fleet;
 use weir_model::FleetId;
+use weir_system::{durable, other_fleet};
 
 const FILE: &str = "fleet.json";
 /// The version of the file's format.
@@ -58,7 +58,7 @@ impl SavedHome {
         };
         let (content, contents) = watch::channel(saved);
         let encode = |content: &Option<Content>| Ok(serde_json::to_vec_pretty(content)?);
-        tokio::spawn(weir_durable::save_each(
+        tokio::spawn(durable::save_each(
             contents,
             encode,
             path,

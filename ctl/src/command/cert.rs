@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use serde::Serialize;
 use weir_model::NodeId;
+use weir_system::durable;
 use weir_tls::{
     Role,
     issue::{Authority, Subject},
@@ -127,7 +128,7 @@ fn write_both(certificate: (&Path, &str), key: (&Path, &str)) -> anyhow::Result<
         );
     }
     for (path, text) in [key, certificate] {
-        weir_durable::create(path, text.as_bytes()).with_context(|| path.display().to_string())?;
+        durable::create(path, text.as_bytes()).with_context(|| path.display().to_string())?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use std::{
 use prost::Message as _;
 use weir_experiment::rows::{Cursor, Rows, Step};
 use weir_proto::tallies::v1::RowsStep;
+use weir_system::durable;
 
 /// The first bytes, with the version of the format.
 const HEADER: &[u8] = b"weir rows 1\n";
@@ -52,7 +53,7 @@ impl Journal {
 
     /// Replaces a file by a snapshot of the rows.
     pub(crate) fn create(path: &Path, rows: &Rows) -> io::Result<Self> {
-        weir_durable::replace_by(path, |mut file| {
+        durable::replace_by(path, |mut file| {
             file.write_all(HEADER)?;
             let mut cursor = Cursor::default();
             loop {

@@ -10,6 +10,7 @@ use std::{
 
 use tracing::warn;
 use weir_console::in_background;
+use weir_system::durable;
 
 /// The extension of the files, with the version of their format: one message of Protocol Buffers.
 const EXTENSION: &str = "v1";
@@ -41,7 +42,7 @@ struct Faults {
 impl Spool {
     /// Uses a directory, which is created with the first message.
     pub(super) fn new(directory: PathBuf) -> Self {
-        weir_durable::remove_leftovers(&directory);
+        durable::remove_leftovers(&directory);
         Self {
             directory: directory.into(),
             faults: Arc::default(),
@@ -69,8 +70,8 @@ impl Spool {
             .directory
             .join(format!("{time:020}-{}.{EXTENSION}", std::process::id()));
         let bytes = message.encode_to_vec();
-        let written = weir_durable::create_private_directory(&self.directory)
-            .and_then(|()| weir_durable::replace(&path, &bytes));
+        let written = durable::create_private_directory(&self.directory)
+            .and_then(|()| durable::replace(&path, &bytes));
         let mut faults = self.faults();
         let was_logged = std::mem::replace(&mut faults.is_logged, written.is_err());
         if let Err(error) = written {

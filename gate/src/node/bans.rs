@@ -11,8 +11,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::{sync::watch, time::sleep};
 use tracing::warn;
-use weir_durable::save_each;
 use weir_proto::gate::v1::{FeedBanShard, FeedUpdate};
+use weir_system::durable::save_each;
 
 use crate::admission::{Admission, Ban};
 

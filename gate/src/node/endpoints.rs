@@ -11,9 +11,9 @@ use std::{
 use prost::Message as _;
 use tokio::{sync::watch, time::sleep};
 use tracing::debug;
-use weir_durable::save_each;
 use weir_model::requests::{Endpoint, Scheme};
 use weir_proto::gate::v1::{self, endpoints_client::EndpointsClient};
+use weir_system::durable::save_each;
 
 use crate::{
     node_socket::{RECONNECT_PAUSE, connect},

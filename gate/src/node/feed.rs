@@ -17,8 +17,8 @@ use tokio::{
 };
 use tonic::{Status, Streaming, transport::Channel};
 use tracing::warn;
-use weir_durable::stream_each;
 use weir_proto::gate::v1::{FeedRequest, FeedUpdate, feed_client::FeedClient};
+use weir_system::durable::stream_each;
 
 use super::{bans, in_force::InForce};
 use crate::{

@@ -5,7 +5,7 @@
 use std::{fs, io, path::Path};
 
 use tracing::{error, warn};
-use weir_durable::other_fleet;
+use weir_system::{durable, other_fleet};
 
 use crate::{
     counting::COUNTERS_PREFIX,
@@ -46,5 +46,5 @@ fn set_aside(state_dir: &Path, departure_ms: u64) -> io::Result<()> {
         let aside = other_fleet::directory(state_dir, departure_ms);
         warn!(kept_in = %aside.display(), "this host has left its fleet; the files of that fleet are set aside");
     }
-    weir_durable::replace(&state_dir.join(FILE), departure_ms.to_string().as_bytes())
+    durable::replace(&state_dir.join(FILE), departure_ms.to_string().as_bytes())
 }

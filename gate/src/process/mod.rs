@@ -15,7 +15,6 @@ mod servers;
 mod sockets;
 pub mod state_dir;
 pub mod system;
-mod systemd;
 
 pub use announcement::Addresses;
 pub use error::StartError;

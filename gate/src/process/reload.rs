@@ -27,11 +27,11 @@ use nix::{
     unistd::{Pid, dup, fork, write},
 };
 use tokio::{io::AsyncReadExt as _, net::UnixStream, time::timeout};
+use weir_system::systemd::Systemd;
 
 use super::{
     reload_socket,
     sockets::{Socket, Sockets},
-    systemd::Systemd,
 };
 
 /// The sockets that a gate has opened, and those from systemd: numbers with commas.

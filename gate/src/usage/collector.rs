@@ -8,14 +8,16 @@ use std::{
     },
 };
 
-use weir_model::usage::{Data, Record};
+use weir_model::{
+    time::Utc,
+    usage::{Data, Record},
+};
 
 use super::{
     account::Account,
     tally::{Accounts, Tallies, present_interval},
     writer::Writer,
 };
-use crate::utc::Utc;
 
 /// The size from which lines are passed to the writer, which appends them with one call and syncs the file.
 const BATCH_BYTES: usize = 1 << 20;

@@ -23,10 +23,10 @@ use weir_model::{
     exposition::{Exposition, Kind},
     usage::Sums,
 };
+use weir_system::log_file::LogFile;
 
 pub(crate) use account::Account;
 
-use crate::log_file::LogFile;
 use collector::{Collector, Signal};
 use tally::Tallies;
 use writer::{Backlog, Writer};

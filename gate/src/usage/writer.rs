@@ -13,8 +13,7 @@ use std::{
 
 use tokio::sync::Notify;
 use tracing::{error, info};
-
-use crate::log_file::LogFile;
+use weir_system::log_file::LogFile;
 
 /// Maximum size of the lines that wait for the disk. Further ones are lost, and their requests are counted.
 const MAX_WAITING_BYTES: usize = 64_000_000;

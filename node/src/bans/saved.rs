@@ -14,6 +14,7 @@ use weir_coord::zookeeper::{
     Ban,
     table::{Freshness, Snapshot, unix_ms},
 };
+use weir_system::durable;
 
 /// The file's name in the state directory.
 pub(crate) const FILE: &str = "bans.json";
@@ -96,13 +97,13 @@ impl SavedFile {
 
     /// Replaces the file.
     pub(super) fn write(&self, bans: &Snapshot<Ban>) -> io::Result<()> {
-        weir_durable::replace(&self.path, &self.encode(bans)?)
+        durable::replace(&self.path, &self.encode(bans)?)
     }
 
     /// Saves the states of a copy that follow ZooKeeper, until the table has ended.
     pub(super) async fn save_each(self, mut copy: watch::Receiver<Snapshot<Ban>>) -> Option<()> {
         let (sender, states) = watch::channel((self.clone(), Snapshot::default()));
-        tokio::spawn(weir_durable::save_each(
+        tokio::spawn(durable::save_each(
             states,
             |(file, bans)| file.encode(bans),
             self.path.clone(),

@@ -19,6 +19,7 @@ use tracing::{error, info, warn};
 use weir_language::prefix_list;
 use weir_loader::DataplaneError;
 use weir_model::{LimitId, Policy, message::ListReport, prefix::Prefix};
+use weir_system::durable;
 
 use file::{CheckRequest, CheckResult, Content, Stamp, copy, next, read, stamp};
 pub(crate) use file::{read_list, stamp as file_stamp};
@@ -298,7 +299,7 @@ impl Lists {
             let is_first = std::mem::take(&mut list.is_first);
             if list.former.take().is_some() || is_first {
                 let copy = copy(&self.directory, path);
-                if let Err(error) = weir_durable::put_in_place_soon(&next(&copy), &copy) {
+                if let Err(error) = durable::put_in_place_soon(&next(&copy), &copy) {
                     warn!(path, %error, "could not save a copy of this list for a restart");
                 }
             }

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tracing::error;
 use weir_coord::zookeeper::{KeySet, Revision, StoredRequests, table::Snapshot};
 use weir_model::requests::{ApiKey, Override};
+use weir_system::durable;
 
 /// The file's name in the state directory.
 pub(crate) const FILE: &str = "requests.json";
@@ -78,7 +79,7 @@ impl SavedFile {
     pub(super) fn start_saving(self) -> impl Fn(Saved) {
         let (sender, contents) = watch::channel(None);
         let what = "the requests document and the API keys";
-        tokio::spawn(weir_durable::stream_each(
+        tokio::spawn(durable::stream_each(
             contents,
             |parts, to| write(parts.as_ref(), to),
             self.path,

@@ -27,6 +27,7 @@ use weir_coord::{
 use weir_coord_core::{record::LiveRecord, timing::Timing};
 use weir_loader::{Dataplane, Interfaces, Preload};
 use weir_model::{Nanos, Policy, PolicyVersion};
+use weir_system::durable;
 
 pub use alone::{Alone, alone};
 pub use limits_file::LimitsFile;
@@ -286,7 +287,7 @@ async fn run(
         }
         _ => None,
     };
-    weir_durable::remove_leftovers(&config.state_dir);
+    durable::remove_leftovers(&config.state_dir);
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
     let host = BanHost {
         fleet: &config.fleet,
@@ -427,7 +428,7 @@ async fn run(
         daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
         if let Some((listener, locks)) = sockets.gates {
-            let departure_ms = weir_durable::other_fleet::latest_ms(&config.state_dir);
+            let departure_ms = weir_system::other_fleet::latest_ms(&config.state_dir);
             let leases = Leases::new(config.node.id, advertise, departure_ms, locks, tunnels);
             serve_gates(
                 listener,

@@ -21,19 +21,19 @@ weir-loader: weir-abi weir-bucket weir-model weir-object
 weir-experiment: weir-model
 weir-proto: weir-experiment weir-model
 weir-tls: weir-model
-weir-durable:
+weir-system:
 weir-logs:
 weir-traffic:
 weir-console: weir-experiment weir-language weir-model weir-proto weir-tls weir-traffic
-weir-experiment-host: weir-console weir-durable weir-experiment weir-language weir-model weir-proto
+weir-experiment-host: weir-console weir-experiment weir-language weir-model weir-proto weir-system
 weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
 weir-routing: weir-model
-weir-gate: weir-console weir-durable weir-experiment weir-experiment-host weir-gate-core weir-language weir-logs weir-model weir-proto weir-routing weir-tls weir-traffic
+weir-gate: weir-console weir-experiment weir-experiment-host weir-gate-core weir-language weir-logs weir-model weir-proto weir-routing weir-system weir-tls weir-traffic
 weir-known: weir-bucket weir-model
-weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-durable weir-experiment weir-experiment-host weir-known weir-language weir-loader weir-logs weir-model weir-proto weir-tls weir-traffic
-weir: weir-bucket weir-durable weir-experiment weir-language weir-model weir-proto weir-routing weir-tls weir-traffic
+weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-experiment weir-experiment-host weir-known weir-language weir-loader weir-logs weir-model weir-proto weir-system weir-tls weir-traffic
+weir: weir-bucket weir-experiment weir-language weir-model weir-proto weir-routing weir-system weir-tls weir-traffic
 weir-reference:
 weir-chaos-arguments:
 weir-chaos: weir-bpf-builder weir-chaos-arguments weir-language weir-model weir-reference

@@ -16,6 +16,7 @@ use weir_proto::{
     admin::v1::{self, backups_client::BackupsClient},
     backup::{Assembly, MAX_PART_BYTES},
 };
+use weir_system::durable;
 
 use super::file::{self, MAX_FILE_BYTES};
 use crate::{
@@ -110,7 +111,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
         return Err(io::Error::other("it exists, and is not a regular file"));
     }
-    weir_durable::replace_with(path, text.as_bytes(), check_private)
+    durable::replace_with(path, text.as_bytes(), check_private)
 }
 
 /// Returns an error unless the file is this process's own, since the directory may be open to others.

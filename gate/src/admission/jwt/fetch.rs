@@ -8,12 +8,12 @@ use std::{
 use serde_json::Value;
 use tokio::{sync::oneshot, time::timeout};
 use weir_model::requests::{Jwt, Tenants};
+use weir_system::regular_file;
 
 use super::{
     download::{Downloader, FetchError, read_document},
     keys::KeySet,
 };
-use crate::regular_file;
 
 /// Maximum time for a fetch, with discovery and redirects. Requests with a new key wait for it.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);

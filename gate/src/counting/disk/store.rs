@@ -18,6 +18,7 @@ use weir_model::{
     partition::{StoreId, Table},
     time::nanos_of,
 };
+use weir_system::durable;
 
 use super::format::{self, Content};
 
@@ -51,7 +52,7 @@ pub(crate) struct Store {
 impl Store {
     /// Returns an empty store. The first write creates its file.
     pub(super) fn new(directory: &Path, id: StoreId) -> Self {
-        weir_durable::remove_leftovers(directory);
+        durable::remove_leftovers(directory);
         Self {
             id,
             damaged: Vec::new(),
@@ -251,7 +252,7 @@ impl Store {
         let table = self.table.clone();
         let mut locked = None;
         let mut length = 0;
-        let replaced = weir_durable::replace_by(&self.path(), |file| {
+        let replaced = durable::replace_by(&self.path(), |file| {
             locked.insert(file.try_clone()?).lock()?;
             let batches = Partition::all().map(|partition| {
                 let mut records = elastic(partition);

@@ -18,6 +18,7 @@ use tokio::{
     time::sleep,
 };
 use weir_gate_core::GateId;
+use weir_system::durable;
 
 use super::link::Links;
 
@@ -40,7 +41,7 @@ pub(crate) async fn join(
     tasks: &mut JoinSet<()>,
 ) -> io::Result<()> {
     // Only the gate's user may enter, since a link can change counters.
-    weir_durable::create_private_directory(directory)?;
+    durable::create_private_directory(directory)?;
     let directory = File::open(directory)?;
     let sockets = Sockets { directory, links };
     // Listen first: of two processes that start together, at least one reaches the other.

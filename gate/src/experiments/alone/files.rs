@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use tonic::Status;
 use tracing::info;
 use weir_console::in_background;
-use weir_durable::create_private_directory;
 use weir_experiment_host::Store;
 use weir_model::experiment::{ExperimentId, Phase, Record, ResultPart};
+use weir_system::durable::{self, create_private_directory};
 
 use crate::experiments::{live::Live, spool::if_present};
 
@@ -67,7 +67,7 @@ impl Files {
             let mut records = read_records(directory)?;
             let result = change(&mut records);
             if result.is_ok() {
-                weir_durable::replace(
+                durable::replace(
                     &directory.join(RECORDS),
                     &serde_json::to_vec(&Content {
                         format: FORMAT,
@@ -108,7 +108,7 @@ impl Files {
             let lock = File::create(directory.join(JUDGE_LOCK))?;
             match lock.try_lock() {
                 Ok(()) => {
-                    weir_durable::remove_leftovers(directory);
+                    durable::remove_leftovers(directory);
                     Ok(Some(lock))
                 }
                 Err(TryLockError::WouldBlock) => Ok(None),
@@ -150,7 +150,7 @@ impl Store for Files {
         self.with(move |directory| {
             let results = directory.join(RESULTS);
             create_private_directory(&results)?;
-            weir_durable::replace(&results.join(part.name(id)), &data)
+            durable::replace(&results.join(part.name(id)), &data)
         })
         .await
     }

@@ -14,9 +14,10 @@ use std::{
 
 use tokio::sync::oneshot;
 use tracing::{error, info};
+use weir_system::log_file::LogFile;
 
 use super::{figures::GateFigures, line::Line};
-use crate::{log_file::LogFile, proxy::settings::StartError};
+use crate::proxy::settings::StartError;
 
 /// The size from which a worker passes its lines on before its next sweep.
 const BATCH_BYTES: usize = 64 << 10;

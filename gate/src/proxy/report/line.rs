@@ -7,11 +7,9 @@ use std::{
 };
 
 use serde::Serialize;
+use weir_model::time::Utc;
 
-use crate::{
-    text::{Append as _, append_json, append_json_value},
-    utc::Utc,
-};
+use crate::text::{Append as _, append_json, append_json_value};
 
 /// Room for a common line.
 const EXPECTED_BYTES: usize = 384;

@@ -7,8 +7,7 @@ use std::{
 
 use thiserror::Error;
 use weir_language::decoded;
-
-use crate::regular_file;
+use weir_system::regular_file;
 
 /// Maximum size of a file. A larger one is not used; few servers would accept it in a header.
 const MAX_BYTES: usize = 8 << 10;

@@ -16,6 +16,7 @@ use tracing::{error, info};
 use weir_bucket::KnownTable;
 use weir_known::KnownSources;
 use weir_model::Nanos;
+use weir_system::durable;
 
 use crate::daemon::observation::FirstFailureLog;
 
@@ -174,7 +175,7 @@ fn read(path: &Path, capacity: usize) -> io::Result<Vec<u8>> {
 }
 
 fn write(path: &Path, mut parts: impl Iterator<Item = io::Result<Vec<u8>>>) -> io::Result<()> {
-    weir_durable::replace_by(path, |mut file| {
+    durable::replace_by(path, |mut file| {
         parts.try_for_each(|part| file.write_all(&part?))
     })
 }

@@ -10,6 +10,7 @@ use std::{
 use tracing::warn;
 use weir_language::{MAX_LIST_BYTES, prefix_list};
 use weir_model::{LimitId, prefix::Prefix};
+use weir_system::durable;
 
 /// Number of checks after which a file is read although it never stops changing, such as one to which a program
 /// adds a line several times a second.
@@ -74,7 +75,7 @@ impl Content {
         let text: String = std::iter::once(format!("# {path}\n"))
             .chain(lines)
             .collect();
-        weir_durable::write_aside(copy, text.as_bytes())
+        durable::write_aside(copy, text.as_bytes())
     }
 }
 

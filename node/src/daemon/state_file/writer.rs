@@ -13,6 +13,8 @@ use std::{
     time::Duration,
 };
 
+use weir_system::durable;
+
 /// The time for which the loop waits for a write.
 const PATIENCE: Duration = Duration::from_millis(300);
 /// The time for a write that must succeed, on a disk that has proved slow and not hanging.
@@ -135,10 +137,10 @@ fn too_slow() -> io::Error {
 /// Writes the new file beside the old one, where an existing file keeps its reserved space.
 fn write(job: &Job) -> io::Result<()> {
     let next = job.path.with_extension("json.next");
-    weir_durable::write_aside(&next, &job.bytes)?;
+    durable::write_aside(&next, &job.bytes)?;
     match job.purpose {
         Purpose::Reservation => Ok(()),
-        Purpose::Record | Purpose::Decision => weir_durable::put_in_place(&next, &job.path),
+        Purpose::Record | Purpose::Decision => durable::put_in_place(&next, &job.path),
     }
 }
 

@@ -5,6 +5,7 @@ use std::{fs, io::ErrorKind, path::Path};
 use tokio::sync::watch;
 use tracing::warn;
 use weir_coord::locks::MAX_SAVED_FENCE;
+use weir_system::durable;
 
 const FILE: &str = "fence";
 
@@ -18,7 +19,7 @@ pub fn keep_highest_fence(state_dir: &Path) -> watch::Sender<u64> {
     });
     let (sender, fences) = watch::channel(saved);
     let encode = |fence: &u64| Ok(format!("{fence}\n").into_bytes());
-    tokio::spawn(weir_durable::save_each(
+    tokio::spawn(durable::save_each(
         fences,
         encode,
         path,

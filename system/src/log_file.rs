@@ -15,15 +15,15 @@ const FILE_MODE: u32 = 0o640;
 
 const STANDARD_OUTPUT: &str = "-";
 
-pub(crate) struct LogFile {
-    pub(crate) path: PathBuf,
+pub struct LogFile {
+    pub path: PathBuf,
     file: File,
     /// True if a failed write has left a part of a line.
     is_line_open: bool,
 }
 
 impl LogFile {
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub fn open(path: &Path) -> io::Result<Self> {
         let file = match path == Path::new(STANDARD_OUTPUT) {
             true => io::stdout().as_fd().try_clone_to_owned()?.into(),
             false => File::options()
@@ -40,7 +40,7 @@ impl LogFile {
     }
 
     /// Writes `rest` from the start of a line on, and leaves in it what was not written.
-    pub(crate) fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
+    pub fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         if self.is_line_open {
             self.file.write_all(b"\n")?;
             self.is_line_open = false;
@@ -54,7 +54,7 @@ impl LogFile {
     }
 
     /// Opens the path again if the file was moved or removed. After an error the old file stays open.
-    pub(crate) fn follow_rotation(&mut self) -> io::Result<()> {
+    pub fn follow_rotation(&mut self) -> io::Result<()> {
         let identity = |found: io::Result<fs::Metadata>| found.ok().map(|f| (f.dev(), f.ino()));
         if self.path != Path::new(STANDARD_OUTPUT)
             && identity(fs::metadata(&self.path)) != identity(self.file.metadata())
@@ -65,7 +65,7 @@ impl LogFile {
     }
 
     /// Lets the next write end a line that another process has left unfinished.
-    pub(crate) fn find_open_line(&mut self) {
+    pub fn find_open_line(&mut self) {
         let mut last = [0];
         if let Some(position) = self
             .file
@@ -81,7 +81,7 @@ impl LogFile {
     }
 
     /// Waits until the lines are on the disk, if this is a regular file.
-    pub(crate) fn sync(&self) -> io::Result<()> {
+    pub fn sync(&self) -> io::Result<()> {
         match self.file.metadata()?.is_file() {
             true => self.file.sync_data(),
             false => Ok(()),

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::durable;
+
 const PREFIX: &str = "other-fleet-";
 
 /// Returns the directory of a time, in milliseconds since 1970.
@@ -27,8 +29,8 @@ pub fn set_aside(
     let mut chosen = names(state_dir)?;
     chosen.retain(|name| is_chosen(name));
     for name in &chosen {
-        crate::create_private_directory(&aside)?;
-        crate::put_in_place(&state_dir.join(name), &aside.join(name))?;
+        durable::create_private_directory(&aside)?;
+        durable::put_in_place(&state_dir.join(name), &aside.join(name))?;
     }
     Ok(!chosen.is_empty())
 }

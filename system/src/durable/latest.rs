@@ -39,7 +39,7 @@ pub async fn stream_each<T: Clone + Send + Sync + 'static>(
         let (value, path) = (values.borrow_and_update().clone(), file.clone());
         let saved = spawn_blocking(move || {
             let mut bytes = 0;
-            crate::replace_by(&path, |file| {
+            super::replace_by(&path, |file| {
                 let mut buffered = BufWriter::new(file);
                 write(&value, &mut buffered)?;
                 buffered.flush()?;

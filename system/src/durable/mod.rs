@@ -4,7 +4,6 @@
 //! is synced. So a crash leaves the old content or the new one, and the old one never returns after a success.
 
 mod latest;
-pub mod other_fleet;
 
 use std::{
     fs::{self, File},

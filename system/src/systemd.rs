@@ -11,11 +11,11 @@ use std::{
 use tracing::warn;
 
 /// The socket of the service manager, if one has started the gate.
-pub(super) struct Systemd(pub Option<String>);
+pub struct Systemd(pub Option<String>);
 
 impl Systemd {
     /// Sends lines of the form `NAME=VALUE`.
-    pub(super) fn notify(&self, state: &str) {
+    pub fn notify(&self, state: &str) {
         if let Some(socket) = &self.0
             && let Err(error) = send(socket, state)
         {
