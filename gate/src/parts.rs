@@ -13,12 +13,13 @@ use weir_proto::gate::v1::FiguresQuestion;
 use weir_traffic::figures::{Figures, NO_DOCUMENT, UNREADABLE_DOCUMENT};
 
 use crate::{
-    console::Versions,
     counting::{self, Counting},
-    experiments::{Live, Outbox, alone::Alone},
+    experiment_store::Alone,
+    experiments::{Live, Outbox},
     figures::Sampler,
     proxy::Gateway,
     ratelimit::Embedded,
+    versions::Versions,
 };
 
 /// The parts of a running gate.

@@ -15,7 +15,9 @@ const FILE_MODE: u32 = 0o640;
 
 const STANDARD_OUTPUT: &str = "-";
 
+/// An open log.
 pub struct LogFile {
+    /// The path that it was opened with.
     pub path: PathBuf,
     file: File,
     /// True if a failed write has left a part of a line.
@@ -23,6 +25,7 @@ pub struct LogFile {
 }
 
 impl LogFile {
+    /// Opens or creates a log. The path `-` stands for standard output.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = match path == Path::new(STANDARD_OUTPUT) {
             true => io::stdout().as_fd().try_clone_to_owned()?.into(),

@@ -6,4 +6,4 @@ mod trusted_headers;
 
 pub use read::check;
 pub(crate) use read::check_with_listen;
-pub use settings::{Api, Config, DEFAULT_PATH, PEERS_PORT, Port, RateLimit, SocketAddress};
+pub use settings::{Api, Config, DEFAULT_PATH, PEERS_PORT, Port, RateLimit};

@@ -12,10 +12,9 @@ use weir_language::{
 use weir_model::prefix::Prefix;
 
 use super::settings::{
-    Api, Config, DEFAULT_ADMIN, DEFAULT_NODE_SOCKET, DEFAULT_STATE_DIR, PEERS_PORT, Port,
-    RateLimit, SocketAddress,
+    Api, Config, DEFAULT_ADMIN, DEFAULT_NODE_SOCKET, DEFAULT_STATE_DIR, PEERS_PORT, Port, RateLimit,
 };
-use crate::{counting::PeerTlsFiles, proxy};
+use crate::{counting::PeerTlsFiles, proxy, serving::SocketAddress};
 
 /// The keys that people look for in other tables, each with its own.
 const MISTAKEN_KEYS: [(&str, &str); 3] = [

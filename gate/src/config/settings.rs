@@ -1,15 +1,13 @@
 //! The content of a host file, and its defaults.
 
 use std::{
-    fmt,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
 };
 
-use serde::{Serialize, Serializer};
 pub(super) use weir_proto::gate::DEFAULT_STATE_DIR;
 
-use crate::{counting::PeerTlsFiles, proxy};
+use crate::{counting::PeerTlsFiles, proxy, serving::SocketAddress};
 
 /// The host file that `weir-gate` reads by default.
 pub const DEFAULT_PATH: &str = "/etc/weir/gate.toml";
@@ -99,47 +97,5 @@ impl Api {
     #[must_use]
     pub const fn has_port(&self) -> bool {
         self.redis.is_some() || self.http.is_some()
-    }
-}
-
-/// The address of a port or of a Unix socket.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SocketAddress {
-    /// A port.
-    Tcp(SocketAddr),
-    /// A Unix socket.
-    Unix(PathBuf),
-}
-
-impl SocketAddress {
-    /// Returns true if only programs of this host can connect to it.
-    pub(super) const fn is_local(&self) -> bool {
-        match self {
-            Self::Tcp(address) => address.ip().to_canonical().is_loopback(),
-            Self::Unix(_) => true,
-        }
-    }
-
-    /// Returns the number of a port, unless the system is to choose it.
-    pub(crate) fn port(&self) -> Option<u16> {
-        match self {
-            Self::Tcp(address) => Some(address.port()).filter(|port| *port != 0),
-            Self::Unix(_) => None,
-        }
-    }
-}
-
-impl Serialize for SocketAddress {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl fmt::Display for SocketAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tcp(address) => address.fmt(f),
-            Self::Unix(path) => write!(f, "unix:{}", path.display()),
-        }
     }
 }

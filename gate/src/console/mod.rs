@@ -2,9 +2,5 @@
 
 mod server;
 mod source;
-mod versions;
 
-pub(crate) use self::{
-    server::{Console, FIRST_PAGE},
-    versions::Versions,
-};
+pub(crate) use self::server::{Console, FIRST_PAGE};

@@ -15,7 +15,6 @@ use weir_console::{
 
 use super::source::GateSource;
 use crate::{
-    admin::PAGES,
     parts::RunningGate,
     serving::pages::{READ_TIMEOUT, Response, TEXT, response},
 };
@@ -32,7 +31,12 @@ pub(crate) struct Console {
 }
 
 impl Console {
-    pub(crate) fn start(parts: Arc<RunningGate>, token: Option<Secret>) -> Self {
+    /// Starts the console. It responds to unknown paths with the text `not_found`.
+    pub(crate) fn start(
+        parts: Arc<RunningGate>,
+        token: Option<Secret>,
+        not_found: &'static str,
+    ) -> Self {
         let has_token = token.is_some();
         let guard = AccessSettings {
             token,
@@ -45,7 +49,7 @@ impl Console {
                 guard,
                 access::limit_request_rate,
             ))
-            .fallback(async || (StatusCode::NOT_FOUND, PAGES));
+            .fallback(move || async move { (StatusCode::NOT_FOUND, not_found) });
         Self { router, has_token }
     }
 

@@ -5,9 +5,8 @@
 //! its limits and its service, and counts its outcome. Other routes have no entrance.
 //!
 //! `flags` gives each user the values of their arms. Exposures and outcomes leave through the `outbox`: to the node, or
-//! to the judge in `alone`.
+//! to the judge of a gate alone.
 
-pub(crate) mod alone;
 mod arms;
 mod enrolment;
 mod entrance;
@@ -23,7 +22,7 @@ pub(crate) use self::{
     arms::{Condition, Scope},
     entrance::{Entrance, Moment},
     flags::{Evaluation, FlagArms, Flags},
-    outbox::SPOOL_DIRECTORY,
-    outbox::{FLUSH_PERIOD, Outbox},
+    outbox::{FLUSH_PERIOD, Outbox, SPOOL_DIRECTORY},
+    spool::{Spool, if_present},
 };
 pub use self::{enrolment::Enrolment, live::Live, overlay::Overlay};

@@ -41,7 +41,7 @@ struct Faults {
 
 impl Spool {
     /// Uses a directory, which is created with the first message.
-    pub(super) fn new(directory: PathBuf) -> Self {
+    pub(crate) fn new(directory: PathBuf) -> Self {
         durable::remove_leftovers(&directory);
         Self {
             directory: directory.into(),
@@ -50,7 +50,7 @@ impl Spool {
     }
 
     /// Returns true if messages may be added. It blocks.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         let sizes = Vec::from_iter(
             self.files()
                 .filter_map(|path| Some(path.metadata().ok()?.len())),
@@ -61,7 +61,7 @@ impl Spool {
     }
 
     /// Adds a message. It blocks.
-    pub(super) fn push(&self, message: &impl prost::Message) {
+    pub(crate) fn push(&self, message: &impl prost::Message) {
         let time = SystemTime::UNIX_EPOCH
             .elapsed()
             .unwrap_or_default()
@@ -148,7 +148,7 @@ impl Spool {
 }
 
 /// Turns the error about a missing file into `None`.
-pub(super) fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error)
             if matches!(

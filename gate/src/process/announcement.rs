@@ -9,7 +9,7 @@ use std::{
 use serde::Serialize;
 use weir_model::requests::{Allowance, Per, Requests};
 
-use crate::{config::SocketAddress, console::FIRST_PAGE};
+use crate::{console::FIRST_PAGE, serving::SocketAddress};
 
 /// The addresses on which a gate listens. As text, they end with a command for a first call.
 #[derive(Clone, Debug, Default, Serialize)]

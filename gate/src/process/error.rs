@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use thiserror::Error;
 
-use crate::{config::SocketAddress, counting, proxy};
+use crate::{counting, proxy, serving::SocketAddress};
 
 /// The reason why a gate cannot start, or go on.
 #[derive(Debug, Error)]

@@ -18,10 +18,11 @@ use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
     admission::check_key_file,
     api::Token,
-    config::{self, Api, Config, SocketAddress},
+    config::{self, Api, Config},
     node::records_file::{KEYS, OVERRIDES},
     proxy::secrets,
     ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
+    serving::SocketAddress,
     system_tls,
 };
 

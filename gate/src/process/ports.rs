@@ -15,9 +15,9 @@ use super::{
     sockets::{Socket, Sockets},
 };
 use crate::{
-    config::{PEERS_PORT, Port, SocketAddress},
+    config::{PEERS_PORT, Port},
     proxy,
-    serving::listen::Listener,
+    serving::{SocketAddress, listen::Listener},
 };
 
 /// The open sockets, by purpose.

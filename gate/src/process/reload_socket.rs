@@ -24,7 +24,7 @@ use tokio::{
 use tracing::warn;
 
 use super::sockets::Sockets;
-use crate::config::SocketAddress;
+use crate::serving::SocketAddress;
 
 const REQUEST: u8 = b'r';
 const DONE: &str = "done";

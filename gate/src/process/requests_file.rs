@@ -15,7 +15,7 @@ use weir_language::requests::{self, Scope};
 use weir_model::requests::Requests;
 
 use super::system::read_checked;
-use crate::{console::Versions, proxy::Gateway};
+use crate::{proxy::Gateway, versions::Versions};
 
 /// Time between two looks at the file. A change counts when the next look finds no further one, so that a
 /// half-written file is not read.

@@ -27,10 +27,9 @@ use crate::{
     admin,
     console::Console,
     counting::{Counting, FleetSettings},
-    experiments::{
-        Outbox,
-        alone::{Alone, Judging},
-    },
+    experiment_store::Alone,
+    experiments::Outbox,
+    judging::Judging,
     node::{
         self, endpoints, experiments, feed, offenders,
         records_file::{KEYS, OVERRIDES},
@@ -76,7 +75,7 @@ pub fn run(
         return Err(StartError::TimeNamespace(offset));
     }
     system::allow_all_files();
-    let runtime = system::runtime()?;
+    let runtime = crate::serving::runtime()?;
     let result = runtime.block_on(serve(plan, inheritance, announce));
     // A name lookup that hangs must not delay the exit.
     runtime.shutdown_background();
@@ -111,8 +110,8 @@ async fn serve(
         return started.unwrap_or(Ok(()));
     }
     if let Some(listener) = admin {
-        let console =
-            (!plan.is_in_fleet()).then(|| Console::start(parts.clone(), plan.admin_token.clone()));
+        let console = (!plan.is_in_fleet())
+            .then(|| Console::start(parts.clone(), plan.admin_token.clone(), admin::PAGES));
         operators.spawn(|closing| admin::serve(listener, parts.clone(), console, closing));
     }
     let channel = (inheritance

@@ -17,9 +17,9 @@ use std::{
 use nix::unistd::{Uid, User};
 
 use super::error::StartError;
-use crate::{
-    config::SocketAddress,
-    serving::listen::{bind_tcp, bind_unix},
+use crate::serving::{
+    SocketAddress,
+    listen::{bind_tcp, bind_unix},
 };
 
 /// The mode of a Unix socket that its user and its group may open.

@@ -1,19 +1,16 @@
-//! Threads, files and clocks of a process.
+//! Signals, files and clocks of a process.
 
 use std::{
     ffi::OsString,
     fs::{self, File},
     io::{self, Read as _},
-    num::NonZero,
     path::Path,
-    thread,
 };
 
 use nix::sys::{
     resource::{Resource, getrlimit, setrlimit},
     signal::{SigHandler, Signal, signal},
 };
-use tokio::runtime::{Builder, Runtime};
 use tracing::warn;
 use weir_language::Outcome;
 
@@ -46,19 +43,6 @@ pub fn ignore_user_signals() {
             warn!(%error, "cannot ignore {number}");
         }
     }
-}
-
-/// Returns a runtime with a thread for each core.
-///
-/// # Errors
-///
-/// If the system refuses threads or files.
-pub fn runtime() -> io::Result<Runtime> {
-    let mut builder = match thread::available_parallelism().map_or(1, NonZero::get) {
-        1 => Builder::new_current_thread(),
-        _ => Builder::new_multi_thread(),
-    };
-    builder.enable_all().build()
 }
 
 /// Returns the offset of the boot clock in this process's time namespace, if there is one.

@@ -28,7 +28,7 @@ use weir_proto::{
 };
 
 use super::answer::answer;
-use crate::{experiments::alone, parts::RunningGate};
+use crate::{judging, parts::RunningGate};
 
 /// The pause between two attempts to take over the socket of another gate.
 const TAKE_OVER_PAUSE: Duration = Duration::from_millis(250);
@@ -55,7 +55,7 @@ pub(crate) async fn listen(path: PathBuf, parts: Arc<RunningGate>) {
     };
     let incoming = UnixListenerStream::new(listener)
         .filter(|stream| ready(stream.as_ref().map_or(true, is_allowed)));
-    let experiments = ExperimentsServer::new(alone::Service(parts.clone()))
+    let experiments = ExperimentsServer::new(judging::Service(parts.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES);
     let service = QuestionsServer::new(Service(parts)).max_decoding_message_size(MAX_MESSAGE_BYTES);
     if let Err(error) = Server::builder()

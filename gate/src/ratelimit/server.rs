@@ -59,7 +59,7 @@ pub enum ServeError {
 /// If it cannot start.
 pub fn run(settings: Settings) -> Result<(), ServeError> {
     system::ignore_user_signals();
-    let runtime = system::runtime().map_err(ServeError::System)?;
+    let runtime = crate::serving::runtime().map_err(ServeError::System)?;
     let served = runtime.block_on(async {
         let stop = stop_signal().map_err(ServeError::System)?;
         serve(settings, stop).await

@@ -25,12 +25,6 @@ pub mod discovery {
     pub const TYPE_URL: &str = "type.googleapis.com/ratelimit.config.ratelimit.v3.RateLimitConfig";
 }
 
-/// The health service of gRPC.
-#[allow(missing_docs, clippy::all, reason = "generated")]
-pub mod health {
-    tonic::include_proto!("grpc.health.v1");
-}
-
 pub(super) fn request(request: ratelimit::RateLimitRequest) -> Request {
     Request {
         domain: request.domain,

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use crate::config::SocketAddress;
+use crate::serving::SocketAddress;
 
 /// Number of connections that the kernel holds until they are accepted.
 const BACKLOG: u32 = 4_096;

@@ -2,7 +2,10 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use weir_gate::config::{self, Port, SocketAddress};
+use weir_gate::{
+    config::{self, Port},
+    serving::SocketAddress,
+};
 use weir_model::NodeId;
 use weir_tls::issue::{Authority, Subject};
 

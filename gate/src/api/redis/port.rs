@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     api::{Api, MAX_CONNECTIONS, Token},
-    config::SocketAddress,
     serving::{
+        SocketAddress,
         hand_over::{self, Successor},
         listen::{self, Closing, Listener},
     },

@@ -16,7 +16,7 @@ use super::{
     dial::{ConnectError, open},
     target::Target,
 };
-use crate::ratelimit::wire::health::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
+use crate::serving::health::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 
 /// The longest head of a response. A longer one fails the check.
 const MAX_HEAD_BYTES: u32 = 64 << 10;

@@ -33,12 +33,12 @@ use weir_gate_core::descriptors::RequestError;
 use super::{
     service::{Health, Service},
     settings::Grpc,
-    wire::{
-        self,
-        health::{HealthCheckRequest, HealthCheckResponse, ServingStatus},
-    },
+    wire,
 };
-use crate::serving::listen::{Closing, Listener, Stream};
+use crate::serving::{
+    health::{HealthCheckRequest, HealthCheckResponse, ServingStatus},
+    listen::{Closing, Listener, Stream},
+};
 
 /// Maximum size of a request. A larger one is refused.
 pub(super) const MAX_REQUEST_BYTES: usize = 256 << 10;

@@ -1,11 +1,6 @@
-//! The experiments of a gate without a node.
-//!
-//! Files in its state directory take the place of znodes. During a reload all its processes follow the records and
-//! accept commands, and the one with the lock judges, as the leader of a fleet does.
+//! The stored experiments of a gate without a node. Files in its state directory take the place of znodes.
 
 mod files;
-mod judging;
-mod service;
 
 use std::{
     path::Path,
@@ -17,31 +12,29 @@ use weir_experiment::Report;
 use weir_experiment_host::{Reports, report};
 use weir_model::experiment::Record;
 
-use self::files::Files;
-pub(crate) use self::{judging::Judging, service::Service};
-use crate::parts::RunningGate;
+pub(crate) use self::files::Files;
 
 /// The records and results of a gate alone.
 pub(crate) struct Alone {
     /// The error says why this gate has no experiments of its own.
     files: Result<Files, &'static str>,
     /// True if the gate has the port on which applications report outcomes.
-    has_api: bool,
+    pub(crate) has_api: bool,
     /// Orders the reads of the records with their effects.
-    refreshing: tokio::sync::Mutex<()>,
+    pub(crate) refreshing: tokio::sync::Mutex<()>,
     latest: Mutex<Latest>,
 }
 
 #[derive(Default)]
-struct Latest {
-    records: Vec<Record>,
+pub(crate) struct Latest {
+    pub(crate) records: Vec<Record>,
     /// Empty unless this process judges.
-    reports: Reports,
+    pub(crate) reports: Reports,
 }
 
 impl Latest {
     /// Adds the arms that a guard has stopped to their records, so that a full disk cannot keep a harmful arm in force.
-    fn with_stopped_arms(&self, records: &[Record]) -> impl Iterator<Item = Record> {
+    pub(crate) fn with_stopped_arms(&self, records: &[Record]) -> impl Iterator<Item = Record> {
         records.iter().cloned().map(|mut record| {
             let arms = self
                 .reports
@@ -106,27 +99,13 @@ impl Alone {
             .collect()
     }
 
-    fn files(&self) -> Result<&Files, Status> {
+    pub(crate) fn files(&self) -> Result<&Files, Status> {
         self.files
             .as_ref()
             .map_err(|reason| Status::failed_precondition(*reason))
     }
 
-    fn latest(&self) -> MutexGuard<'_, Latest> {
+    pub(crate) fn latest(&self) -> MutexGuard<'_, Latest> {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Puts the stored records in force, and returns them. After an error the latest ones stay, without the arms that guards
-/// have stopped since.
-async fn refresh(parts: &RunningGate) -> Result<Vec<Record>, Status> {
-    let _refreshing = parts.alone.refreshing.lock().await;
-    let stored = parts.alone.records().await;
-    let records = stored
-        .clone()
-        .unwrap_or_else(|_| parts.alone.latest().records.clone());
-    let enforced = Vec::from_iter(parts.alone.latest().with_stopped_arms(&records));
-    parts.follow_records(&enforced).await;
-    parts.alone.latest().records = records;
-    stored
 }

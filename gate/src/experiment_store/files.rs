@@ -15,7 +15,7 @@ use weir_experiment_host::Store;
 use weir_model::experiment::{ExperimentId, Phase, Record, ResultPart};
 use weir_system::durable::{self, create_private_directory};
 
-use crate::experiments::{live::Live, spool::if_present};
+use crate::experiments::{Live, if_present};
 
 const RECORDS: &str = "records.json";
 
@@ -39,24 +39,24 @@ struct Content {
 
 /// The directory, which is created with the first experiment.
 #[derive(Clone)]
-pub(super) struct Files(Arc<Path>);
+pub(crate) struct Files(Arc<Path>);
 
 impl Files {
-    pub(super) fn new(state_dir: &Path) -> Self {
+    pub(crate) fn new(state_dir: &Path) -> Self {
         Self(state_dir.join("experiments").into())
     }
 
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         &self.0
     }
 
     /// Returns the records, in the order of their start.
-    pub(super) async fn records(&self) -> Result<Vec<Record>, Status> {
+    pub(crate) async fn records(&self) -> Result<Vec<Record>, Status> {
         self.with(read_records).await
     }
 
     /// Changes the records while no other process does. After an error they stay as they were.
-    pub(super) async fn change<T: Send + 'static>(
+    pub(crate) async fn change<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut Vec<Record>) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
@@ -81,7 +81,7 @@ impl Files {
     }
 
     /// Sets the phase of an experiment. Returns false unless its present phase passes `check`.
-    pub(super) async fn set_phase(
+    pub(crate) async fn set_phase(
         &self,
         id: ExperimentId,
         check: impl Fn(Phase) -> bool + Send + 'static,
@@ -103,7 +103,7 @@ impl Files {
     }
 
     /// Returns the lock of the judge, unless another process has it.
-    pub(super) async fn try_judge(&self) -> Result<Option<File>, Status> {
+    pub(crate) async fn try_judge(&self) -> Result<Option<File>, Status> {
         self.with(|directory| {
             let lock = File::create(directory.join(JUDGE_LOCK))?;
             match lock.try_lock() {

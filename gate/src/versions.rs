@@ -37,14 +37,14 @@ impl Versions {
         versions.truncate(MAX_VERSIONS);
     }
 
-    pub(super) fn list(&self) -> Vec<v1::Version> {
+    pub(crate) fn list(&self) -> Vec<v1::Version> {
         self.lock()
             .iter()
             .map(|(version, _)| version.clone())
             .collect()
     }
 
-    pub(super) fn differences(&self, version: u64) -> Option<Differences> {
+    pub(crate) fn differences(&self, version: u64) -> Option<Differences> {
         Some(
             self.lock()
                 .iter()

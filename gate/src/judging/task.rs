@@ -14,9 +14,10 @@ use weir_language::experiment::{Documents, Standing};
 use weir_model::experiment::{End, Phase, Record};
 use weir_proto::tallies::v1::{EventBatch, TallyReport};
 
-use super::{files::Files, refresh};
+use super::refresh;
 use crate::{
-    experiments::{FLUSH_PERIOD, spool::Spool},
+    experiment_store::Files,
+    experiments::{FLUSH_PERIOD, Spool},
     parts::RunningGate,
 };
 
